@@ -1,37 +1,38 @@
-//! The inputs of a decision: target health, the journal, and the state of each scenario.
+//! The state of each scenario, and the values derived from the settings that decisions need.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
+use std::fmt::Debug;
 use std::sync::Arc;
 
+use crate::decide::approval::pending::PendingCommand;
 use crate::decide::state::ScenarioState;
-use crate::detect::monitor::Monitor;
-use crate::journal::writer::Journal;
+use crate::journal::state::ledger::Ledger;
 use crate::model::{Arguments, IncidentId, Plan, PlanHash, PlanName, ScenarioName, ScenarioSettings, Settings};
+use crate::notify::notifier::carry_over;
 use crate::plan::correlation::{RelatedScenarios, related_scenarios};
-use crate::plan::shared_regions;
 
-/// The state from which guards and decisions are computed.
+/// The decision state that is not in the journal.
 #[derive(Debug)]
 pub(crate) struct Decider {
-    pub(crate) monitor: Monitor,
-    pub(crate) journal: Journal,
-    pub(crate) scenarios: Vec<ScenarioState>,
-    pub(crate) related: Vec<RelatedScenarios>,
+    settings: Arc<Settings>,
+    pub(super) scenarios: Vec<ScenarioState>,
+    pub(super) related: Vec<RelatedScenarios>,
     /// Cached hashes of the configured plans. Every decision needs one, and hashing is expensive.
-    pub(crate) plan_hashes: HashMap<PlanName, PlanHash>,
+    pub(super) plan_hashes: HashMap<PlanName, PlanHash>,
     /// The index of each scenario in the settings.
     scenario_indexes: HashMap<ScenarioName, usize>,
     /// The open incidents found by `find_orphans`.
-    pub(crate) orphans: Vec<IncidentId>,
+    pub(super) orphans: Vec<IncidentId>,
     /// The scenarios that require more approvals than they configure, because another scenario that changes the same
     /// resource does.
-    pub(crate) raised_approvals: HashMap<ScenarioName, u32>,
+    raised_approvals: HashMap<ScenarioName, u32>,
+    /// The manual command that waits for another approver.
+    pending_command: Option<PendingCommand>,
 }
 
 impl Decider {
-    pub(crate) fn new(monitor: Monitor, journal: Journal) -> Self {
-        let settings = Arc::clone(monitor.settings());
+    pub(crate) fn new(settings: Arc<Settings>, ledger: &Ledger) -> Self {
         let mut decider = Self {
             scenarios: vec![ScenarioState::default(); settings.scenarios.len()],
             related: related_scenarios(&settings),
@@ -39,33 +40,38 @@ impl Decider {
             scenario_indexes: index_scenarios(&settings),
             orphans: Vec::new(),
             raised_approvals: HashMap::new(),
-            monitor,
-            journal,
+            pending_command: None,
+            settings,
         };
-        decider.find_orphans();
-        decider.sync_roles();
+        decider.find_orphans(ledger);
         decider
     }
 
     /// Applies new settings. An unchanged condition keeps its confirmation progress, so a reload during an outage does
     /// not restart the wait.
-    pub(crate) fn reconfigure(&mut self, settings: &Arc<Settings>) {
-        let old = std::mem::replace(&mut self.journal.settings, Arc::clone(settings));
-        self.journal.shared_regions = shared_regions(settings);
-        self.monitor.reconfigure(Arc::clone(settings));
-        self.plan_hashes = hash_plans(settings, Some(&old), &self.plan_hashes);
-        self.related = related_scenarios(settings);
-        self.scenario_indexes = index_scenarios(settings);
-        let (states, notices) = (std::mem::take(&mut self.scenarios), std::mem::take(&mut self.journal.notices));
-        let previous = old.scenarios.iter().zip(states.into_iter().zip(notices));
-        let mut previous: HashMap<_, _> =
-            previous.map(|(scenario, state)| (&scenario.name, (scenario, state))).collect();
-        let carried_over = settings.scenarios.iter().map(|new| match previous.remove(&new.name) {
-            Some((old, state)) if old.when == new.when => state,
-            _ => Default::default(),
-        });
-        (self.scenarios, self.journal.notices) = carried_over.unzip();
-        self.find_orphans();
+    pub(crate) fn reconfigure(&mut self, settings: Arc<Settings>, ledger: &Ledger) {
+        self.plan_hashes = hash_plans(&settings, Some(&self.settings), &self.plan_hashes);
+        self.related = related_scenarios(&settings);
+        self.scenario_indexes = index_scenarios(&settings);
+        self.scenarios = carry_over(&self.settings, &settings, std::mem::take(&mut self.scenarios));
+        self.settings = settings;
+        self.find_orphans(ledger);
+    }
+
+    /// Discards the decision state and retains the observed state, because this member no longer leads.
+    pub(crate) fn forget_decisions(&mut self) {
+        self.scenarios.iter_mut().for_each(ScenarioState::forget_decisions);
+        self.pending_command = None;
+    }
+
+    /// Restores the state that a checkpoint saved.
+    pub(crate) fn restore(
+        &mut self,
+        states: Vec<ScenarioState>,
+        orphans: Vec<IncidentId>,
+        pending: Option<PendingCommand>,
+    ) {
+        (self.scenarios, self.orphans, self.pending_command) = (states, orphans, pending);
     }
 
     pub(crate) fn scenario_index(&self, scenario: &ScenarioName) -> Option<usize> {
@@ -73,7 +79,57 @@ impl Decider {
     }
 
     pub(crate) fn scenario(&self, name: &ScenarioName) -> Option<&ScenarioSettings> {
-        self.scenario_index(name).map(|index| &self.monitor.settings().scenarios[index])
+        self.scenario_index(name).map(|index| &self.settings.scenarios[index])
+    }
+
+    pub(crate) fn states(&self) -> &[ScenarioState] {
+        &self.scenarios
+    }
+
+    pub(crate) fn state(&self, index: usize) -> &ScenarioState {
+        &self.scenarios[index]
+    }
+
+    pub(crate) fn state_mut(&mut self, index: usize) -> &mut ScenarioState {
+        &mut self.scenarios[index]
+    }
+
+    /// Returns the hash of a scenario's plan as it would run now.
+    pub(crate) fn plan_hash(&self, scenario: &ScenarioSettings) -> Option<&PlanHash> {
+        self.plan_hashes.get(scenario.plan.as_ref()?)
+    }
+
+    /// Returns the number of approvals required, at least 1.
+    pub(crate) fn required_approvals(&self, scenario: &ScenarioSettings) -> u32 {
+        self.raised_approvals.get(&scenario.name).copied().unwrap_or(1).max(scenario.approvals)
+    }
+
+    pub(crate) fn set_raised_approvals(&mut self, raised: HashMap<ScenarioName, u32>) {
+        self.raised_approvals = raised;
+    }
+
+    pub(crate) fn pending_command(&self) -> Option<&PendingCommand> {
+        self.pending_command.as_ref()
+    }
+
+    pub(crate) fn take_pending_command(&mut self) -> Option<PendingCommand> {
+        self.pending_command.take()
+    }
+
+    pub(crate) fn set_pending_command(&mut self, pending: PendingCommand) {
+        self.pending_command = Some(pending);
+    }
+
+    pub(crate) fn orphans(&self) -> &[IncidentId] {
+        &self.orphans
+    }
+
+    /// Finds the open incidents whose scenario is no longer configured. Nothing else would close them.
+    pub(crate) fn find_orphans(&mut self, ledger: &Ledger) {
+        let orphans = ledger
+            .open_incidents()
+            .filter(|incident| incident.declared.is_none() && self.settings.scenario(&incident.scenario).is_none());
+        self.orphans = orphans.map(|incident| incident.id.clone()).collect();
     }
 }
 
@@ -101,12 +157,5 @@ fn with_defaults(plan: &Plan) -> Cow<'_, Plan> {
     match plan.bind(&Arguments::new()) {
         Ok(filled) if !plan.parameters.is_empty() => Cow::Owned(filled),
         _ => Cow::Borrowed(plan),
-    }
-}
-
-impl Decider {
-    /// Returns the hash of a scenario's plan as it would run now.
-    pub(crate) fn plan_hash(&self, scenario: &ScenarioSettings) -> Option<&PlanHash> {
-        self.plan_hashes.get(scenario.plan.as_ref()?)
     }
 }

@@ -4,93 +4,69 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::decide::decider::Decider;
 use crate::journal::failover_window::GROUPING_WINDOW;
 use crate::journal::state::incident::Incident;
-use crate::journal::writer::Journal;
-use crate::model::{IncidentId, NoticeKind, Now, RegionName, ScenarioSettings, ServiceName, Severity};
+use crate::journal::state::ledger::Ledger;
+use crate::model::{IncidentId, Now, RegionName, ScenarioSettings, ServiceName, Settings, Severity};
 use crate::plan::target_region;
 use crate::report::view::{EventView, MovedView};
 
-impl Journal {
-    /// Returns the regional event that a new incident joins. The event must be at least as severe, so that a worse
-    /// incident still pages those who have seen the event.
-    pub(crate) fn regional_event(
-        &self,
-        now: Now,
-        scenario: &ScenarioSettings,
-        region: Option<&RegionName>,
-    ) -> Option<IncidentId> {
-        let region = region?;
-        let rank = |severity: &Severity| {
-            self.settings.scenarios.iter().position(|other_scenario| other_scenario.severity == *severity)
-        };
-        let severity_rank = rank(&scenario.severity);
-        let is_near = |other: &&Incident| {
-            let other_region = other.objectives.as_ref().and_then(|objectives| objectives.region.as_ref());
-            other.left_by.is_none() && other_region == Some(region) && now.wall.since(other.opened) <= GROUPING_WINDOW
-        };
-        let events = self.ledger.open_incidents().filter(is_near).map(Incident::event_id);
-        let is_as_severe = |id: &&IncidentId| {
-            self.ledger.incidents.get(id).is_some_and(|first| rank(&first.severity) <= severity_rank)
-        };
-        events.filter(is_as_severe).min().cloned()
-    }
-
-    /// Returns the regional events with more than one incident, oldest first.
-    pub(crate) fn regional_events(&self) -> Vec<EventView> {
-        let mut events: BTreeMap<&IncidentId, Vec<&Incident>> = BTreeMap::new();
-        for incident in self.ledger.open_incidents().filter(|incident| incident.left_by.is_none()) {
-            events.entry(incident.event_id()).or_default().push(incident);
-        }
-        let view = |(id, mut incidents): (&IncidentId, Vec<&Incident>)| {
-            incidents.sort_unstable_by_key(|incident| &incident.id);
-            let objectives = incidents.first()?.objectives.as_ref()?;
-            let services: BTreeSet<&ServiceName> =
-                incidents.iter().filter_map(|incident| incident.service(None)).collect();
-            (services.len() > 1).then(|| EventView {
-                id: id.clone(),
-                region: objectives.region.clone(),
-                since: incidents.iter().map(|incident| incident.outage_start).min().unwrap_or_default(),
-                services: services.into_iter().cloned().collect(),
-                incidents: incidents.iter().map(|incident| incident.id.clone()).collect(),
-            })
-        };
-        events.into_iter().filter_map(view).collect()
-    }
-
-    /// True if the notice is for the service's users too. They are notified once per outage, however many scenarios
-    /// detect it, and never about a region that the service has left.
-    pub(crate) fn is_customer_facing(&self, kind: NoticeKind, incident: &Incident) -> bool {
-        let others = || {
-            let open = self.ledger.open_incidents().filter(|other| other.id != incident.id && other.left_by.is_none());
-            open.filter(|other| other.outage_id() == incident.outage_id())
-        };
-        match kind {
-            _ if incident.left_by.is_some() => false,
-            NoticeKind::IncidentOpened => incident.outage_of.is_none(),
-            NoticeKind::IncidentClosed => others().next().is_none(),
-            NoticeKind::StatusUpdate => others().all(|other| incident.id < other.id) && !self.is_settled(incident),
-            _ => true,
-        }
-    }
+/// Returns the regional event that a new incident joins. The event must be at least as severe, so that a worse
+/// incident still pages those who have seen the event.
+pub(crate) fn regional_event(
+    settings: &Settings,
+    ledger: &Ledger,
+    now: Now,
+    scenario: &ScenarioSettings,
+    region: Option<&RegionName>,
+) -> Option<IncidentId> {
+    let region = region?;
+    let rank =
+        |severity: &Severity| settings.scenarios.iter().position(|other_scenario| other_scenario.severity == *severity);
+    let severity_rank = rank(&scenario.severity);
+    let is_near = |other: &&Incident| {
+        let other_region = other.objectives.as_ref().and_then(|objectives| objectives.region.as_ref());
+        other.left_by.is_none() && other_region == Some(region) && now.wall.since(other.opened) <= GROUPING_WINDOW
+    };
+    let events = ledger.open_incidents().filter(is_near).map(Incident::event_id);
+    let is_as_severe =
+        |id: &&IncidentId| ledger.incidents.get(id).is_some_and(|first| rank(&first.severity) <= severity_rank);
+    events.filter(is_as_severe).min().cloned()
 }
 
-impl Decider {
-    /// Returns the services that run outside their home region.
-    pub(crate) fn moved_services(&self) -> Vec<MovedView> {
-        let settings = self.monitor.settings();
-        let moved = settings.scenarios.iter().filter(|scenario| scenario.plan.is_some()).filter_map(|scenario| {
-            let run = self.journal.ledger.last_failover(&scenario.name)?;
-            Some(MovedView {
-                service: scenario.service.clone(),
-                scenario: scenario.name.clone(),
-                region: target_region(settings, scenario),
-                since: run.ended.map_or(run.started, |(_, at)| at),
-                run: run.id.clone(),
-                failback: scenario.failback.is_some(),
-            })
-        });
-        moved.collect()
+/// Returns the regional events with more than one incident, oldest first.
+pub(crate) fn regional_events(ledger: &Ledger) -> Vec<EventView> {
+    let mut events: BTreeMap<&IncidentId, Vec<&Incident>> = BTreeMap::new();
+    for incident in ledger.open_incidents().filter(|incident| incident.left_by.is_none()) {
+        events.entry(incident.event_id()).or_default().push(incident);
     }
+    let view = |(id, mut incidents): (&IncidentId, Vec<&Incident>)| {
+        incidents.sort_unstable_by_key(|incident| &incident.id);
+        let objectives = incidents.first()?.objectives.as_ref()?;
+        let services: BTreeSet<&ServiceName> = incidents.iter().filter_map(|incident| incident.service(None)).collect();
+        (services.len() > 1).then(|| EventView {
+            id: id.clone(),
+            region: objectives.region.clone(),
+            since: incidents.iter().map(|incident| incident.outage_start).min().unwrap_or_default(),
+            services: services.into_iter().cloned().collect(),
+            incidents: incidents.iter().map(|incident| incident.id.clone()).collect(),
+        })
+    };
+    events.into_iter().filter_map(view).collect()
+}
+
+/// Returns the services that run outside their home region.
+pub(crate) fn moved_services(settings: &Settings, ledger: &Ledger) -> Vec<MovedView> {
+    let moved = settings.scenarios.iter().filter(|scenario| scenario.plan.is_some()).filter_map(|scenario| {
+        let run = ledger.last_failover(&scenario.name)?;
+        Some(MovedView {
+            service: scenario.service.clone(),
+            scenario: scenario.name.clone(),
+            region: target_region(settings, scenario),
+            since: run.ended.map_or(run.started, |(_, at)| at),
+            run: run.id.clone(),
+            failback: scenario.failback.is_some(),
+        })
+    });
+    moved.collect()
 }

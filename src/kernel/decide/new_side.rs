@@ -1,90 +1,92 @@
 //! Monitors the side that a service has moved to, from the moment that traffic may reach it.
 
+use crate::decide::context::Inputs;
 use crate::decide::decider::Decider;
+use crate::detect::monitor::Monitor;
 use crate::detect::voting::quorum_loss::Outage;
 use crate::journal::state::incident::Incident;
+use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::RunLedger;
-use crate::journal::writer::Journal;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{
     Condition, EffectKind, Health, Now, ProbeName, ScenarioName, ScenarioSettings, Subject, Truth, WallTime, Work,
 };
 
-impl Journal {
-    /// Returns the run since which the watcher's side has been serving: the last failover, or an active run that has
-    /// started to move traffic.
-    pub(crate) fn serving_since(&self, watcher: &ScenarioSettings) -> Option<&RunLedger> {
-        let watched = watcher.watches_after.as_ref()?;
-        let has_moved = |run: &&RunLedger| {
-            let is_routed = run.steps_with(EffectKind::Route).any(|index| run.may_have_changed(index));
-            let is_drain = run.promotions().any(|index| !run.steps[index].is_finished());
-            let is_away = run.scenario == *watched && !run.is_failback() && run.aborting.is_none();
-            is_away && ((is_routed && !is_drain) || (run.is_recovered() && run.moves()))
-        };
-        self.ledger.last_failover(watched).or_else(|| self.ledger.active_run_of(&watcher.service).filter(has_moved))
-    }
+/// Returns the run since which the watcher's side has been serving: the last failover, or an active run that has
+/// started to move traffic.
+pub(crate) fn serving_since<'a>(ledger: &'a Ledger, watcher: &ScenarioSettings) -> Option<&'a RunLedger> {
+    let watched = watcher.watches_after.as_ref()?;
+    let has_moved = |run: &&RunLedger| {
+        let is_routed = run.steps_with(EffectKind::Route).any(|index| run.may_have_changed(index));
+        let is_drain = run.promotions().any(|index| !run.steps[index].is_finished());
+        let is_away = run.scenario == *watched && !run.is_failback() && run.aborting.is_none();
+        is_away && ((is_routed && !is_drain) || (run.is_recovered() && run.moves()))
+    };
+    ledger.last_failover(watched).or_else(|| ledger.active_run_of(&watcher.service).filter(has_moved))
 }
 
-impl Decider {
-    /// True for the watcher of a side on which its service is not running.
-    pub(crate) fn is_dormant(&self, scenario: &ScenarioSettings) -> bool {
-        scenario.watches_after.is_some() && self.journal.serving_since(scenario).is_none()
-    }
+/// True for the watcher of a side on which its service is not running.
+pub(crate) fn is_dormant(ledger: &Ledger, scenario: &ScenarioSettings) -> bool {
+    scenario.watches_after.is_some() && serving_since(ledger, scenario).is_none()
+}
 
-    /// Returns the open incident of the side that this scenario's service moved to.
-    pub(crate) fn new_side_incident(&self, scenario: &ScenarioName) -> Option<&Incident> {
-        // Each watcher directly follows its scenario in the settings.
-        let watcher = self.monitor.settings().scenarios.get(self.scenario_index(scenario)? + 1)?;
-        self.journal.ledger.open_incident(&watcher.name).filter(|_| watcher.watches_after.as_ref() == Some(scenario))
-    }
+/// Returns the open incident of the side that this scenario's service moved to.
+pub(crate) fn new_side_incident<'a>(inputs: Inputs<'a>, scenario: &ScenarioName) -> Option<&'a Incident> {
+    // Each watcher directly follows its scenario in the settings.
+    let watcher = inputs.settings.scenarios.get(inputs.decider.scenario_index(scenario)? + 1)?;
+    inputs.ledger.open_incident(&watcher.name).filter(|_| watcher.watches_after.as_ref() == Some(scenario))
+}
 
-    /// Evaluates a scenario's condition.
-    pub(crate) fn evaluate_condition(&self, now: Now, scenario: &ScenarioSettings) -> Outage {
-        let Some(watched) = &scenario.watches_after else { return self.monitor.outage(&scenario.when, now.mono) };
-        let is_open = self.journal.ledger.open_incident(&scenario.name).is_some();
-        // A failback takes this side down on purpose.
-        let is_leaving = |run: &RunLedger| run.is_failback() && run.has_changes() && !is_open;
-        let is_leaving = self.journal.ledger.active_run_of(&scenario.service).is_some_and(is_leaving);
-        let run = self.journal.serving_since(scenario).filter(|_| !is_leaving);
-        let Some(run) = run.filter(|_| !is_broken(Sabotage::NewSideUnwatched)) else {
-            return Outage { truth: Truth::False, lacks_quorum: false };
-        };
-        let truth = scenario.when.evaluate(&mut |subject: &Subject| {
-            let Some(index) = self.monitor.index_of(&subject.probe) else { return Truth::False };
-            match self.monitor.verdict(index, now.mono).health() {
-                Health::Up => Truth::False,
-                Health::Down if self.should_be_up(now, (watched, run), &subject.probe, index) => Truth::True,
-                // An open incident stays open until a recovery is observed, also across a restart.
-                _ if is_open => Truth::Unknown,
-                _ => Truth::False,
+/// Evaluates a scenario's condition.
+pub(crate) fn evaluate_condition(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> Outage {
+    let Some(watched) = &scenario.watches_after else { return inputs.monitor.outage(&scenario.when, now.mono) };
+    let is_open = inputs.ledger.open_incident(&scenario.name).is_some();
+    // A failback takes this side down on purpose.
+    let is_leaving = |run: &RunLedger| run.is_failback() && run.has_changes() && !is_open;
+    let is_leaving = inputs.ledger.active_run_of(&scenario.service).is_some_and(is_leaving);
+    let run = serving_since(inputs.ledger, scenario).filter(|_| !is_leaving);
+    let Some(run) = run.filter(|_| !is_broken(Sabotage::NewSideUnwatched)) else {
+        return Outage { truth: Truth::False, lacks_quorum: false };
+    };
+    let truth = scenario.when.evaluate(&mut |subject: &Subject| {
+        let Some(index) = inputs.monitor.index_of(&subject.probe) else { return Truth::False };
+        match inputs.monitor.verdict(index, now.mono).health() {
+            Health::Up => Truth::False,
+            Health::Down
+                if should_be_up(inputs.monitor, inputs.decider, now, (watched, run), &subject.probe, index) =>
+            {
+                Truth::True
             }
-        });
-        Outage { truth, lacks_quorum: false }
-    }
-
-    /// True if this probe's failure is an outage of the new side. Probes that the run required or verified are expected
-    /// to be up. Any other counts once it has been up there.
-    fn should_be_up(
-        &self,
-        now: Now,
-        (watched, run): (&ScenarioName, &RunLedger),
-        probe: &ProbeName,
-        index: usize,
-    ) -> bool {
-        let was_up_since = |at: WallTime| self.monitor.detector_at(index).last_up >= Some(now.mono_of(at));
-        let is_required = self.scenario(watched).is_some_and(|scenario| {
-            let mut required = scenario.requires.iter().flat_map(Condition::subjects);
-            required.any(|subject| subject.probe == *probe)
-                || scenario.replication.iter().any(|pair| pair.standby == *probe)
-        });
-        let is_verified = run.plan.steps.iter().enumerate().any(|(step_index, step)| {
-            matches!(&step.work, Work::VerifyProbe { probe: verified, .. } if verified == probe)
-                && run.is_done(step_index)
-        });
-        if !is_required && !is_verified {
-            return run.ended.is_some_and(|(_, at)| was_up_since(at));
+            // An open incident stays open until a recovery is observed, also across a restart.
+            _ if is_open => Truth::Unknown,
+            _ => Truth::False,
         }
-        let promoted = run.promotions().filter_map(|step_index| run.steps[step_index].changed).max();
-        !self.monitor.may_fail_by_promotion(index) || promoted.is_none_or(was_up_since)
+    });
+    Outage { truth, lacks_quorum: false }
+}
+
+/// True if this probe's failure is an outage of the new side. Probes that the run required or verified are expected
+/// to be up. Any other counts once it has been up there.
+fn should_be_up(
+    monitor: &Monitor,
+    decider: &Decider,
+    now: Now,
+    (watched, run): (&ScenarioName, &RunLedger),
+    probe: &ProbeName,
+    index: usize,
+) -> bool {
+    let was_up_since = |at: WallTime| monitor.detector_at(index).last_up >= Some(now.mono_of(at));
+    let is_required = decider.scenario(watched).is_some_and(|scenario| {
+        let mut required = scenario.requires.iter().flat_map(Condition::subjects);
+        required.any(|subject| subject.probe == *probe)
+            || scenario.replication.iter().any(|pair| pair.standby == *probe)
+    });
+    let is_verified = run.plan.steps.iter().enumerate().any(|(step_index, step)| {
+        matches!(&step.work, Work::VerifyProbe { probe: verified, .. } if verified == probe) && run.is_done(step_index)
+    });
+    if !is_required && !is_verified {
+        return run.ended.is_some_and(|(_, at)| was_up_since(at));
     }
+    let promoted = run.promotions().filter_map(|step_index| run.steps[step_index].changed).max();
+    !monitor.may_fail_by_promotion(index) || promoted.is_none_or(was_up_since)
 }

@@ -1,6 +1,7 @@
 //! The objectives and predictions recorded with incidents and decisions, so that both can be assessed afterwards.
 
-use crate::decide::decider::Decider;
+use crate::decide::context::Inputs;
+use crate::decide::policy::plan_duration;
 use crate::model::{HumanDuration, IncidentId, Now, Objectives, Outlook, ScenarioSettings, Settings};
 
 /// Returns the objectives that an incident of this scenario is measured against.
@@ -17,13 +18,16 @@ pub(crate) fn objectives(settings: &Settings, scenario: &ScenarioSettings) -> Ob
     }
 }
 
-impl Decider {
-    /// Predicts the total downtime and data loss of running the plan now.
-    pub(crate) fn outlook(&self, now: Now, scenario: &ScenarioSettings, incident: &IncidentId) -> Outlook {
-        let plan = scenario.plan.as_ref().and_then(|plan| self.monitor.settings().plan(plan));
-        let budget = plan.map(|plan| self.journal.plan_duration(plan)).unwrap_or_default();
-        let outage = self.journal.times.since_outage(incident, now.mono).unwrap_or_default();
-        let loss = self.monitor.predicted_loss(scenario, now.mono).ok().flatten().map(|(loss, _)| loss);
-        Outlook { total: HumanDuration(outage + budget), loss }
-    }
+/// Predicts the total downtime and data loss of running the plan now.
+pub(crate) fn predict_outlook(
+    inputs: Inputs<'_>,
+    now: Now,
+    scenario: &ScenarioSettings,
+    incident: &IncidentId,
+) -> Outlook {
+    let plan = scenario.plan.as_ref().and_then(|plan| inputs.settings.plan(plan));
+    let budget = plan.map(|plan| plan_duration(inputs.ledger, plan)).unwrap_or_default();
+    let outage = inputs.times.since_outage(incident, now.mono).unwrap_or_default();
+    let loss = inputs.monitor.predicted_loss(scenario, now.mono).ok().flatten().map(|(loss, _)| loss);
+    Outlook { total: HumanDuration(outage + budget), loss }
 }

@@ -2,42 +2,55 @@
 
 use std::sync::Arc;
 
-use crate::decide::scenario::RecordedDecision;
+use crate::decide::confirm::confirm;
+use crate::decide::decision::{RecordedDecision, announce, decide_and_record};
+use crate::decide::incident::{close_incident, close_orphans, record_evidence, track_incident};
+use crate::decide::new_side::{evaluate_condition, is_dormant};
+use crate::decide::replication::roles::sync_roles;
 use crate::decide::state::ScenarioState;
 use crate::engine::Engine;
+use crate::engine::commands::failback::fence_returned;
 use crate::model::{Decision, HoldReason, Now, ScenarioSettings, Truth};
+use crate::notify::context::Emitter;
+use crate::notify::due::send_due_notifications;
+use crate::notify::tasks::remind_of_tasks;
+use crate::run::budgets::check_budgets;
+use crate::run::drills::schedule::run_scheduled_drills;
+use crate::run::drive::{drive, resume_drill};
+use crate::run::pace::set_paces;
+use crate::run::start::start_run;
 
 impl Engine {
     /// Evaluates the scenarios, drives the runs and sends due notifications, based on the current state.
     pub(crate) fn reconcile(&mut self, now: Now) {
-        if self.decider.journal.is_follower() {
+        if self.status.is_follower() {
             return self.evaluate_as_follower(now);
         }
-        self.decider.monitor.expire_tilt(now.mono);
+        self.monitor.expire_tilt(now.mono);
         let is_dirty = std::mem::take(&mut self.dirty);
         self.evaluate_matching(now, |state| is_dirty || !state.is_settled);
-        self.runs.run_scheduled_drills(&mut self.decider, now);
+        run_scheduled_drills(&mut self.run_context(), now);
         // A finished run changes the guards' results, so another run may start. The failover limit ends the loop; the
         // bound guards against a bug.
         for _ in 0..4 {
-            if self.runs.drivers.is_empty() {
+            if self.runs.drivers().is_empty() {
                 break;
             }
-            let has_ended = self.runs.drive(&mut self.decider, now);
+            let has_ended = drive(&mut self.run_context(), now);
             if !has_ended {
                 break;
             }
             self.evaluate(now);
         }
-        self.runs.resume_drill(&mut self.decider, now);
-        self.decider.journal.remind_of_tasks(now);
-        self.decider.journal.send_due_notifications(now);
-        self.runs.check_budgets(&mut self.decider, now);
+        resume_drill(&mut self.run_context(), now);
+        remind_of_tasks(&mut self.notify_context(), now);
+        send_due_notifications(&mut self.notify_context(), now);
+        check_budgets(&mut self.run_context(), now);
         self.check_visibility(now);
-        self.runs.set_paces(&mut self.decider);
-        self.decider.sync_roles();
+        set_paces(&mut self.run_context());
+        sync_roles(&mut self.decide_context());
         self.needs_every_observation =
-            !self.runs.drivers.is_empty() || self.decider.scenarios.iter().any(ScenarioState::needs_every_observation);
+            !self.runs.drivers().is_empty() || self.decider.states().iter().any(ScenarioState::needs_every_observation);
         self.wake = self.earliest_wake(now.mono);
     }
 
@@ -50,52 +63,52 @@ impl Engine {
     /// and evaluating thousands of them many times a second would be wasted.
     fn evaluate_matching(&mut self, now: Now, filter: impl Fn(&ScenarioState) -> bool) {
         // The next process decides. A shutdown is no reason to page.
-        if self.decider.journal.shutting_down {
+        if self.status.is_shutting_down() {
             return;
         }
-        self.decider.sync_roles();
-        self.decider.close_orphans(now);
-        self.decider.monitor.begin_evaluation(now.mono);
-        let settings = Arc::clone(self.decider.monitor.settings());
+        sync_roles(&mut self.decide_context());
+        close_orphans(&mut self.decide_context(), now);
+        self.monitor.begin_evaluation(now.mono);
+        let settings = Arc::clone(&self.settings);
         let mut cleared = Vec::new();
         for (index, scenario) in settings.scenarios.iter().enumerate() {
-            if !filter(&self.decider.scenarios[index]) {
+            if !filter(self.decider.state(index)) {
                 continue;
             }
             // 1. Evaluate the condition and its quorum.
-            let outage = self.decider.evaluate_condition(now, scenario);
+            let outage = evaluate_condition(self.inputs(), now, scenario);
             // 2. Track how long it has been met. Notify if it is unknown or flapping.
-            let truth = self.decider.confirm(now, index, scenario, outage);
+            let truth = confirm(&mut self.decide_context(), now, index, scenario, outage);
             // 3. Open or look up the outage's incident.
-            let incident = self.decider.track_incident(now, index, scenario, truth);
+            let incident = track_incident(&mut self.decide_context(), now, index, scenario, truth);
             if truth == Truth::False {
                 cleared.push(index);
             }
             // 4. Record what cannot be observed later: replication, loss, extent, two primaries.
-            if let Some(old) = self.decider.record_evidence(now, index, scenario) {
-                self.fence_returned(now, index, scenario, old);
+            if let Some(old) = record_evidence(&mut self.decide_context(), now, index, scenario) {
+                fence_returned(&mut self.run_context(), now, index, scenario, old);
             }
             // 5. Decide on the incident, and record the decision if it is new.
-            let decided = incident.and_then(|id| self.decider.decide_and_record(now, index, scenario, id));
+            let decided =
+                incident.and_then(|id| decide_and_record(&mut self.decide_context(), now, index, scenario, id));
             // Flapping ends on a timer, and its end must be reported.
-            let is_flapping = self.decider.journal.notices[index].is_flapping;
-            self.decider.scenarios[index].is_settled =
-                !is_flapping && (is_settled(scenario, truth, decided.as_ref()) || self.decider.is_dormant(scenario));
+            let is_flapping = self.notifier.scenario(index).is_flapping;
+            self.decider.state_mut(index).is_settled = !is_flapping
+                && (is_settled(scenario, truth, decided.as_ref()) || is_dormant(self.journal.ledger(), scenario));
             let Some(decided) = decided else { continue };
             // 6. Notify, request approval, or start the run.
-            if let Some(trigger) = self.decider.announce(now, index, scenario, &decided) {
-                let incident = self.decider.journal.ledger.incidents[&decided.incident].clone();
-                self.runs.start_run(&mut self.decider, now, scenario, Some(&incident), trigger);
+            if let Some(trigger) = announce(&mut self.decide_context(), now, index, scenario, &decided) {
+                let incident = self.journal.ledger().incidents[&decided.incident].clone();
+                start_run(&mut self.run_context(), now, scenario, Some(&incident), trigger);
             }
         }
         // 7. Close incidents last. If an outage has grown into another scenario's, it is then reported as one outage,
         //    with no resolution in between.
         for index in cleared {
             let scenario = &settings.scenarios[index];
-            self.decider.journal.close_incident(now, index, scenario);
+            close_incident(&mut self.decide_context(), now, index, scenario);
             // Retry if the record could not be written.
-            self.decider.scenarios[index].is_settled &=
-                self.decider.journal.ledger.open_incident(&scenario.name).is_none();
+            self.decider.state_mut(index).is_settled &= self.journal.ledger().open_incident(&scenario.name).is_none();
         }
     }
 }

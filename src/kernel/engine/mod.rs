@@ -6,43 +6,59 @@
 pub(crate) mod cluster;
 pub(crate) mod commands;
 pub(crate) mod evaluate;
-pub(crate) mod incident_views;
 pub(crate) mod observe;
-mod protection;
 pub mod recording;
 pub(crate) mod views;
 
+use std::fmt::Debug;
 use std::sync::Arc;
 
+use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::decider::Decider;
+use crate::decide::replication::evidence::restore_replication;
+use crate::decide::replication::roles::sync_roles;
 use crate::detect::monitor::Monitor;
 use crate::detect::voting::quorum::PeerVote;
-use crate::engine::cluster::membership::Visibility;
-use crate::event::{Effect, Event};
-use crate::journal::notifications::schedule::NotificationSchedule;
+use crate::engine::cluster::follower::{not_leading, on_store_status, replicate};
+use crate::engine::cluster::standalone::authorize_standalone;
+use crate::engine::cluster::visibility::Visibility;
+use crate::engine::observe::{take_effects, tilt};
+use crate::event::buffer::Effects;
+use crate::event::{Command, Effect, Event};
+use crate::journal::cluster::status::DaemonStatus;
 use crate::journal::state::ledger::{IllegalRecord, Ledger};
 use crate::journal::writer::Journal;
 use crate::model::{Entry, MonoTime, Now, Record, Settings, WallTime};
-use crate::run::Runs;
-use crate::run::guards::approvers::ApprovalRequirements;
+use crate::notify::context::{Emitter, NotifyContext};
+use crate::notify::notifier::Notifier;
+use crate::run::context::RunContext;
+use crate::run::drills::schedule::report_missed_drills;
+use crate::run::drive::on_outcome;
 use crate::run::parameters::ActionFacts;
+use crate::run::runs::Runs;
+use crate::run::start::recover_runs;
 
 /// All decision logic, as one synchronous value.
 #[derive(Debug)]
 pub struct Engine {
-    pub(crate) decider: Decider,
-    pub(crate) runs: Runs,
-    /// The command that waits for a second approver.
-    pub(crate) pending_approval: Option<commands::two_person_rule::PendingCommand>,
+    settings: Arc<Settings>,
+    monitor: Monitor,
+    journal: Journal,
+    status: DaemonStatus,
+    notifier: Notifier,
+    decider: Decider,
+    runs: Runs,
+    /// The effects of the event being handled.
+    effects: Effects,
     /// The leader's ability to observe its targets.
-    pub(crate) leader_visibility: Visibility,
+    leader_visibility: Visibility,
     /// True while an incident or a run needs every probe result.
-    pub(crate) needs_every_observation: bool,
+    needs_every_observation: bool,
     /// True if an ingested event still needs an evaluation.
-    pub(crate) is_pending: bool,
+    is_pending: bool,
     /// True if more has changed than renewed votes or the outcome of a run's call.
-    pub(crate) dirty: bool,
-    pub(crate) wake: Option<MonoTime>,
+    dirty: bool,
+    wake: Option<MonoTime>,
 }
 
 impl Engine {
@@ -57,55 +73,58 @@ impl Engine {
     /// Creates an engine from a replayed ledger. `last` is the time of the journal's last record.
     pub fn from_ledger(settings: Settings, ledger: Ledger, last: Option<WallTime>, now: Now) -> Self {
         let settings = Arc::new(settings);
-        let journal = Journal::new(Arc::clone(&settings), ledger, now);
-        let mut decider = Decider::new(Monitor::new(settings, now), journal);
-        decider.restore_replication(now);
         let mut engine = Self {
-            decider,
+            monitor: Monitor::new(Arc::clone(&settings), now),
+            decider: Decider::new(Arc::clone(&settings), &ledger),
+            journal: Journal::new(ledger, now),
+            status: DaemonStatus::default(),
+            notifier: Notifier::new(&settings),
             runs: Runs::new(last),
-            pending_approval: None,
+            effects: Effects::default(),
+            settings,
             leader_visibility: Visibility::Never,
             needs_every_observation: true,
             is_pending: false,
             dirty: true,
             wake: Some(now.mono),
         };
+        sync_roles(&mut engine.decide_context());
+        restore_replication(&mut engine.decide_context(), now);
         engine.update_approval_requirements();
         engine
     }
 
     /// Sets the facts about actions. Without them, no parameter value that an operator supplies is rejected.
     pub fn set_action_facts(&mut self, facts: ActionFacts) {
-        self.runs.facts = facts;
+        self.runs.set_facts(facts);
         self.update_approval_requirements();
     }
 
     /// Recomputes which changes require several approvers, from the settings and the resources that actions change.
     fn update_approval_requirements(&mut self) {
-        let (settings, facts) = (self.decider.monitor.settings(), &self.runs.facts);
-        self.runs.guarded = ApprovalRequirements::new(settings, facts);
-        self.decider.raised_approvals = self.runs.guarded.raised_scenarios(settings, facts);
+        let raised = self.runs.update_approval_requirements(&self.settings);
+        self.decider.set_raised_approvals(raised);
     }
 
     /// Returns the first effects of a process: records its start and resumes the runs that a crash left.
     #[must_use]
     pub fn begin(&mut self, now: Now, version: &str) -> Vec<Effect> {
-        if self.decider.journal.is_follower() {
+        if self.status.is_follower() {
             self.evaluate_as_follower(now);
-            return self.decider.take_effects();
+            return take_effects(&mut self.run_context());
         }
-        self.decider.journal.commit(now, Entry::DaemonStarted { version: version.to_owned() });
-        self.runs.recover_runs(&mut self.decider, now, "the daemon ended while the call was out");
-        self.runs.report_missed_drills(&mut self.decider, now);
+        self.commit(now, Entry::DaemonStarted { version: version.to_owned() });
+        recover_runs(&mut self.run_context(), now, "the daemon ended while the call was out");
+        report_missed_drills(&mut self.run_context(), now);
         self.reconcile(now);
-        self.decider.take_effects()
+        take_effects(&mut self.run_context())
     }
 
     /// Applies an observation, a vote or a call outcome, and defers the evaluation to the next event. A thousand probes
     /// that fail at once are thus evaluated once.
     pub fn ingest(&mut self, now: Now, event: Event) {
         let needs_evaluation = self.apply_event(now, event);
-        self.is_pending |= needs_evaluation || !self.decider.journal.effects.is_empty();
+        self.is_pending |= needs_evaluation || !self.effects.is_empty();
     }
 
     /// True if an ingested event awaits evaluation by the next handled event.
@@ -119,7 +138,7 @@ impl Engine {
         if self.apply_event(now, event) | std::mem::take(&mut self.is_pending) {
             self.reconcile(now);
         }
-        self.decider.take_effects()
+        take_effects(&mut self.run_context())
     }
 
     /// Applies an event. Returns true if an evaluation is needed.
@@ -133,7 +152,7 @@ impl Engine {
                 | Event::Outcome { .. }
         );
         self.dirty |= !sets_dirty_itself;
-        self.decider.sync_roles();
+        sync_roles(&mut self.decide_context());
         match event {
             Event::Observed { probe, started, observation } => self.on_observation(now, &probe, started, observation),
             Event::PeerVote { vantage, domain, probe, health, seen, first_bad, degraded, cause } => {
@@ -147,33 +166,31 @@ impl Engine {
                 true
             }
             Event::Outcome { call, outcome } => {
-                self.runs.on_outcome(&mut self.decider, now, call, outcome);
+                on_outcome(&mut self.run_context(), now, call, outcome);
                 true
             }
-            Event::Command { by, role, command: crate::Command::LeadWithoutCluster }
-                if self.decider.journal.is_follower() =>
-            {
-                let reply = self.authorize_standalone(now, (&by, role));
-                self.decider.journal.effects.push(Effect::Reply(reply));
+            Event::Command { by, role, command: Command::LeadWithoutCluster } if self.status.is_follower() => {
+                let reply = authorize_standalone(&mut self.run_context(), now, (&by, role));
+                self.effects.push(Effect::Reply(reply));
                 false
             }
             Event::LeadsApart { by } => {
                 self.lead_standalone(now, by);
                 true
             }
-            Event::Command { .. } if self.decider.journal.is_follower() => {
-                let refusal = self.decider.journal.not_leading();
-                self.decider.journal.effects.push(Effect::Reply(Err(refusal)));
+            Event::Command { .. } if self.status.is_follower() => {
+                let refusal = not_leading(&self.settings, &self.status);
+                self.effects.push(Effect::Reply(Err(refusal)));
                 false
             }
             Event::Command { by, role, command } => {
                 let reply = self.handle_command(now, (&by, role), command);
                 self.reconcile(now);
-                self.decider.journal.effects.push(Effect::Reply(reply));
+                self.effects.push(Effect::Reply(reply));
                 false
             }
             Event::Stalled { by } => {
-                self.decider.tilt(now, by);
+                tilt(&mut self.run_context(), now, by);
                 true
             }
             Event::Reload(settings) => {
@@ -182,11 +199,11 @@ impl Engine {
             }
             Event::Refused { by, what } => {
                 let result = "refused: not permitted".to_owned();
-                self.decider.journal.commit(now, Entry::Command { by, command: what, result });
+                self.commit(now, Entry::Command { by, command: what, result });
                 false
             }
             Event::Ending => {
-                self.decider.journal.shutting_down = true;
+                self.status.begin_shutdown();
                 true
             }
             Event::Leads { term } => {
@@ -194,23 +211,23 @@ impl Engine {
                 true
             }
             Event::Follows { leader } => {
-                self.decider.journal.set_leader(leader);
+                self.status.set_leader(leader);
                 false
             }
             Event::Replicated { records, within } => {
-                self.runs.replicate(&mut self.decider, now, &records, within);
+                replicate(&mut self.run_context(), now, &records, within);
                 true
             }
             Event::StoreReached { trouble: error } => {
-                self.decider.journal.on_store_status(now, error);
+                on_store_status(&mut self.run_context(), now, error);
                 false
             }
             Event::JournalReadable { format } => {
-                self.decider.journal.serial_runs_only = format < 2;
+                self.status.set_serial_runs_only(format < 2);
                 true
             }
             Event::StateInDoubt { what } => {
-                self.decider.journal.set_doubt(now, what);
+                self.status.set_doubt(&mut self.effects, now, what);
                 true
             }
         }
@@ -223,26 +240,52 @@ impl Engine {
 
     /// Returns the durable state.
     pub fn ledger(&self) -> &Ledger {
-        &self.decider.journal.ledger
+        self.journal.ledger()
     }
 
     /// Returns the current settings.
     pub fn settings(&self) -> &Settings {
-        self.decider.monitor.settings()
+        &self.settings
     }
 
     pub(crate) fn earliest_wake(&self, now: MonoTime) -> Option<MonoTime> {
-        let monitor_wakeups = self.decider.monitor.wake_times(now).chain(self.leader_visibility.next_wakeup());
-        let scenarios = self.decider.scenarios.iter().filter_map(|state| state.wake);
-        let wakeups = monitor_wakeups.chain(scenarios).chain(self.decider.journal.wakeups()).chain(self.runs.wakeups());
+        let monitor_wakeups = self.monitor.wake_times(now).chain(self.leader_visibility.next_wakeup());
+        let scenarios = self.decider.states().iter().filter_map(|state| state.wake);
+        let wakeups = monitor_wakeups.chain(scenarios).chain(self.notifier.wakeups()).chain(self.runs.wakeups());
         wakeups.filter(|at| *at > now).min()
     }
 
     fn reload(&mut self, settings: Settings) {
-        self.decider.reconfigure(&Arc::new(settings));
+        let old = std::mem::replace(&mut self.settings, Arc::new(settings));
+        self.monitor.reconfigure(Arc::clone(&self.settings));
+        self.notifier.reconfigure(&old, &self.settings);
+        self.decider.reconfigure(Arc::clone(&self.settings), self.journal.ledger());
+        self.runs.reconfigure();
         self.update_approval_requirements();
-        self.runs.drill_clock.invalidate();
-        self.runs.invalidate_budgets();
-        self.decider.journal.notification_schedule = NotificationSchedule::default();
+    }
+}
+
+/// The contexts that lend the engine's parts to the modules that work on them.
+impl Engine {
+    fn inputs(&self) -> Inputs<'_> {
+        let Self { settings, monitor, journal, status, notifier, decider, .. } = self;
+        Inputs { settings, monitor, ledger: journal.ledger(), times: journal.times(), status, notifier, decider }
+    }
+
+    fn decide_context(&mut self) -> DecideContext<'_> {
+        let Self { settings, journal, status, notifier, effects, monitor, decider, .. } = self;
+        DecideContext { settings, journal, status, notifier, effects, monitor, decider }
+    }
+
+    fn run_context(&mut self) -> RunContext<'_> {
+        let Self { settings, journal, status, notifier, effects, monitor, decider, runs, .. } = self;
+        RunContext { settings, journal, status, notifier, effects, monitor, decider, runs }
+    }
+}
+
+impl Emitter for Engine {
+    fn notify_context(&mut self) -> NotifyContext<'_> {
+        let Self { settings, journal, status, notifier, effects, .. } = self;
+        NotifyContext { settings, journal, status, notifier, effects }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::HashSet;
 
-use crate::decide::decider::Decider;
 use crate::detect::detector::Change;
 use crate::detect::voting::quorum::PeerVote;
 use crate::detect::window::Sample;
@@ -11,6 +10,10 @@ use crate::event::{Effect, ReceivedVote};
 use crate::model::{
     FailureDomain, Health, HumanDuration, Importance, MonoTime, NoticeKind, Now, Observation, ProbeName, VantageId,
 };
+use crate::notify::context::Emitter;
+use crate::run::context::RunContext;
+use crate::run::guards::precheck::record_precheck_result;
+use crate::run::pace::set_pace;
 
 impl Engine {
     pub(crate) fn on_observation(
@@ -21,39 +24,39 @@ impl Engine {
         observation: Observation,
     ) -> bool {
         // Ignore a result from a probe that a reload removed.
-        let Some(index) = self.decider.monitor.index_of(probe) else { return false };
-        let Some(observation) = self.decider.monitor.admit(index, started, observation) else { return false };
+        let Some(index) = self.monitor.index_of(probe) else { return false };
+        let Some(observation) = self.monitor.admit(index, started, observation) else { return false };
         let sample = Sample::from_observation(&observation);
         let changed = self.apply_observation(index, started, observation);
-        self.decider.monitor.mark_replayed(index, now.mono);
+        self.monitor.mark_replayed(index, now.mono);
         self.feed_windows(now, index, started, sample) || changed
     }
 
     /// Applies one observation to a probe's detector.
     pub(crate) fn apply_observation(&mut self, index: usize, started: MonoTime, observation: Observation) -> bool {
         let health = observation.health();
-        let was_in_doubt = self.decider.monitor.detector_at(index).in_doubt();
-        let change = self.decider.monitor.observe(index, started, observation);
+        let was_in_doubt = self.monitor.detector_at(index).in_doubt();
+        let change = self.monitor.observe(index, started, observation);
         if change == Change::Late {
             return false;
         }
-        let is_in_doubt = self.decider.monitor.detector_at(index).in_doubt();
+        let is_in_doubt = self.monitor.detector_at(index).in_doubt();
         if is_in_doubt != was_in_doubt {
-            self.runs.set_pace(&mut self.decider, index);
-            let probe = &self.decider.monitor.settings().probes[index].name;
-            if is_in_doubt && health == Health::Down && !self.decider.monitor.settings().anchors.contains(probe) {
+            set_pace(&mut self.run_context(), index);
+            let probe = &self.settings.probes[index].name;
+            if is_in_doubt && health == Health::Down && !self.settings.anchors.contains(probe) {
                 // This daemon may be isolated. Fresh anchor results must arrive before the verdict.
-                let anchors = self.decider.monitor.settings().anchors.iter().cloned().map(Effect::ProbeNow);
-                self.decider.journal.effects.extend(anchors);
+                let anchors = self.settings.anchors.iter().cloned().map(Effect::ProbeNow);
+                self.effects.extend(anchors);
             }
         }
-        self.runs.record_precheck_result(&mut self.decider, index, started, health);
+        record_precheck_result(&mut self.run_context(), index, started, health);
         self.dirty |= change == Change::Changed;
         change == Change::Changed || self.needs_every_observation
     }
 
     pub(crate) fn on_peer_vote(&mut self, probe: &ProbeName, vote: PeerVote) -> bool {
-        let change = self.decider.monitor.record_peer_vote(probe, vote);
+        let change = self.monitor.record_peer_vote(probe, vote);
         self.dirty |= change == Change::Changed;
         change == Change::Changed || (change == Change::Same && self.needs_every_observation)
     }
@@ -67,21 +70,21 @@ impl Engine {
         domain: &FailureDomain,
         votes: Vec<ReceivedVote>,
     ) -> bool {
-        let changed = self.decider.monitor.record_ballot(now.mono, &vantage, domain, votes);
+        let changed = self.monitor.record_ballot(now.mono, &vantage, domain, votes);
         self.dirty |= changed;
         changed || self.needs_every_observation
     }
 
     /// Feeds a probe's sample to the windows that include it. Returns true if an evaluation is needed.
     pub(crate) fn feed_windows(&mut self, now: Now, index: usize, started: MonoTime, sample: Option<Sample>) -> bool {
-        if self.decider.monitor.is_anchor(index) {
-            self.decider.monitor.resolve_deferred_failures(now);
+        if self.monitor.is_anchor(index) {
+            self.monitor.resolve_deferred_failures(now);
         }
         let mut changed = false;
-        for feed in 0..self.decider.monitor.windows_of(index).len() {
-            let window_index = self.decider.monitor.windows_of(index)[feed];
-            if self.decider.monitor.feed_window(window_index, started, sample)
-                && let Some(observation) = self.decider.monitor.evaluate_window(now, window_index)
+        for feed in 0..self.monitor.windows_of(index).len() {
+            let window_index = self.monitor.windows_of(index)[feed];
+            if self.monitor.feed_window(window_index, started, sample)
+                && let Some(observation) = self.monitor.evaluate_window(now, window_index)
             {
                 changed |= self.apply_observation(window_index, started, observation);
             }
@@ -90,27 +93,25 @@ impl Engine {
     }
 }
 
-impl Decider {
-    pub(crate) fn tilt(&mut self, now: Now, jump: std::time::Duration) {
-        self.monitor.tilt(now.mono);
-        let jump = HumanDuration(jump);
-        self.journal.notify(
-            now,
-            NoticeKind::Daemon,
-            Importance::Info,
-            None,
-            format!("tilt: the loop or the clock jumped by {jump}; votes were dropped"),
-        );
-    }
+pub(crate) fn tilt(cx: &mut RunContext<'_>, now: Now, jump: std::time::Duration) {
+    cx.monitor.tilt(now.mono);
+    let jump = HumanDuration(jump);
+    cx.notify(
+        now,
+        NoticeKind::Daemon,
+        Importance::Info,
+        None,
+        format!("tilt: the loop or the clock jumped by {jump}; votes were dropped"),
+    );
+}
 
-    /// Drains the effect queue.
-    pub(crate) fn take_effects(&mut self) -> Vec<Effect> {
-        let mut effects = std::mem::take(&mut self.journal.effects);
-        if effects.len() > 1 {
-            // Runs that start together request the same anchors.
-            let mut requested = HashSet::new();
-            effects.retain(|effect| !matches!(effect, Effect::ProbeNow(probe) if !requested.insert(probe.clone())));
-        }
-        self.monitor.redirect_window_effects(effects)
+/// Drains the effect queue.
+pub(crate) fn take_effects(cx: &mut RunContext<'_>) -> Vec<Effect> {
+    let mut effects = cx.effects.take();
+    if effects.len() > 1 {
+        // Runs that start together request the same anchors.
+        let mut requested = HashSet::new();
+        effects.retain(|effect| !matches!(effect, Effect::ProbeNow(probe) if !requested.insert(probe.clone())));
     }
+    cx.monitor.redirect_window_effects(effects)
 }

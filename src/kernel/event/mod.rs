@@ -1,5 +1,6 @@
 //! The engine's inputs (events and commands) and outputs (effects).
 
+pub(crate) mod buffer;
 pub mod permissions;
 
 use std::time::Duration;

@@ -1,6 +1,7 @@
 //! Step durations measured in runs and drills, and the values derived from them: plan duration, probability of meeting
 //! the RTO, and decision deadline.
 
+use std::fmt::Debug;
 use std::time::Duration;
 
 use schemars::JsonSchema;

@@ -4,6 +4,7 @@
 //! when a run leaves the window or stops counting.
 
 use std::collections::BTreeSet;
+use std::fmt::Debug;
 use std::time::Duration;
 
 use crate::journal::state::ledger::Ledger;

@@ -1,10 +1,10 @@
 //! The state that journal records replay to, and the rules for who may append the next record.
 
 pub mod cluster;
-pub(crate) mod drills;
 pub mod evidence;
 pub(crate) mod failover_window;
 pub mod notifications;
+pub(crate) mod queries;
 pub mod state;
 pub(crate) mod times;
 pub(crate) mod writer;

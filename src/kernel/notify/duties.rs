@@ -5,125 +5,97 @@
 
 use std::time::Duration;
 
-use crate::event::permissions::Authorized;
-use crate::event::{Answer, Refusal};
 use crate::journal::notifications::state::DutyLedger;
 use crate::journal::state::incident::Incident;
-use crate::journal::writer::Journal;
+use crate::journal::state::ledger::Ledger;
 use crate::model::time_format::format_dated;
-use crate::model::{DutyFrom, DutyName, Entry, Importance, IncidentId, MonoTime, NoticeKind, Now, Severity, WallTime};
+use crate::model::{DutyFrom, Entry, Importance, IncidentId, MonoTime, NoticeKind, Now, Severity, WallTime};
+use crate::notify::context::{Emitter, NotifyContext};
+use crate::notify::escalation::notify_receivers;
+use crate::notify::receivers::incident_receivers;
 use crate::report::view::DutyView;
 
 /// Interval between reminders of an overdue duty.
 const OVERDUE_REMINDER_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
-impl Journal {
-    /// Assigns the duties of a severity to a newly opened incident.
-    pub(crate) fn assign_duties(&mut self, now: Now, severity: &Severity, id: &IncidentId) {
-        let duties = self.settings.severity(severity).map(|severity| severity.duties.clone());
-        if let Some(duties) = duties.filter(|duties| !duties.is_empty()) {
-            self.commit(now, Entry::DutiesTaken { incident: id.clone(), duties });
-        }
+/// Assigns the duties of a severity to a newly opened incident.
+pub(crate) fn assign_duties(cx: &mut NotifyContext<'_>, now: Now, severity: &Severity, id: &IncidentId) {
+    let duties = cx.settings.severity(severity).map(|severity| severity.duties.clone());
+    if let Some(duties) = duties.filter(|duties| !duties.is_empty()) {
+        cx.commit(now, Entry::DutiesTaken { incident: id.clone(), duties });
     }
+}
 
-    /// Returns the incidents with open duties.
-    fn incidents_with_open_duties(&self) -> impl Iterator<Item = &Incident> {
-        self.ledger.index.incidents_with_duties().map(|id| &self.ledger.incidents[id])
-    }
+/// Returns the incidents with open duties.
+fn incidents_with_open_duties<'a>(ledger: &'a Ledger) -> impl Iterator<Item = &'a Incident> {
+    ledger.index.incidents_with_duties().map(|id| &ledger.incidents[id])
+}
 
-    /// Returns all open duties, earliest due first.
-    pub(crate) fn duties(&self) -> Vec<DutyView> {
-        let open_duties = |incident: &Incident| {
-            let open = incident.told.duties.iter().filter(|tracked| tracked.done.is_none());
-            let view = |tracked: &DutyLedger| DutyView {
-                incident: incident.id.clone(),
-                duty: tracked.duty.name.clone(),
-                message: tracked.duty.message.clone(),
-                due: tracked.due(incident.opened, incident.closed),
-            };
-            open.map(view).collect::<Vec<_>>()
+/// Returns all open duties, earliest due first.
+pub(crate) fn open_duties(ledger: &Ledger) -> Vec<DutyView> {
+    let open_duties = |incident: &Incident| {
+        let open = incident.told.duties.iter().filter(|tracked| tracked.done.is_none());
+        let view = |tracked: &DutyLedger| DutyView {
+            incident: incident.id.clone(),
+            duty: tracked.duty.name.clone(),
+            message: tracked.duty.message.clone(),
+            due: tracked.due(incident.opened, incident.closed),
         };
-        let mut duties: Vec<DutyView> = self.incidents_with_open_duties().flat_map(open_duties).collect();
-        duties.sort_by_key(|duty| (duty.due.is_none(), duty.due));
-        duties
-    }
+        open.map(view).collect::<Vec<_>>()
+    };
+    let mut duties: Vec<DutyView> = incidents_with_open_duties(ledger).flat_map(open_duties).collect();
+    duties.sort_by_key(|duty| (duty.due.is_none(), duty.due));
+    duties
+}
 
-    /// Sends the duty reminders that are due.
-    pub(crate) fn remind_of_duties(&mut self, now: Now) {
-        let mut due = Vec::new();
-        for incident in self.incidents_with_open_duties() {
-            for tracked in incident.told.duties.iter().filter(|tracked| tracked.done.is_none()) {
-                let Some(at) = tracked.due(incident.opened, incident.closed) else { continue };
-                let (last, _) = reminder_times(tracked, period_start(tracked, incident), at, now.wall);
-                if last.is_some_and(|last| tracked.reminded.is_none_or(|reminded| reminded < last)) {
-                    due.push((incident.clone(), tracked.duty.clone(), at));
-                }
+/// Sends the duty reminders that are due.
+pub(crate) fn remind_of_duties(cx: &mut NotifyContext<'_>, now: Now) {
+    let mut due = Vec::new();
+    for incident in incidents_with_open_duties(cx.journal.ledger()) {
+        for tracked in incident.told.duties.iter().filter(|tracked| tracked.done.is_none()) {
+            let Some(at) = tracked.due(incident.opened, incident.closed) else { continue };
+            let (last, _) = reminder_times(tracked, period_start(tracked, incident), at, now.wall);
+            if last.is_some_and(|last| tracked.reminded.is_none_or(|reminded| reminded < last)) {
+                due.push((incident.clone(), tracked.duty.clone(), at));
             }
         }
-        for (incident, duty, at) in due {
-            let id = incident.id.clone();
-            if !self.commit(now, Entry::DutyReminded { incident: id.clone(), duty: duty.name.clone() }) {
-                return;
-            }
-            let overdue = at <= now.wall;
-            let due_text = if overdue {
-                format!("OVERDUE since {at}", at = format_dated(at))
-            } else {
-                format!("due {at}", at = format_dated(at))
-            };
-            let subject = format!(
-                "{} {}: duty {} is open, {due_text}: {} (failoverd follow-up done {id} {})",
-                incident.severity, incident.scenario, duty.name, duty.message, duty.name
-            );
-            // A reminder is informational while there is time left, and pages once the duty is nearly due.
-            let importance = if overdue || is_nearly_due(at, now.wall, duty.remind_before.get()) {
-                Importance::Page
-            } else {
-                Importance::Info
-            };
-            let routes = self.incident_receivers(&incident);
-            self.notify_receivers(now, NoticeKind::DutyOpen, importance, &id, routes, subject);
+    }
+    for (incident, duty, at) in due {
+        let id = incident.id.clone();
+        if !cx.commit(now, Entry::DutyReminded { incident: id.clone(), duty: duty.name.clone() }) {
+            return;
         }
-    }
-
-    /// Returns the time of the next duty reminder.
-    pub(crate) fn next_duty_reminder(&self, now: Now) -> Option<MonoTime> {
-        let next = self.incidents_with_open_duties().flat_map(|incident| {
-            let open = incident.told.duties.iter().filter(|tracked| tracked.done.is_none());
-            open.filter_map(|tracked| {
-                let at = tracked.due(incident.opened, incident.closed)?;
-                reminder_times(tracked, period_start(tracked, incident), at, now.wall).1
-            })
-        });
-        next.min().map(|at| now.mono + at.since(now.wall))
-    }
-
-    /// Marks a duty as done.
-    pub(crate) fn complete_duty(
-        &mut self,
-        now: Now,
-        by: Authorized<'_>,
-        id: &IncidentId,
-        name: &DutyName,
-        note: Option<String>,
-    ) -> Result<Answer, Refusal> {
-        let refuse = |code: &str, message: String| Refusal { code: code.to_owned(), message };
-        let incident = self.ledger.incidents.get(id);
-        let incident = incident.ok_or_else(|| refuse("not_found", format!("there is no incident {id}")))?;
-        let tracked = incident.told.duties.iter().find(|tracked| tracked.duty.name == *name);
-        let Some(tracked) = tracked else {
-            let names: Vec<&str> = incident.told.duties.iter().map(|tracked| tracked.duty.name.as_str()).collect();
-            let available = if names.is_empty() { "no duties".to_owned() } else { names.join(", ") };
-            return Err(refuse("not_found", format!("{id} has no duty {name}; it has: {available}")));
+        let overdue = at <= now.wall;
+        let due_text = if overdue {
+            format!("OVERDUE since {at}", at = format_dated(at))
+        } else {
+            format!("due {at}", at = format_dated(at))
         };
-        if let Some((at, operator)) = &tracked.done {
-            return Err(refuse("not_now", format!("duty {name} of {id} was done at {at} by {operator}")));
-        }
-        crate::model::text::validate_note(note.as_deref()).map_err(|reason| refuse("bad_note", reason))?;
-        let done = Entry::DutyDone { incident: id.clone(), duty: name.clone(), by: by.to_string(), note };
-        self.commit(now, done);
-        Ok(Answer { text: format!("duty {name} of {id} is done"), run: None })
+        let subject = format!(
+            "{} {}: duty {} is open, {due_text}: {} (failoverd follow-up done {id} {})",
+            incident.severity, incident.scenario, duty.name, duty.message, duty.name
+        );
+        // A reminder is informational while there is time left, and pages once the duty is nearly due.
+        let importance = if overdue || is_nearly_due(at, now.wall, duty.remind_before.get()) {
+            Importance::Page
+        } else {
+            Importance::Info
+        };
+        let routes = incident_receivers(cx.settings, &incident);
+        notify_receivers(cx, now, NoticeKind::DutyOpen, importance, &id, routes, subject);
     }
+}
+
+/// Returns the time of the next duty reminder.
+pub(crate) fn next_duty_reminder(ledger: &Ledger, now: Now) -> Option<MonoTime> {
+    let next = incidents_with_open_duties(ledger).flat_map(|incident| {
+        let open = incident.told.duties.iter().filter(|tracked| tracked.done.is_none());
+        open.filter_map(|tracked| {
+            let at = tracked.due(incident.opened, incident.closed)?;
+            reminder_times(tracked, period_start(tracked, incident), at, now.wall).1
+        })
+    });
+    next.min().map(|at| now.mono + at.since(now.wall))
 }
 
 fn period_start(tracked: &DutyLedger, incident: &Incident) -> WallTime {

@@ -1,10 +1,13 @@
-//! Operator-facing logic: commands, notifications, escalation, tasks and status summaries.
+//! Notifications: notices, escalation, public status updates, and reminders of tasks and duties.
 
-pub(crate) mod command_line;
-pub(crate) mod declared;
+pub(crate) mod context;
+pub(crate) mod due;
 pub(crate) mod duties;
 pub(crate) mod escalation;
+pub(crate) mod inputs;
 pub(crate) mod notices;
+pub(crate) mod notifier;
 pub(crate) mod public_status;
+pub(crate) mod receivers;
 pub(crate) mod situation;
 pub(crate) mod tasks;

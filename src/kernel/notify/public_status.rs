@@ -4,12 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::journal::queries::incident_age;
 use crate::journal::state::incident::Incident;
-use crate::journal::writer::Journal;
+use crate::journal::state::ledger::Ledger;
 use crate::model::{
     Decision, Entry, HoldReason, HumanDuration, Importance, IncidentId, MonoTime, NoticeKind, Now, ScenarioName,
-    ServiceName, Situation, Stage, WallTime,
+    ServiceName, Settings, Situation, Stage, WallTime,
 };
+use crate::notify::context::{Emitter, NotifyContext};
+use crate::notify::inputs::NotifyInputs;
+use crate::notify::notices::build_notice;
+use crate::notify::receivers::severity_settings;
 
 /// Time after recovery until an outage is resolved, unless its severity sets an update interval, which is then used.
 const SETTLED_AFTER: Duration = Duration::from_secs(30 * 60);
@@ -35,196 +40,208 @@ struct PendingUpdate {
     stage: Stage,
 }
 
-impl Journal {
-    /// Publishes the updates that are due.
-    pub(crate) fn publish_due_updates(&mut self, now: Now, flapping: &BTreeSet<ScenarioName>) {
-        for PendingUpdate { representative, outage, stage, .. } in
-            self.pending_updates(now, flapping).filter(|next| next.due_in.is_zero())
-        {
-            let (after, published) = (self.ledger.incidents[&representative].told.updated, Some(stage));
-            let entry = Entry::StatusUpdated {
-                incident: representative.clone(),
-                after,
-                late: HumanDuration::ZERO,
-                missed: 0,
-                told: published,
-            };
-            if !self.commit(now, entry) {
-                return;
-            }
-            self.publish_update(now, &representative, &outage, notice_kind(stage), stage);
+/// Publishes the updates that are due.
+pub(crate) fn publish_due_updates(cx: &mut NotifyContext<'_>, now: Now, flapping: &BTreeSet<ScenarioName>) {
+    for PendingUpdate { representative, outage, stage, .. } in
+        pending_updates(cx.inputs(), now, flapping).filter(|next| next.due_in.is_zero())
+    {
+        let (after, published) = (cx.journal.ledger().incidents[&representative].told.updated, Some(stage));
+        let entry = Entry::StatusUpdated {
+            incident: representative.clone(),
+            after,
+            late: HumanDuration::ZERO,
+            missed: 0,
+            told: published,
+        };
+        if !cx.commit(now, entry) {
+            return;
         }
+        publish_update(cx, now, &representative, &outage, notice_kind(stage), stage);
     }
+}
 
-    /// Returns the time of the next public update.
-    pub(crate) fn next_public_update(&self, now: Now, flapping: &BTreeSet<ScenarioName>) -> Option<MonoTime> {
-        self.pending_updates(now, flapping).map(|next| now.mono + next.due_in).min()
+/// Returns the time of the next public update.
+pub(crate) fn next_public_update(
+    inputs: NotifyInputs<'_>,
+    now: Now,
+    flapping: &BTreeSet<ScenarioName>,
+) -> Option<MonoTime> {
+    pending_updates(inputs, now, flapping).map(|next| now.mono + next.due_in).min()
+}
+
+/// Repeats the current stage, at the update cadence of the incident that represents the outage.
+pub(crate) fn update_public(cx: &mut NotifyContext<'_>, now: Now, incident: &IncidentId) {
+    let Some(outage) = public_outage(cx.settings, cx.journal.ledger(), incident) else { return };
+    let ongoing = outage.last_update.filter(|(_, stage)| *stage != Stage::Resolved);
+    let is_representative = outage.open.first().is_some_and(|first| first.id == *incident);
+    if let Some((_, stage)) = ongoing.filter(|_| is_representative) {
+        let id = outage.id.clone();
+        publish_update(cx, now, incident, &id, NoticeKind::StatusUpdate, stage);
     }
+}
 
-    /// Repeats the current stage, at the update cadence of the incident that represents the outage.
-    pub(crate) fn update_public(&mut self, now: Now, incident: &IncidentId) {
-        let Some(outage) = self.public_outage(incident) else { return };
-        let ongoing = outage.last_update.filter(|(_, stage)| *stage != Stage::Resolved);
-        let is_representative = outage.open.first().is_some_and(|first| first.id == *incident);
-        if let Some((_, stage)) = ongoing.filter(|_| is_representative) {
-            let id = outage.id.clone();
-            self.publish_update(now, incident, &id, NoticeKind::StatusUpdate, stage);
+/// Resolves the outage of a closed incident if none of its incidents is still open. Publishes nothing if the outage
+/// was never announced.
+pub(crate) fn close_public(cx: &mut NotifyContext<'_>, now: Now, incident: &IncidentId) {
+    let Some(outage) = public_outage(cx.settings, cx.journal.ledger(), incident) else { return };
+    let ongoing = outage.last_update.is_some_and(|(_, stage)| stage != Stage::Resolved);
+    if ongoing && outage.open.is_empty() {
+        let id = outage.id.clone();
+        publish_update(cx, now, incident, &id, NoticeKind::IncidentClosed, Stage::Resolved);
+    }
+}
+
+fn pending_updates(
+    inputs: NotifyInputs<'_>,
+    now: Now,
+    flapping: &BTreeSet<ScenarioName>,
+) -> std::vec::IntoIter<PendingUpdate> {
+    let mut outages: BTreeMap<&IncidentId, Vec<&Incident>> = BTreeMap::new();
+    let candidates = inputs.ledger.open_incidents().filter(|_| !inputs.settings.public_routes.is_empty());
+    for incident in candidates.filter(|incident| is_public(inputs.settings, incident)) {
+        outages.entry(incident.outage_id()).or_default().push(incident);
+    }
+    let outages = outages.into_values().filter_map(|open| {
+        // The newest incident shows whether a new outage has started since the last resolution.
+        let newest = open.iter().copied().max_by_key(|incident| &incident.id)?;
+        Some(build_outage(inputs.ledger, newest, open))
+    });
+    outages.filter_map(|outage| pending_update(inputs, now, &outage, flapping)).collect::<Vec<_>>().into_iter()
+}
+
+fn pending_update(
+    inputs: NotifyInputs<'_>,
+    now: Now,
+    outage: &Outage<'_>,
+    flapping: &BTreeSet<ScenarioName>,
+) -> Option<PendingUpdate> {
+    let representative = *outage.open.first()?;
+    let stage = outage_stage(inputs.settings, inputs.ledger, outage);
+    let next = |due_in, stage| PendingUpdate {
+        due_in,
+        representative: representative.id.clone(),
+        outage: outage.id.clone(),
+        stage,
+    };
+    let Some((at, last_stage)) = outage.last_update else {
+        let steady = outage.open.iter().filter(|incident| !flapping.contains(&incident.scenario));
+        return steady
+            .map(|incident| time_until_confirmed(inputs, now, incident))
+            .min()
+            .map(|due_in| next(due_in, stage));
+    };
+    match last_stage {
+        Stage::Resolved => None,
+        Stage::Monitoring if stage == Stage::Monitoring => {
+            let every = severity_settings(inputs.settings, representative).and_then(|severity| severity.update_every);
+            let settled = every.map(HumanDuration::get).filter(|every| !every.is_zero()).unwrap_or(SETTLED_AFTER);
+            Some(next(settled.saturating_sub(now.wall.since(at)), Stage::Resolved))
         }
+        // After a recovery, only incidents that opened later are announced.
+        Stage::Monitoring if outage.open.iter().all(|incident| incident.opened <= at) => None,
+        _ => (stage != last_stage).then(|| next(Duration::ZERO, stage)),
     }
+}
 
-    /// Resolves the outage of a closed incident if none of its incidents is still open. Publishes nothing if the outage
-    /// was never announced.
-    pub(crate) fn close_public(&mut self, now: Now, incident: &IncidentId) {
-        let Some(outage) = self.public_outage(incident) else { return };
-        let ongoing = outage.last_update.is_some_and(|(_, stage)| stage != Stage::Resolved);
-        if ongoing && outage.open.is_empty() {
-            let id = outage.id.clone();
-            self.publish_update(now, incident, &id, NoticeKind::IncidentClosed, Stage::Resolved);
+/// True if the incident is announced to customers. Failures in a region that the service has left, and private
+/// incidents, are not.
+fn is_public(settings: &Settings, incident: &Incident) -> bool {
+    let is_private = incident.declared.as_ref().is_some_and(|declared| !declared.public);
+    let is_covered = matches!(incident.decision, Some(Decision::Hold(HoldReason::ExplainedBy { .. })));
+    let receivers = severity_settings(settings, incident).and_then(|severity| severity.routes.as_ref());
+    let reaches =
+        receivers.is_none_or(|receivers| receivers.iter().any(|route| settings.public_routes.contains(route)));
+    incident.left_by.is_none() && !is_private && !is_covered && reaches
+}
+
+/// Returns the time until an incident counts as a confirmed outage. It is zero once a run acts on it, or if an
+/// operator declared it.
+fn time_until_confirmed(inputs: NotifyInputs<'_>, now: Now, incident: &Incident) -> Duration {
+    let is_acted_upon = inputs.ledger.runs_of(&incident.id).any(|run| run.counts());
+    match inputs.settings.scenario(&incident.scenario) {
+        Some(scenario) if !is_acted_upon => {
+            scenario.confirm_for.get().saturating_sub(incident_age(inputs.times, now, incident))
         }
+        _ => Duration::ZERO,
     }
+}
 
-    fn pending_updates(&self, now: Now, flapping: &BTreeSet<ScenarioName>) -> std::vec::IntoIter<PendingUpdate> {
-        let mut outages: BTreeMap<&IncidentId, Vec<&Incident>> = BTreeMap::new();
-        let candidates = self.ledger.open_incidents().filter(|_| !self.settings.public_routes.is_empty());
-        for incident in candidates.filter(|incident| self.is_public(incident)) {
-            outages.entry(incident.outage_id()).or_default().push(incident);
+/// Returns the stage of the least recovered service. A service has recovered once one of its runs restored it,
+/// whatever the state of the region that it left.
+fn outage_stage(settings: &Settings, ledger: &Ledger, outage: &Outage<'_>) -> Stage {
+    let mut services: BTreeMap<Option<&ServiceName>, Stage> = BTreeMap::new();
+    for incident in &outage.open {
+        // The side that the service moved to is down.
+        if settings.scenario(&incident.scenario).is_some_and(|scenario| scenario.watches_after.is_some()) {
+            return Stage::Investigating;
         }
-        let outages = outages.into_values().filter_map(|open| {
-            // The newest incident shows whether a new outage has started since the last resolution.
-            let newest = open.iter().copied().max_by_key(|incident| &incident.id)?;
-            Some(self.build_outage(newest, open))
-        });
-        outages.filter_map(|outage| self.pending_update(now, &outage, flapping)).collect::<Vec<_>>().into_iter()
+        let run = incident.run.as_ref().and_then(|run| ledger.runs.get(run));
+        let stage = super::situation::stage(incident, run);
+        let furthest = services.entry(incident.service(run)).or_insert(stage);
+        *furthest = stage.max(*furthest);
     }
+    services.into_values().min().unwrap_or(Stage::Investigating)
+}
 
-    fn pending_update(
-        &self,
-        now: Now,
-        outage: &Outage<'_>,
-        flapping: &BTreeSet<ScenarioName>,
-    ) -> Option<PendingUpdate> {
-        let representative = *outage.open.first()?;
-        let stage = self.outage_stage(outage);
-        let next = |due_in, stage| PendingUpdate {
-            due_in,
-            representative: representative.id.clone(),
-            outage: outage.id.clone(),
+/// Returns the outage that an incident belongs to.
+fn public_outage<'a>(settings: &'a Settings, ledger: &'a Ledger, incident: &IncidentId) -> Option<Outage<'a>> {
+    if settings.public_routes.is_empty() {
+        return None;
+    }
+    let incident = ledger.incidents.get(incident).filter(|incident| is_public(settings, incident))?;
+    let is_same = |other: &&Incident| other.outage_id() == incident.outage_id() && is_public(settings, other);
+    Some(build_outage(ledger, incident, ledger.open_incidents().filter(is_same).collect()))
+}
+
+/// Builds the outage of `incident` from its open incidents. Incidents that opened after a published resolution form
+/// a new outage.
+fn build_outage<'a>(ledger: &'a Ledger, incident: &'a Incident, mut open: Vec<&'a Incident>) -> Outage<'a> {
+    let first = ledger.incidents.get(incident.outage_id()).unwrap_or(incident);
+    open.sort_unstable_by_key(|incident| &incident.id);
+    let published = |member: &&Incident| member.told.public;
+    let members = || open.iter().copied().chain([first, incident]);
+    let resolved_at =
+        members().filter_map(|member| published(&member)).filter(|(_, stage)| *stage == Stage::Resolved).max();
+    let Some((resolved_at, _)) = resolved_at.filter(|(resolved_at, _)| incident.opened > *resolved_at) else {
+        let last_update = members().filter_map(|member| published(&member)).max();
+        return Outage { open, id: &first.id, last_update };
+    };
+    open.retain(|member| member.opened > resolved_at);
+    let last_update = open.iter().copied().chain([incident]).filter_map(|member| published(&member)).max();
+    let id = open.iter().copied().chain([incident]).map(|member| &member.id).min().unwrap_or(&incident.id);
+    Outage { open, id, last_update }
+}
+
+fn publish_update(
+    cx: &mut NotifyContext<'_>,
+    now: Now,
+    incident: &IncidentId,
+    outage: &IncidentId,
+    kind: NoticeKind,
+    stage: Stage,
+) {
+    let Some(current) = cx.journal.ledger().incidents.get(incident).cloned() else { return };
+    let subject = format!("{} {}: customers are told: {}", current.severity, current.scenario, stage.name());
+    // An outage that is still ongoing pages according to its severity.
+    let importance = if stage < Stage::Monitoring { Importance::Page } else { Importance::Info };
+    let mut notice = build_notice(cx.inputs(), now, kind, importance, Some(&current), subject);
+    let run = current.run.as_ref().and_then(|run| cx.journal.ledger().runs.get(run));
+    let recovered_at = current.recovered_at(run).filter(|_| stage >= Stage::Monitoring);
+    if let Some(situation) = notice.situation.take() {
+        let outage = Some(outage.clone());
+        let next_update = situation.next_update.filter(|_| stage != Stage::Resolved);
+        let public_situation = Situation {
             stage,
+            outage,
+            next_update,
+            back: recovered_at,
+            is_internal: false,
+            is_for_public: true,
+            ..*situation
         };
-        let Some((at, last_stage)) = outage.last_update else {
-            let steady = outage.open.iter().filter(|incident| !flapping.contains(&incident.scenario));
-            return steady
-                .map(|incident| self.time_until_confirmed(now, incident))
-                .min()
-                .map(|due_in| next(due_in, stage));
-        };
-        match last_stage {
-            Stage::Resolved => None,
-            Stage::Monitoring if stage == Stage::Monitoring => {
-                let every = self.severity_settings(representative).and_then(|severity| severity.update_every);
-                let settled = every.map(HumanDuration::get).filter(|every| !every.is_zero()).unwrap_or(SETTLED_AFTER);
-                Some(next(settled.saturating_sub(now.wall.since(at)), Stage::Resolved))
-            }
-            // After a recovery, only incidents that opened later are announced.
-            Stage::Monitoring if outage.open.iter().all(|incident| incident.opened <= at) => None,
-            _ => (stage != last_stage).then(|| next(Duration::ZERO, stage)),
-        }
+        notice.situation = Some(Box::new(public_situation));
     }
-
-    /// True if the incident is announced to customers. Failures in a region that the service has left, and private
-    /// incidents, are not.
-    fn is_public(&self, incident: &Incident) -> bool {
-        let is_private = incident.declared.as_ref().is_some_and(|declared| !declared.public);
-        let is_covered = matches!(incident.decision, Some(Decision::Hold(HoldReason::ExplainedBy { .. })));
-        let receivers = self.severity_settings(incident).and_then(|severity| severity.routes.as_ref());
-        let reaches =
-            receivers.is_none_or(|receivers| receivers.iter().any(|route| self.settings.public_routes.contains(route)));
-        incident.left_by.is_none() && !is_private && !is_covered && reaches
-    }
-
-    /// Returns the time until an incident counts as a confirmed outage. It is zero once a run acts on it, or if an
-    /// operator declared it.
-    fn time_until_confirmed(&self, now: Now, incident: &Incident) -> Duration {
-        let is_acted_upon = self.ledger.runs_of(&incident.id).any(|run| run.counts());
-        match self.settings.scenario(&incident.scenario) {
-            Some(scenario) if !is_acted_upon => {
-                scenario.confirm_for.get().saturating_sub(self.incident_age(now, incident))
-            }
-            _ => Duration::ZERO,
-        }
-    }
-
-    /// Returns the stage of the least recovered service. A service has recovered once one of its runs restored it,
-    /// whatever the state of the region that it left.
-    fn outage_stage(&self, outage: &Outage<'_>) -> Stage {
-        let mut services: BTreeMap<Option<&ServiceName>, Stage> = BTreeMap::new();
-        for incident in &outage.open {
-            // The side that the service moved to is down.
-            if self.settings.scenario(&incident.scenario).is_some_and(|scenario| scenario.watches_after.is_some()) {
-                return Stage::Investigating;
-            }
-            let run = incident.run.as_ref().and_then(|run| self.ledger.runs.get(run));
-            let stage = super::situation::stage(incident, run);
-            let furthest = services.entry(incident.service(run)).or_insert(stage);
-            *furthest = stage.max(*furthest);
-        }
-        services.into_values().min().unwrap_or(Stage::Investigating)
-    }
-
-    /// Returns the outage that an incident belongs to.
-    fn public_outage(&self, incident: &IncidentId) -> Option<Outage<'_>> {
-        if self.settings.public_routes.is_empty() {
-            return None;
-        }
-        let incident = self.ledger.incidents.get(incident).filter(|incident| self.is_public(incident))?;
-        let is_same = |other: &&Incident| other.outage_id() == incident.outage_id() && self.is_public(other);
-        Some(self.build_outage(incident, self.ledger.open_incidents().filter(is_same).collect()))
-    }
-
-    /// Builds the outage of `incident` from its open incidents. Incidents that opened after a published resolution form
-    /// a new outage.
-    fn build_outage<'a>(&'a self, incident: &'a Incident, mut open: Vec<&'a Incident>) -> Outage<'a> {
-        let first = self.ledger.incidents.get(incident.outage_id()).unwrap_or(incident);
-        open.sort_unstable_by_key(|incident| &incident.id);
-        let published = |member: &&Incident| member.told.public;
-        let members = || open.iter().copied().chain([first, incident]);
-        let resolved_at =
-            members().filter_map(|member| published(&member)).filter(|(_, stage)| *stage == Stage::Resolved).max();
-        let Some((resolved_at, _)) = resolved_at.filter(|(resolved_at, _)| incident.opened > *resolved_at) else {
-            let last_update = members().filter_map(|member| published(&member)).max();
-            return Outage { open, id: &first.id, last_update };
-        };
-        open.retain(|member| member.opened > resolved_at);
-        let last_update = open.iter().copied().chain([incident]).filter_map(|member| published(&member)).max();
-        let id = open.iter().copied().chain([incident]).map(|member| &member.id).min().unwrap_or(&incident.id);
-        Outage { open, id, last_update }
-    }
-
-    fn publish_update(&mut self, now: Now, incident: &IncidentId, outage: &IncidentId, kind: NoticeKind, stage: Stage) {
-        let Some(current) = self.ledger.incidents.get(incident).cloned() else { return };
-        let subject = format!("{} {}: customers are told: {}", current.severity, current.scenario, stage.name());
-        // An outage that is still ongoing pages according to its severity.
-        let importance = if stage < Stage::Monitoring { Importance::Page } else { Importance::Info };
-        self.notify(now, kind, importance, Some(&current), subject);
-        let run = current.run.as_ref().and_then(|run| self.ledger.runs.get(run));
-        let recovered_at = current.recovered_at(run).filter(|_| stage >= Stage::Monitoring);
-        if let Some(crate::Effect::Notify(notice)) = self.effects.last_mut()
-            && let Some(situation) = notice.situation.take()
-        {
-            let outage = Some(outage.clone());
-            let next_update = situation.next_update.filter(|_| stage != Stage::Resolved);
-            let public_situation = Situation {
-                stage,
-                outage,
-                next_update,
-                back: recovered_at,
-                is_internal: false,
-                is_for_public: true,
-                ..*situation
-            };
-            notice.situation = Some(Box::new(public_situation));
-        }
-    }
+    cx.effects.notify(notice);
 }
 
 fn notice_kind(stage: Stage) -> NoticeKind {

@@ -1,60 +1,63 @@
 //! Summarizes an incident for notices: the known facts and the current response.
 
+use std::time::Duration;
+
+use crate::journal::queries::incident_age;
 use crate::journal::state::incident::Incident;
+use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
-use crate::journal::writer::Journal;
-use crate::model::time_format::format_clock;
-use crate::model::time_format::format_dated;
-use crate::model::{Decision, Now, RegionName, RunResult, Situation, Stage};
+use crate::model::time_format::{format_clock, format_dated};
+use crate::model::{Decision, Now, RegionName, RunResult, Settings, Situation, Stage};
+use crate::notify::inputs::NotifyInputs;
+use crate::notify::notifier::Notifier;
+use crate::notify::receivers::severity_settings;
 
-impl Journal {
-    /// Returns the current summary of an incident.
-    pub(crate) fn situation(&self, now: Now, incident: &Incident) -> Situation {
-        let run = incident.run.as_ref().and_then(|run| self.ledger.runs.get(run));
-        let age = self.incident_age(now, incident);
-        let due = self.next_update(incident).filter(|_| incident.closed.is_none());
-        Situation {
-            stage: stage(incident, run),
-            outage_start: incident.outage_start,
-            opened: incident.opened,
-            answered_by: incident.told.answered.as_ref().map(|(_, by)| by.clone()),
-            known: self.describe_outage(now, incident),
-            doing: describe_response(now, incident, run),
-            next_update: due.map(|due| now.wall + due.saturating_sub(age)),
-            outage: incident.outage_of.clone(),
-            region: self.shared_region(incident),
-            event: incident.objectives.as_ref().and_then(|objectives| objectives.event.clone()),
-            event_goes_on: self.is_event_ongoing(incident),
-            is_internal: false,
-            is_for_public: false,
-            back: None,
-        }
+/// Returns the current summary of an incident.
+pub(crate) fn summarize(inputs: NotifyInputs<'_>, now: Now, incident: &Incident) -> Situation {
+    let run = incident.run.as_ref().and_then(|run| inputs.ledger.runs.get(run));
+    let age = incident_age(inputs.times, now, incident);
+    let due = next_update(inputs.settings, incident).filter(|_| incident.closed.is_none());
+    Situation {
+        stage: stage(incident, run),
+        outage_start: incident.outage_start,
+        opened: incident.opened,
+        answered_by: incident.told.answered.as_ref().map(|(_, by)| by.clone()),
+        known: describe_outage(inputs.settings, now, incident),
+        doing: describe_response(now, incident, run),
+        next_update: due.map(|due| now.wall + due.saturating_sub(age)),
+        outage: incident.outage_of.clone(),
+        region: shared_region(inputs.notifier, incident),
+        event: incident.objectives.as_ref().and_then(|objectives| objectives.event.clone()),
+        event_goes_on: is_event_ongoing(inputs.ledger, incident),
+        is_internal: false,
+        is_for_public: false,
+        back: None,
     }
+}
 
-    /// Returns the incident's region if more than one service is monitored there.
-    fn shared_region(&self, incident: &Incident) -> Option<RegionName> {
-        let region = incident.objectives.as_ref()?.region.as_ref()?;
-        self.shared_regions.contains(region).then(|| region.clone())
+/// Returns the incident's region if more than one service is monitored there.
+fn shared_region(notifier: &Notifier, incident: &Incident) -> Option<RegionName> {
+    let region = incident.objectives.as_ref()?.region.as_ref()?;
+    notifier.shared_regions.contains(region).then(|| region.clone())
+}
+
+fn is_event_ongoing(ledger: &Ledger, incident: &Incident) -> bool {
+    // Only regions have events. This avoids a scan per message when thousands of services have no region.
+    if incident.objectives.as_ref().is_none_or(|objectives| objectives.region.is_none()) {
+        return false;
     }
+    let mut open = ledger.open_incidents().filter(|other| other.id != incident.id);
+    open.any(|other| other.event_id() == incident.event_id())
+}
 
-    fn is_event_ongoing(&self, incident: &Incident) -> bool {
-        // Only regions have events. This avoids a scan per message when thousands of services have no region.
-        if incident.objectives.as_ref().is_none_or(|objectives| objectives.region.is_none()) {
-            return false;
-        }
-        let mut open = self.ledger.open_incidents().filter(|other| other.id != incident.id);
-        open.any(|other| other.event_id() == incident.event_id())
-    }
-
-    fn describe_outage(&self, now: Now, incident: &Incident) -> String {
-        let condition = self.settings.scenario(&incident.scenario).map(|scenario| scenario.when.to_string());
-        let declared = incident.declared.as_ref().map(|declared| declared.what.clone());
-        let description = declared.or(condition).unwrap_or_else(|| incident.scenario.to_string());
-        let extent = incident.extent.as_ref().map(|extent| format!("; {extent}")).unwrap_or_default();
-        match incident.closed {
-            Some(at) => format!("over since {}: {description}{extent}", format_clock(now.wall, at)),
-            None => format!("since {}: {description}{extent}", format_clock(now.wall, incident.outage_start)),
-        }
+fn describe_outage(settings: &Settings, now: Now, incident: &Incident) -> String {
+    let condition = settings.scenario(&incident.scenario).map(|scenario| scenario.when.to_string());
+    let declared = incident.declared.as_ref().map(|declared| declared.what.clone());
+    let description = declared.or(condition).unwrap_or_else(|| incident.scenario.to_string());
+    let extent = incident.extent.as_ref().map(|extent| format!("; {extent}")).unwrap_or_default();
+    match incident.closed {
+        Some(at) => format!("over since {}: {description}{extent}", format_clock(now.wall, at)),
+        None => format!("since {}: {description}{extent}", format_clock(now.wall, incident.outage_start)),
     }
 }
 
@@ -102,4 +105,10 @@ fn describe_response(now: Now, incident: &Incident, run: Option<&RunLedger>) -> 
         None if incident.declared.is_some() => "people work on it".to_owned(),
         None => "it is looked at".to_owned(),
     }
+}
+
+/// Returns the incident's age at which its next status update is due.
+pub(crate) fn next_update(settings: &Settings, incident: &Incident) -> Option<Duration> {
+    let interval = severity_settings(settings, incident)?.update_every.filter(|interval| !interval.get().is_zero())?;
+    Some(incident.told.updated.get() + interval.get())
 }

@@ -1,17 +1,16 @@
 //! The scorecard of alert-only mode: what it would have done, and how operators graded that. It is built from the
 //! ledger alone, so a stopped daemon's state is enough.
 
+use std::fmt::Debug;
 use std::ops::Bound::{Excluded, Unbounded};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::event::permissions::Authorized;
-use crate::event::{Answer, Refusal, refuse};
 use crate::journal::state::grades::Graded;
+use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
-use crate::journal::writer::Journal;
-use crate::model::{Entry, Grade, HumanDuration, IncidentId, Now, PlanName, ScenarioName, Severity, WallTime};
+use crate::model::{Grade, HumanDuration, IncidentId, PlanName, ScenarioName, Severity, WallTime};
 use crate::report::view::Page;
 
 /// Maximum number of incidents in one response.
@@ -76,7 +75,7 @@ pub struct GradeCount {
 /// Builds the scorecard with one page of its incidents.
 #[allow(clippy::cast_precision_loss, reason = "there are not 2^53 incidents")]
 pub fn scorecard(ledger: &Ledger, page: &Page) -> Scorecard {
-    let row = |incident: &crate::journal::state::incident::Incident| {
+    let row = |incident: &Incident| {
         let would_act = incident.would_act.as_ref()?;
         let outlook = would_act.outlook.as_ref();
         let objectives = incident.objectives.as_ref();
@@ -116,35 +115,4 @@ pub(crate) fn grade_counts(ledger: &Ledger) -> Vec<GradeCount> {
         incidents: *incidents,
     };
     ledger.index.grades().iter().map(count).collect()
-}
-
-impl Journal {
-    /// Records an operator's grade for an incident. A later grade replaces an earlier one.
-    pub(crate) fn grade(
-        &mut self,
-        now: Now,
-        by: Authorized<'_>,
-        id: &IncidentId,
-        grade: Grade,
-        note: Option<String>,
-    ) -> Result<Answer, Refusal> {
-        let incident = self.ledger.incidents.get(id);
-        let incident = incident.ok_or_else(|| refuse("not_found", format!("there is no incident {id}")))?;
-        if incident.would_act.is_none() {
-            return Err(refuse(
-                "not_now",
-                format!(
-                    "{id} is not in the scorecard: alert-only mode would not have acted in it, so there is nothing to grade"
-                ),
-            ));
-        }
-        if incident.closed.is_none() {
-            return Err(refuse("not_now", format!("{id} is open: grade it when it is over")));
-        }
-        let replaces =
-            incident.grade.as_ref().map(|previous| format!(" in place of {}", previous.grade)).unwrap_or_default();
-        crate::model::text::validate_note(note.as_deref()).map_err(|reason| refuse("bad_note", reason))?;
-        self.commit(now, Entry::IncidentGraded { incident: id.clone(), grade, by: by.to_string(), note });
-        Ok(Answer { text: format!("{id} is graded {grade}{replaces}"), run: None })
-    }
 }

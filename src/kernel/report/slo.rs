@@ -1,12 +1,12 @@
 //! Availability of a service against its objective, from the downtime of its incidents.
 
+use std::fmt::Debug;
 use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::journal::state::ledger::Ledger;
-use crate::journal::writer::Journal;
 use crate::model::{HumanDuration, Now, ServiceName, ServiceSettings, Settings, Slo, SloTarget, WallTime};
 
 #[doc(hidden)]
@@ -83,22 +83,17 @@ pub fn format_percent(share: f64) -> String {
     if percent.abs() >= 10.0 || percent == 0.0 { format!("{percent:.0}%") } else { format!("{percent:.1}%") }
 }
 
-impl Journal {
-    /// Returns the service level of each service that has an objective.
-    pub(crate) fn service_levels(&self, now: Now) -> Vec<ServiceLevel> {
-        levels(&self.settings, &self.ledger, now.wall)
-    }
+/// Returns the service level of each service that has an objective.
+pub(crate) fn service_levels(settings: &Settings, ledger: &Ledger, now: Now) -> Vec<ServiceLevel> {
+    levels(settings, ledger, now.wall)
+}
 
-    /// Describes the cost of waiting in error budget, for an approver. Returns `None` if the service has no objective.
-    pub(crate) fn error_budget(&self, now: Now, service: &ServiceName) -> Option<String> {
-        let service = self.settings.services.iter().find(|settings| settings.name == *service)?;
-        let level = level(&self.ledger, service, now.wall)?;
-        let (spent, minute) = (format_percent(level.spent), format_percent(level.cost_per_minute()));
-        Some(format!(
-            "{spent} of the error budget of {} is spent, each minute costs {minute}",
-            format_window(level.window)
-        ))
-    }
+/// Describes the cost of waiting in error budget, for an approver. Returns `None` if the service has no objective.
+pub(crate) fn error_budget(settings: &Settings, ledger: &Ledger, now: Now, service: &ServiceName) -> Option<String> {
+    let service = settings.services.iter().find(|settings| settings.name == *service)?;
+    let level = level(ledger, service, now.wall)?;
+    let (spent, minute) = (format_percent(level.spent), format_percent(level.cost_per_minute()));
+    Some(format!("{spent} of the error budget of {} is spent, each minute costs {minute}", format_window(level.window)))
 }
 
 /// Formats a window in days if it is a whole number of days.

@@ -2,72 +2,60 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
-use crate::decide::decider::Decider;
+use crate::journal::queries::is_suspended;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::time_format::format_span;
 use crate::model::{Importance, MonoTime, NoticeKind, Now, Trigger, Work};
+use crate::notify::context::Emitter;
 use crate::plan::critical_path;
-use crate::run::activity::ActivityState;
-use crate::run::driver::Driver;
+use crate::run::context::RunContext;
+use crate::run::state::activity::ActivityState;
+use crate::run::state::driver::Driver;
 
 /// A step overruns at twice its estimate, but no sooner than this long after its estimate.
 const MIN_OVERRUN: Duration = Duration::from_secs(10);
 
-/// The pages already sent about a run's duration.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Overdue {
-    /// True if the RTO deadline was still ahead at the last check. A deadline that passed before this process drove the
-    /// run is not paged.
-    is_ahead: bool,
-    has_warned: bool,
-    pub(crate) wake: Option<MonoTime>,
-}
-
-impl Decider {
-    /// Pages at most once per run for an RTO at risk, and once for a missed RTO.
-    pub(crate) fn check_overdue(&mut self, now: Now, driver: &mut Driver) {
-        driver.overdue.wake = None;
-        let Some(run) = self.journal.ledger.runs.get(&driver.run) else { return };
-        let is_recovery = !matches!(run.trigger, Trigger::Drill { .. } | Trigger::TwoPrimaries { .. });
-        let is_outage = !run.is_planned() || run.has_begun_move();
-        if !is_recovery || !is_outage || run.ended.is_some() || run.aborting.is_some() || run.is_recovered() {
-            return;
-        }
-        // A planned move has no RTO: any overrun after its fence is unplanned downtime.
-        let time_left = (!run.is_planned()).then(|| (run.outage_start + run.rto.get()).since(now.wall));
-        let due = time_left.filter(|time_left| !time_left.is_zero()).map(|time_left| now.mono + time_left);
-        let has_passed = std::mem::replace(&mut driver.overdue.is_ahead, due.is_some()) && due.is_none();
-        let slowest = first_overrun(run, driver).filter(|_| !driver.overdue.has_warned);
-        let warn_at = slowest.filter(|_| !self.journal.is_suspended(&run.id)).map(|(at, _)| match due {
-            // Warn early enough to leave an operator a quarter of the RTO.
-            Some(due) if at <= now.mono => at.max(due.minus(remaining_estimate(run) + run.rto.get() / 4)),
-            _ => at,
-        });
-        driver.overdue.wake = due.into_iter().chain(warn_at.filter(|at| now.mono < *at)).min();
-        let (id, rto) = (run.id.clone(), format_span(run.rto.get()));
-        let subject = match slowest {
-            _ if has_passed => {
-                let open = (0..run.steps.len()).find(|index| !run.steps[*index].is_finished() && run.is_ready(*index));
-                let step = slowest.map(|(_, index)| index).or(open).map(|index| describe_step(now, run, driver, index));
-                format!("run {id} has not recovered within the RTO of {rto}{}", step.unwrap_or_default())
-            }
-            Some((_, index)) if warn_at.is_some_and(|at| at <= now.mono) => {
-                let risk = match (time_left, due) {
-                    (None, _) => "has begun a planned move and does not get on".to_owned(),
-                    (Some(time_left), Some(_)) => {
-                        format!("may miss the RTO of {rto}, which ends in {}", format_span(time_left))
-                    }
-                    (Some(_), None) => format!("is past the RTO of {rto} and does not get on"),
-                };
-                format!("run {id} {risk}{}", describe_step(now, run, driver, index))
-            }
-            _ => return,
-        };
-        driver.overdue.has_warned |= warn_at.is_some_and(|at| at <= now.mono);
-        self.journal.notify_run(now, NoticeKind::RunOverdue, Importance::Page, &id, subject);
+/// Pages at most once per run for an RTO at risk, and once for a missed RTO.
+pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) {
+    driver.overdue.wake = None;
+    let Some(run) = cx.journal.ledger().runs.get(&driver.run) else { return };
+    let is_recovery = !matches!(run.trigger, Trigger::Drill { .. } | Trigger::TwoPrimaries { .. });
+    let is_outage = !run.is_planned() || run.has_begun_move();
+    if !is_recovery || !is_outage || run.ended.is_some() || run.aborting.is_some() || run.is_recovered() {
+        return;
     }
+    // A planned move has no RTO: any overrun after its fence is unplanned downtime.
+    let time_left = (!run.is_planned()).then(|| (run.outage_start + run.rto.get()).since(now.wall));
+    let due = time_left.filter(|time_left| !time_left.is_zero()).map(|time_left| now.mono + time_left);
+    let has_passed = std::mem::replace(&mut driver.overdue.is_ahead, due.is_some()) && due.is_none();
+    let slowest = first_overrun(run, driver).filter(|_| !driver.overdue.has_warned);
+    let warn_at = slowest.filter(|_| !is_suspended(cx.journal.ledger(), cx.status, &run.id)).map(|(at, _)| match due {
+        // Warn early enough to leave an operator a quarter of the RTO.
+        Some(due) if at <= now.mono => at.max(due.minus(remaining_estimate(run) + run.rto.get() / 4)),
+        _ => at,
+    });
+    driver.overdue.wake = due.into_iter().chain(warn_at.filter(|at| now.mono < *at)).min();
+    let (id, rto) = (run.id.clone(), format_span(run.rto.get()));
+    let subject = match slowest {
+        _ if has_passed => {
+            let open = (0..run.steps.len()).find(|index| !run.steps[*index].is_finished() && run.is_ready(*index));
+            let step = slowest.map(|(_, index)| index).or(open).map(|index| describe_step(now, run, driver, index));
+            format!("run {id} has not recovered within the RTO of {rto}{}", step.unwrap_or_default())
+        }
+        Some((_, index)) if warn_at.is_some_and(|at| at <= now.mono) => {
+            let risk = match (time_left, due) {
+                (None, _) => "has begun a planned move and does not get on".to_owned(),
+                (Some(time_left), Some(_)) => {
+                    format!("may miss the RTO of {rto}, which ends in {}", format_span(time_left))
+                }
+                (Some(_), None) => format!("is past the RTO of {rto} and does not get on"),
+            };
+            format!("run {id} {risk}{}", describe_step(now, run, driver, index))
+        }
+        _ => return,
+    };
+    driver.overdue.has_warned |= warn_at.is_some_and(|at| at <= now.mono);
+    cx.notify_run(now, NoticeKind::RunOverdue, Importance::Page, &id, subject);
 }
 
 /// Returns the time and index of the running step that overruns first. Steps that wait for an operator have already

@@ -1,12 +1,13 @@
 //! Authorization by approvers: how many approvals are required, what they accepted, and how long they stay valid.
 
+use std::fmt::Debug;
 use std::time::Duration;
 
-use crate::decide::decider::Decider;
+use crate::decide::context::Inputs;
 use crate::event::permissions::join_names;
 use crate::journal::state::incident::{ApprovalResponse, Incident};
 use crate::model::access::is_listed;
-use crate::model::{HumanDuration, LossShown, Now, ScenarioSettings};
+use crate::model::{HumanDuration, LossShown, Now, ScenarioSettings, Settings};
 
 /// An approval that has not led to a run expires after this time.
 pub(crate) const APPROVAL_TTL: Duration = Duration::from_secs(600);
@@ -22,84 +23,82 @@ pub(crate) struct Authorization {
     pub(crate) loss_shown: LossShown,
 }
 
-impl Decider {
-    /// Returns the number of approvals required, at least 1.
-    pub(crate) fn required_approvals(&self, scenario: &ScenarioSettings) -> u32 {
-        self.raised_approvals.get(&scenario.name).copied().unwrap_or(1).max(scenario.approvals)
-    }
+/// Returns the approvals of those who are still listed as approvers.
+fn listed_approvals<'a>(
+    settings: &Settings,
+    incident: &'a Incident,
+) -> impl DoubleEndedIterator<Item = &'a ApprovalResponse> {
+    let approvers = settings.approvers.clone();
+    let is_valid =
+        move |approval: &&ApprovalResponse| approvers.as_ref().is_none_or(|list| is_listed(&approval.by, list));
+    incident.approvals.iter().filter(is_valid)
+}
 
-    /// Returns the approvals of those who are still listed as approvers.
-    fn listed_approvals<'a>(&self, incident: &'a Incident) -> impl DoubleEndedIterator<Item = &'a ApprovalResponse> {
-        let approvers = self.monitor.settings().approvers.clone();
-        let is_valid =
-            move |approval: &&ApprovalResponse| approvers.as_ref().is_none_or(|list| is_listed(&approval.by, list));
-        incident.approvals.iter().filter(is_valid)
-    }
+/// Returns the approvals that are still valid: bound to the current plan, given since the service's last run
+/// started, and unexpired on both clocks, so that a wall-clock jump cannot extend them.
+pub(crate) fn valid_approvals<'a>(
+    inputs: Inputs<'_>,
+    now: Now,
+    scenario: &ScenarioSettings,
+    incident: &'a Incident,
+) -> Vec<&'a ApprovalResponse> {
+    let Some(hash) = inputs.decider.plan_hash(scenario) else { return Vec::new() };
+    let is_valid = |approval: &&ApprovalResponse| {
+        let monotonic_age = inputs.times.since_response(&incident.id, &approval.by, now.mono).unwrap_or_default();
+        let bound = approval.plan_hash == *hash && inputs.ledger.is_epoch_current(&scenario.service, approval.epoch);
+        bound && monotonic_age.max(now.wall.since(approval.at)) <= APPROVAL_TTL
+    };
+    listed_approvals(inputs.settings, incident).filter(is_valid).collect()
+}
 
-    /// Returns the approvals that are still valid: bound to the current plan, given since the service's last run
-    /// started, and unexpired on both clocks, so that a wall-clock jump cannot extend them.
-    pub(crate) fn valid_approvals<'a>(
-        &self,
-        now: Now,
-        scenario: &ScenarioSettings,
-        incident: &'a Incident,
-    ) -> Vec<&'a ApprovalResponse> {
-        let Some(hash) = self.plan_hash(scenario) else { return Vec::new() };
-        let is_valid = |approval: &&ApprovalResponse| {
-            let monotonic_age =
-                self.journal.times.since_response(&incident.id, &approval.by, now.mono).unwrap_or_default();
-            let bound =
-                approval.plan_hash == *hash && self.journal.ledger.is_epoch_current(&scenario.service, approval.epoch);
-            bound && monotonic_age.max(now.wall.since(approval.at)) <= APPROVAL_TTL
-        };
-        self.listed_approvals(incident).filter(is_valid).collect()
+/// Returns the authorization, or `None` while an approval is missing.
+pub(crate) fn current_authorization(
+    inputs: Inputs<'_>,
+    now: Now,
+    scenario: &ScenarioSettings,
+    incident: &Incident,
+) -> Option<Authorization> {
+    // Use only as many of the newest approvals as required. If one suffices, only the newest counts, as its
+    // approver was informed.
+    if incident.approvals.is_empty() {
+        return None;
     }
+    let needed = inputs.decider.required_approvals(scenario) as usize;
+    let mut counted: Vec<&ApprovalResponse> = listed_approvals(inputs.settings, incident).rev().take(needed).collect();
+    counted.reverse();
+    let valid = valid_approvals(inputs, now, scenario, incident);
+    let approvals: Vec<&ApprovalResponse> = counted.into_iter().filter(|approval| valid.contains(approval)).collect();
+    if approvals.len() < needed {
+        return None;
+    }
+    let names: Vec<&str> = approvals.iter().map(|approval| approval.by.as_str()).collect();
+    let is_loss_known = approvals.iter().any(|approval| approval.loss_shown == LossShown::Known);
+    Some(Authorization {
+        by: join_names(&names),
+        // An approver who specified no loss accepted none.
+        allow_data_loss: approvals.iter().map(|approval| approval.allow_data_loss).min().flatten(),
+        loss_shown: if is_loss_known { LossShown::Known } else { LossShown::Unknown },
+    })
+}
 
-    /// Returns the authorization, or `None` while an approval is missing.
-    pub(crate) fn authorization(
-        &self,
-        now: Now,
-        scenario: &ScenarioSettings,
-        incident: &Incident,
-    ) -> Option<Authorization> {
-        // Use only as many of the newest approvals as required. If one suffices, only the newest counts, as its
-        // approver was informed.
-        if incident.approvals.is_empty() {
-            return None;
-        }
-        let needed = self.required_approvals(scenario) as usize;
-        let mut counted: Vec<&ApprovalResponse> = self.listed_approvals(incident).rev().take(needed).collect();
-        counted.reverse();
-        let valid = self.valid_approvals(now, scenario, incident);
-        let approvals: Vec<&ApprovalResponse> =
-            counted.into_iter().filter(|approval| valid.contains(approval)).collect();
-        if approvals.len() < needed {
-            return None;
-        }
-        let names: Vec<&str> = approvals.iter().map(|approval| approval.by.as_str()).collect();
-        let is_loss_known = approvals.iter().any(|approval| approval.loss_shown == LossShown::Known);
-        Some(Authorization {
-            by: join_names(&names),
-            // An approver who specified no loss accepted none.
-            allow_data_loss: approvals.iter().map(|approval| approval.allow_data_loss).min().flatten(),
-            loss_shown: if is_loss_known { LossShown::Known } else { LossShown::Unknown },
-        })
-    }
-
-    /// Returns the message for an approver while further approvals are required.
-    pub(crate) fn describe_missing_approvals(
-        &self,
-        now: Now,
-        scenario: &ScenarioSettings,
-        incident: &Incident,
-    ) -> Option<String> {
-        let approvals = self.valid_approvals(now, scenario, incident);
-        let missing =
-            (self.required_approvals(scenario) as usize).checked_sub(approvals.len()).filter(|missing| *missing > 0)?;
-        let names: Vec<&str> = approvals.iter().map(|approval| approval.by.as_str()).collect();
-        let (names, remaining) = (join_names(&names), format_missing_approvers(missing));
-        Some(format!("{} of {} approvals ({names}): {remaining}", approvals.len(), self.required_approvals(scenario)))
-    }
+/// Returns the message for an approver while further approvals are required.
+pub(crate) fn describe_missing_approvals(
+    inputs: Inputs<'_>,
+    now: Now,
+    scenario: &ScenarioSettings,
+    incident: &Incident,
+) -> Option<String> {
+    let approvals = valid_approvals(inputs, now, scenario, incident);
+    let missing = (inputs.decider.required_approvals(scenario) as usize)
+        .checked_sub(approvals.len())
+        .filter(|missing| *missing > 0)?;
+    let names: Vec<&str> = approvals.iter().map(|approval| approval.by.as_str()).collect();
+    let (names, remaining) = (join_names(&names), format_missing_approvers(missing));
+    Some(format!(
+        "{} of {} approvals ({names}): {remaining}",
+        approvals.len(),
+        inputs.decider.required_approvals(scenario)
+    ))
 }
 
 pub(crate) fn format_missing_approvers(missing: usize) -> String {

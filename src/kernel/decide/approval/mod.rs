@@ -1,5 +1,6 @@
 //! Approval requests, their content, and the authorization that approvals add up to.
 
 pub(crate) mod authorization;
+pub(crate) mod pending;
 pub(crate) mod prompt;
 pub(super) mod request;

@@ -1,98 +1,114 @@
 //! The text of an approval request, including the cost of waiting and the cost of failing over.
 
+use crate::decide::context::Inputs;
 use crate::decide::decider::Decider;
-use crate::decide::scenario::plan_name;
+use crate::decide::policy::{decide_by, plan_duration};
+use crate::detect::monitor::Monitor;
 use crate::journal::state::incident::Incident;
-use crate::journal::writer::Journal;
-use crate::model::{HumanDuration, Now, OnNoAnswer, ScenarioSettings, WallTime, time_format};
+use crate::model::{HumanDuration, Now, OnNoAnswer, PlanName, ScenarioSettings, Settings, WallTime, time_format};
 use crate::plan::{home_region, target_region};
+use crate::report::slo::error_budget;
 
-impl Decider {
-    /// Returns one line on the cost of waiting and one on the cost of acting.
-    pub(crate) fn stakes(&self, now: Now, scenario: &ScenarioSettings, outage_start: WallTime) -> Vec<String> {
-        vec![self.journal.cost_of_waiting(now, scenario, outage_start), self.cost_of_acting(now, scenario)]
-    }
-
-    fn cost_of_acting(&self, now: Now, scenario: &ScenarioSettings) -> String {
-        let plan = scenario.plan.as_ref().and_then(|plan| self.monitor.settings().plan(plan));
-        let Some(plan) = plan else { return "failing over: the scenario names no plan".to_owned() };
-        let duration = round_to_seconds(self.journal.plan_duration(plan));
-        let loss = match (self.monitor.current_loss(scenario, now.mono), scenario.rpo) {
-            (Some(loss), Some(rpo)) => format!("loses {loss} of writes, where the RPO is {rpo}"),
-            (Some(loss), None) => format!("loses {loss} of writes"),
-            (None, _) if !scenario.replication.is_empty() => "loses an unknown amount of writes".to_owned(),
-            (None, _) => "moves no data that is measured".to_owned(),
-        };
-        format!("failing over: down for about {duration} more; {loss}")
-    }
+/// Returns one line on the cost of waiting and one on the cost of acting.
+pub(crate) fn describe_stakes(
+    inputs: Inputs<'_>,
+    now: Now,
+    scenario: &ScenarioSettings,
+    outage_start: WallTime,
+) -> Vec<String> {
+    vec![cost_of_waiting(inputs, now, scenario, outage_start), cost_of_acting(inputs, now, scenario)]
 }
 
-impl Decider {
-    /// Formats the request for an operator who has just been paged: the problem, the proposed action, the deadline, and
-    /// the result of not responding.
-    pub(crate) fn format_approval_request(
-        &self,
-        now: Now,
-        scenario: &ScenarioSettings,
-        incident: &Incident,
-        until: WallTime,
-        without_quorum: Option<&str>,
-    ) -> String {
-        let ScenarioSettings { severity, name, .. } = scenario;
-        let down = incident.extent.as_ref().map(|extent| format!(": {} down", extent.brief())).unwrap_or_default();
-        let since = time_format::format_clock(now.wall, incident.outage_start);
-        let quorum_note = without_quorum.map(|reason| format!(" No quorum: {reason}.")).unwrap_or_default();
-        let settings = self.monitor.settings();
-        let target =
-            target_region(settings, scenario).filter(|target| home_region(settings, scenario).as_ref() != Some(target));
-        let action = match target {
-            Some(region) => format!("Fail over to {region}"),
-            None => format!("Carry out plan {}", plan_name(scenario)),
-        };
-        let answer = match self.required_approvals(scenario) {
-            0 | 1 => "Answer".to_owned(),
-            count => format!("{count} persons have to answer"),
-        };
-        let otherwise = match scenario.on_no_answer {
-            OnNoAnswer::Failover if without_quorum.is_none() => "the plan is carried out",
-            OnNoAnswer::Failover | OnNoAnswer::Hold => "nothing is done",
-        };
-        let deadline = time_format::format_deadline(now.wall, until);
-        format!(
-            "{severity} {name}{down} since {since}.{quorum_note} {action}? {answer} by {deadline}: failoverd approve {}. No answer: {otherwise}.",
-            incident.id
-        )
-    }
+fn cost_of_acting(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> String {
+    let plan = scenario.plan.as_ref().and_then(|plan| inputs.settings.plan(plan));
+    let Some(plan) = plan else { return "failing over: the scenario names no plan".to_owned() };
+    let duration = round_to_seconds(plan_duration(inputs.ledger, plan));
+    let loss = match (inputs.monitor.current_loss(scenario, now.mono), scenario.rpo) {
+        (Some(loss), Some(rpo)) => format!("loses {loss} of writes, where the RPO is {rpo}"),
+        (Some(loss), None) => format!("loses {loss} of writes"),
+        (None, _) if !scenario.replication.is_empty() => "loses an unknown amount of writes".to_owned(),
+        (None, _) => "moves no data that is measured".to_owned(),
+    };
+    format!("failing over: down for about {duration} more; {loss}")
 }
 
-impl Journal {
-    fn cost_of_waiting(&self, now: Now, scenario: &ScenarioSettings, outage_start: WallTime) -> String {
-        let incident = self.ledger.open_incident(&scenario.name);
-        let monotonic_age = incident.and_then(|incident| self.times.since_outage(&incident.id, now.mono));
-        let down = monotonic_age.unwrap_or_else(|| now.wall.since(outage_start));
-        let rto = scenario.rto.get();
-        let remaining = match rto.checked_sub(down).filter(|remaining| !remaining.is_zero()) {
-            Some(remaining) => format!("{} are left of the RTO of {}", round_to_seconds(remaining), scenario.rto),
-            None => format!(
-                "the RTO of {} is missed by {} already",
-                scenario.rto,
-                round_to_seconds(down.saturating_sub(rto))
-            ),
-        };
-        let decide = self.decide_by(scenario, outage_start).since(outage_start).saturating_sub(down);
-        let decide = match (decide.is_zero(), scenario.plan.is_some()) {
-            (_, false) => String::new(),
-            (true, true) => "; the last moment to decide has passed".to_owned(),
-            (false, true) => format!("; {} until the last moment to decide", round_to_seconds(decide)),
-        };
-        let budget_note =
-            self.error_budget(now, &scenario.service).map(|budget| format!("; {budget}")).unwrap_or_default();
-        format!("waiting: down for {}; {remaining}{decide}{budget_note}", round_to_seconds(down))
-    }
+/// Formats the request for an operator who has just been paged: the problem, the proposed action, the deadline, and
+/// the result of not responding.
+pub(crate) fn format_approval_request(
+    settings: &Settings,
+    decider: &Decider,
+    now: Now,
+    scenario: &ScenarioSettings,
+    incident: &Incident,
+    until: WallTime,
+    without_quorum: Option<&str>,
+) -> String {
+    let ScenarioSettings { severity, name, .. } = scenario;
+    let down = incident.extent.as_ref().map(|extent| format!(": {} down", extent.brief())).unwrap_or_default();
+    let since = time_format::format_clock(now.wall, incident.outage_start);
+    let quorum_note = without_quorum.map(|reason| format!(" No quorum: {reason}.")).unwrap_or_default();
+    let target =
+        target_region(settings, scenario).filter(|target| home_region(settings, scenario).as_ref() != Some(target));
+    let action = match target {
+        Some(region) => format!("Fail over to {region}"),
+        None => format!("Carry out plan {}", plan_name(scenario)),
+    };
+    let answer = match decider.required_approvals(scenario) {
+        0 | 1 => "Answer".to_owned(),
+        count => format!("{count} persons have to answer"),
+    };
+    let otherwise = match scenario.on_no_answer {
+        OnNoAnswer::Failover if without_quorum.is_none() => "the plan is carried out",
+        OnNoAnswer::Failover | OnNoAnswer::Hold => "nothing is done",
+    };
+    let deadline = time_format::format_deadline(now.wall, until);
+    format!(
+        "{severity} {name}{down} since {since}.{quorum_note} {action}? {answer} by {deadline}: failoverd approve {}. No answer: {otherwise}.",
+        incident.id
+    )
+}
+
+fn cost_of_waiting(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, outage_start: WallTime) -> String {
+    let incident = inputs.ledger.open_incident(&scenario.name);
+    let monotonic_age = incident.and_then(|incident| inputs.times.since_outage(&incident.id, now.mono));
+    let down = monotonic_age.unwrap_or_else(|| now.wall.since(outage_start));
+    let rto = scenario.rto.get();
+    let remaining = match rto.checked_sub(down).filter(|remaining| !remaining.is_zero()) {
+        Some(remaining) => format!("{} are left of the RTO of {}", round_to_seconds(remaining), scenario.rto),
+        None => {
+            format!("the RTO of {} is missed by {} already", scenario.rto, round_to_seconds(down.saturating_sub(rto)))
+        }
+    };
+    let decide =
+        decide_by(inputs.settings, inputs.ledger, scenario, outage_start).since(outage_start).saturating_sub(down);
+    let decide = match (decide.is_zero(), scenario.plan.is_some()) {
+        (_, false) => String::new(),
+        (true, true) => "; the last moment to decide has passed".to_owned(),
+        (false, true) => format!("; {} until the last moment to decide", round_to_seconds(decide)),
+    };
+    let budget_note = error_budget(inputs.settings, inputs.ledger, now, &scenario.service)
+        .map(|budget| format!("; {budget}"))
+        .unwrap_or_default();
+    format!("waiting: down for {}; {remaining}{decide}{budget_note}", round_to_seconds(down))
 }
 
 /// Rounds a duration to whole seconds.
 fn round_to_seconds(duration: std::time::Duration) -> HumanDuration {
     let rounded = if duration.subsec_millis() >= 500 { duration.as_secs() + 1 } else { duration.as_secs() };
     HumanDuration::secs(rounded)
+}
+
+pub(crate) fn plan_name(scenario: &ScenarioSettings) -> &str {
+    scenario.plan.as_ref().map_or("", PlanName::as_str)
+}
+
+/// Returns the reason that there is no quorum, if there is none.
+pub(crate) fn no_quorum_reason(
+    monitor: &Monitor,
+    decider: &Decider,
+    now: Now,
+    index: usize,
+    scenario: &ScenarioSettings,
+) -> Option<String> {
+    decider.scenarios[index].lacks_quorum.then(|| monitor.describe_no_quorum(&scenario.when, now.mono))
 }

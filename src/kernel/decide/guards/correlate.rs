@@ -17,145 +17,158 @@
 
 use std::cmp::Reverse;
 
+use crate::decide::context::Inputs;
 use crate::decide::decider::Decider;
-use crate::decide::guards::policy::Guard;
+use crate::decide::guards::guard::Guard;
+use crate::detect::monitor::Monitor;
 use crate::journal::state::incident::Incident;
-use crate::journal::writer::Journal;
+use crate::journal::times::MonotonicTimes;
 use crate::model::{Choice, HoldReason, MonoTime, Now, Preference, ProbeName, Reach, ScenarioSettings, Truth};
 use crate::plan::fall_budget;
 
-impl Decider {
-    /// Returns the correlation and lower-layer guards, in evaluation order.
-    pub(crate) fn correlation_guards(
-        &self,
-        now: Now,
-        index: usize,
-        scenario: &ScenarioSettings,
-        incident: Option<&Incident>,
-    ) -> Vec<Guard> {
-        let grace = incident.and_then(|incident| self.journal.lower_layers_deadline(now, scenario, incident));
-        let layer = scenario.local_failover_first.as_ref();
-        let lower = Guard::timed("lower_layers_first", now.mono, grace, || HoldReason::LowerLayersFirst {
-            layer: layer.map(|lower| lower.layer.clone()).unwrap_or_default(),
-            until: grace.map_or(now.wall, |at| now.wall_of(at)),
-        });
-        let better = incident.and_then(|incident| self.better_scenario(now, index, incident));
-        let explained = better.map(|(other, reason)| HoldReason::ExplainedBy {
-            scenario: self.monitor.settings().scenarios[other].name.clone(),
-            why: reason,
-            down: self.monitor.probe_names(self.explained_probes(other, now.mono)),
-        });
-        let pending = incident.and_then(|_| self.pending_probe(now, index, scenario, grace));
-        let until = pending.as_ref().map(|(until, _)| *until);
-        let correlating = Guard::timed("correlating", now.mono, until, || HoldReason::Correlating {
-            probe: pending.map_or_else(|| "".into(), |(_, probe)| probe),
-            until: until.map_or(now.wall, |at| now.wall_of(at)),
-        });
-        vec![lower, Guard::new("explained_by", explained), correlating]
-    }
-
-    /// Returns the probes that the scenario requires to be down and that are down.
-    fn explained_probes(&self, index: usize, now: MonoTime) -> Vec<usize> {
-        let wanted = self.related[index].down_probes.iter().copied();
-        wanted.filter(|probe| self.monitor.is_down(*probe, now)).collect()
-    }
-
-    /// Returns the scenario's rivals whose conditions are met, with the probes that they explain.
-    fn active_rivals(&self, now: Now, index: usize) -> Vec<(usize, Vec<usize>)> {
-        let rivals = self.related[index].rivals.iter().copied();
-        let active = rivals.filter(|rival| {
-            let other = &self.monitor.settings().scenarios[*rival];
-            self.monitor.truth(&other.when, now.mono) == Truth::True && !self.monitor.is_ruled_out(other, now.mono)
-        });
-        active.map(|rival| (rival, self.explained_probes(rival, now.mono))).collect()
-    }
-
-    /// Returns a scenario's sort key. The smaller key ranks first.
-    fn rank(&self, index: usize, explained: &[usize]) -> (Reverse<usize>, usize, usize) {
-        (Reverse(explained.len()), self.related[index].down_probes.len(), index)
-    }
-
-    /// Returns the reason that `other` ranks before `candidate`, if it does.
-    fn preference(&self, candidate: (usize, &[usize]), other: (usize, &[usize]), reach: &Reach) -> Option<Preference> {
-        let explains_more = other.1.len() > candidate.1.len();
-        let overlap = other.1.iter().any(|probe| candidate.1.contains(probe));
-        let related = overlap
-            || (explains_more
-                && self.monitor.any_in_reach(candidate.1, reach)
-                && self.monitor.any_in_reach(other.1, reach));
-        let (candidate_rank, other_rank) = (self.rank(candidate.0, candidate.1), self.rank(other.0, other.1));
-        (related && other_rank < candidate_rank).then_some(match () {
-            () if explains_more => Preference::ExplainsMore,
-            () if other_rank.1 < candidate_rank.1 => Preference::MoreSpecific,
-            () => Preference::ComesFirst,
-        })
-    }
-
-    /// Returns the scenario that explains the outage better, and the reason.
-    pub(crate) fn better_scenario(&self, now: Now, index: usize, incident: &Incident) -> Option<(usize, Preference)> {
-        if self.related[index].rivals.is_empty() {
-            return None;
-        }
-        let explained = self.explained_probes(index, now.mono);
-        let reach = incident.extent.as_ref().map_or(&Reach::Services, |extent| &extent.reach);
-        let rivals = self.active_rivals(now, index);
-        let better = rivals.iter().filter_map(|(rival, rival_explained)| {
-            let reason = self.preference((index, &explained), (*rival, rival_explained), reach)?;
-            Some((self.rank(*rival, rival_explained), *rival, reason))
-        });
-        better.min_by_key(|(rank, ..)| *rank).map(|(_, rival, reason)| (rival, reason))
-    }
-
-    /// Returns the reason that this scenario may act, or `None` if it had no competitor.
-    pub(crate) fn choice(&self, now: Now, index: usize, incident: &Incident) -> Option<Choice> {
-        let explained = self.explained_probes(index, now.mono);
-        let reach = incident.extent.as_ref().map_or(&Reach::Services, |extent| &extent.reach);
-        let rivals = self.active_rivals(now, index);
-        let over = rivals.iter().filter_map(|(rival, rival_explained)| {
-            let reason = self.preference((*rival, rival_explained), (index, &explained), reach)?;
-            Some((self.monitor.settings().scenarios[*rival].name.clone(), reason))
-        });
-        let over: Vec<_> = over.collect();
-        let explains_all =
-            rivals.iter().flat_map(|(_, rival_explained)| rival_explained).all(|probe| explained.contains(probe));
-        (!over.is_empty()).then(|| Choice { explains: self.monitor.probe_names(explained), all: explains_all, over })
-    }
-
-    /// Returns the in-doubt probe of a broader scenario, and the time until which to wait for it.
-    fn pending_probe(
-        &self,
-        now: Now,
-        index: usize,
-        scenario: &ScenarioSettings,
-        grace: Option<MonoTime>,
-    ) -> Option<(MonoTime, ProbeName)> {
-        let related = &self.related[index];
-        let met_since = self.scenarios[index].met_since.filter(|_| !related.broader.is_empty())?;
-        let start = self.monitor.outage_start(&scenario.when, now.mono)?;
-        let confirmed = (met_since + scenario.confirm_for.get()).max(grace.unwrap_or(MonoTime::ZERO));
-        let possible = related.broader.iter().filter(|other| {
-            let other = &self.monitor.settings().scenarios[**other];
-            !self.monitor.is_ruled_out(other, now.mono)
-        });
-        let probes = possible
-            .flat_map(|other| &self.related[*other].down_probes)
-            .filter(|probe| !related.down_probes.contains(probe));
-        let pending = probes.filter_map(|probe| {
-            let fall_time = fall_budget(&self.monitor.detector_at(*probe).settings);
-            let since = self.monitor.in_doubt_since(*probe, start, now.mono)?;
-            Some(((since + fall_time).min(confirmed + fall_time), *probe))
-        });
-        let (until, probe) = pending.max()?;
-        Some((until, self.monitor.detector_at(probe).settings.name.clone()))
-    }
+/// Returns the correlation and lower-layer guards, in evaluation order.
+pub(crate) fn correlation_guards(
+    inputs: Inputs<'_>,
+    now: Now,
+    index: usize,
+    scenario: &ScenarioSettings,
+    incident: Option<&Incident>,
+) -> Vec<Guard> {
+    let grace = incident.and_then(|incident| lower_layers_deadline(inputs.times, now, scenario, incident));
+    let layer = scenario.local_failover_first.as_ref();
+    let lower = Guard::timed("lower_layers_first", now.mono, grace, || HoldReason::LowerLayersFirst {
+        layer: layer.map(|lower| lower.layer.clone()).unwrap_or_default(),
+        until: grace.map_or(now.wall, |at| now.wall_of(at)),
+    });
+    let better = incident.and_then(|incident| better_scenario(inputs, now, index, incident));
+    let explained = better.map(|(other, reason)| HoldReason::ExplainedBy {
+        scenario: inputs.settings.scenarios[other].name.clone(),
+        why: reason,
+        down: inputs.monitor.probe_names(explained_probes(inputs.monitor, inputs.decider, other, now.mono)),
+    });
+    let pending = incident.and_then(|_| pending_probe(inputs, now, index, scenario, grace));
+    let until = pending.as_ref().map(|(until, _)| *until);
+    let correlating = Guard::timed("correlating", now.mono, until, || HoldReason::Correlating {
+        probe: pending.map_or_else(|| "".into(), |(_, probe)| probe),
+        until: until.map_or(now.wall, |at| now.wall_of(at)),
+    });
+    vec![lower, Guard::new("explained_by", explained), correlating]
 }
 
-impl Journal {
-    /// Returns the end of the lower layers' grace period, measured on the monotonic clock from the first failed
-    /// observation.
-    fn lower_layers_deadline(&self, now: Now, scenario: &ScenarioSettings, incident: &Incident) -> Option<MonoTime> {
-        let lower = scenario.local_failover_first.as_ref()?;
-        let elapsed = self.times.since_outage(&incident.id, now.mono).unwrap_or_default();
-        Some(now.mono + lower.grace.get().saturating_sub(elapsed))
+/// Returns the probes that the scenario requires to be down and that are down.
+fn explained_probes(monitor: &Monitor, decider: &Decider, index: usize, now: MonoTime) -> Vec<usize> {
+    let wanted = decider.related[index].down_probes.iter().copied();
+    wanted.filter(|probe| monitor.is_down(*probe, now)).collect()
+}
+
+/// Returns the scenario's rivals whose conditions are met, with the probes that they explain.
+fn active_rivals(inputs: Inputs<'_>, now: Now, index: usize) -> Vec<(usize, Vec<usize>)> {
+    let rivals = inputs.decider.related[index].rivals.iter().copied();
+    let active = rivals.filter(|rival| {
+        let other = &inputs.settings.scenarios[*rival];
+        inputs.monitor.truth(&other.when, now.mono) == Truth::True && !inputs.monitor.is_ruled_out(other, now.mono)
+    });
+    active.map(|rival| (rival, explained_probes(inputs.monitor, inputs.decider, rival, now.mono))).collect()
+}
+
+/// Returns a scenario's sort key. The smaller key ranks first.
+fn scenario_rank(decider: &Decider, index: usize, explained: &[usize]) -> (Reverse<usize>, usize, usize) {
+    (Reverse(explained.len()), decider.related[index].down_probes.len(), index)
+}
+
+/// Returns the reason that `other` ranks before `candidate`, if it does.
+fn preference(
+    monitor: &Monitor,
+    decider: &Decider,
+    candidate: (usize, &[usize]),
+    other: (usize, &[usize]),
+    reach: &Reach,
+) -> Option<Preference> {
+    let explains_more = other.1.len() > candidate.1.len();
+    let overlap = other.1.iter().any(|probe| candidate.1.contains(probe));
+    let related =
+        overlap || (explains_more && monitor.any_in_reach(candidate.1, reach) && monitor.any_in_reach(other.1, reach));
+    let (candidate_rank, other_rank) =
+        (scenario_rank(decider, candidate.0, candidate.1), scenario_rank(decider, other.0, other.1));
+    (related && other_rank < candidate_rank).then_some(match () {
+        () if explains_more => Preference::ExplainsMore,
+        () if other_rank.1 < candidate_rank.1 => Preference::MoreSpecific,
+        () => Preference::ComesFirst,
+    })
+}
+
+/// Returns the scenario that explains the outage better, and the reason.
+pub(crate) fn better_scenario(
+    inputs: Inputs<'_>,
+    now: Now,
+    index: usize,
+    incident: &Incident,
+) -> Option<(usize, Preference)> {
+    if inputs.decider.related[index].rivals.is_empty() {
+        return None;
     }
+    let explained = explained_probes(inputs.monitor, inputs.decider, index, now.mono);
+    let reach = incident.extent.as_ref().map_or(&Reach::Services, |extent| &extent.reach);
+    let rivals = active_rivals(inputs, now, index);
+    let better = rivals.iter().filter_map(|(rival, rival_explained)| {
+        let reason = preference(inputs.monitor, inputs.decider, (index, &explained), (*rival, rival_explained), reach)?;
+        Some((scenario_rank(inputs.decider, *rival, rival_explained), *rival, reason))
+    });
+    better.min_by_key(|(rank, ..)| *rank).map(|(_, rival, reason)| (rival, reason))
+}
+
+/// Returns the reason that this scenario may act, or `None` if it had no competitor.
+pub(crate) fn explain_choice(inputs: Inputs<'_>, now: Now, index: usize, incident: &Incident) -> Option<Choice> {
+    let explained = explained_probes(inputs.monitor, inputs.decider, index, now.mono);
+    let reach = incident.extent.as_ref().map_or(&Reach::Services, |extent| &extent.reach);
+    let rivals = active_rivals(inputs, now, index);
+    let over = rivals.iter().filter_map(|(rival, rival_explained)| {
+        let reason = preference(inputs.monitor, inputs.decider, (*rival, rival_explained), (index, &explained), reach)?;
+        Some((inputs.settings.scenarios[*rival].name.clone(), reason))
+    });
+    let over: Vec<_> = over.collect();
+    let explains_all =
+        rivals.iter().flat_map(|(_, rival_explained)| rival_explained).all(|probe| explained.contains(probe));
+    (!over.is_empty()).then(|| Choice { explains: inputs.monitor.probe_names(explained), all: explains_all, over })
+}
+
+/// Returns the in-doubt probe of a broader scenario, and the time until which to wait for it.
+fn pending_probe(
+    inputs: Inputs<'_>,
+    now: Now,
+    index: usize,
+    scenario: &ScenarioSettings,
+    grace: Option<MonoTime>,
+) -> Option<(MonoTime, ProbeName)> {
+    let related = &inputs.decider.related[index];
+    let met_since = inputs.decider.scenarios[index].met_since.filter(|_| !related.broader.is_empty())?;
+    let start = inputs.monitor.outage_start(&scenario.when, now.mono)?;
+    let confirmed = (met_since + scenario.confirm_for.get()).max(grace.unwrap_or(MonoTime::ZERO));
+    let possible = related.broader.iter().filter(|other| {
+        let other = &inputs.settings.scenarios[**other];
+        !inputs.monitor.is_ruled_out(other, now.mono)
+    });
+    let probes = possible
+        .flat_map(|other| &inputs.decider.related[*other].down_probes)
+        .filter(|probe| !related.down_probes.contains(probe));
+    let pending = probes.filter_map(|probe| {
+        let fall_time = fall_budget(&inputs.monitor.detector_at(*probe).settings);
+        let since = inputs.monitor.in_doubt_since(*probe, start, now.mono)?;
+        Some(((since + fall_time).min(confirmed + fall_time), *probe))
+    });
+    let (until, probe) = pending.max()?;
+    Some((until, inputs.monitor.detector_at(probe).settings.name.clone()))
+}
+
+/// Returns the end of the lower layers' grace period, measured on the monotonic clock from the first failed
+/// observation.
+fn lower_layers_deadline(
+    times: &MonotonicTimes,
+    now: Now,
+    scenario: &ScenarioSettings,
+    incident: &Incident,
+) -> Option<MonoTime> {
+    let lower = scenario.local_failover_first.as_ref()?;
+    let elapsed = times.since_outage(&incident.id, now.mono).unwrap_or_default();
+    Some(now.mono + lower.grace.get().saturating_sub(elapsed))
 }

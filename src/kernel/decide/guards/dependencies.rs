@@ -1,10 +1,11 @@
 //! Recovery order: a service fails over after the services that it depends on (`[services.NAME] after`).
 
-use crate::decide::decider::Decider;
-use crate::decide::guards::policy::Guard;
+use crate::decide::context::Inputs;
+use crate::decide::guards::guard::Guard;
+use crate::decide::new_side::evaluate_condition;
 use crate::detect::monitor::Monitor;
 use crate::journal::state::run::StepState;
-use crate::model::{Decision, HoldReason, MonoTime, Now, RunResult, ScenarioSettings, ServiceName, Truth};
+use crate::model::{Decision, HoldReason, MonoTime, Now, ProbeName, RunResult, ScenarioSettings, ServiceName, Truth};
 use crate::plan::fall_budget;
 
 /// The recovery state of a service that others depend on.
@@ -17,83 +18,76 @@ enum DependencyState {
     Stuck(String),
 }
 
-impl Decider {
-    /// Returns the guard that makes a service wait for its dependencies, and reports one that cannot be recovered.
-    pub(crate) fn dependency_guard(&self, scenario: &ScenarioSettings, now: Now) -> Guard {
-        let service = self.monitor.settings().services.iter().find(|service| service.name == scenario.service);
-        let dependencies = service.map(|service| service.after.as_slice()).unwrap_or_default();
-        let hold_reason = dependencies.iter().find_map(|service| match self.dependency_state(service, now) {
-            DependencyState::Recovered => None,
-            DependencyState::Recovering(detail) => {
-                Some(HoldReason::AfterService { service: service.clone(), what: detail })
-            }
-            DependencyState::Stuck(detail) => Some(HoldReason::ServiceStuck { service: service.clone(), what: detail }),
-        });
-        Guard::new("after", hold_reason)
-    }
+/// Returns the guard that makes a service wait for its dependencies, and reports one that cannot be recovered.
+pub(crate) fn dependency_guard(inputs: Inputs<'_>, scenario: &ScenarioSettings, now: Now) -> Guard {
+    let service = inputs.settings.services.iter().find(|service| service.name == scenario.service);
+    let dependencies = service.map(|service| service.after.as_slice()).unwrap_or_default();
+    let hold_reason = dependencies.iter().find_map(|service| match dependency_state(inputs, service, now) {
+        DependencyState::Recovered => None,
+        DependencyState::Recovering(detail) => {
+            Some(HoldReason::AfterService { service: service.clone(), what: detail })
+        }
+        DependencyState::Stuck(detail) => Some(HoldReason::ServiceStuck { service: service.clone(), what: detail }),
+    });
+    Guard::new("after", hold_reason)
+}
 
-    fn dependency_state(&self, service: &ServiceName, now: Now) -> DependencyState {
-        let scenarios = self.monitor.settings().scenarios.iter().filter(|scenario| scenario.service == *service);
-        let mut worst = DependencyState::Recovered;
-        for scenario in scenarios {
-            let state = self.scenario_recovery_state(scenario, now);
-            match state {
-                DependencyState::Stuck(_) => return state,
-                DependencyState::Recovering(_) => worst = state,
-                DependencyState::Recovered => {}
-            }
+fn dependency_state(inputs: Inputs<'_>, service: &ServiceName, now: Now) -> DependencyState {
+    let scenarios = inputs.settings.scenarios.iter().filter(|scenario| scenario.service == *service);
+    let mut worst = DependencyState::Recovered;
+    for scenario in scenarios {
+        let state = scenario_recovery_state(inputs, scenario, now);
+        match state {
+            DependencyState::Stuck(_) => return state,
+            DependencyState::Recovering(_) => worst = state,
+            DependencyState::Recovered => {}
         }
-        worst
     }
+    worst
+}
 
-    fn scenario_recovery_state(&self, scenario: &ScenarioSettings, now: Now) -> DependencyState {
-        let Some(incident) = self.journal.ledger.open_incident(&scenario.name) else {
-            // Scenarios are evaluated in turn, so one that has just failed may have no incident yet.
-            if self.evaluate_condition(now, scenario).truth == Truth::True {
-                return DependencyState::Recovering("it is down".to_owned());
-            }
-            // A dependency that is about to be declared down may have caused this service's outage.
-            let doubt = in_doubt_probe(&self.monitor, scenario, now.mono);
-            return doubt.map_or(DependencyState::Recovered, |probe| {
-                DependencyState::Recovering(format!("{probe} is in doubt"))
-            });
-        };
-        if let Some(run) = incident.run.as_ref().and_then(|run| self.journal.ledger.runs.get(run)) {
-            let id = &run.id;
-            match run.ended {
-                Some((RunResult::Done, _)) => return DependencyState::Recovered,
-                Some((RunResult::Aborted, _)) if run.counts() => {
-                    return DependencyState::Stuck(format!("run {id} was aborted"));
-                }
-                Some((RunResult::Aborted, _)) => {}
-                // Post-recovery steps do not block dependents.
-                None if run.is_recovered() => return DependencyState::Recovered,
-                None if run.steps.iter().any(|step| matches!(step.state, StepState::Parked { .. })) => {
-                    return DependencyState::Stuck(format!("run {id} waits for a person"));
-                }
-                None => return DependencyState::Recovering(format!("run {id} is under way")),
-            }
+fn scenario_recovery_state(inputs: Inputs<'_>, scenario: &ScenarioSettings, now: Now) -> DependencyState {
+    let Some(incident) = inputs.ledger.open_incident(&scenario.name) else {
+        // Scenarios are evaluated in turn, so one that has just failed may have no incident yet.
+        if evaluate_condition(inputs, now, scenario).truth == Truth::True {
+            return DependencyState::Recovering("it is down".to_owned());
         }
-        match &incident.decision {
-            // Another scenario of the service acts, or pages with the reason that it does not.
-            Some(Decision::Hold(HoldReason::ExplainedBy { .. })) => DependencyState::Recovered,
-            Some(Decision::Hold(reason)) if reason.pages() || *reason == HoldReason::NoPlan => {
-                DependencyState::Stuck(reason.to_string())
+        // A dependency that is about to be declared down may have caused this service's outage.
+        let doubt = in_doubt_probe(inputs.monitor, scenario, now.mono);
+        return doubt
+            .map_or(DependencyState::Recovered, |probe| DependencyState::Recovering(format!("{probe} is in doubt")));
+    };
+    if let Some(run) = incident.run.as_ref().and_then(|run| inputs.ledger.runs.get(run)) {
+        let id = &run.id;
+        match run.ended {
+            Some((RunResult::Done, _)) => return DependencyState::Recovered,
+            Some((RunResult::Aborted, _)) if run.counts() => {
+                return DependencyState::Stuck(format!("run {id} was aborted"));
             }
-            Some(Decision::Alert) => DependencyState::Stuck("nothing is done for it by itself (alert-only)".to_owned()),
-            Some(decision) => DependencyState::Recovering(decision.to_string()),
-            None => DependencyState::Recovering("it is down".to_owned()),
+            Some((RunResult::Aborted, _)) => {}
+            // Post-recovery steps do not block dependents.
+            None if run.is_recovered() => return DependencyState::Recovered,
+            None if run.steps.iter().any(|step| matches!(step.state, StepState::Parked { .. })) => {
+                return DependencyState::Stuck(format!("run {id} waits for a person"));
+            }
+            None => return DependencyState::Recovering(format!("run {id} is under way")),
         }
+    }
+    match &incident.decision {
+        // Another scenario of the service acts, or pages with the reason that it does not.
+        Some(Decision::Hold(HoldReason::ExplainedBy { .. })) => DependencyState::Recovered,
+        Some(Decision::Hold(reason)) if reason.pages() || *reason == HoldReason::NoPlan => {
+            DependencyState::Stuck(reason.to_string())
+        }
+        Some(Decision::Alert) => DependencyState::Stuck("nothing is done for it by itself (alert-only)".to_owned()),
+        Some(decision) => DependencyState::Recovering(decision.to_string()),
+        None => DependencyState::Recovering("it is down".to_owned()),
     }
 }
 
 /// Returns a probe of the scenario that has started to fail. A quorum gets the probe's fall time to form, so that a
 /// probe that is down for only one vantage does not block dependents forever.
-fn in_doubt_probe<'a>(
-    monitor: &'a Monitor,
-    scenario: &ScenarioSettings,
-    now: MonoTime,
-) -> Option<&'a crate::model::ProbeName> {
+fn in_doubt_probe<'a>(monitor: &'a Monitor, scenario: &ScenarioSettings, now: MonoTime) -> Option<&'a ProbeName> {
     let is_failing = |index: &usize| {
         let detector = monitor.detector_at(*index);
         let since = monitor.in_doubt_since(*index, MonoTime::ZERO, now);

@@ -9,95 +9,94 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use crate::decide::guards::policy::Guard;
+use crate::decide::context::Inputs;
+use crate::decide::guards::guard::Guard;
 use crate::journal::state::incident::Incident;
-use crate::journal::writer::Journal;
-use crate::model::{HoldReason, MonoTime, Now, Plan, ScenarioSettings, ServiceName, WallTime};
+use crate::journal::state::ledger::Ledger;
+use crate::model::{HoldReason, MonoTime, Now, Plan, ScenarioSettings, ServiceName, Settings, WallTime};
 use crate::plan::moves::moves;
 
-impl Journal {
-    /// Returns the guards that clear with time or when another run finishes.
-    pub(crate) fn limit_guards(
-        &self,
-        now: Now,
-        scenario: &ScenarioSettings,
-        incident: Option<&Incident>,
-    ) -> [Guard; 3] {
-        let plan = scenario.plan.as_ref().and_then(|plan| self.settings.plan(plan));
-        let since_failover = self.times.since_failover(&scenario.service, now.mono);
-        let finishes_move = since_failover.is_some() && plan.is_some_and(|plan| self.finishes_move(scenario, plan));
-        let (mut cool_down_end, mut limit_end) = (None, None);
-        if !finishes_move {
-            cool_down_end = since_failover.map(|age| self.cool_down_end(now.mono, age));
-            limit_end = self.failover_limit_end(
-                now,
-                &scenario.service,
-                incident.map_or(now.wall, |incident| incident.outage_start),
-            );
+/// Returns the guards that clear with time or when another run finishes.
+pub(crate) fn limit_guards(
+    inputs: Inputs<'_>,
+    now: Now,
+    scenario: &ScenarioSettings,
+    incident: Option<&Incident>,
+) -> [Guard; 3] {
+    let plan = scenario.plan.as_ref().and_then(|plan| inputs.settings.plan(plan));
+    let since_failover = inputs.times.since_failover(&scenario.service, now.mono);
+    let finishes_move =
+        since_failover.is_some() && plan.is_some_and(|plan| would_finish_move(inputs.ledger, scenario, plan));
+    let (mut cool_down_end, mut limit_end) = (None, None);
+    if !finishes_move {
+        cool_down_end = since_failover.map(|age| end_of_cool_down(inputs.settings, now.mono, age));
+        limit_end = failover_limit_end(
+            inputs,
+            now,
+            &scenario.service,
+            incident.map_or(now.wall, |incident| incident.outage_start),
+        );
+    }
+    if let Some(plan) = plan.filter(|plan| moves(plan).next().is_none()) {
+        let (repair_cool_down_end, repair_limit_end) = repair_limits(inputs, now.mono, scenario, plan);
+        (cool_down_end, limit_end) = (cool_down_end.max(repair_cool_down_end), limit_end.max(repair_limit_end));
+    }
+    let wall = |at: Option<MonoTime>| at.map_or(now.wall, |at| now.wall_of(at));
+    [
+        Guard::timed("cool_down", now.mono, cool_down_end, || HoldReason::CoolDown { until: wall(cool_down_end) }),
+        Guard::timed("failover_limit", now.mono, limit_end, || HoldReason::FailoverLimit { until: wall(limit_end) }),
+        Guard::new("failovers_at_once", concurrency_hold(inputs.settings, inputs.ledger)),
+    ]
+}
+
+fn end_of_cool_down(settings: &Settings, now: MonoTime, since_end: Duration) -> MonoTime {
+    now + settings.cool_down.get().saturating_sub(since_end)
+}
+
+fn would_finish_move(ledger: &Ledger, scenario: &ScenarioSettings, plan: &Plan) -> bool {
+    let probes: Vec<_> = scenario.when.subjects().into_iter().map(|subject| &subject.probe).collect();
+    ledger.finishes_move((&scenario.service, &scenario.name), plan, &probes)
+}
+
+/// Returns the times at which the cool-down and the limit allow an in-place plan to run again, based on the
+/// scenario's own runs.
+fn repair_limits(
+    inputs: Inputs<'_>,
+    now: MonoTime,
+    scenario: &ScenarioSettings,
+    plan: &Plan,
+) -> (Option<MonoTime>, Option<MonoTime>) {
+    let (limit, window) = (inputs.settings.failover_limit as usize, inputs.settings.failover_window.get());
+    let outcomes = inputs.ledger.index.outcomes.for_plan(&plan.name).rev();
+    let scenario_outcomes = outcomes.filter(|(_, outcome)| outcome.counts && outcome.scenario == scenario.name);
+    let runs = scenario_outcomes.map(|(run, _)| &inputs.ledger.runs[run]).filter(|run| run.incident.is_some());
+    let newest: Vec<_> =
+        runs.filter_map(|run| Some((run, inputs.times.since_start(&run.id, now)?))).take(limit.max(1)).collect();
+    let cool_down_end = newest.first().and_then(|(run, age)| {
+        let took = run.ended?.1.since(run.started);
+        Some(end_of_cool_down(inputs.settings, now, age.saturating_sub(took)))
+    });
+    (cool_down_end, newest.get(limit.saturating_sub(1)).map(|(_, age)| now + window.saturating_sub(*age)))
+}
+
+/// Returns the time at which the limit allows another failover, or `None` if it does now.
+fn failover_limit_end(inputs: Inputs<'_>, now: Now, service: &ServiceName, outage_start: WallTime) -> Option<MonoTime> {
+    let (limit, window) = (inputs.settings.failover_limit as usize, inputs.settings.failover_window.get());
+    inputs.times.with_failovers((window, now.mono), inputs.ledger, |groups, age| {
+        if limit > 0 && groups.iter().any(|group| group.accepts(service, outage_start)) {
+            return None;
         }
-        if let Some(plan) = plan.filter(|plan| moves(plan).next().is_none()) {
-            let (repair_cool_down_end, repair_limit_end) = self.repair_limits(now.mono, scenario, plan);
-            (cool_down_end, limit_end) = (cool_down_end.max(repair_cool_down_end), limit_end.max(repair_limit_end));
-        }
-        let wall = |at: Option<MonoTime>| at.map_or(now.wall, |at| now.wall_of(at));
-        [
-            Guard::timed("cool_down", now.mono, cool_down_end, || HoldReason::CoolDown { until: wall(cool_down_end) }),
-            Guard::timed("failover_limit", now.mono, limit_end, || HoldReason::FailoverLimit {
-                until: wall(limit_end),
-            }),
-            Guard::new("failovers_at_once", self.concurrency_hold()),
-        ]
-    }
+        let mut ages: Vec<Duration> = groups.iter().map(age).collect();
+        ages.sort_unstable_by_key(|age| Reverse(*age));
+        // Find the group whose expiry frees a slot. A limit of zero never frees one.
+        let next_expiring = ages.len().checked_sub(limit).map(|at| ages.get(at).copied().unwrap_or_default());
+        next_expiring.map(|age| now.mono + window.saturating_sub(age))
+    })
+}
 
-    fn cool_down_end(&self, now: MonoTime, since_end: Duration) -> MonoTime {
-        now + self.settings.cool_down.get().saturating_sub(since_end)
-    }
-
-    fn finishes_move(&self, scenario: &ScenarioSettings, plan: &Plan) -> bool {
-        let probes: Vec<_> = scenario.when.subjects().into_iter().map(|subject| &subject.probe).collect();
-        self.ledger.finishes_move((&scenario.service, &scenario.name), plan, &probes)
-    }
-
-    /// Returns the times at which the cool-down and the limit allow an in-place plan to run again, based on the
-    /// scenario's own runs.
-    fn repair_limits(
-        &self,
-        now: MonoTime,
-        scenario: &ScenarioSettings,
-        plan: &Plan,
-    ) -> (Option<MonoTime>, Option<MonoTime>) {
-        let (limit, window) = (self.settings.failover_limit as usize, self.settings.failover_window.get());
-        let outcomes = self.ledger.index.outcomes.for_plan(&plan.name).rev();
-        let scenario_outcomes = outcomes.filter(|(_, outcome)| outcome.counts && outcome.scenario == scenario.name);
-        let runs = scenario_outcomes.map(|(run, _)| &self.ledger.runs[run]).filter(|run| run.incident.is_some());
-        let newest: Vec<_> =
-            runs.filter_map(|run| Some((run, self.times.since_start(&run.id, now)?))).take(limit.max(1)).collect();
-        let cool_down_end = newest.first().and_then(|(run, age)| {
-            let took = run.ended?.1.since(run.started);
-            Some(self.cool_down_end(now, age.saturating_sub(took)))
-        });
-        (cool_down_end, newest.get(limit.saturating_sub(1)).map(|(_, age)| now + window.saturating_sub(*age)))
-    }
-
-    /// Returns the time at which the limit allows another failover, or `None` if it does now.
-    fn failover_limit_end(&self, now: Now, service: &ServiceName, outage_start: WallTime) -> Option<MonoTime> {
-        let (limit, window) = (self.settings.failover_limit as usize, self.settings.failover_window.get());
-        self.times.with_failovers((window, now.mono), &self.ledger, |groups, age| {
-            if limit > 0 && groups.iter().any(|group| group.accepts(service, outage_start)) {
-                return None;
-            }
-            let mut ages: Vec<Duration> = groups.iter().map(age).collect();
-            ages.sort_unstable_by_key(|age| Reverse(*age));
-            // Find the group whose expiry frees a slot. A limit of zero never frees one.
-            let next_expiring = ages.len().checked_sub(limit).map(|at| ages.get(at).copied().unwrap_or_default());
-            next_expiring.map(|age| now.mono + window.saturating_sub(age))
-        })
-    }
-
-    /// Returns a hold reason if the maximum number of concurrent failovers is reached.
-    fn concurrency_hold(&self) -> Option<HoldReason> {
-        let max_concurrent = self.settings.failovers_at_once?;
-        let active = self.ledger.active_runs().filter(|run| !run.is_drill()).count();
-        (active >= max_concurrent as usize).then_some(HoldReason::TooManyAtOnce { most: max_concurrent })
-    }
+/// Returns a hold reason if the maximum number of concurrent failovers is reached.
+fn concurrency_hold(settings: &Settings, ledger: &Ledger) -> Option<HoldReason> {
+    let max_concurrent = settings.failovers_at_once?;
+    let active = ledger.active_runs().filter(|run| !run.is_drill()).count();
+    (active >= max_concurrent as usize).then_some(HoldReason::TooManyAtOnce { most: max_concurrent })
 }

@@ -1,6 +1,8 @@
-//! The guards that can block a failover or a failback, and the policy that turns them into a decision.
+//! The guards that can block a failover or a failback.
 
 pub(crate) mod correlate;
 pub(crate) mod dependencies;
+pub(crate) mod evaluate;
+pub(crate) mod guard;
 pub(crate) mod limits;
-pub(crate) mod policy;
+pub(crate) mod target;

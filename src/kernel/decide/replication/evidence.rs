@@ -6,10 +6,11 @@
 
 use std::time::Duration;
 
-use crate::decide::decider::Decider;
+use crate::decide::context::DecideContext;
 use crate::detect::monitor::Monitor;
 use crate::journal::state::incident::Incident;
 use crate::model::{Entry, Now, ScenarioSettings, Verdict, WallTime};
+use crate::notify::context::Emitter;
 
 /// Maximum age of usable evidence. Confirming an outage takes less time, and it is too short for a primary to be made
 /// asynchronous unobserved and then fail again.
@@ -32,45 +33,43 @@ fn replication_changed(monitor: &Monitor, now: Now, scenario: &ScenarioSettings,
     })
 }
 
-impl Decider {
-    /// Retains the replication state from a primary's failure, and records it in the journal if an incident is open.
-    pub(crate) fn record_replication(&mut self, now: Now, scenario: &ScenarioSettings) {
-        if scenario.replication.is_empty() {
-            return;
-        }
-        self.monitor.retain_lag(now, scenario);
-        let Some(incident) = self.journal.ledger.open_incident(&scenario.name) else { return };
-        // This also matters during the run: a restart must not forget that the primary had recovered.
-        let run = incident.run.as_ref().map(|run| &self.journal.ledger.runs[run]);
-        let has_run = run.is_some_and(|run| run.counts() && (run.is_recovered() || run.ended.is_some()));
-        if has_run
-            || incident.replication_changes >= MAX_EVIDENCE_UPDATES
-            || !replication_changed(&self.monitor, now, scenario, incident)
-        {
-            return;
-        }
-        let is_last = incident.replication_changes + 1 == MAX_EVIDENCE_UPDATES;
-        let id = incident.id.clone();
-        let replication = if is_last { Vec::new() } else { self.monitor.replication_evidence(scenario, now) };
-        self.journal.commit(now, Entry::ReplicationSeen { incident: id, replication });
+/// Retains the replication state from a primary's failure, and records it in the journal if an incident is open.
+pub(crate) fn record_replication(cx: &mut DecideContext<'_>, now: Now, scenario: &ScenarioSettings) {
+    if scenario.replication.is_empty() {
+        return;
     }
+    cx.monitor.retain_lag(now, scenario);
+    let Some(incident) = cx.journal.ledger().open_incident(&scenario.name) else { return };
+    // This also matters during the run: a restart must not forget that the primary had recovered.
+    let run = incident.run.as_ref().map(|run| cx.journal.run(run));
+    let has_run = run.is_some_and(|run| run.counts() && (run.is_recovered() || run.ended.is_some()));
+    if has_run
+        || incident.replication_changes >= MAX_EVIDENCE_UPDATES
+        || !replication_changed(cx.monitor, now, scenario, incident)
+    {
+        return;
+    }
+    let is_last = incident.replication_changes + 1 == MAX_EVIDENCE_UPDATES;
+    let id = incident.id.clone();
+    let replication = if is_last { Vec::new() } else { cx.monitor.replication_evidence(scenario, now) };
+    cx.commit(now, Entry::ReplicationSeen { incident: id, replication });
+}
 
-    /// Restores the replication evidence of the open incidents.
-    ///
-    /// The lag is counted from its measurement until this process first observes the primary, as if the primary had
-    /// accepted writes throughout. Under synchronous commit, the standby has every acknowledged write.
-    pub(crate) fn restore_replication(&mut self, now: Now) {
-        let settings = std::sync::Arc::clone(self.monitor.settings());
-        for scenario in &settings.scenarios {
-            let incident = self.journal.ledger.open_incident(&scenario.name);
-            // A future time means that the clock was set back, so the evidence may be of any age.
-            let is_recent =
-                |recorded_at: WallTime| recorded_at <= now.wall && now.wall.since(recorded_at) <= MAX_EVIDENCE_AGE;
-            let recorded_at = |incident: &Incident| incident.replication_seen.unwrap_or(incident.opened);
-            let Some(incident) = incident.filter(|incident| is_recent(recorded_at(incident))) else { continue };
-            for evidence in incident.replication.clone() {
-                self.monitor.restore_pair(now, scenario, &evidence);
-            }
+/// Restores the replication evidence of the open incidents.
+///
+/// The lag is counted from its measurement until this process first observes the primary, as if the primary had
+/// accepted writes throughout. Under synchronous commit, the standby has every acknowledged write.
+pub(crate) fn restore_replication(cx: &mut DecideContext<'_>, now: Now) {
+    let settings = cx.settings;
+    for scenario in &settings.scenarios {
+        let incident = cx.journal.ledger().open_incident(&scenario.name);
+        // A future time means that the clock was set back, so the evidence may be of any age.
+        let is_recent =
+            |recorded_at: WallTime| recorded_at <= now.wall && now.wall.since(recorded_at) <= MAX_EVIDENCE_AGE;
+        let recorded_at = |incident: &Incident| incident.replication_seen.unwrap_or(incident.opened);
+        let Some(incident) = incident.filter(|incident| is_recent(recorded_at(incident))) else { continue };
+        for evidence in incident.replication.clone() {
+            cx.monitor.restore_pair(now, scenario, &evidence);
         }
     }
 }

@@ -3,14 +3,18 @@
 //! The RPO is in seconds, which `predicted_loss` computes. Bytes and transactions are what an operator can assess, and
 //! what can be counted afterwards.
 
-use crate::decide::decider::Decider;
+use std::fmt::Debug;
+
+use crate::decide::context::DecideContext;
 use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::{check_lineage, same_cluster};
+use crate::journal::state::ledger::Ledger;
 use crate::model::{
     Divergence, Entry, HoldReason, HumanDuration, Importance, NoticeKind, Now, PredictedLoss, ReplicationPair, Role,
     ScenarioSettings, Writes,
 };
+use crate::notify::context::Emitter;
 
 /// An old primary that keeps writing is recorded again once it has diverged by this many more bytes.
 const DIVERGENCE_REPORT_BYTES: u64 = 1_000_000;
@@ -81,53 +85,50 @@ pub(crate) fn compare_primaries(monitor: &Monitor, now: Now, pair: &ReplicationP
     Comparison::Diverged(Divergence { old: name.clone(), new: pair.standby.clone(), writes, time, seen: now.wall })
 }
 
-impl Decider {
-    /// Records the actual data loss once an old primary is reachable again.
-    pub(crate) fn record_loss(&mut self, now: Now, scenario: &ScenarioSettings) {
-        if scenario.replication.is_empty() || !self.can_measure_loss(now, scenario) {
-            return;
+/// Records the actual data loss once an old primary is reachable again.
+pub(crate) fn record_loss(cx: &mut DecideContext<'_>, now: Now, scenario: &ScenarioSettings) {
+    if scenario.replication.is_empty() || !can_measure_loss(cx.monitor, cx.journal.ledger(), now, scenario) {
+        return;
+    }
+    let Some(run) = cx.journal.ledger().last_failover(&scenario.name) else { return };
+    let (id, recorded) = (run.id.clone(), run.measured.clone());
+    let predicted = (run.predicted_loss, run.predicted_writes);
+    for pair in &scenario.replication {
+        let Comparison::Diverged(divergence) = compare_primaries(cx.monitor, now, pair) else { continue };
+        let previous =
+            recorded.iter().find(|recorded| (&recorded.old, &recorded.new) == (&divergence.old, &divergence.new));
+        let grown = previous.is_none_or(|previous| {
+            let bytes = |measurement: &Divergence| measurement.writes.bytes.unwrap_or_default();
+            bytes(&divergence) >= bytes(previous).saturating_add(DIVERGENCE_REPORT_BYTES)
+                || (previous.is_none() && !divergence.is_none())
+        });
+        if !grown {
+            continue;
         }
-        let Some(run) = self.journal.ledger.last_failover(&scenario.name) else { return };
-        let (id, recorded) = (run.id.clone(), run.measured.clone());
-        let predicted = (run.predicted_loss, run.predicted_writes);
-        for pair in &scenario.replication {
-            let Comparison::Diverged(divergence) = compare_primaries(&self.monitor, now, pair) else { continue };
-            let previous =
-                recorded.iter().find(|recorded| (&recorded.old, &recorded.new) == (&divergence.old, &divergence.new));
-            let grown = previous.is_none_or(|previous| {
-                let bytes = |measurement: &Divergence| measurement.writes.bytes.unwrap_or_default();
-                bytes(&divergence) >= bytes(previous).saturating_add(DIVERGENCE_REPORT_BYTES)
-                    || (previous.is_none() && !divergence.is_none())
-            });
-            if !grown {
-                continue;
-            }
-            // Writes made after it came back could not have been predicted.
-            let underpredicted = previous.is_none() && exceeds_prediction(&divergence, predicted);
-            let text = divergence.to_string();
-            let entry = Entry::LossMeasured { run: id.clone(), divergence, underpredicted };
-            if self.journal.commit(now, entry) && underpredicted {
-                let subject = format!(
-                    "{} {}: more was lost than predicted ({}): {text}; keep the old primary until somebody has \
+        // Writes made after it came back could not have been predicted.
+        let underpredicted = previous.is_none() && exceeds_prediction(&divergence, predicted);
+        let text = divergence.to_string();
+        let entry = Entry::LossMeasured { run: id.clone(), divergence, underpredicted };
+        if cx.commit(now, entry) && underpredicted {
+            let subject = format!(
+                "{} {}: more was lost than predicted ({}): {text}; keep the old primary until somebody has \
                      looked at it",
-                    scenario.severity,
-                    scenario.name,
-                    PredictedLoss { time: predicted.0, writes: predicted.1 }
-                );
-                self.journal.notify_run(now, NoticeKind::LossUnderpredicted, Importance::Page, &id, subject);
-            }
+                scenario.severity,
+                scenario.name,
+                PredictedLoss { time: predicted.0, writes: predicted.1 }
+            );
+            cx.notify_run(now, NoticeKind::LossUnderpredicted, Importance::Page, &id, subject);
         }
     }
+}
 
-    /// A cheap test that is almost always false: true if an old primary has a fresh observation and no run is active. A
-    /// run may be about to promote the old primary again.
-    fn can_measure_loss(&self, now: Now, scenario: &ScenarioSettings) -> bool {
-        let primary_index =
-            |pair: &ReplicationPair| pair.primary.as_ref().and_then(|primary| self.monitor.index_of(primary));
-        let is_reachable = |index: usize| self.monitor.detector_at(index).is_fresh(now.mono);
-        self.journal.ledger.active_run_of(&scenario.service).is_none()
-            && scenario.replication.iter().filter_map(primary_index).any(is_reachable)
-    }
+/// A cheap test that is almost always false: true if an old primary has a fresh observation and no run is active. A
+/// run may be about to promote the old primary again.
+fn can_measure_loss(monitor: &Monitor, ledger: &Ledger, now: Now, scenario: &ScenarioSettings) -> bool {
+    let primary_index = |pair: &ReplicationPair| pair.primary.as_ref().and_then(|primary| monitor.index_of(primary));
+    let is_reachable = |index: usize| monitor.detector_at(index).is_fresh(now.mono);
+    ledger.active_run_of(&scenario.service).is_none()
+        && scenario.replication.iter().filter_map(primary_index).any(is_reachable)
 }
 
 /// True if the loss exceeds the prediction: by time if the old primary reports it, otherwise by transactions. False if

@@ -1,10 +1,11 @@
 //! Detects split brain: two servers of one database both accept writes and increasingly diverge.
 
-use crate::decide::decider::Decider;
+use crate::decide::context::{DecideContext, Inputs};
 use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::same_cluster;
 use crate::model::{EffectKind, Importance, MonoTime, NoticeKind, Now, ProbeName, Role, ScenarioSettings};
+use crate::notify::context::Emitter;
 
 /// The pairs in which both servers accept writes, or `None` if that is unknown.
 type SplitPairs = Option<Vec<(ProbeName, ProbeName)>>;
@@ -31,62 +32,60 @@ fn two_primaries(monitor: &Monitor, scenario: &ScenarioSettings, since: MonoTime
     (is_conclusive || !pairs.is_empty()).then_some(pairs)
 }
 
-impl Decider {
-    /// Returns the pairs with two primaries. Observations from before a fence, or before the end of a run, are ignored.
-    pub(crate) fn split_pairs(&self, now: Now, scenario: &ScenarioSettings) -> SplitPairs {
-        if scenario.replication.is_empty() || scenario.watches_after.is_some() {
-            return Some(Vec::new());
-        }
-        if let Some(run) = self.journal.ledger.active_run_of(&scenario.service) {
-            let fences = || run.steps_with(EffectKind::Fence).map(|index| &run.steps[index]);
-            // A manual run that is about to fence one of them is the remedy.
-            if run.trigger.is_manual() && fences().any(|fence| !fence.is_finished()) {
-                return None;
-            }
-            let since = fences().filter_map(|fence| fence.changed).fold(run.started, Ord::max);
-            return two_primaries(&self.monitor, scenario, now.mono_of(since), now.mono);
-        }
-        // Fast path: there is almost always one primary, and the end time of the last run is then not needed.
-        if two_primaries(&self.monitor, scenario, MonoTime::ZERO, now.mono).is_some_and(|pairs| pairs.is_empty()) {
-            return Some(Vec::new());
-        }
-        let ended = self.journal.times.since_run(&scenario.service, now.mono);
-        let since = ended.map_or(MonoTime::ZERO, |ago| now.mono.minus(ago));
-        two_primaries(&self.monitor, scenario, since, now.mono)
+/// Returns the pairs with two primaries. Observations from before a fence, or before the end of a run, are ignored.
+pub(crate) fn split_pairs(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> SplitPairs {
+    if scenario.replication.is_empty() || scenario.watches_after.is_some() {
+        return Some(Vec::new());
     }
+    if let Some(run) = inputs.ledger.active_run_of(&scenario.service) {
+        let fences = || run.steps_with(EffectKind::Fence).map(|index| &run.steps[index]);
+        // A manual run that is about to fence one of them is the remedy.
+        if run.trigger.is_manual() && fences().any(|fence| !fence.is_finished()) {
+            return None;
+        }
+        let since = fences().filter_map(|fence| fence.changed).fold(run.started, Ord::max);
+        return two_primaries(inputs.monitor, scenario, now.mono_of(since), now.mono);
+    }
+    // Fast path: there is almost always one primary, and the end time of the last run is then not needed.
+    if two_primaries(inputs.monitor, scenario, MonoTime::ZERO, now.mono).is_some_and(|pairs| pairs.is_empty()) {
+        return Some(Vec::new());
+    }
+    let ended = inputs.times.since_run(&scenario.service, now.mono);
+    let since = ended.map_or(MonoTime::ZERO, |ago| now.mono.minus(ago));
+    two_primaries(inputs.monitor, scenario, since, now.mono)
+}
 
-    /// Pages once per pair for each occurrence of two primaries. Returns the old primary until its fence has been
-    /// started.
-    pub(crate) fn notify_two_primaries(
-        &mut self,
-        now: Now,
-        index: usize,
-        scenario: &ScenarioSettings,
-    ) -> Option<ProbeName> {
-        let pairs = self.split_pairs(now, scenario)?;
-        let notices = &mut self.journal.notices[index];
-        let unreported = pairs.iter().find(|(old, _)| !notices.second_primaries.contains(old)).cloned();
-        if unreported.is_none() && pairs.is_empty() != notices.has_two_primaries {
-            return pairs.into_iter().next().filter(|_| !notices.is_fence_started).map(|(old, _)| old);
-        }
-        notices.is_fence_started &= !pairs.is_empty();
-        notices.has_two_primaries = !pairs.is_empty();
-        notices.second_primaries.retain(|_| !pairs.is_empty());
-        notices.second_primaries.extend(unreported.iter().map(|(old, _)| old.clone()));
-        let (reported, is_fence_started) = (unreported, notices.is_fence_started);
-        let (importance, message) = match &reported {
-            Some((old, new)) => (
-                Importance::Page,
-                format!(
-                    "two primaries: {old} and {new} both take writes, and what goes to one is missing on the other; \
-                     fence one of them now"
-                ),
-            ),
-            None => (Importance::Info, "one primary again".to_owned()),
-        };
-        let about = Some((scenario.name.clone(), scenario.severity.clone()));
-        let subject = format!("{} {}: {message}", scenario.severity, scenario.name);
-        self.journal.notify_of_scenario(now, NoticeKind::TwoPrimaries, importance, about, subject);
-        reported.filter(|_| !is_fence_started).map(|(old, _)| old)
+/// Pages once per pair for each occurrence of two primaries. Returns the old primary until its fence has been
+/// started.
+pub(crate) fn notify_two_primaries(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    index: usize,
+    scenario: &ScenarioSettings,
+) -> Option<ProbeName> {
+    let pairs = split_pairs(cx.inputs(), now, scenario)?;
+    let notices = cx.notifier.scenario_mut(index);
+    let unreported = pairs.iter().find(|(old, _)| !notices.second_primaries.contains(old)).cloned();
+    if unreported.is_none() && pairs.is_empty() != notices.has_two_primaries {
+        return pairs.into_iter().next().filter(|_| !notices.is_fence_started).map(|(old, _)| old);
     }
+    notices.is_fence_started &= !pairs.is_empty();
+    notices.has_two_primaries = !pairs.is_empty();
+    notices.second_primaries.retain(|_| !pairs.is_empty());
+    notices.second_primaries.extend(unreported.iter().map(|(old, _)| old.clone()));
+    let (reported, is_fence_started) = (unreported, notices.is_fence_started);
+    let (importance, message) = match &reported {
+        Some((old, new)) => (
+            Importance::Page,
+            format!(
+                "two primaries: {old} and {new} both take writes, and what goes to one is missing on the other; \
+                     fence one of them now"
+            ),
+        ),
+        None => (Importance::Info, "one primary again".to_owned()),
+    };
+    let about = Some((scenario.name.clone(), scenario.severity.clone()));
+    let subject = format!("{} {}: {message}", scenario.severity, scenario.name);
+    cx.notify_of_scenario(now, NoticeKind::TwoPrimaries, importance, about, subject);
+    reported.filter(|_| !is_fence_started).map(|(old, _)| old)
 }

@@ -3,11 +3,16 @@
 
 use std::time::Duration;
 
-use crate::decide::decider::Decider;
+use crate::decide::context::Inputs;
+use crate::decide::failback::{failback_scenario, stored_loss};
+use crate::decide::guards::evaluate::base_guards;
+use crate::decide::guards::guard::Guard;
+use crate::decide::policy::effective_mode;
 use crate::decide::replication::loss::{Comparison, compare_primaries};
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::UnknownLoss;
-use crate::engine::Engine;
+use crate::engine::commands::lookup::require_open_for_scenario;
+use crate::engine::commands::two_person_rule::{collect_approval, plan_change};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal};
 use crate::model::sabotage::{Sabotage, is_broken};
@@ -17,7 +22,8 @@ use crate::model::{
     Role, RunKind, ScenarioSettings, ServiceName, Trigger, Truth,
 };
 use crate::plan::moves::{effect, gates, may_prepare_target, moves};
-use crate::run::driver::NewRun;
+use crate::run::context::RunContext;
+use crate::run::start::{NewRun, start_plan};
 
 /// The result of the divergence check.
 struct DivergenceCheck {
@@ -31,188 +37,187 @@ fn guard_refusal(message: impl Into<String>) -> Refusal {
     Refusal { code: "guard".to_owned(), message: message.into() }
 }
 
-impl Engine {
-    /// Handles `failoverd failback`.
-    ///
-    /// # Errors
-    /// Returns [`Refusal`] if there is nothing to fail back, the home region is unhealthy, or writes would be lost that
-    /// nobody agreed to discard.
-    pub(crate) fn failback(
-        &mut self,
-        now: Now,
-        by: Authorized<'_>,
-        scenario: &ScenarioSettings,
-        command: &Command,
-    ) -> Result<Answer, Refusal> {
-        let name = &scenario.name;
-        let plan = scenario.failback.as_ref().and_then(|plan| self.decider.monitor.settings().plan(plan));
-        let plan = plan.ok_or_else(|| guard_refusal(format!("scenario {name} names no `failback` plan")))?;
-        let plan = plan.bind(&Arguments::new()).map_err(guard_refusal)?;
-        if self.decider.journal.ledger.last_failover(name).is_none() {
-            return Err(guard_refusal(format!("{name} has not failed over since the service was brought back last")));
-        }
-        // The home region must be healthy according to all vantages. An old primary that is now a standby counts as
-        // healthy, although it is no longer a primary.
-        let follows = |pair| compare_primaries(&self.decider.monitor, now, pair) == Comparison::Follows;
-        let all_follow = !scenario.replication.is_empty() && scenario.replication.iter().all(follows);
-        if !all_follow && self.decider.monitor.outage(&scenario.when, now.mono).truth == Truth::True {
-            return Err(guard_refusal(format!("what {name} waits for still holds: {}", scenario.when)));
-        }
-        self.start_failback(now, by, scenario, plan, command)
+/// Handles `failoverd failback`.
+///
+/// # Errors
+/// Returns [`Refusal`] if there is nothing to fail back, the home region is unhealthy, or writes would be lost that
+/// nobody agreed to discard.
+pub(crate) fn fail_back(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    scenario: &ScenarioSettings,
+    command: &Command,
+) -> Result<Answer, Refusal> {
+    let name = &scenario.name;
+    let plan = scenario.failback.as_ref().and_then(|plan| cx.settings.plan(plan));
+    let plan = plan.ok_or_else(|| guard_refusal(format!("scenario {name} names no `failback` plan")))?;
+    let plan = plan.bind(&Arguments::new()).map_err(guard_refusal)?;
+    if cx.journal.ledger().last_failover(name).is_none() {
+        return Err(guard_refusal(format!("{name} has not failed over since the service was brought back last")));
     }
-
-    /// Starts a plan that moves a scenario's service back, for `failback` and for `execute`.
-    pub(crate) fn start_failback(
-        &mut self,
-        now: Now,
-        by: Authorized<'_>,
-        scenario: &ScenarioSettings,
-        plan: Plan,
-        command: &Command,
-    ) -> Result<Answer, Refusal> {
-        let (kind, allowed, discard, incident) = match command {
-            Command::Execute { kind, allow_data_loss, incident, .. } => {
-                (*kind, allow_data_loss.map(HumanDuration::get), allow_data_loss.is_some(), incident.as_ref())
-            }
-            _ => (RunKind::Graceful, None, matches!(command, Command::Failback { discard: true, .. }), None),
-        };
-        let journal = &self.decider.journal;
-        if journal.effective_mode(scenario) == Mode::AlertOnly {
-            return Err(guard_refusal(
-                "alert-only: `failoverd mode approve` first, or change the mode in the configuration",
-            ));
-        }
-        if let Some(reason) = self.decider.base_guards(now, scenario).into_iter().find_map(failback_hold) {
-            return Err(guard_refusal(reason.to_string()));
-        }
-        let incident = incident.map(|id| journal.require_open_for_scenario(id, &scenario.name)).transpose()?;
-        // Without a recorded failover, no run has stranded writes on the home side.
-        let divergence_check = match journal.ledger.last_failover(&scenario.name) {
-            Some(_) => check_divergence(&self.decider.monitor, now, scenario, discard)?,
-            None => DivergenceCheck { discards: Vec::new(), summary: "no failover is on record".to_owned() },
-        };
-        let reversed = self.decider.failback_scenario(scenario);
-        self.decider.check_failback_loss(now, (scenario, &reversed), &plan, allowed)?;
-        let by = match self.collect_approval(now, by, &self.plan_change(scenario, &plan), command)? {
-            Ok(approvers) => approvers.into_names(),
-            Err(pending) => return Ok(pending),
-        };
-        let trigger = Trigger::Failback { by, discards: divergence_check.discards, allow_data_loss: allowed };
-        let new = NewRun { scenario: &reversed, incident: incident.as_ref(), trigger, plan, kind };
-        match self.runs.start_plan(&mut self.decider, now, new) {
-            Some(run) => {
-                Ok(Answer { text: format!("run {run} started; {}", divergence_check.summary), run: Some(run) })
-            }
-            None => Err(guard_refusal("the run could not be started; see `failoverd explain`")),
-        }
+    // The home region must be healthy according to all vantages. An old primary that is now a standby counts as
+    // healthy, although it is no longer a primary.
+    let follows = |pair| compare_primaries(cx.monitor, now, pair) == Comparison::Follows;
+    let all_follow = !scenario.replication.is_empty() && scenario.replication.iter().all(follows);
+    if !all_follow && cx.monitor.outage(&scenario.when, now.mono).truth == Truth::True {
+        return Err(guard_refusal(format!("what {name} waits for still holds: {}", scenario.when)));
     }
+    start_failback(cx, now, by, scenario, plan, command)
+}
 
-    /// Fences an old primary that accepts writes alongside the promoted server, if the scenario has a plan for that.
-    /// Operators have already been paged, and must act themselves while a guard blocks the plan.
-    pub(crate) fn fence_returned(&mut self, now: Now, index: usize, scenario: &ScenarioSettings, old: ProbeName) {
-        let plan = scenario.fence_returned.as_ref().and_then(|plan| self.decider.monitor.settings().plan(plan));
-        let Some(Ok(plan)) = plan.map(|plan| plan.bind(&Arguments::new())) else { return };
-        let journal = &self.decider.journal;
-        let active = journal.ledger.active_run_of(&scenario.service);
-        let has_promoted = match active {
-            Some(run) => {
-                run.scenario == scenario.name && !run.is_failback() && run.aborting.is_none() && run.may_have_promoted()
-            }
-            None => journal.ledger.last_failover(&scenario.name).is_some(),
-        };
-        // A service has one run at a time, so the fence runs beside the failover under a separate service name.
-        let lane = ServiceName::new(format!("{}@fence", scenario.service));
-        let is_busy = journal.ledger.active_run_of(&lane).is_some() || (active.is_some() && journal.serial_runs_only);
-        if journal.effective_mode(scenario) != Mode::Auto || !has_promoted || is_busy {
-            return;
+/// Starts a plan that moves a scenario's service back, for `failback` and for `execute`.
+pub(crate) fn start_failback(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    scenario: &ScenarioSettings,
+    plan: Plan,
+    command: &Command,
+) -> Result<Answer, Refusal> {
+    let (kind, allowed, discard, incident) = match command {
+        Command::Execute { kind, allow_data_loss, incident, .. } => {
+            (*kind, allow_data_loss.map(HumanDuration::get), allow_data_loss.is_some(), incident.as_ref())
         }
-        let mut hold_reasons = self.decider.base_guards(now, scenario).into_iter().filter_map(failback_hold);
-        if hold_reasons.any(|reason| active.is_none() || !matches!(reason, HoldReason::RunActive { .. })) {
-            return;
-        }
-        let service = if active.is_some() { lane } else { scenario.service.clone() };
-        let scenario = &ScenarioSettings { service, ..scenario.clone() };
-        let trigger = Trigger::TwoPrimaries { old };
-        let new = NewRun { scenario, incident: None, trigger, plan, kind: RunKind::Graceful };
-        self.decider.journal.notices[index].is_fence_started = true;
-        self.runs.start_plan(&mut self.decider, now, new);
+        _ => (RunKind::Graceful, None, matches!(command, Command::Failback { discard: true, .. }), None),
+    };
+    if effective_mode(cx.settings, cx.journal.ledger(), scenario) == Mode::AlertOnly {
+        return Err(guard_refusal(
+            "alert-only: `failoverd mode approve` first, or change the mode in the configuration",
+        ));
+    }
+    if let Some(reason) = base_guards(cx.inputs(), now, scenario).into_iter().find_map(failback_hold) {
+        return Err(guard_refusal(reason.to_string()));
+    }
+    let incident = incident
+        .map(|id| require_open_for_scenario(cx.settings, cx.journal.ledger(), id, &scenario.name))
+        .transpose()?;
+    // Without a recorded failover, no run has stranded writes on the home side.
+    let divergence_check = match cx.journal.ledger().last_failover(&scenario.name) {
+        Some(_) => check_divergence(cx.monitor, now, scenario, discard)?,
+        None => DivergenceCheck { discards: Vec::new(), summary: "no failover is on record".to_owned() },
+    };
+    let reversed = failback_scenario(cx.monitor, scenario);
+    check_failback_loss(cx.inputs(), now, (scenario, &reversed), &plan, allowed)?;
+    let by = match collect_approval(cx, now, by, &plan_change(cx.decider, cx.runs, scenario, &plan), command)? {
+        Ok(approvers) => approvers.into_names(),
+        Err(pending) => return Ok(pending),
+    };
+    let trigger = Trigger::Failback { by, discards: divergence_check.discards, allow_data_loss: allowed };
+    let new = NewRun { scenario: &reversed, incident: incident.as_ref(), trigger, plan, kind };
+    match start_plan(cx, now, new) {
+        Some(run) => Ok(Answer { text: format!("run {run} started; {}", divergence_check.summary), run: Some(run) }),
+        None => Err(guard_refusal("the run could not be started; see `failoverd explain`")),
     }
 }
 
-impl Decider {
-    /// Checks the data-loss guard at the start of a failback. Anything that the plan may still repair is left to its
-    /// gates.
-    fn check_failback_loss(
-        &self,
-        now: Now,
-        (scenario, reversed): (&ScenarioSettings, &ScenarioSettings),
-        plan: &Plan,
-        allowed: Option<Duration>,
-    ) -> Result<(), Refusal> {
-        if moves(plan).next().is_none() || is_broken(Sabotage::FailbackUnguarded) {
-            return Ok(());
+/// Fences an old primary that accepts writes alongside the promoted server, if the scenario has a plan for that.
+/// Operators have already been paged, and must act themselves while a guard blocks the plan.
+pub(crate) fn fence_returned(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    index: usize,
+    scenario: &ScenarioSettings,
+    old: ProbeName,
+) {
+    let plan = scenario.fence_returned.as_ref().and_then(|plan| cx.settings.plan(plan));
+    let Some(Ok(plan)) = plan.map(|plan| plan.bind(&Arguments::new())) else { return };
+    let active = cx.journal.ledger().active_run_of(&scenario.service);
+    let has_promoted = match active {
+        Some(run) => {
+            run.scenario == scenario.name && !run.is_failback() && run.aborting.is_none() && run.may_have_promoted()
         }
-        let execute = format!("failoverd execute {} --allow-data-loss", plan.name);
-        let unknown = |reason: String| match allowed {
-            Some(_) => Ok(()),
-            None => Err(guard_refusal(format!(
-                "the way back may lose writes: {reason}. To accept any loss: `{execute} 1h`"
-            ))),
-        };
-        if reversed.replication.len() < scenario.replication.len() {
-            unknown(format!("`replication` of {} names no `primary`", scenario.name))?;
-        }
-        let stored = self.stored_loss(reversed).map(HumanDuration::get);
-        for pair in &reversed.replication {
-            let Some(limit) = self.start_loss_limit(now, reversed, pair, plan, allowed) else { continue };
-            match stored.map_or_else(|| self.monitor.pair_loss(reversed, pair, now.mono), Ok) {
-                Ok(loss) if loss <= limit => {}
-                Ok(loss) => {
-                    let (target, source) = (&pair.standby, primary_name(pair));
-                    return Err(guard_refusal(format!(
-                        "{target} lacks up to {} of the writes that {source} acknowledged. Make it follow {source} and \
-                         let it catch up, or accept the loss: `{execute} {}`",
-                        format_span(loss),
-                        format_allowance(loss)
-                    )));
-                }
-                Err(foreign @ UnknownLoss::OtherCluster { .. }) => {
-                    return Err(guard_refusal(HoldReason::from(foreign).to_string()));
-                }
-                Err(error) => unknown(HoldReason::from(error).to_string())?,
-            }
-        }
-        Ok(())
+        None => cx.journal.ledger().last_failover(&scenario.name).is_some(),
+    };
+    // A service has one run at a time, so the fence runs beside the failover under a separate service name.
+    let lane = ServiceName::new(format!("{}@fence", scenario.service));
+    let is_busy =
+        cx.journal.ledger().active_run_of(&lane).is_some() || (active.is_some() && cx.status.serial_runs_only());
+    if effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::Auto || !has_promoted || is_busy {
+        return;
     }
+    let mut hold_reasons = base_guards(cx.inputs(), now, scenario).into_iter().filter_map(failback_hold);
+    if hold_reasons.any(|reason| active.is_none() || !matches!(reason, HoldReason::RunActive { .. })) {
+        return;
+    }
+    let service = if active.is_some() { lane } else { scenario.service.clone() };
+    let scenario = &ScenarioSettings { service, ..scenario.clone() };
+    let trigger = Trigger::TwoPrimaries { old };
+    let new = NewRun { scenario, incident: None, trigger, plan, kind: RunKind::Graceful };
+    cx.notifier.scenario_mut(index).is_fence_started = true;
+    start_plan(cx, now, new);
+}
 
-    /// Returns the largest loss with which a failback may start, or `None` if the loss is not checked at the start.
-    fn start_loss_limit(
-        &self,
-        now: Now,
-        reversed: &ScenarioSettings,
-        pair: &ReplicationPair,
-        plan: &Plan,
-        allowed: Option<Duration>,
-    ) -> Option<Duration> {
-        let (source, target) = (self.monitor.primary_of(reversed, pair)?, self.monitor.detector(&pair.standby)?);
-        let (is_alive, is_replica) = (source.has_current_facts(now.mono), target.role() == Some(Role::Replica));
-        if (is_alive && may_prepare_target(plan, &[EffectKind::Call], |_| true))
-            || (is_replica && reversed.rpo.is_none())
-        {
-            return None;
-        }
-        // The RPO is for disasters: a working source can still replicate its writes.
-        let rpo = reversed.rpo.filter(|_| is_replica || !is_alive);
-        let limit = rpo.map(HumanDuration::get).max(allowed).unwrap_or_default();
-        // The promotion waits until the target has caught up with a fenced source, so the age of the probe results is
-        // not a loss.
-        let fences = plan.steps.iter().zip(gates(plan));
-        let fences = fences
-            .into_iter()
-            .any(|(step, gate)| gate == Some(Gate::BeforeFence) && effect(step) == Some(EffectKind::Fence));
-        let ages = source.settings.max_age.get() + target.settings.interval.get();
-        Some(if is_alive && is_replica && fences { limit.max(ages) } else { limit })
+/// Checks the data-loss guard at the start of a failback. Anything that the plan may still repair is left to its
+/// gates.
+fn check_failback_loss(
+    inputs: Inputs<'_>,
+    now: Now,
+    (scenario, reversed): (&ScenarioSettings, &ScenarioSettings),
+    plan: &Plan,
+    allowed: Option<Duration>,
+) -> Result<(), Refusal> {
+    if moves(plan).next().is_none() || is_broken(Sabotage::FailbackUnguarded) {
+        return Ok(());
     }
+    let execute = format!("failoverd execute {} --allow-data-loss", plan.name);
+    let unknown = |reason: String| match allowed {
+        Some(_) => Ok(()),
+        None => {
+            Err(guard_refusal(format!("the way back may lose writes: {reason}. To accept any loss: `{execute} 1h`")))
+        }
+    };
+    if reversed.replication.len() < scenario.replication.len() {
+        unknown(format!("`replication` of {} names no `primary`", scenario.name))?;
+    }
+    let stored = stored_loss(inputs, reversed).map(HumanDuration::get);
+    for pair in &reversed.replication {
+        let Some(limit) = start_loss_limit(inputs.monitor, now, reversed, pair, plan, allowed) else { continue };
+        match stored.map_or_else(|| inputs.monitor.pair_loss(reversed, pair, now.mono), Ok) {
+            Ok(loss) if loss <= limit => {}
+            Ok(loss) => {
+                let (target, source) = (&pair.standby, primary_name(pair));
+                return Err(guard_refusal(format!(
+                    "{target} lacks up to {} of the writes that {source} acknowledged. Make it follow {source} and \
+                         let it catch up, or accept the loss: `{execute} {}`",
+                    format_span(loss),
+                    format_allowance(loss)
+                )));
+            }
+            Err(foreign @ UnknownLoss::OtherCluster { .. }) => {
+                return Err(guard_refusal(HoldReason::from(foreign).to_string()));
+            }
+            Err(error) => unknown(HoldReason::from(error).to_string())?,
+        }
+    }
+    Ok(())
+}
+
+/// Returns the largest loss with which a failback may start, or `None` if the loss is not checked at the start.
+fn start_loss_limit(
+    monitor: &Monitor,
+    now: Now,
+    reversed: &ScenarioSettings,
+    pair: &ReplicationPair,
+    plan: &Plan,
+    allowed: Option<Duration>,
+) -> Option<Duration> {
+    let (source, target) = (monitor.primary_of(reversed, pair)?, monitor.detector(&pair.standby)?);
+    let (is_alive, is_replica) = (source.has_current_facts(now.mono), target.role() == Some(Role::Replica));
+    if (is_alive && may_prepare_target(plan, &[EffectKind::Call], |_| true)) || (is_replica && reversed.rpo.is_none()) {
+        return None;
+    }
+    // The RPO is for disasters: a working source can still replicate its writes.
+    let rpo = reversed.rpo.filter(|_| is_replica || !is_alive);
+    let limit = rpo.map(HumanDuration::get).max(allowed).unwrap_or_default();
+    // The promotion waits until the target has caught up with a fenced source, so the age of the probe results is
+    // not a loss.
+    let fences = plan.steps.iter().zip(gates(plan));
+    let fences = fences
+        .into_iter()
+        .any(|(step, gate)| gate == Some(Gate::BeforeFence) && effect(step) == Some(EffectKind::Fence));
+    let ages = source.settings.max_age.get() + target.settings.interval.get();
+    Some(if is_alive && is_replica && fences { limit.max(ages) } else { limit })
 }
 
 fn check_divergence(
@@ -256,10 +261,10 @@ fn check_divergence(
 }
 
 /// Returns a guard's hold reason if it also blocks a failback. A scenario without a failover plan does not.
-fn failback_hold(guard: crate::decide::guards::policy::Guard) -> Option<HoldReason> {
+fn failback_hold(guard: Guard) -> Option<HoldReason> {
     guard.hold_reason.filter(|reason| !matches!(reason, HoldReason::NoPlan))
 }
 
 fn primary_name(pair: &ReplicationPair) -> &str {
-    pair.primary.as_ref().map_or("the primary", crate::model::ProbeName::as_str)
+    pair.primary.as_ref().map_or("the primary", ProbeName::as_str)
 }

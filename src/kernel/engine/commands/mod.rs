@@ -1,9 +1,16 @@
 //! Operator commands: authorization, the two-person rule, and the handler of each command.
 
 pub(super) mod approvals;
+pub(crate) mod command_line;
+pub(crate) mod declared;
 pub(crate) mod dispatch;
 pub(crate) mod failback;
-pub(super) mod guard_stops;
+pub(crate) mod hand_over;
+pub(crate) mod incidents;
+pub(crate) mod lookup;
+pub(crate) mod manual_run;
 pub(crate) mod permissions;
+pub(crate) mod runs;
+pub(crate) mod steps;
 pub(super) mod tokens;
 pub(crate) mod two_person_rule;

@@ -1,12 +1,17 @@
 //! Authorizes commands against the current state. An operator who may not let the daemon act may not remove what
 //! prevents it from acting either.
 
-use crate::engine::Engine;
-use crate::engine::commands::two_person_rule::ChangeRequest;
+use crate::decide::context::Inputs;
+use crate::decide::policy::daemon_mode;
+use crate::engine::commands::two_person_rule::{ChangeRequest, collect_approval};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal};
+use crate::journal::queries::has_approval_request;
+use crate::journal::state::ledger::Ledger;
 use crate::model::access::{Role, is_same_person};
-use crate::model::{Entry, Mode, Now, OnNoAnswer, ScenarioSettings};
+use crate::model::{Entry, Mode, Now, OnNoAnswer, ScenarioSettings, Settings};
+use crate::notify::context::Emitter;
+use crate::run::context::RunContext;
 
 /// Ranks how readily a scenario acts without an approval. 0 means never.
 fn autonomy(scenario: &ScenarioSettings, daemon: Mode) -> u8 {
@@ -18,88 +23,87 @@ fn autonomy(scenario: &ScenarioSettings, daemon: Mode) -> u8 {
     }
 }
 
-impl Engine {
-    /// Authorizes a command. Returns `Ok(Err)` if another approver must repeat it.
-    ///
-    /// # Errors
-    /// Fails if the caller's role is insufficient.
-    pub(crate) fn authorize<'a>(
-        &mut self,
-        now: Now,
-        caller: (&'a str, Role),
-        command: &Command,
-    ) -> Result<Result<Authorized<'a>, Answer>, Refusal> {
-        let caller = Authorized::check(caller, command, self.autonomy_increase(caller.0, command).as_deref())?;
-        let required = self.approvers_for_autonomy(caller.name(), command);
-        let change = ChangeRequest {
-            required_approvers: required,
-            description: "that the daemon acts without an answer".to_owned(),
-            plan: None,
-        };
-        Ok(self.collect_approval(now, caller, &change, command)?.map(|_| caller))
-    }
+/// Authorizes a command. Returns `Ok(Err)` if another approver must repeat it.
+///
+/// # Errors
+/// Fails if the caller's role is insufficient.
+pub(crate) fn authorize<'a>(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    caller: (&'a str, Role),
+    command: &Command,
+) -> Result<Result<Authorized<'a>, Answer>, Refusal> {
+    let caller = Authorized::check(
+        caller,
+        command,
+        autonomy_increase(cx.settings, cx.journal.ledger(), caller.0, command).as_deref(),
+    )?;
+    let required = approvers_for_autonomy(cx.inputs(), caller.name(), command);
+    let change = ChangeRequest {
+        required_approvers: required,
+        description: "that the daemon acts without an answer".to_owned(),
+        plan: None,
+    };
+    Ok(collect_approval(cx, now, caller, &change, command)?.map(|_| caller))
+}
 
-    /// Returns the reason that the command could lead to an unapproved action, or `None` if it cannot.
-    fn autonomy_increase(&self, by: &str, command: &Command) -> Option<String> {
-        let (journal, settings) = (&self.decider.journal, self.decider.monitor.settings());
-        match command {
-            Command::Mode { mode } => {
-                let (requested, current) = (mode.unwrap_or(settings.mode), journal.daemon_mode());
-                (requested < current).then(|| format!("mode {requested} is freer than {current}, which is in force"))
-            }
-            Command::Resume => {
-                let paused_by = journal.ledger.paused.as_ref().filter(|paused_by| !is_same_person(paused_by, by))?;
-                let mode = journal.daemon_mode();
-                let acts = settings.scenarios.iter().any(|scenario| autonomy(scenario, mode) > 0);
-                let acts = acts || journal.ledger.active_runs().next().is_some();
-                acts.then(|| format!("{paused_by} paused, and without the pause the daemon may act by itself"))
-            }
-            Command::TokenCreate { role: Role::Approver, .. } => Some("the token is for an approver".to_owned()),
-            Command::ResumeRun { run } => {
-                let paused_by =
-                    journal.ledger.runs.get(run)?.paused.as_ref().filter(|paused_by| !is_same_person(paused_by, by))?;
-                Some(format!("{paused_by} paused run {run}"))
-            }
-            _ => None,
+/// Returns the reason that the command could lead to an unapproved action, or `None` if it cannot.
+fn autonomy_increase(settings: &Settings, ledger: &Ledger, by: &str, command: &Command) -> Option<String> {
+    match command {
+        Command::Mode { mode } => {
+            let (requested, current) = (mode.unwrap_or(settings.mode), daemon_mode(settings, ledger));
+            (requested < current).then(|| format!("mode {requested} is freer than {current}, which is in force"))
         }
-    }
-
-    /// Returns the number of approvers required to let scenarios act without an approval, or sooner than they do now.
-    fn approvers_for_autonomy(&self, by: &str, command: &Command) -> u32 {
-        let journal = &self.decider.journal;
-        let current = journal.daemon_mode();
-        let (requested, is_paused_by_other) = match command {
-            Command::Mode { mode } => (mode.unwrap_or(journal.settings.mode), false),
-            Command::Resume => {
-                (current, journal.ledger.paused.as_ref().is_some_and(|paused_by| !is_same_person(paused_by, by)))
-            }
-            _ => return 1,
-        };
-        let affected = journal.settings.scenarios.iter().filter(|scenario| {
-            let before = if is_paused_by_other { 0 } else { autonomy(scenario, current) };
-            autonomy(scenario, requested) > before
-        });
-        affected.map(|scenario| self.decider.required_approvals(scenario)).max().unwrap_or(1)
-    }
-
-    pub(crate) fn set_mode(&mut self, now: Now, by: Authorized<'_>, mode: Option<Mode>) -> Answer {
-        let journal = &mut self.decider.journal;
-        // An operator's choice must not override a configuration that later becomes more conservative.
-        let bound = by.role() < Role::Approver && mode.is_some_and(|mode| mode >= journal.settings.mode);
-        journal.commit(now, Entry::ModeSet { mode, by: by.to_string(), bound });
-        let mut text = match mode {
-            Some(mode) => {
-                format!("mode is {mode} until it is set again; a scenario's own mode can only be more careful")
-            }
-            None => format!("mode is the configuration's again: {}", journal.settings.mode),
-        };
-        let open = self.decider.journal.ledger.open_incidents();
-        let open =
-            open.filter(|incident| self.decider.journal.has_approval_request(incident) && incident.answered.is_none());
-        let open: Vec<&str> = open.map(|incident| incident.id.as_str()).collect();
-        if !open.is_empty() && self.decider.journal.daemon_mode() == Mode::Auto {
-            text.push_str(&format!("; this answers no question that is open: failoverd approve {}", open.join(", ")));
+        Command::Resume => {
+            let paused_by = ledger.paused.as_ref().filter(|paused_by| !is_same_person(paused_by, by))?;
+            let mode = daemon_mode(settings, ledger);
+            let acts = settings.scenarios.iter().any(|scenario| autonomy(scenario, mode) > 0);
+            let acts = acts || ledger.active_runs().next().is_some();
+            acts.then(|| format!("{paused_by} paused, and without the pause the daemon may act by itself"))
         }
-        Answer { text, run: None }
+        Command::TokenCreate { role: Role::Approver, .. } => Some("the token is for an approver".to_owned()),
+        Command::ResumeRun { run } => {
+            let paused_by = ledger.runs.get(run)?.paused.as_ref().filter(|paused_by| !is_same_person(paused_by, by))?;
+            Some(format!("{paused_by} paused run {run}"))
+        }
+        _ => None,
     }
+}
+
+/// Returns the number of approvers required to let scenarios act without an approval, or sooner than they do now.
+fn approvers_for_autonomy(inputs: Inputs<'_>, by: &str, command: &Command) -> u32 {
+    let current = daemon_mode(inputs.settings, inputs.ledger);
+    let (requested, is_paused_by_other) = match command {
+        Command::Mode { mode } => (mode.unwrap_or(inputs.settings.mode), false),
+        Command::Resume => {
+            (current, inputs.ledger.paused.as_ref().is_some_and(|paused_by| !is_same_person(paused_by, by)))
+        }
+        _ => return 1,
+    };
+    let affected = inputs.settings.scenarios.iter().filter(|scenario| {
+        let before = if is_paused_by_other { 0 } else { autonomy(scenario, current) };
+        autonomy(scenario, requested) > before
+    });
+    affected.map(|scenario| inputs.decider.required_approvals(scenario)).max().unwrap_or(1)
+}
+
+pub(crate) fn set_mode(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, mode: Option<Mode>) -> Answer {
+    // An operator's choice must not override a configuration that later becomes more conservative.
+    let bound = by.role() < Role::Approver && mode.is_some_and(|mode| mode >= cx.settings.mode);
+    cx.commit(now, Entry::ModeSet { mode, by: by.to_string(), bound });
+    let mut text = match mode {
+        Some(mode) => {
+            format!("mode is {mode} until it is set again; a scenario's own mode can only be more careful")
+        }
+        None => format!("mode is the configuration's again: {}", cx.settings.mode),
+    };
+    let open = cx.journal.ledger().open_incidents();
+    let open = open.filter(|incident| {
+        has_approval_request(cx.settings, cx.journal.ledger(), incident) && incident.answered.is_none()
+    });
+    let open: Vec<&str> = open.map(|incident| incident.id.as_str()).collect();
+    if !open.is_empty() && daemon_mode(cx.settings, cx.journal.ledger()) == Mode::Auto {
+        text.push_str(&format!("; this answers no question that is open: failoverd approve {}", open.join(", ")));
+    }
+    Answer { text, run: None }
 }

@@ -2,23 +2,26 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::decide::decider::Decider;
+use crate::decide::approval::pending::PendingCommand;
 use crate::decide::state::ScenarioState;
 use crate::detect::detector::Detector;
 use crate::detect::monitor::MonitorState;
 use crate::detect::voting::quorum::PeerVote;
 use crate::engine::Engine;
-use crate::engine::cluster::membership::Visibility;
-use crate::journal::notifications::schedule::{Reminders, ScenarioNotices};
+use crate::engine::cluster::visibility::Visibility;
 use crate::journal::state::ledger::IllegalRecord;
 use crate::journal::times::MonotonicTimes;
 use crate::model::{IncidentId, Membership, MonoTime, Now, ProbeName, Record, Settings, Truth, VantageId};
-use crate::run::budgets::Budgets;
-use crate::run::driver::Driver;
+use crate::notify::notifier::{NotificationSchedule, Reminders, ScenarioNotices};
+use crate::run::runs::RunsSnapshot;
+use crate::run::state::budgets::Budgets;
+use crate::run::state::drill_schedule::DrillScheduler;
+use crate::run::state::driver::Driver;
 
 /// A snapshot of the engine. It excludes the durable state, which is in the journal up to `seq`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -71,10 +74,10 @@ struct VolatileState {
     #[serde(with = "crate::journal::state::ledger::pairs")]
     reminders: Reminders,
     #[serde(rename = "wanted")]
-    pending_approval: Option<crate::engine::commands::two_person_rule::PendingCommand>,
+    pending_approval: Option<PendingCommand>,
     #[serde(rename = "telling")]
-    notification_schedule: crate::journal::notifications::schedule::NotificationSchedule,
-    drill_clock: crate::run::drills::schedule::DrillScheduler,
+    notification_schedule: NotificationSchedule,
+    drill_clock: DrillScheduler,
     #[serde(rename = "evidence")]
     budgets: Budgets,
     #[serde(rename = "attentive")]
@@ -106,7 +109,7 @@ struct ScenarioSnapshot {
     #[serde(default)]
     has_two_primaries: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    second_primaries: Vec<crate::model::ProbeName>,
+    second_primaries: Vec<ProbeName>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_fence_started: bool,
     not_before: Option<MonoTime>,
@@ -167,33 +170,39 @@ impl Checkpoint {
 impl Engine {
     /// Returns a snapshot of the state that is not in the journal.
     pub fn checkpoint(&self, now: Now, version: &str) -> Checkpoint {
-        let Decider { monitor, journal, scenarios, orphans, .. } = &self.decider;
+        let Self { monitor, decider, .. } = self;
+        let (drivers, runs) = (self.runs.drivers(), self.runs.snapshot());
         let MonitorState { detectors, peers, last_ballots, started, tilt_until } = monitor.state();
         let volatile = VolatileState {
             detectors,
             peers,
-            scenarios: scenarios.iter().zip(&journal.notices).map(ScenarioSnapshot::from_parts).collect(),
-            times: journal.times.clone(),
+            scenarios: decider
+                .states()
+                .iter()
+                .zip(self.notifier.all_scenarios())
+                .map(ScenarioSnapshot::from_parts)
+                .collect(),
+            times: self.journal.times().clone(),
             last_ballots,
-            orphans: orphans.clone(),
-            driver: self.runs.drivers.first().cloned(),
-            more_drivers: self.runs.drivers.iter().skip(1).cloned().collect(),
+            orphans: decider.orphans().to_vec(),
+            driver: drivers.first().cloned(),
+            more_drivers: drivers.iter().skip(1).cloned().collect(),
             started,
-            store_error: journal.store_error.clone(),
-            serial_runs_only: journal.serial_runs_only,
+            store_error: self.status.store_error().map(str::to_owned),
+            serial_runs_only: self.status.serial_runs_only(),
             visibility: self.leader_visibility,
             tilt_until,
-            doubt: journal.doubt.clone(),
-            shutting_down: journal.shutting_down,
-            reminders: journal.reminders.clone(),
-            pending_approval: self.pending_approval.clone(),
-            notification_schedule: journal.notification_schedule.clone(),
-            drill_clock: self.runs.drill_clock.clone(),
-            budgets: self.runs.budgets.clone(),
+            doubt: self.status.doubt().map(str::to_owned),
+            shutting_down: self.status.is_shutting_down(),
+            reminders: self.notifier.reminders().clone(),
+            pending_approval: decider.pending_command().cloned(),
+            notification_schedule: self.notifier.schedule().clone(),
+            drill_clock: runs.drill_clock,
+            budgets: runs.budgets,
             needs_every_observation: self.needs_every_observation,
             is_pending: self.is_pending,
             dirty: self.dirty,
-            next_call: self.runs.next_call,
+            next_call: runs.next_call,
             wake: self.wake,
         };
         Checkpoint { volatile: Some(volatile), ..self.initial_checkpoint(now, version) }
@@ -203,12 +212,12 @@ impl Engine {
     pub fn initial_checkpoint(&self, now: Now, version: &str) -> Checkpoint {
         Checkpoint {
             version: version.to_owned(),
-            seq: self.decider.journal.ledger.seq,
+            seq: self.journal.ledger().seq,
             now,
             lost: 0,
-            created_at: self.decider.monitor.started(),
-            settings: Arc::clone(self.decider.monitor.settings()),
-            membership: self.decider.journal.membership.clone(),
+            created_at: self.monitor.started(),
+            settings: Arc::clone(&self.settings),
+            membership: self.status.membership().clone(),
             volatile: None,
         }
     }
@@ -219,30 +228,23 @@ impl Engine {
     /// Returns [`IllegalRecord`] for the first record that is invalid after those before it.
     pub fn restore(checkpoint: Checkpoint, records: &[Record]) -> Result<Self, IllegalRecord> {
         let mut engine = Self::new(Settings::clone(&checkpoint.settings), records, checkpoint.created_at)?;
-        engine.decider.journal.membership = checkpoint.membership;
+        engine.status.set_membership(checkpoint.membership);
         let Some(saved) = checkpoint.volatile else { return Ok(engine) };
-        let Decider { monitor, journal, scenarios, orphans, .. } = &mut engine.decider;
-        (*scenarios, journal.notices) = saved.scenarios.into_iter().map(ScenarioSnapshot::into_parts).unzip();
-        *orphans = saved.orphans;
+        let (states, notices) = saved.scenarios.into_iter().map(ScenarioSnapshot::into_parts).unzip();
+        engine.decider.restore(states, saved.orphans, saved.pending_approval);
+        engine.notifier.restore(notices, saved.reminders, saved.notification_schedule);
+        let monitor = &mut engine.monitor;
         let VolatileState { detectors, peers, last_ballots, started, tilt_until, .. } = saved;
         monitor.restore(MonitorState { detectors, peers, last_ballots, started, tilt_until });
-        journal.times = saved.times;
-        journal.times.rebuild_indexes(&journal.ledger);
-        journal.store_error = saved.store_error;
-        journal.serial_runs_only = saved.serial_runs_only;
-        journal.doubt = saved.doubt;
-        journal.shutting_down = saved.shutting_down;
-        journal.reminders = saved.reminders;
-        journal.notification_schedule = saved.notification_schedule;
+        engine.journal.restore_times(saved.times);
+        engine.status.restore(saved.store_error, saved.doubt, saved.shutting_down);
+        engine.status.set_serial_runs_only(saved.serial_runs_only);
         // These effects were emitted before the checkpoint.
-        journal.effects.clear();
-        let runs = &mut engine.runs;
-        runs.drivers = saved.driver.into_iter().chain(saved.more_drivers).collect();
-        runs.drill_clock = saved.drill_clock;
-        runs.budgets = saved.budgets;
-        runs.next_call = saved.next_call;
+        engine.effects.clear();
+        let runs = RunsSnapshot { drill_clock: saved.drill_clock, budgets: saved.budgets, next_call: saved.next_call };
+        engine.runs.restore(saved.driver.into_iter().chain(saved.more_drivers).collect(), runs);
         engine.leader_visibility = saved.visibility;
-        engine.pending_approval = saved.pending_approval;
+
         engine.needs_every_observation = saved.needs_every_observation;
         engine.is_pending = saved.is_pending;
         engine.dirty = saved.dirty;
@@ -252,11 +254,11 @@ impl Engine {
 
     /// Returns the index of a probe in the settings.
     pub fn probe_index(&self, probe: &ProbeName) -> Option<usize> {
-        self.decider.monitor.index_of(probe)
+        self.monitor.index_of(probe)
     }
 
     /// True if an incident is open or a run is active.
     pub fn is_busy(&self) -> bool {
-        !self.runs.drivers.is_empty() || self.decider.journal.ledger.open_incidents().next().is_some()
+        !self.runs.drivers().is_empty() || self.journal.ledger().open_incidents().next().is_some()
     }
 }

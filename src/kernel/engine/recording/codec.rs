@@ -3,6 +3,7 @@
 //!
 //! Times are encoded as deltas from the previous time. Everything else is JSON, as in the journal.
 
+use std::fmt::Debug;
 use std::time::Duration;
 
 use crate::event::{Effect, Event};

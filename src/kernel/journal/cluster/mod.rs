@@ -5,3 +5,4 @@ pub mod campaign;
 pub mod lease;
 pub mod peers;
 pub mod restore;
+pub(crate) mod status;

@@ -1,5 +1,7 @@
 //! The durable notification state of an incident: escalations, responses and duties.
 
+use std::fmt::Debug;
+
 use serde::{Deserialize, Serialize};
 
 use crate::model::{Duty, DutyFrom, DutyName, Entry, HumanDuration, Stage, WallTime};

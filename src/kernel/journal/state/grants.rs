@@ -2,6 +2,7 @@
 //! finished run, a preempted drill or a former leader.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,7 @@
 //! Per-day counters for incident and run ids.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,7 @@
 //! One incident in the ledger: its state and its timeline.
 
+use std::fmt::Debug;
+
 use serde::{Deserialize, Serialize};
 
 use crate::journal::notifications::state::{NotificationState, is_allowed_after_close};

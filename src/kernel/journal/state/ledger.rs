@@ -5,10 +5,12 @@
 //! as an error.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::journal::evidence::Quantiles;
 use crate::journal::failover_window::GROUPING_WINDOW;
 use crate::journal::state::compacted::CompactedMap;
 use crate::journal::state::incident::Incident;
@@ -188,7 +190,7 @@ impl Ledger {
     /// drills if there are too few runs.
     pub fn measured_p95(&self, plan: &PlanName, step: &StepName, kind: &ActionKind) -> Option<Duration> {
         let (_, times) = crate::journal::evidence::samples(self, plan, step, kind)?;
-        crate::journal::evidence::Quantiles::from_samples(times).map(|quantiles| quantiles.p95.get())
+        Quantiles::from_samples(times).map(|quantiles| quantiles.p95.get())
     }
 
     /// Returns the next incident id for the day of `at`.

@@ -1,6 +1,7 @@
 //! The state that journal records replay to: the ledger, its incidents and runs, and their indexes.
 
 pub mod compacted;
+pub(crate) mod drill;
 pub mod grades;
 pub mod grants;
 pub(crate) mod id_counters;
@@ -10,3 +11,4 @@ pub mod ledger;
 pub(crate) mod moves;
 pub mod outcome;
 pub mod run;
+pub(crate) mod tasks;

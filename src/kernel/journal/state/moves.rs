@@ -5,8 +5,8 @@ use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{
-    Applied, Decision, EffectKind, Entry, HoldReason, IncidentId, Plan, ProbeName, RunId, RunResult, ScenarioName,
-    ServiceName, StepEnd, Trigger, WallTime,
+    Applied, Decision, EffectKind, Entry, HoldReason, IncidentId, Objectives, Plan, ProbeName, RunId, RunResult,
+    ScenarioName, ServiceName, StepEnd, Trigger, WallTime,
 };
 use crate::plan::moves::{effect, includes_moves, is_move, moves};
 
@@ -99,7 +99,7 @@ impl Ledger {
             return;
         };
         let is_evacuated = |other: &&Incident| {
-            let same_location = |other_objectives: &crate::model::Objectives| {
+            let same_location = |other_objectives: &Objectives| {
                 other_objectives.service == objectives.service && other_objectives.region == objectives.region
             };
             other.run.is_none()

@@ -1,5 +1,6 @@
 //! The state machine of one run in the ledger. Any pair of state and record that is not listed is an error.
 
+use std::fmt::Debug;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -8,8 +9,8 @@ use serde_json::Value;
 use crate::journal::state::compacted::Keyed;
 use crate::model::{
     ActionSpec, Applied, Divergence, DrillPart, DrillTerms, DrillVerdict, EffectKind, Entry, Epoch, GuardStop,
-    HumanDuration, IncidentId, Outputs, Plan, PlanHash, ReplicationEvidence, RunId, RunKind, RunResult, ScenarioName,
-    ServiceName, StepEnd, StepName, StopReason, Trigger, VoteEvidence, WallTime, Writes,
+    HumanDuration, IncidentId, Outputs, Phase, Plan, PlanHash, ReplicationEvidence, RunId, RunKind, RunResult,
+    ScenarioName, ServiceName, StepEnd, StepName, StopReason, Trigger, VoteEvidence, WallTime, Writes,
 };
 
 /// The durable state of a run.
@@ -80,7 +81,7 @@ pub struct RunLedger {
     pub(crate) stops: Vec<(usize, GuardStop)>,
     /// The stopped steps that timed out, each with the phase to repeat.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) rechecks: Vec<(usize, crate::model::Phase)>,
+    pub(crate) rechecks: Vec<(usize, Phase)>,
     /// True once a guard has found writes that only the old primary has.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) was_stranded: bool,
@@ -316,7 +317,7 @@ impl RunLedger {
     }
 
     /// Returns the phase to repeat for a stopped step that may resume automatically.
-    pub(crate) fn recheck_phase(&self, index: usize) -> Option<crate::model::Phase> {
+    pub(crate) fn recheck_phase(&self, index: usize) -> Option<Phase> {
         self.rechecks.iter().find(|(step, _)| *step == index).map(|(_, phase)| *phase)
     }
 

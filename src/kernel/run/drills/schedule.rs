@@ -3,145 +3,106 @@
 
 use std::time::Duration;
 
-use crate::decide::decider::Decider;
-use crate::journal::writer::Journal;
 use crate::model::time_format::format_dated;
-use crate::model::{DrillSettings, Entry, HumanDuration, Importance, MonoTime, NoticeKind, Now, WallTime};
-use crate::run::Runs;
+use crate::model::{DrillSettings, Entry, HumanDuration, Importance, NoticeKind, Now, WallTime};
+use crate::notify::context::Emitter;
+use crate::run::context::RunContext;
+use crate::run::drills::start::{expected_duration, start_drill};
+use crate::run::state::drill_schedule::NextDrill;
 
 /// A drill that would start later than this is missed: the clock was adjusted, or the machine was suspended.
 const MAX_START_DELAY: Duration = Duration::from_secs(60);
 /// Maximum number of missed times that are counted. More are reported as "at least".
 const MAX_MISSED_COUNT: usize = 1000;
 
-/// The in-memory schedule of drills.
-#[derive(Debug, Default, Clone, serde::Serialize, serde::Deserialize)]
-pub(crate) struct DrillScheduler {
-    /// The time of the previous process's last record. Drills due after it were missed.
-    #[serde(rename = "last_life")]
-    last_record_at: Option<WallTime>,
-    /// The next due time of each configured drill. Empty if it must be recomputed.
-    next: Vec<NextDrill>,
-    /// The time of the next drill or announcement.
-    pub(crate) wake: Option<MonoTime>,
-}
-
-#[derive(Clone, Copy, Debug, Default, serde::Serialize, serde::Deserialize)]
-struct NextDrill {
-    at: Option<WallTime>,
-    #[serde(rename = "is_told")]
-    is_announced: bool,
-}
-
-impl DrillScheduler {
-    pub(crate) fn new(last_record_at: Option<WallTime>) -> Self {
-        Self { last_record_at, ..Self::default() }
-    }
-
-    /// Discards the due times after the settings have changed.
-    pub(crate) fn invalidate(&mut self) {
-        self.next.clear();
-    }
-}
-
 fn next_due(drill: &DrillSettings, after: WallTime) -> Option<WallTime> {
     drill.schedule.as_ref()?.next_after(after, &drill.blocked)
 }
 
-impl Runs {
-    /// Starts the drills that are due and announces upcoming ones.
-    pub(crate) fn run_scheduled_drills(&mut self, decider: &mut Decider, now: Now) {
-        let settings = std::sync::Arc::clone(decider.monitor.settings());
-        let drills = &settings.drills.all;
-        if decider.journal.shutting_down || drills.iter().all(|drill| drill.schedule.is_none()) {
-            self.drill_clock.wake = None;
-            return;
-        }
-        if self.drill_clock.next.len() != drills.len() {
-            let due = |drill: &DrillSettings| NextDrill { at: next_due(drill, now.wall), is_announced: false };
-            self.drill_clock.next = drills.iter().map(due).collect();
-        }
-        for (index, drill) in drills.iter().enumerate() {
-            let due = self.drill_clock.next[index];
-            let Some(at) = due.at else { continue };
-            if at <= now.wall {
-                self.drill_clock.next[index] = NextDrill { at: next_due(drill, now.wall), is_announced: false };
-                self.start_due_drill(decider, now, drill, at);
-            } else if !due.is_announced && !drill.announce.get().is_zero() && at.minus(drill.announce.get()) <= now.wall
-            {
-                self.drill_clock.next[index].is_announced = true;
-                let duration = HumanDuration(crate::run::drills::start::expected_duration(drill));
-                let subject = format!(
-                    "a drill of {} on {} begins at {at}, and is expected to take {duration}",
-                    drill.plan.name,
-                    drill.terms.target,
-                    at = format_dated(at)
-                );
-                decider.journal.notify_of_drill(now, drill, Importance::Info, subject);
-            }
-        }
-        let wakeups = drills.iter().zip(&self.drill_clock.next).filter_map(|(drill, due)| {
-            let at = due.at?;
-            let announced = at.minus(drill.announce.get());
-            Some(if due.is_announced || announced <= now.wall { at } else { announced })
-        });
-        self.drill_clock.wake = wakeups.min().map(|at| now.mono_of(at));
+/// Starts the drills that are due and announces upcoming ones.
+pub(crate) fn run_scheduled_drills(cx: &mut RunContext<'_>, now: Now) {
+    let settings = cx.settings;
+    let drills = &settings.drills.all;
+    if cx.status.is_shutting_down() || drills.iter().all(|drill| drill.schedule.is_none()) {
+        cx.runs.drill_clock.wake = None;
+        return;
     }
-
-    fn start_due_drill(&mut self, decider: &mut Decider, now: Now, drill: &DrillSettings, due: WallTime) {
-        let late = now.wall.since(due);
-        let reason = if late > MAX_START_DELAY {
-            format!("it was seen {} late: the clock was set, or the daemon stood still", HumanDuration(late))
-        } else {
-            match self.start_drill(decider, now, "schedule", drill) {
-                Ok(_) => return,
-                Err(refusal) => refusal.message,
-            }
-        };
-        decider.journal.record_missed_drill(now, drill, due, reason);
+    if cx.runs.drill_clock.next.len() != drills.len() {
+        let due = |drill: &DrillSettings| NextDrill { at: next_due(drill, now.wall), is_announced: false };
+        cx.runs.drill_clock.next = drills.iter().map(due).collect();
     }
-
-    /// Reports the drills that were due while no daemon was running.
-    pub(crate) fn report_missed_drills(&mut self, decider: &mut Decider, now: Now) {
-        let Some(since) = self.drill_clock.last_record_at.take() else { return };
-        let settings = std::sync::Arc::clone(decider.monitor.settings());
-        for drill in &settings.drills.all {
-            let (mut count, mut last) = (0, None);
-            let mut at = since;
-            while let Some(due) = next_due(drill, at).filter(|due| *due <= now.wall && count < MAX_MISSED_COUNT) {
-                (count, last, at) = (count + 1, Some(due), due);
-            }
-            let Some(last) = last else { continue };
-            let others = match count {
-                1 => String::new(),
-                MAX_MISSED_COUNT => format!(", as at least {} before it", MAX_MISSED_COUNT - 1),
-                _ => format!(", as {} before it", count - 1),
-            };
-            decider.journal.record_missed_drill(
-                now,
-                drill,
-                last,
-                format!("the daemon was not there{others}; it is not made up for"),
+    for (index, drill) in drills.iter().enumerate() {
+        let due = cx.runs.drill_clock.next[index];
+        let Some(at) = due.at else { continue };
+        if at <= now.wall {
+            cx.runs.drill_clock.next[index] = NextDrill { at: next_due(drill, now.wall), is_announced: false };
+            start_due_drill(cx, now, drill, at);
+        } else if !due.is_announced && !drill.announce.get().is_zero() && at.minus(drill.announce.get()) <= now.wall {
+            cx.runs.drill_clock.next[index].is_announced = true;
+            let duration = HumanDuration(expected_duration(drill));
+            let subject = format!(
+                "a drill of {} on {} begins at {at}, and is expected to take {duration}",
+                drill.plan.name,
+                drill.terms.target,
+                at = format_dated(at)
             );
+            notify_of_drill(cx, now, drill, Importance::Info, subject);
         }
+    }
+    let wakeups = drills.iter().zip(&cx.runs.drill_clock.next).filter_map(|(drill, due)| {
+        let at = due.at?;
+        let announced = at.minus(drill.announce.get());
+        Some(if due.is_announced || announced <= now.wall { at } else { announced })
+    });
+    cx.runs.drill_clock.wake = wakeups.min().map(|at| now.mono_of(at));
+}
+
+fn start_due_drill(cx: &mut RunContext<'_>, now: Now, drill: &DrillSettings, due: WallTime) {
+    let late = now.wall.since(due);
+    let reason = if late > MAX_START_DELAY {
+        format!("it was seen {} late: the clock was set, or the daemon stood still", HumanDuration(late))
+    } else {
+        match start_drill(cx, now, "schedule", drill) {
+            Ok(_) => return,
+            Err(refusal) => refusal.message,
+        }
+    };
+    record_missed_drill(cx, now, drill, due, reason);
+}
+
+/// Reports the drills that were due while no daemon was running.
+pub(crate) fn report_missed_drills(cx: &mut RunContext<'_>, now: Now) {
+    let Some(since) = cx.runs.drill_clock.last_record_at.take() else { return };
+    let settings = cx.settings;
+    for drill in &settings.drills.all {
+        let (mut count, mut last) = (0, None);
+        let mut at = since;
+        while let Some(due) = next_due(drill, at).filter(|due| *due <= now.wall && count < MAX_MISSED_COUNT) {
+            (count, last, at) = (count + 1, Some(due), due);
+        }
+        let Some(last) = last else { continue };
+        let others = match count {
+            1 => String::new(),
+            MAX_MISSED_COUNT => format!(", as at least {} before it", MAX_MISSED_COUNT - 1),
+            _ => format!(", as {} before it", count - 1),
+        };
+        record_missed_drill(cx, now, drill, last, format!("the daemon was not there{others}; it is not made up for"));
     }
 }
 
-impl Journal {
-    fn record_missed_drill(&mut self, now: Now, drill: &DrillSettings, due: WallTime, reason: String) {
-        let (plan, target) = (drill.plan.name.clone(), drill.terms.target.clone());
-        let subject = format!(
-            "the drill of {plan} on {target} that was due at {due} was not begun: {reason}",
-            due = format_dated(due)
-        );
-        if self.commit(now, Entry::DrillMissed { plan, target, due, why: reason }) {
-            self.notify_of_drill(now, drill, Importance::Info, subject);
-        }
+fn record_missed_drill(cx: &mut RunContext<'_>, now: Now, drill: &DrillSettings, due: WallTime, reason: String) {
+    let (plan, target) = (drill.plan.name.clone(), drill.terms.target.clone());
+    let subject = format!(
+        "the drill of {plan} on {target} that was due at {due} was not begun: {reason}",
+        due = format_dated(due)
+    );
+    if cx.commit(now, Entry::DrillMissed { plan, target, due, why: reason }) {
+        notify_of_drill(cx, now, drill, Importance::Info, subject);
     }
+}
 
-    fn notify_of_drill(&mut self, now: Now, drill: &DrillSettings, importance: Importance, subject: String) {
-        let scenario = self.settings.scenario_of_plan(&drill.plan.name);
-        let about = scenario.map(|scenario| (scenario.name.clone(), scenario.severity.clone()));
-        self.notify_of_scenario(now, NoticeKind::Drill, importance, about, subject);
-    }
+fn notify_of_drill(cx: &mut RunContext<'_>, now: Now, drill: &DrillSettings, importance: Importance, subject: String) {
+    let scenario = cx.settings.scenario_of_plan(&drill.plan.name);
+    let about = scenario.map(|scenario| (scenario.name.clone(), scenario.severity.clone()));
+    cx.notify_of_scenario(now, NoticeKind::Drill, importance, about, subject);
 }

@@ -1,19 +1,21 @@
 //! Starts a drill if both the guards of a real run and the drill's own guards pass. [`stand_ins`](super::substitutes)
 //! determines what it may change.
 
-use crate::decide::decider::Decider;
+use crate::decide::context::Inputs;
+use crate::decide::guards::evaluate::base_guards;
+use crate::decide::guards::target::target_guards;
+use crate::decide::policy::effective_mode;
 use crate::detect::monitor::Monitor;
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Refusal, refuse};
-use crate::journal::writer::Journal;
 use crate::model::{
-    Arguments, Condition, DrillSettings, DrillTarget, DrillVerdict, HumanDuration, Mode, Now, Plan, PlanName, RunId,
-    ScenarioSettings, Settings, StepName, Trigger, Truth,
+    Arguments, Condition, DrillSettings, DrillTarget, HumanDuration, Mode, Now, OnNoAnswer, Plan, PlanName, RunId,
+    ScenarioSettings, Settings, Severity, StepName, Trigger, Truth,
 };
 use crate::plan::critical_path;
-use crate::run::Runs;
+use crate::run::context::RunContext;
 use crate::run::drills::substitutes::isolation_error;
-use crate::run::driver::NewRun;
+use crate::run::start::{NewRun, start_plan};
 
 impl DrillSettings {
     /// True if the step is listed in `as_is` as harmless, or was expanded from such a step.
@@ -34,42 +36,38 @@ impl Settings {
     }
 }
 
-impl Runs {
-    /// Handles `failoverd drill`.
-    pub(crate) fn start_manual_drill(
-        &mut self,
-        decider: &mut Decider,
-        now: Now,
-        by: Authorized<'_>,
-        plan: &PlanName,
-        target: Option<&DrillTarget>,
-    ) -> Result<Answer, Refusal> {
-        let drill = choose_drill(&decider.monitor, plan, target)?.clone();
-        let run = self.start_drill(decider, now, by.name(), &drill)?;
-        let text = format!("run {run} started: a drill of {plan} on {}", drill.terms.target);
-        Ok(Answer { text, run: Some(run) })
-    }
+/// Handles `failoverd drill`.
+pub(crate) fn start_manual_drill(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    plan: &PlanName,
+    target: Option<&DrillTarget>,
+) -> Result<Answer, Refusal> {
+    let drill = choose_drill(cx.monitor, plan, target)?.clone();
+    let run = start_drill(cx, now, by.name(), &drill)?;
+    let text = format!("run {run} started: a drill of {plan} on {}", drill.terms.target);
+    Ok(Answer { text, run: Some(run) })
+}
 
-    /// Starts a drill if both the guards of a real run and the drill's own guards pass.
-    pub(crate) fn start_drill(
-        &mut self,
-        decider: &mut Decider,
-        now: Now,
-        by: &str,
-        drill: &DrillSettings,
-    ) -> Result<RunId, Refusal> {
-        let configured = decider.monitor.settings().scenario_of_plan(&drill.plan.name).cloned();
-        let scenario = configured.unwrap_or_else(|| synthetic_scenario(&decider.monitor, &drill.plan));
-        let isolation_error = isolation_error(decider.monitor.settings(), drill, &self.facts);
-        if let Some(reason) = isolation_error.or_else(|| decider.drill_blocker(now, &scenario, drill)) {
-            return Err(refuse("guard", reason));
-        }
-        let plan = drill.plan.bind(&Arguments::new()).map_err(|reason| refuse("guard", reason))?;
-        let trigger = Trigger::Drill { by: by.to_owned(), terms: Box::new(drill.terms.clone()) };
-        let new = NewRun { scenario: &scenario, incident: None, trigger, plan, kind: drill.kind };
-        let run = self.start_plan(decider, now, new);
-        run.ok_or_else(|| refuse("guard", "the run could not be started; see `failoverd explain`"))
+/// Starts a drill if both the guards of a real run and the drill's own guards pass.
+pub(crate) fn start_drill(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: &str,
+    drill: &DrillSettings,
+) -> Result<RunId, Refusal> {
+    let configured = cx.settings.scenario_of_plan(&drill.plan.name).cloned();
+    let scenario = configured.unwrap_or_else(|| synthetic_scenario(cx.monitor, &drill.plan));
+    let isolation_error = isolation_error(cx.settings, drill, &cx.runs.facts);
+    if let Some(reason) = isolation_error.or_else(|| drill_blocker(cx.inputs(), now, &scenario, drill)) {
+        return Err(refuse("guard", reason));
     }
+    let plan = drill.plan.bind(&Arguments::new()).map_err(|reason| refuse("guard", reason))?;
+    let trigger = Trigger::Drill { by: by.to_owned(), terms: Box::new(drill.terms.clone()) };
+    let new = NewRun { scenario: &scenario, incident: None, trigger, plan, kind: drill.kind };
+    let run = start_plan(cx, now, new);
+    run.ok_or_else(|| refuse("guard", "the run could not be started; see `failoverd explain`"))
 }
 
 fn choose_drill<'a>(
@@ -101,50 +99,37 @@ fn choose_drill<'a>(
     })
 }
 
-impl Decider {
-    /// Returns the reason that a drill must not start now.
-    fn drill_blocker(&self, now: Now, scenario: &ScenarioSettings, drill: &DrillSettings) -> Option<String> {
-        if self.journal.is_standalone() {
-            return Some("this member leads without the cluster".into());
-        }
-        if self.journal.effective_mode(scenario) == Mode::AlertOnly {
-            return Some("alert-only: `failoverd mode approve` first, or change the mode in the configuration".into());
-        }
-        if let Some(open) = self.journal.ledger.open_incidents().next() {
-            return Some(format!("incident {} of {} is open", open.id, open.scenario));
-        }
-        if let Some(run) = self.journal.ledger.active_runs().next() {
-            return Some(format!("run {} is active", run.id));
-        }
-        if let Some(run) = self.journal.ledger.waiting_drill() {
-            return Some(format!("drill {} gave way and has not cleaned up yet", run.id));
-        }
-        let local = drill.schedule.as_ref().and_then(|schedule| schedule.local(now.wall)).unwrap_or_else(|| utc(now));
-        if let Some(window) = drill.blocked.iter().find(|window| window.contains(&local)) {
-            return Some(format!("no drill of it is begun from {window}"));
-        }
-        let mut guards = self.base_guards(now, scenario);
-        guards.extend(self.target_guards(now, scenario, None, false));
-        if let Some(reason) = guards.into_iter().find_map(|guard| guard.hold_reason) {
-            return Some(reason.to_string());
-        }
-        let alarm = drill.terms.stop_when.iter().find(|alarm| self.monitor.truth(alarm, now.mono) != Truth::False)?;
-        Some(match self.monitor.truth(alarm, now.mono) {
-            Truth::Unknown => format!("it cannot be told whether {alarm}, which stops it"),
-            _ => format!("{alarm}, which stops it"),
-        })
+/// Returns the reason that a drill must not start now.
+fn drill_blocker(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, drill: &DrillSettings) -> Option<String> {
+    if inputs.status.is_standalone() {
+        return Some("this member leads without the cluster".into());
     }
-}
-
-impl Journal {
-    /// Aborts a drill at an operator's request. A drill changes only substitutes, so it has no point of no return.
-    pub(crate) fn abort_drill(&mut self, now: Now, by: Authorized<'_>, id: RunId) -> Answer {
-        if self.record_drill_verdict(now, &id, DrillVerdict::Aborted { reason: format!("by {by}") }) {
-            let text = format!("aborting drill {id}: it cleans up now");
-            return Answer { text, run: Some(id) };
-        }
-        Answer { text: format!("drill {id} is over, and cleans up"), run: Some(id) }
+    if effective_mode(inputs.settings, inputs.ledger, scenario) == Mode::AlertOnly {
+        return Some("alert-only: `failoverd mode approve` first, or change the mode in the configuration".into());
     }
+    if let Some(open) = inputs.ledger.open_incidents().next() {
+        return Some(format!("incident {} of {} is open", open.id, open.scenario));
+    }
+    if let Some(run) = inputs.ledger.active_runs().next() {
+        return Some(format!("run {} is active", run.id));
+    }
+    if let Some(run) = inputs.ledger.waiting_drill() {
+        return Some(format!("drill {} gave way and has not cleaned up yet", run.id));
+    }
+    let local = drill.schedule.as_ref().and_then(|schedule| schedule.local(now.wall)).unwrap_or_else(|| utc(now));
+    if let Some(window) = drill.blocked.iter().find(|window| window.contains(&local)) {
+        return Some(format!("no drill of it is begun from {window}"));
+    }
+    let mut guards = base_guards(inputs, now, scenario);
+    guards.extend(target_guards(inputs, now, scenario, None, false));
+    if let Some(reason) = guards.into_iter().find_map(|guard| guard.hold_reason) {
+        return Some(reason.to_string());
+    }
+    let alarm = drill.terms.stop_when.iter().find(|alarm| inputs.monitor.truth(alarm, now.mono) != Truth::False)?;
+    Some(match inputs.monitor.truth(alarm, now.mono) {
+        Truth::Unknown => format!("it cannot be told whether {alarm}, which stops it"),
+        _ => format!("{alarm}, which stops it"),
+    })
 }
 
 fn utc(now: Now) -> jiff::Zoned {
@@ -163,10 +148,10 @@ pub(crate) fn synthetic_scenario(monitor: &Monitor, plan: &Plan) -> ScenarioSett
     let estimate = || crate::plan::critical_path(plan, |step| step.estimate.get()).total;
     ScenarioSettings {
         name: plan.name.as_str().into(),
-        severity: crate::model::Severity("by hand".into()),
+        severity: Severity("by hand".into()),
         service: monitor.settings().name.as_str().into(),
         mode: Mode::Auto,
-        on_no_answer: crate::model::OnNoAnswer::Hold,
+        on_no_answer: OnNoAnswer::Hold,
         when: Condition::Any(Vec::new()),
         unless: Vec::new(),
         requires: Vec::new(),

@@ -9,7 +9,8 @@ use crate::journal::state::run::RunLedger;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::time_format::format_span;
 use crate::model::{
-    Condition, EffectKind, Gate, HoldReason, MonoTime, ReplicationEvidence, ReplicationPair, Role, RunKind, StopReason,
+    Condition, EffectKind, Gate, Health, HoldReason, MonoTime, ReplicationEvidence, ReplicationPair, Role, RunKind,
+    StopReason,
 };
 use crate::plan::moves::is_same_move;
 use crate::run::guards::evaluate::{CheckContext, Objection, RunGuards};
@@ -53,7 +54,7 @@ impl RunGuards<'_> {
         self.scenario.replication.iter().filter_map(|pair| {
             Some(DirectedPair {
                 pair,
-                source: self.decider.monitor.primary_of(&self.scenario, pair),
+                source: self.inputs.monitor.primary_of(&self.scenario, pair),
                 target: self.detector(&pair.standby)?,
                 stored: self.run.replication.iter().find(|stored| stored.standby == pair.standby),
             })
@@ -99,7 +100,7 @@ impl RunGuards<'_> {
     }
 
     fn loss(&self, sides: DirectedPair<'_>) -> Result<Duration, UnknownLoss> {
-        self.decider.monitor.pair_loss(&self.scenario, sides.pair, self.now.mono)
+        self.inputs.monitor.pair_loss(&self.scenario, sides.pair, self.now.mono)
     }
 
     fn was_down_at_start(sides: DirectedPair<'_>) -> bool {
@@ -108,12 +109,12 @@ impl RunGuards<'_> {
 
     /// True if the source has been down since before the run, so the prediction made at its start is still valid.
     fn is_source_silent(&self, sides: DirectedPair<'_>) -> bool {
-        let (monitor, now) = (&self.decider.monitor, self.now.mono);
-        let started = now.minus(self.decider.journal.times.since_start(&self.run.id, now).unwrap_or_default());
+        let (monitor, now) = (self.inputs.monitor, self.now.mono);
+        let started = now.minus(self.inputs.times.since_start(&self.run.id, now).unwrap_or_default());
         let answered = monitor.last_writes(&self.scenario, sides.pair, now).trusted_until;
         let answered = answered.max(sides.source.and_then(|source| source.facts_at));
         // An earlier process's observations of the source are in the journal.
-        let incident = self.run.incident.as_ref().and_then(|id| self.decider.journal.ledger.incidents.get(id));
+        let incident = self.run.incident.as_ref().and_then(|id| self.inputs.ledger.incidents.get(id));
         let was_back =
             self.run.was_stranded || incident.and_then(|incident| incident.replication_seen) > Some(self.run.started);
         let is_silent = answered <= Some(started) && !was_back;
@@ -180,7 +181,7 @@ impl RunGuards<'_> {
             _ => return None,
         };
         sides.target.received.as_ref()?;
-        let has_all = self.decider.monitor.has_caught_up(source, sides.target, since);
+        let has_all = self.inputs.monitor.has_caught_up(source, sides.target, since);
         Some(if has_all { CatchUp::Done } else { CatchUp::Behind { waited } })
     }
 
@@ -208,7 +209,7 @@ impl RunGuards<'_> {
         }
         // The interval may have been downtime. Transactions and commit times show what the source really has.
         let mut writes_note = String::new();
-        if let Comparison::Diverged(divergence) = compare_primaries(&self.decider.monitor, self.now, sides.pair) {
+        if let Comparison::Diverged(divergence) = compare_primaries(self.inputs.monitor, self.now, sides.pair) {
             let predicted = divergence.writes.transactions.zip(self.run.predicted_writes.transactions);
             if divergence.is_none()
                 || divergence.time.is_some_and(|time| time.get() <= self.loss_limit(sides))
@@ -243,8 +244,7 @@ impl RunGuards<'_> {
             return None;
         }
         let required_down = self.scenario.when.down_probes();
-        let is_up =
-            |probe| self.detector(probe).is_some_and(|detector| detector.health() == Some(crate::model::Health::Up));
+        let is_up = |probe| self.detector(probe).is_some_and(|detector| detector.health() == Some(Health::Up));
         (!required_down.is_empty() && required_down.iter().all(is_up)).then(|| {
             let problem = "the old side serves again and is not fenced, so it may have writes that the promoted \
                            server lacks; the scenario names no `replication` to measure them";
@@ -282,7 +282,7 @@ impl RunGuards<'_> {
 
     /// True if another run promoted the same server during this outage, or during one that has not ended.
     fn is_promoted_by_other_run(&self) -> bool {
-        let ledger = &self.decider.journal.ledger;
+        let ledger = self.inputs.ledger;
         let Some(action) = self.run.plan.steps[self.step].work.action() else { return false };
         let has_promoted = |other: &RunLedger| {
             let is_same =

@@ -1,9 +1,12 @@
 //! The guards of an active run (S16): objections to continuing, at a gate or between gates.
 
 use std::borrow::Cow;
+use std::fmt::Debug;
 use std::time::Duration;
 
-use crate::decide::decider::Decider;
+use crate::decide::context::Inputs;
+use crate::decide::failback::failback_scenario;
+use crate::decide::policy::effective_mode;
 use crate::detect::detector::Detector;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::sabotage::{Sabotage, is_broken};
@@ -43,7 +46,7 @@ pub(crate) struct Objection {
 
 /// One evaluation of a run's guards, for one step.
 pub(crate) struct RunGuards<'a> {
-    pub(crate) decider: &'a Decider,
+    pub(crate) inputs: Inputs<'a>,
     pub(crate) run: &'a RunLedger,
     /// The scenario, with its pairs in the direction of the run: `standby` is the target.
     pub(crate) scenario: Cow<'a, ScenarioSettings>,
@@ -54,14 +57,17 @@ pub(crate) struct RunGuards<'a> {
 
 impl<'a> RunGuards<'a> {
     /// Returns `None` for a run that no scenario guards: a drill, a fence, or a plan without a scenario.
-    pub(crate) fn new(decider: &'a Decider, now: Now, run: &'a RunLedger, (step, gate): (usize, Gate)) -> Option<Self> {
+    pub(crate) fn new(inputs: Inputs<'a>, now: Now, run: &'a RunLedger, (step, gate): (usize, Gate)) -> Option<Self> {
         if matches!(run.trigger, Trigger::Drill { .. } | Trigger::TwoPrimaries { .. }) {
             return None;
         }
-        let scenario = decider.scenario(&run.scenario)?;
-        let scenario =
-            if run.is_failback() { Cow::Owned(decider.failback_scenario(scenario)) } else { Cow::Borrowed(scenario) };
-        Some(Self { decider, run, scenario, step, gate, now })
+        let scenario = inputs.decider.scenario(&run.scenario)?;
+        let scenario = if run.is_failback() {
+            Cow::Owned(failback_scenario(inputs.monitor, scenario))
+        } else {
+            Cow::Borrowed(scenario)
+        };
+        Some(Self { inputs, run, scenario, step, gate, now })
     }
 
     /// Returns the first objection that no operator has overruled.
@@ -97,7 +103,7 @@ impl<'a> RunGuards<'a> {
     }
 
     pub(crate) fn detector(&self, probe: &ProbeName) -> Option<&'a Detector> {
-        self.decider.monitor.detector(probe)
+        self.inputs.monitor.detector(probe)
     }
 
     pub(crate) fn new_objection(
@@ -136,7 +142,7 @@ impl<'a> RunGuards<'a> {
         {
             return None;
         }
-        let (monitor, now) = (&self.decider.monitor, self.now.mono);
+        let (monitor, now) = (self.inputs.monitor, self.now.mono);
         let is_responding =
             |detector: &Detector| detector.last_up.is_some() && detector.last_up >= detector.attempted_at();
         let truth = self.scenario.when.evaluate(&mut |subject: &Subject| match self.detector(&subject.probe) {
@@ -169,9 +175,10 @@ impl<'a> RunGuards<'a> {
 
     /// True if the scenario would start a run automatically again.
     fn is_confirmed_again(&self) -> bool {
-        let state = self.decider.scenario_index(&self.run.scenario).map(|index| &self.decider.scenarios[index]);
+        let state =
+            self.inputs.decider.scenario_index(&self.run.scenario).map(|index| self.inputs.decider.state(index));
         let since = state.filter(|state| !state.lacks_quorum).and_then(|state| state.met_since);
-        self.decider.journal.effective_mode(&self.scenario) == Mode::Auto
+        effective_mode(self.inputs.settings, self.inputs.ledger, &self.scenario) == Mode::Auto
             && since.is_some_and(|since| self.now.mono.since(since) >= self.scenario.confirm_for.get())
     }
 
@@ -224,7 +231,7 @@ impl<'a> RunGuards<'a> {
     }
 
     fn target_truth(&self, subject: &Subject) -> Truth {
-        let monitor = &self.decider.monitor;
+        let monitor = self.inputs.monitor;
         let Some(index) = monitor.index_of(&subject.probe) else { return Truth::Unknown };
         let detector = monitor.detector_at(index);
         let has_promoted = self.run.is_failback() || self.run.may_have_promoted();

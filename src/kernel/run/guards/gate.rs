@@ -1,33 +1,25 @@
 //! Holds a step at its gate while a guard objects, stops the run if the objection persists, and resumes it when the
 //! objection clears.
 
+use std::fmt::Debug;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
-use crate::decide::decider::Decider;
 use crate::event::Effect;
+use crate::journal::queries::is_suspended;
 use crate::journal::state::run::{RunLedger, StepState};
-use crate::journal::writer::Journal;
-use crate::model::{Entry, Gate, Importance, MonoTime, NoticeKind, Now, ProbeName, StopReason};
-use crate::run::activity::{Activity, ActivityState, GateWait};
-use crate::run::driver::Driver;
+use crate::model::{Entry, Gate, Importance, NoticeKind, Now, ProbeName, StopReason};
+use crate::notify::context::Emitter;
+use crate::run::context::RunContext;
 use crate::run::guards::evaluate::{CheckContext, Objection, RunGuards};
+use crate::run::state::activity::{ActivityState, GateWait};
+use crate::run::state::driver::{Driver, PendingChange};
+use crate::run::steps::end::resume_step;
 
 /// Maximum age of an observation that a gate accepts without requesting a new one.
 const MAX_OBSERVATION_AGE: Duration = Duration::from_secs(1);
 /// Maximum wait for a requested probe result. A recovered server responds sooner, and a dead one must not cost its
 /// whole timeout.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(500);
-/// The actor recorded when a stopped step resumes automatically.
-const DAEMON_ACTOR: &str = "failoverd";
-
-/// A change in the guards' result that has not yet lasted for its grace period, for a step that is not at its gate.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct PendingChange {
-    step: usize,
-    pub(crate) due: MonoTime,
-}
 
 /// The result of evaluating a step's gate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,66 +45,70 @@ impl GateWait {
     }
 }
 
-impl Decider {
-    /// Evaluates the guards for a step that has reached a gate.
-    pub(crate) fn pass_gate(&mut self, now: Now, driver: &mut Driver, index: usize, gate: Gate) -> GateResult {
-        let run = &self.journal.ledger.runs[&driver.run];
-        let Some(guards) = RunGuards::new(self, now, run, (index, gate)) else { return GateResult::Open };
-        let activity = &mut driver.steps[index];
-        let is_new = activity.gate.is_none();
-        let mut wait = activity.gate.take().unwrap_or_else(|| GateWait::new(&guards));
-        let is_unanswered =
-            |probe| guards.detector(probe).is_some_and(|detector| detector.attempted_at() < Some(wait.since));
-        let is_refreshing = now.mono < wait.since + REFRESH_TIMEOUT && wait.requested.iter().any(is_unanswered);
-        let objection = guards.unread_target(wait.since).or_else(|| guards.objection(CheckContext::AtGate(wait.since)));
-        (wait.wake, wait.why) = match &objection {
-            _ if is_refreshing => (wait.since + REFRESH_TIMEOUT, "for fresh probe results".to_owned()),
-            Some(objection) if now.mono >= wait.since + objection.grace => {
-                self.journal.stop_run(now, driver, index, objection);
-                return GateResult::Stopped;
-            }
-            Some(objection) => (wait.since + objection.grace, objection.problem.clone()),
-            None => {
-                // Time spent at the gate does not count against the step's timeout.
-                activity.deadline = activity.deadline.map(|deadline| deadline + now.mono.since(wait.since));
-                return GateResult::Open;
-            }
-        };
-        if is_new {
-            wait.probes = if objection.is_some() { guards.probes() } else { wait.requested.clone() };
-            self.journal.effects.extend(wait.probes.iter().cloned().map(Effect::ProbeNow));
+/// Evaluates the guards for a step that has reached a gate.
+pub(crate) fn pass_gate(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    driver: &mut Driver,
+    index: usize,
+    gate: Gate,
+) -> GateResult {
+    let run = cx.journal.run(&driver.run);
+    let Some(guards) = RunGuards::new(cx.inputs(), now, run, (index, gate)) else { return GateResult::Open };
+    let activity = &mut driver.steps[index];
+    let is_new = activity.gate.is_none();
+    let mut wait = activity.gate.take().unwrap_or_else(|| GateWait::new(&guards));
+    let is_unanswered =
+        |probe| guards.detector(probe).is_some_and(|detector| detector.attempted_at() < Some(wait.since));
+    let is_refreshing = now.mono < wait.since + REFRESH_TIMEOUT && wait.requested.iter().any(is_unanswered);
+    let objection = guards.unread_target(wait.since).or_else(|| guards.objection(CheckContext::AtGate(wait.since)));
+    (wait.wake, wait.why) = match &objection {
+        _ if is_refreshing => (wait.since + REFRESH_TIMEOUT, "for fresh probe results".to_owned()),
+        Some(objection) if now.mono >= wait.since + objection.grace => {
+            stop_run(cx, now, driver, index, objection);
+            return GateResult::Stopped;
         }
-        activity.gate = Some(wait);
-        GateResult::Waiting
+        Some(objection) => (wait.since + objection.grace, objection.problem.clone()),
+        None => {
+            // Time spent at the gate does not count against the step's timeout.
+            activity.deadline = activity.deadline.map(|deadline| deadline + now.mono.since(wait.since));
+            return GateResult::Open;
+        }
+    };
+    if is_new {
+        wait.probes = if objection.is_some() { guards.probes() } else { wait.requested.clone() };
+        cx.effects.extend(wait.probes.iter().cloned().map(Effect::ProbeNow));
     }
+    activity.gate = Some(wait);
+    GateResult::Waiting
+}
 
-    /// Evaluates the guards between gates, and stops the next gated step or resumes a stopped one. Returns true if it
-    /// did either.
-    pub(crate) fn watch_guards(&mut self, now: Now, driver: &mut Driver) -> bool {
-        let run = &self.journal.ledger.runs[&driver.run];
-        let pending = driver.pending_change.take();
-        let watched = watched_step(run, driver).filter(|_| !self.journal.is_suspended(&run.id));
-        let Some((step, gate, occasion)) = watched else { return false };
-        let Some(guards) = RunGuards::new(self, now, run, (step, gate)) else { return false };
-        let objection = guards.objection(occasion);
-        let grace = match (&objection, occasion) {
-            (Some(objection), CheckContext::Between) => objection.grace,
-            (None, CheckContext::Stopped(_)) if guards.unread_target(now.mono.minus(guards.grace())).is_none() => {
-                guards.grace()
-            }
-            _ => return false,
-        };
-        let due = pending.filter(|pending| pending.step == step).map_or(now.mono + grace, |pending| pending.due);
-        if now.mono < due {
-            driver.pending_change = Some(PendingChange { step, due });
-            return false;
+/// Evaluates the guards between gates, and stops the next gated step or resumes a stopped one. Returns true if it
+/// did either.
+pub(crate) fn watch_guards(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> bool {
+    let run = cx.journal.run(&driver.run);
+    let pending = driver.pending_change.take();
+    let watched = watched_step(run, driver).filter(|_| !is_suspended(cx.journal.ledger(), cx.status, &run.id));
+    let Some((step, gate, occasion)) = watched else { return false };
+    let Some(guards) = RunGuards::new(cx.inputs(), now, run, (step, gate)) else { return false };
+    let objection = guards.objection(occasion);
+    let grace = match (&objection, occasion) {
+        (Some(objection), CheckContext::Between) => objection.grace,
+        (None, CheckContext::Stopped(_)) if guards.unread_target(now.mono.minus(guards.grace())).is_none() => {
+            guards.grace()
         }
-        match objection {
-            Some(objection) => self.journal.stop_run(now, driver, step, &objection),
-            None => return self.journal.resume_step(now, driver, step, "its guards pass again"),
-        }
-        true
+        _ => return false,
+    };
+    let due = pending.filter(|pending| pending.step == step).map_or(now.mono + grace, |pending| pending.due);
+    if now.mono < due {
+        driver.pending_change = Some(PendingChange { step, due });
+        return false;
     }
+    match objection {
+        Some(objection) => stop_run(cx, now, driver, step, &objection),
+        None => return resume_step(cx, now, driver, step, "its guards pass again"),
+    }
+    true
 }
 
 /// Returns the step whose guards are evaluated now although it is not at its gate.
@@ -133,35 +129,18 @@ fn watched_step(run: &RunLedger, driver: &Driver) -> Option<(usize, Gate, CheckC
     })
 }
 
-impl Journal {
-    /// Stops the step, and pages with both choices and their costs.
-    fn stop_run(&mut self, now: Now, driver: &mut Driver, index: usize, objection: &Objection) {
-        let run = driver.run.clone();
-        let step = self.ledger.runs[&run].plan.steps[index].name.clone();
-        let Objection { stop, problem, cost_to_continue: going_on, cost_to_stay: staying, .. } = objection;
-        let reason = format!(
-            "{problem}. Go on (`failoverd step approve {step} --run {run}`): {going_on}. Stay (`failoverd abort {run}`): \
+/// Stops the step, and pages with both choices and their costs.
+fn stop_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, objection: &Objection) {
+    let run = driver.run.clone();
+    let step = cx.journal.run(&run).plan.steps[index].name.clone();
+    let Objection { stop, problem, cost_to_continue: going_on, cost_to_stay: staying, .. } = objection;
+    let reason = format!(
+        "{problem}. Go on (`failoverd step approve {step} --run {run}`): {going_on}. Stay (`failoverd abort {run}`): \
              {staying}"
-        );
-        driver.steps[index].state = ActivityState::Idle;
-        let subject = format!("run {run} is parked at step {step}: {reason}");
-        if self.commit(now, Entry::StepParked { run: run.clone(), step, reason, guard: Some(*stop), recheck: None }) {
-            self.notify_run(now, NoticeKind::RunParked, Importance::Page, &run, subject);
-        }
-    }
-
-    /// Resumes a stopped step automatically. Returns false if that could not be recorded.
-    pub(crate) fn resume_step(&mut self, now: Now, driver: &mut Driver, index: usize, reason: &str) -> bool {
-        let run = driver.run.clone();
-        let step = self.ledger.runs[&run].plan.steps[index].name.clone();
-        let subject = format!("run {run} goes on at step {step}: {reason}");
-        if !self
-            .commit(now, Entry::StepUnparked { run: run.clone(), step, by: DAEMON_ACTOR.to_owned(), accepted: false })
-        {
-            return false;
-        }
-        driver.steps[index] = Activity::idle();
-        self.notify_run(now, NoticeKind::RunStarted, Importance::Info, &run, subject);
-        true
+    );
+    driver.steps[index].state = ActivityState::Idle;
+    let subject = format!("run {run} is parked at step {step}: {reason}");
+    if cx.commit(now, Entry::StepParked { run: run.clone(), step, reason, guard: Some(*stop), recheck: None }) {
+        cx.notify_run(now, NoticeKind::RunParked, Importance::Page, &run, subject);
     }
 }

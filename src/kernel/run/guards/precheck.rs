@@ -3,22 +3,25 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
-use crate::decide::decider::Decider;
+use crate::decide::context::Inputs;
+use crate::decide::policy::time_to_decide;
 use crate::decide::replication::replica_veto::replica_veto;
 use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
 use crate::detect::voting::quorum;
 use crate::detect::voting::quorum::QuorumParams;
-use crate::journal::writer::Journal;
+use crate::event::Effect;
+use crate::journal::queries::is_paused;
+use crate::journal::state::ledger::Ledger;
 use crate::model::{
     Condition, Entry, ExpectedState, Health, Importance, MonoTime, NoticeKind, Now, ProbeName, RunId, ScenarioName,
     Subject, Trigger, Truth, Verdict,
 };
-use crate::run::Runs;
-use crate::run::activity::ActivityState;
-use crate::run::driver::Driver;
+use crate::notify::context::Emitter;
+use crate::run::context::RunContext;
+use crate::run::state::activity::ActivityState;
+use crate::run::state::driver::Driver;
+use crate::run::state::precheck::{Precheck, PrecheckAttempt};
 
 /// A precheck older than this when the first change is due is repeated. The primary may have recovered during a pause,
 /// an approval or a wait.
@@ -30,181 +33,109 @@ const MIN_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Maximum delay after repeated failed prechecks, unless `confirm_for` is longer.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 
-/// The state of the check that precedes a run's first change.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Precheck {
-    /// No precheck is needed: an operator started the run, or it has already made a change.
-    Open,
-    /// The precheck is in progress.
-    #[serde(rename = "Looking")]
-    Running(PrecheckAttempt),
-    /// The precheck found the primary down.
-    Passed {
-        at: MonoTime,
-        when: Condition,
-        /// The probes that may be down, according to this daemon or to other vantages in its place.
-        #[serde(default)]
-        down: Vec<ProbeName>,
-        /// The time since which enough anchors have responded. `None` if this daemon was isolated and other vantages
-        /// confirmed the outage.
-        #[serde(rename = "anchored", default)]
-        anchored_since: Option<MonoTime>,
-        /// True if one of those probes has since responded, or the anchors have gone silent. The precheck is then
-        /// repeated before the first change.
-        #[serde(rename = "doubted", default)]
-        is_stale: bool,
-    },
-    /// The run's condition is no longer configured, so it cannot be checked.
-    Lost,
-}
-
-/// A precheck in progress.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct PrecheckAttempt {
-    /// The condition, pinned with the run: a reload affects only the next run (S9).
-    when: Condition,
-    /// Only probe attempts that started at or after this time count.
-    since: MonoTime,
-    #[serde(rename = "until")]
-    deadline: MonoTime,
-    /// The probes from which an attempt was requested.
-    #[serde(rename = "asked", default)]
-    requested: Vec<ProbeName>,
-    #[serde(rename = "seen")]
-    results: BTreeMap<ProbeName, Health>,
-}
-
-impl Precheck {
-    pub(crate) fn is_open(&self) -> bool {
-        matches!(self, Self::Open | Self::Passed { is_stale: false, .. })
-    }
-
-    pub(crate) fn next_wakeup(&self) -> Option<MonoTime> {
-        match self {
-            Self::Running(attempt) => Some(attempt.deadline),
-            Self::Open | Self::Passed { .. } | Self::Lost => None,
-        }
+/// Starts the precheck of a run that has made no change and was not started manually.
+pub(crate) fn begin_precheck(cx: &mut RunContext<'_>, now: Now, scenario: &ScenarioName) -> Precheck {
+    match cx.settings.scenario(scenario).map(|scenario| scenario.when.clone()) {
+        Some(when) => request_precheck(cx, now, when),
+        None => Precheck::Lost,
     }
 }
 
-impl Journal {
-    /// Starts the precheck of a run that has made no change and was not started manually.
-    pub(crate) fn begin_precheck(&mut self, now: Now, scenario: &ScenarioName) -> Precheck {
-        match self.settings.scenario(scenario).map(|scenario| scenario.when.clone()) {
-            Some(when) => self.request_precheck(now, when),
-            None => Precheck::Lost,
-        }
+/// Requests attempts of the probes that the condition requires to be down, and of the anchors, to detect isolation.
+fn request_precheck(cx: &mut RunContext<'_>, now: Now, when: Condition) -> Precheck {
+    let probes = when.down_probes();
+    let timeouts = probes.iter().filter_map(|probe| cx.settings.probe(probe)).map(|probe| probe.timeout.get());
+    let deadline = now.mono + timeouts.max().unwrap_or_default() + TIMEOUT_MARGIN;
+    if probes.is_empty() {
+        return Precheck::Passed { at: now.mono, when, down: Vec::new(), anchored_since: None, is_stale: false };
     }
+    let targets = probes.iter().chain(&cx.settings.anchors).cloned();
+    cx.effects.extend(targets.map(Effect::ProbeNow));
+    Precheck::Running(PrecheckAttempt { when, since: now.mono, deadline, requested: probes, results: BTreeMap::new() })
+}
 
-    /// Requests attempts of the probes that the condition requires to be down, and of the anchors, to detect isolation.
-    fn request_precheck(&mut self, now: Now, when: Condition) -> Precheck {
-        let probes = when.down_probes();
-        let timeouts = probes.iter().filter_map(|probe| self.settings.probe(probe)).map(|probe| probe.timeout.get());
-        let deadline = now.mono + timeouts.max().unwrap_or_default() + TIMEOUT_MARGIN;
-        if probes.is_empty() {
-            return Precheck::Passed { at: now.mono, when, down: Vec::new(), anchored_since: None, is_stale: false };
-        }
-        let targets = probes.iter().chain(&self.settings.anchors).cloned();
-        self.effects.extend(targets.map(crate::Effect::ProbeNow));
-        Precheck::Running(PrecheckAttempt {
-            when,
-            since: now.mono,
-            deadline,
-            requested: probes,
-            results: BTreeMap::new(),
-        })
-    }
-
-    /// Pages that a run continues after earlier failed prechecks, because its start did not page.
-    fn notify_precheck_passed(&mut self, now: Now, run: &RunId) {
-        let scenario = &self.ledger.runs[run].scenario;
-        let index = self.settings.scenario_index(scenario);
-        let Some(notices) = index.map(|index| &mut self.notices[index]) else { return };
-        if std::mem::take(&mut notices.failed_prechecks) > 0 {
-            let subject = format!("run {run} goes on: the last look saw the primary down");
-            self.notify_run(now, NoticeKind::RunStarted, Importance::Page, run, subject);
-        }
-    }
-
-    /// Returns the earliest time for the next run after a failed precheck. The delay doubles with each failure, so that
-    /// a flapping primary does not start, abort and page a run every few seconds. A real outage may follow at any time,
-    /// so the delay stays short and ends at the decision deadline.
-    fn next_attempt_at(&self, now: Now, index: usize, run: &RunId) -> MonoTime {
-        let scenario = &self.settings.scenarios[index];
-        let wait = scenario.confirm_for.get().max(MIN_RETRY_DELAY);
-        let doublings = self.notices[index].failed_prechecks.saturating_sub(1).min(5);
-        let at = now.mono + wait.saturating_mul(1 << doublings).min(MAX_RETRY_DELAY).max(wait);
-        let incident = self.ledger.runs[run].incident.as_ref().and_then(|id| self.ledger.incidents.get(id));
-        let decision_deadline = incident.map_or(at, |incident| now.mono + self.time_to_decide(now, scenario, incident));
-        at.min(decision_deadline).max(now.mono + wait)
+/// Pages that a run continues after earlier failed prechecks, because its start did not page.
+fn notify_precheck_passed(cx: &mut RunContext<'_>, now: Now, run: &RunId) {
+    let scenario = &cx.journal.run(run).scenario;
+    let index = cx.settings.scenario_index(scenario);
+    let Some(notices) = index.map(|index| cx.notifier.scenario_mut(index)) else { return };
+    if std::mem::take(&mut notices.failed_prechecks) > 0 {
+        let subject = format!("run {run} goes on: the last look saw the primary down");
+        cx.notify_run(now, NoticeKind::RunStarted, Importance::Page, run, subject);
     }
 }
 
-impl Runs {
-    /// Applies the result of a probe attempt to the prechecks.
-    pub(crate) fn record_precheck_result(
-        &mut self,
-        decider: &mut Decider,
-        index: usize,
-        started: MonoTime,
-        health: Health,
-    ) {
-        let probe = &decider.monitor.detector_at(index).settings.name;
-        for driver in &mut self.drivers {
-            match &mut driver.precheck {
-                Precheck::Running(attempt)
-                    if started >= attempt.since
-                        && (attempt.requested.is_empty() || attempt.requested.contains(probe)) =>
-                {
-                    attempt.results.insert(probe.clone(), health);
-                }
-                // The journal write between the precheck and the change takes as long as the store does. An attempt
-                // that arrives now started after the one that saw the probe down, though perhaps before the precheck
-                // was evaluated.
-                Precheck::Passed { down, is_stale, .. } if health == Health::Up => *is_stale |= down.contains(probe),
-                _ => {}
+/// Returns the earliest time for the next run after a failed precheck. The delay doubles with each failure, so that
+/// a flapping primary does not start, abort and page a run every few seconds. A real outage may follow at any time,
+/// so the delay stays short and ends at the decision deadline.
+fn next_attempt_at(inputs: Inputs<'_>, now: Now, index: usize, run: &RunId) -> MonoTime {
+    let scenario = &inputs.settings.scenarios[index];
+    let wait = scenario.confirm_for.get().max(MIN_RETRY_DELAY);
+    let doublings = inputs.notifier.scenario(index).failed_prechecks.saturating_sub(1).min(5);
+    let at = now.mono + wait.saturating_mul(1 << doublings).min(MAX_RETRY_DELAY).max(wait);
+    let incident = inputs.ledger.runs[run].incident.as_ref().and_then(|id| inputs.ledger.incidents.get(id));
+    let decision_deadline = incident.map_or(at, |incident| now.mono + time_to_decide(inputs, now, scenario, incident));
+    at.min(decision_deadline).max(now.mono + wait)
+}
+
+/// Applies the result of a probe attempt to the prechecks.
+pub(crate) fn record_precheck_result(cx: &mut RunContext<'_>, index: usize, started: MonoTime, health: Health) {
+    let probe = &cx.monitor.detector_at(index).settings.name;
+    for driver in &mut cx.runs.drivers {
+        match &mut driver.precheck {
+            Precheck::Running(attempt)
+                if started >= attempt.since && (attempt.requested.is_empty() || attempt.requested.contains(probe)) =>
+            {
+                attempt.results.insert(probe.clone(), health);
             }
+            // The journal write between the precheck and the change takes as long as the store does. An attempt
+            // that arrives now started after the one that saw the probe down, though perhaps before the precheck
+            // was evaluated.
+            Precheck::Passed { down, is_stale, .. } if health == Health::Up => *is_stale |= down.contains(probe),
+            _ => {}
         }
     }
 }
 
-impl Decider {
-    /// Advances the precheck. Returns true if it failed and the run is aborted.
-    pub(crate) fn drive_precheck(&mut self, now: Now, driver: &mut Driver) -> bool {
-        if matches!(driver.precheck, Precheck::Open) {
-            return false;
-        }
-        if self.journal.ledger.runs[&driver.run].has_changes() {
-            driver.precheck = Precheck::Open;
-            return false;
-        }
-        if self.monitor.tilt_until().is_some() {
-            return self.fail_precheck(now, driver, "the clock jumped or the loop stalled before the first change");
-        }
-        if let Precheck::Passed { anchored_since: Some(since), is_stale, .. } = &mut driver.precheck {
-            // If this daemon was isolated since the precheck, it could have missed a recovery.
-            *is_stale |= self.monitor.is_isolated_since(*since);
-        }
-        match &driver.precheck {
-            Precheck::Open => false,
-            Precheck::Lost => self.fail_precheck(now, driver, "its scenario is not in the configuration any more"),
-            Precheck::Passed { at, when, is_stale, .. } => {
-                let is_ready = driver.steps.iter().any(|step| matches!(step.state, ActivityState::Ready { .. }));
-                if is_ready && (*is_stale || now.mono.since(*at) > PRECHECK_TTL) && !self.journal.is_paused(&driver.run)
-                {
-                    let when = when.clone();
-                    driver.precheck = self.journal.request_precheck(now, when);
-                }
-                false
+/// Advances the precheck. Returns true if it failed and the run is aborted.
+pub(crate) fn drive_precheck(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> bool {
+    if matches!(driver.precheck, Precheck::Open) {
+        return false;
+    }
+    if cx.journal.run(&driver.run).has_changes() {
+        driver.precheck = Precheck::Open;
+        return false;
+    }
+    if cx.monitor.tilt_until().is_some() {
+        return fail_precheck(cx, now, driver, "the clock jumped or the loop stalled before the first change");
+    }
+    if let Precheck::Passed { anchored_since: Some(since), is_stale, .. } = &mut driver.precheck {
+        // If this daemon was isolated since the precheck, it could have missed a recovery.
+        *is_stale |= cx.monitor.is_isolated_since(*since);
+    }
+    match &driver.precheck {
+        Precheck::Open => false,
+        Precheck::Lost => fail_precheck(cx, now, driver, "its scenario is not in the configuration any more"),
+        Precheck::Passed { at, when, is_stale, .. } => {
+            let is_ready = driver.steps.iter().any(|step| matches!(step.state, ActivityState::Ready { .. }));
+            if is_ready
+                && (*is_stale || now.mono.since(*at) > PRECHECK_TTL)
+                && !is_paused(cx.journal.ledger(), &driver.run)
+            {
+                let when = when.clone();
+                driver.precheck = request_precheck(cx, now, when);
             }
-            Precheck::Running(attempt) => match self.evaluate_precheck(attempt, &driver.run, now.mono) {
+            false
+        }
+        Precheck::Running(attempt) => {
+            match evaluate_precheck(cx.monitor, cx.journal.ledger(), attempt, &driver.run, now.mono) {
                 Truth::True => {
-                    if let Some(reason) = self.replica_veto_reason(now, &driver.run) {
-                        return self.fail_precheck(now, driver, &reason);
+                    if let Some(reason) = replica_veto_reason(cx.inputs(), now, &driver.run) {
+                        return fail_precheck(cx, now, driver, &reason);
                     }
                     let mut down = attempt.when.down_probes();
                     down.retain(|probe| attempt.results.get(probe) != Some(&Health::Up));
-                    let anchored = (!self.monitor.is_isolated_since(attempt.since)).then_some(attempt.since);
+                    let anchored = (!cx.monitor.is_isolated_since(attempt.since)).then_some(attempt.since);
                     driver.precheck = Precheck::Passed {
                         at: now.mono,
                         when: attempt.when.clone(),
@@ -212,76 +143,75 @@ impl Decider {
                         anchored_since: anchored,
                         is_stale: false,
                     };
-                    self.journal.notify_precheck_passed(now, &driver.run);
+                    notify_precheck_passed(cx, now, &driver.run);
                     false
                 }
-                Truth::False => self.fail_precheck(now, driver, "the primary answered at the last look"),
+                Truth::False => fail_precheck(cx, now, driver, "the primary answered at the last look"),
                 Truth::Unknown if now.mono >= attempt.deadline => {
-                    self.fail_precheck(now, driver, "the last look could not confirm that the primary is down")
+                    fail_precheck(cx, now, driver, "the last look could not confirm that the primary is down")
                 }
                 Truth::Unknown => false,
-            },
+            }
         }
     }
+}
 
-    /// A replica may have received a message from the primary since the run started.
-    fn replica_veto_reason(&self, now: Now, run: &RunId) -> Option<String> {
-        let scenario = self.monitor.settings().scenario(&self.journal.ledger.runs[run].scenario)?;
-        replica_veto(&self.monitor, now, scenario).map(|reason| reason.to_string())
+/// A replica may have received a message from the primary since the run started.
+fn replica_veto_reason(inputs: Inputs<'_>, now: Now, run: &RunId) -> Option<String> {
+    let scenario = inputs.settings.scenario(&inputs.ledger.runs[run].scenario)?;
+    replica_veto(inputs.monitor, now, scenario).map(|reason| reason.to_string())
+}
+
+fn fail_precheck(cx: &mut RunContext<'_>, now: Now, driver: &Driver, reason: &str) -> bool {
+    let scenario = cx.journal.run(&driver.run).scenario.clone();
+    let entry = Entry::RunAborting { run: driver.run.clone(), by: reason.to_owned(), compensate: false };
+    let index = cx.settings.scenario_index(&scenario);
+    if cx.commit(now, entry)
+        && let Some(index) = index
+    {
+        let failed = &mut cx.notifier.scenario_mut(index).failed_prechecks;
+        *failed = failed.saturating_add(1);
+        cx.decider.state_mut(index).met_since = None;
+        cx.decider.state_mut(index).not_before = Some(next_attempt_at(cx.inputs(), now, index, &driver.run));
     }
+    true
+}
 
-    fn fail_precheck(&mut self, now: Now, driver: &Driver, reason: &str) -> bool {
-        let scenario = self.journal.ledger.runs[&driver.run].scenario.clone();
-        let entry = Entry::RunAborting { run: driver.run.clone(), by: reason.to_owned(), compensate: false };
-        let index = self.monitor.settings().scenario_index(&scenario);
-        if self.journal.commit(now, entry)
-            && let Some(index) = index
-        {
-            let failed = &mut self.journal.notices[index].failed_prechecks;
-            *failed = failed.saturating_add(1);
-            self.scenarios[index].met_since = None;
-            self.scenarios[index].not_before = Some(self.journal.next_attempt_at(now, index, &driver.run));
+fn evaluate_precheck(
+    monitor: &Monitor,
+    ledger: &Ledger,
+    attempt: &PrecheckAttempt,
+    run: &RunId,
+    now: MonoTime,
+) -> Truth {
+    // If an approver substituted for the quorum, the evidence that was shown must still be true.
+    let without_quorum = matches!(ledger.runs[run].trigger, Trigger::Approved { without_quorum: Some(_), .. });
+    let is_down =
+        |probe: &ProbeName| monitor.index_of(probe).is_some_and(|index| monitor.down_since(index, now).is_some());
+    attempt.when.evaluate(&mut |subject: &Subject| {
+        if subject.is != ExpectedState::Down {
+            let condition = Condition::Probe(subject.clone());
+            return if without_quorum {
+                monitor.truth_without_quorum(&condition, now)
+            } else {
+                monitor.truth(&condition, now)
+            };
         }
-        true
-    }
-
-    fn evaluate_precheck(&self, attempt: &PrecheckAttempt, run: &RunId, now: MonoTime) -> Truth {
-        // If an approver substituted for the quorum, the evidence that was shown must still be true.
-        let without_quorum =
-            matches!(self.journal.ledger.runs[run].trigger, Trigger::Approved { without_quorum: Some(_), .. });
-        let is_down = |probe: &ProbeName| {
-            self.monitor.index_of(probe).is_some_and(|index| self.monitor.down_since(index, now).is_some())
-        };
-        attempt.when.evaluate(&mut |subject: &Subject| {
-            if subject.is != ExpectedState::Down {
-                let condition = Condition::Probe(subject.clone());
-                return if without_quorum {
-                    self.monitor.truth_without_quorum(&condition, now)
-                } else {
-                    self.monitor.truth(&condition, now)
-                };
+        match attempt.results.get(&subject.probe) {
+            Some(Health::Up) => Truth::False,
+            // Down from here. The anchors must respond too, or else this daemon is isolated.
+            Some(Health::Down)
+                if !monitor.is_isolated_since(attempt.since) && (!without_quorum || is_down(&subject.probe)) =>
+            {
+                Truth::True
             }
-            match attempt.results.get(&subject.probe) {
-                Some(Health::Up) => Truth::False,
-                // Down from here. The anchors must respond too, or else this daemon is isolated.
-                Some(Health::Down)
-                    if !self.monitor.is_isolated_since(attempt.since)
-                        && (!without_quorum || is_down(&subject.probe)) =>
-                {
-                    Truth::True
-                }
-                // This daemon cannot observe the probe itself. A quorum of other vantages suffices (S4).
-                Some(Health::Down | Health::Unknown) | None if now >= attempt.deadline => {
-                    if peers_confirm_down(&self.monitor, attempt, &subject.probe, now) {
-                        Truth::True
-                    } else {
-                        Truth::Unknown
-                    }
-                }
-                Some(Health::Down | Health::Unknown) | None => Truth::Unknown,
+            // This daemon cannot observe the probe itself. A quorum of other vantages suffices (S4).
+            Some(Health::Down | Health::Unknown) | None if now >= attempt.deadline => {
+                if peers_confirm_down(monitor, attempt, &subject.probe, now) { Truth::True } else { Truth::Unknown }
             }
-        })
-    }
+            Some(Health::Down | Health::Unknown) | None => Truth::Unknown,
+        }
+    })
 }
 
 /// True if a quorum of other vantages sees the probe down *now*. A verdict accepts votes that are several intervals

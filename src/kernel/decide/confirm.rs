@@ -1,0 +1,86 @@
+//! Tracks how long a scenario's condition has been met, and reports one that is unknown or flapping.
+
+use std::time::Duration;
+
+use crate::decide::context::DecideContext;
+use crate::detect::voting::quorum_loss::Outage;
+use crate::model::time_format::format_dated;
+use crate::model::{Importance, NoticeKind, Now, ScenarioSettings, Truth};
+use crate::notify::context::Emitter;
+
+/// Minimum time for which a condition must be unknown before an operator is notified, regardless of `confirm_for`.
+pub(crate) const MIN_UNKNOWN_DURATION: Duration = Duration::from_secs(10);
+
+/// Applies the condition's current value and returns its truth.
+pub(crate) fn confirm(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    index: usize,
+    scenario: &ScenarioSettings,
+    outage: Outage,
+) -> Truth {
+    cx.decider.scenarios[index].confirm(now.mono, outage);
+    if outage.truth == Truth::False {
+        // A later outage is a new one and does not inherit this one's delay.
+        cx.notifier.scenario_mut(index).failed_prechecks = 0;
+    }
+    notify_unknown(cx, now, index, scenario);
+    notify_flapping(cx, now, index, scenario);
+    outage.truth
+}
+
+/// Pages once if the condition has been unknown for too long. Nothing is done meanwhile.
+fn notify_unknown(cx: &mut DecideContext<'_>, now: Now, index: usize, scenario: &ScenarioSettings) {
+    let state = &mut cx.decider.scenarios[index];
+    if state.truth != Truth::Unknown {
+        state.unknown_since = None;
+        cx.notifier.scenario_mut(index).is_unevaluable = false;
+        return;
+    }
+    let since = *state.unknown_since.get_or_insert(now.mono);
+    if cx.notifier.scenario(index).is_unevaluable {
+        return;
+    }
+    let at = since + scenario.confirm_for.get().max(MIN_UNKNOWN_DURATION);
+    if now.mono < at {
+        state.wake = Some(at);
+        return;
+    }
+    cx.notifier.scenario_mut(index).is_unevaluable = true;
+    let reason = cx.monitor.describe_unknown(&scenario.when, now.mono);
+    let subject = format!("cannot tell whether {} holds: {reason}; doing nothing", scenario.name);
+    cx.notify(now, NoticeKind::Blind, Importance::Page, None, subject);
+}
+
+/// Sends one page when a scenario starts waiting for a flapping probe, instead of one per incident. Sends another
+/// when the flapping ends while an incident remains.
+pub(crate) fn notify_flapping(cx: &mut DecideContext<'_>, now: Now, index: usize, scenario: &ScenarioSettings) {
+    let flapping = cx.monitor.flapping_probe(now.mono, scenario);
+    let is_met = cx.decider.scenarios[index].truth == Truth::True;
+    let notices = cx.notifier.scenario_mut(index);
+    match (flapping, notices.is_flapping) {
+        (Some((probe, until)), false) if is_met => {
+            notices.is_flapping = true;
+            let until = now.wall_of(until);
+            let subject = format!(
+                "{} {}: {probe} goes up and down again and again; nothing is done until it is steady ({until} at \
+                     the earliest), and no incident that comes of it pages meanwhile",
+                scenario.severity,
+                scenario.name,
+                until = format_dated(until)
+            );
+            cx.notify(now, NoticeKind::Flapping, Importance::Page, None, subject);
+        }
+        (None, true) => {
+            notices.is_flapping = false;
+            // Reasons that were reported without a page may page from now on.
+            notices.reasons.clear();
+            let incident = cx.journal.ledger().open_incident(&scenario.name).cloned();
+            let Some(incident) = incident.filter(|_| is_met) else { return };
+            let subject =
+                format!("{} {}: it flaps no more, and holds: {}", scenario.severity, scenario.name, scenario.when);
+            cx.notify(now, NoticeKind::IncidentOpened, Importance::Page, Some(&incident), subject);
+        }
+        _ => {}
+    }
+}

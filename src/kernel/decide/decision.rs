@@ -1,0 +1,175 @@
+//! Turns the guards, the mode and the approvals into a decision, records it, and announces it.
+
+use std::borrow::Cow;
+
+use crate::decide::approval::authorization::current_authorization;
+use crate::decide::approval::prompt::no_quorum_reason;
+use crate::decide::approval::request::request_approval;
+use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::guards::correlate::explain_choice;
+use crate::decide::guards::evaluate::{evaluate_guards, startup_grace_guard};
+use crate::decide::outlook::predict_outlook;
+use crate::decide::policy::{effective_mode, time_to_decide};
+use crate::journal::queries::has_approval_request;
+use crate::journal::state::incident::Incident;
+use crate::model::{
+    Decision, Entry, HoldReason, HumanDuration, Importance, IncidentId, Mode, MonoTime, NoticeKind, Now, OnNoAnswer,
+    ScenarioSettings, Trigger,
+};
+use crate::notify::context::Emitter;
+
+/// A decision about an incident that is recorded in the journal.
+pub(crate) struct RecordedDecision {
+    pub(crate) incident: IncidentId,
+    decision: Decision,
+}
+
+impl RecordedDecision {
+    pub(crate) fn decision(&self) -> &Decision {
+        &self.decision
+    }
+}
+
+/// Returns the decision, and the time at which it may change without new events.
+pub(crate) fn decide(
+    inputs: Inputs<'_>,
+    now: Now,
+    index: usize,
+    scenario: &ScenarioSettings,
+    incident: &Incident,
+) -> (Decision, Option<MonoTime>) {
+    let guards = evaluate_guards(inputs, now, index, scenario, Some(incident), true);
+    let wake = guards.iter().filter_map(|guard| guard.until).min();
+    if let Some(reason) = guards.into_iter().find_map(|guard| guard.hold_reason) {
+        return (Decision::Hold(reason), wake);
+    }
+    let mode = effective_mode(inputs.settings, inputs.ledger, scenario);
+    if mode == Mode::AlertOnly {
+        return (Decision::Alert, wake);
+    }
+    // S4: without a quorum, only an approval starts a run.
+    let lacks_quorum = inputs.decider.scenarios[index].lacks_quorum;
+    let approved = current_authorization(inputs, now, scenario, incident).is_some();
+    if approved
+        || (mode == Mode::Auto && !lacks_quorum && !has_approval_request(inputs.settings, inputs.ledger, incident))
+    {
+        return (Decision::Act, wake);
+    }
+    let remaining = time_to_decide(inputs, now, scenario, incident);
+    if !remaining.is_zero() {
+        return (Decision::AskApproval { until: now.wall + remaining }, Some(now.mono + remaining));
+    }
+    match scenario.on_no_answer {
+        _ if lacks_quorum => (
+            Decision::Hold(HoldReason::NoQuorum { why: inputs.monitor.describe_no_quorum(&scenario.when, now.mono) }),
+            wake,
+        ),
+        OnNoAnswer::Failover => (Decision::Act, wake),
+        OnNoAnswer::Hold => (Decision::Hold(HoldReason::NoAnswer), wake),
+    }
+}
+
+/// Decides on an incident and records the decision if it is new. Returns `None` if it cannot be recorded; the
+/// decision must then have no effect.
+pub(crate) fn decide_and_record(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    index: usize,
+    scenario: &ScenarioSettings,
+    id: IncidentId,
+) -> Option<RecordedDecision> {
+    let incident = &cx.journal.ledger().incidents[&id];
+    let (decision, wake) = decide(cx.inputs(), now, index, scenario, incident);
+    let is_new = incident.decision.as_ref().map(decision_key) != Some(decision_key(&decision));
+    let acts = !matches!(decision, Decision::Hold(_));
+    let choice = (is_new && acts).then(|| explain_choice(cx.inputs(), now, index, incident)).flatten();
+    let outlook = (is_new && acts).then(|| predict_outlook(cx.inputs(), now, scenario, &id));
+    let state = &mut cx.decider.scenarios[index];
+    state.wake = state.wake.into_iter().chain(wake).min();
+    let entry = Entry::Decided { incident: id.clone(), decision: decision.clone(), choice, outlook };
+    let is_recorded = !is_new || cx.commit(now, entry);
+    is_recorded.then_some(RecordedDecision { incident: id, decision })
+}
+
+/// Notifies operators of a decision, or requests approval. Returns the run's trigger if the decision is to act.
+pub(crate) fn announce(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    index: usize,
+    scenario: &ScenarioSettings,
+    RecordedDecision { incident: id, decision }: &RecordedDecision,
+) -> Option<Trigger> {
+    match decision {
+        Decision::Hold(reason) => {
+            // Right after startup some probes have no result yet, which is not worth a page.
+            let is_starting = matches!(reason, HoldReason::Inconclusive { .. })
+                && startup_grace_guard(cx.monitor, now).hold_reason.is_some();
+            if reason.pages() && !is_starting {
+                let acts = effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::AlertOnly;
+                let subject = || {
+                    let remedy = reason.remedy(id).filter(|_| acts).map(|remedy| format!(". {remedy}"));
+                    format!("{} {} holds: {reason}{}", scenario.severity, scenario.name, remedy.unwrap_or_default())
+                };
+                notify_once(cx, now, index, id, (reason.name(), NoticeKind::Holding), subject);
+            }
+        }
+        Decision::Alert => {
+            let subject = || format!("{} {}: alert-only, it would act now", scenario.severity, scenario.name);
+            notify_once(cx, now, index, id, ("alert", NoticeKind::WouldAct), subject);
+        }
+        Decision::AskApproval { until } => request_approval(cx, now, index, scenario, id, *until),
+        Decision::Act => {
+            return Some(run_trigger(cx.inputs(), now, index, scenario, &cx.journal.ledger().incidents[id]));
+        }
+    }
+    None
+}
+
+fn run_trigger(
+    inputs: Inputs<'_>,
+    now: Now,
+    index: usize,
+    scenario: &ScenarioSettings,
+    incident: &Incident,
+) -> Trigger {
+    match current_authorization(inputs, now, scenario, incident) {
+        Some(authorization) => Trigger::Approved {
+            by: authorization.by,
+            allow_data_loss: authorization.allow_data_loss.map(HumanDuration::get),
+            without_quorum: no_quorum_reason(inputs.monitor, inputs.decider, now, index, scenario),
+        },
+        _ if (effective_mode(inputs.settings, inputs.ledger, scenario) == Mode::Approve
+            || has_approval_request(inputs.settings, inputs.ledger, incident))
+            && scenario.on_no_answer == OnNoAnswer::Failover =>
+        {
+            Trigger::NoAnswer
+        }
+        _ => Trigger::Automatic,
+    }
+}
+
+/// Notifies operators of a reason for not acting, once per reason and incident.
+fn notify_once(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    index: usize,
+    incident: &IncidentId,
+    (name, kind): (&'static str, NoticeKind),
+    subject: impl FnOnce() -> String,
+) {
+    if cx.notifier.scenario_mut(index).reasons.insert(Cow::Borrowed(name)) {
+        let incident = cx.journal.ledger().incidents.get(incident).cloned();
+        let importance = cx.notifier.unless_flapping(index, Importance::Page);
+        cx.notify(now, kind, importance, incident.as_ref(), subject());
+    }
+}
+
+/// Returns the key that distinguishes a new decision. A changed deadline does not make a decision new.
+fn decision_key(decision: &Decision) -> &'static str {
+    match decision {
+        Decision::Hold(reason) => reason.name(),
+        Decision::Alert => "alert",
+        Decision::AskApproval { .. } => "ask_approval",
+        Decision::Act => "act",
+    }
+}

@@ -1,0 +1,62 @@
+//! The guards on the side that a service would move to: its health and the data that it lacks.
+
+use crate::decide::approval::authorization::current_authorization;
+use crate::decide::context::Inputs;
+use crate::decide::guards::guard::Guard;
+use crate::detect::monitor::Monitor;
+use crate::detect::replication::lineage::UnknownLoss;
+use crate::journal::state::incident::Incident;
+use crate::model::sabotage::{Sabotage, is_broken};
+use crate::model::{Condition, HoldReason, HumanDuration, LossShown, MonoTime, Now, ScenarioSettings, Truth};
+
+/// Checks that the target is healthy and its data is fresh enough. With `without_quorum`, conditions are evaluated
+/// from the remaining vantages, for an operator who knows that some are missing.
+pub(crate) fn target_guards(
+    inputs: Inputs<'_>,
+    now: Now,
+    scenario: &ScenarioSettings,
+    incident: Option<&Incident>,
+    without_quorum: bool,
+) -> Vec<Guard> {
+    let truth = |condition: &Condition| match without_quorum {
+        true => inputs.monitor.truth_without_quorum(condition, now.mono),
+        false => inputs.monitor.truth(condition, now.mono),
+    };
+    let vetoed = scenario.unless.iter().find(|veto| truth(veto) != Truth::False);
+    let vetoed = vetoed.map(|veto| HoldReason::Vetoed { condition: veto.to_string() });
+    let unhealthy = scenario.requires.iter().find(|requirement| truth(requirement) != Truth::True);
+    let unhealthy = unhealthy.map(|requirement| Condition::Not(Box::new(requirement.clone())).to_string());
+    let unhealthy = unhealthy.map(|condition| HoldReason::StandbyUnhealthy { condition });
+    let allowed = incident
+        .and_then(|incident| current_authorization(inputs, now, scenario, incident))
+        .and_then(|authorization| Some((authorization.allow_data_loss?, authorization.loss_shown)));
+    vec![
+        Guard::new("unless", vetoed),
+        Guard::new("standby", unhealthy),
+        Guard::new("data_loss", data_loss_hold(inputs.monitor, scenario, now.mono, allowed)),
+    ]
+}
+
+/// Enforces S5: no promotion while the lag is unknown or above the RPO, unless an operator accepted that loss.
+pub(crate) fn data_loss_hold(
+    monitor: &Monitor,
+    scenario: &ScenarioSettings,
+    now: MonoTime,
+    allowed: Option<(HumanDuration, LossShown)>,
+) -> Option<HoldReason> {
+    let predicted = monitor.predicted_loss(scenario, now);
+    if let Err(foreign @ UnknownLoss::OtherCluster { .. }) = predicted {
+        // The standby holds different data. This cannot be accepted as a loss, and it blocks even without an RPO.
+        return Some(foreign.into());
+    }
+    let rpo = scenario.rpo.filter(|_| !is_broken(Sabotage::RpoGuard))?;
+    let max_loss = allowed.map_or(rpo, |(loss, _)| rpo.max(loss));
+    match predicted {
+        Ok(Some((predicted, probe))) if predicted > max_loss => Some(HoldReason::LagAboveRpo { probe, predicted, rpo }),
+        Ok(_) => None,
+        // An operator who accepts a loss while the loss is unknown has accepted any loss. One who was shown a
+        // number has not.
+        Err(_) if allowed.is_some_and(|(_, shown)| shown == LossShown::Unknown) => None,
+        Err(error) => Some(error.into()),
+    }
+}

@@ -1,0 +1,187 @@
+//! Opens and closes incidents, and records the evidence of their outages.
+
+use crate::decide::confirm::MIN_UNKNOWN_DURATION;
+use crate::decide::context::DecideContext;
+use crate::decide::drills::stop_drill;
+use crate::decide::guards::correlate::better_scenario;
+use crate::decide::location::regional_event;
+use crate::decide::new_side::serving_since;
+use crate::decide::replication::evidence::record_replication;
+use crate::decide::replication::loss::record_loss;
+use crate::decide::replication::two_primaries::notify_two_primaries;
+use crate::journal::queries::has_active_run;
+use crate::journal::state::run::RunLedger;
+use crate::model::{
+    Entry, Importance, IncidentId, NoticeKind, Now, ProbeName, Reach, RunResult, ScenarioSettings, Truth,
+};
+use crate::notify::context::Emitter;
+use crate::notify::duties::assign_duties;
+use crate::notify::public_status::close_public;
+
+/// Opens an incident if the condition is met. Returns the scenario's open incident unless it is ready to be closed.
+pub(crate) fn track_incident(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    index: usize,
+    scenario: &ScenarioSettings,
+    truth: Truth,
+) -> Option<IncidentId> {
+    if truth == Truth::True {
+        close_after_failback(cx, now, index, scenario);
+        open_incident(cx, now, index, scenario);
+    }
+    let incident = cx.journal.ledger().open_incident(&scenario.name)?;
+    (truth != Truth::False || has_active_run(cx.journal.ledger(), incident)).then(|| incident.id.clone())
+}
+
+/// Closes an incident whose failover has been failed back, so that it does not mask a new outage. Probes get time
+/// to rise first.
+fn close_after_failback(cx: &mut DecideContext<'_>, now: Now, index: usize, scenario: &ScenarioSettings) {
+    let ledger = cx.journal.ledger();
+    let incident = ledger.open_incident(&scenario.name);
+    let run = incident.and_then(|incident| ledger.runs.get(incident.run.as_ref().or(incident.left_by.as_ref())?));
+    let is_reverted = |run: &RunLedger| {
+        let has_moved = matches!(run.ended, Some((RunResult::Done, _))) && run.counts() && run.moves();
+        has_moved && ledger.last_failover(&run.scenario).is_none()
+    };
+    if !run.is_some_and(is_reverted) {
+        return;
+    }
+    let since = cx.journal.times().since_run(&scenario.service, now.mono).unwrap_or_default();
+    match scenario
+        .confirm_for
+        .get()
+        .max(MIN_UNKNOWN_DURATION)
+        .checked_sub(since)
+        .filter(|remaining| !remaining.is_zero())
+    {
+        Some(remaining) => cx.decider.scenarios[index].wake = Some(now.mono + remaining),
+        None => {
+            let reason = "the service was brought back, and what is down now is a new outage".to_owned();
+            close_with_reason(cx, now, index, scenario, reason);
+        }
+    }
+}
+
+/// Records evidence that later observations will not show, and reports two primaries. Returns the old primary if it
+/// has yet to be fenced.
+pub(crate) fn record_evidence(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    index: usize,
+    scenario: &ScenarioSettings,
+) -> Option<ProbeName> {
+    record_replication(cx, now, scenario);
+    record_loss(cx, now, scenario);
+    record_extent(cx, now, scenario);
+    notify_two_primaries(cx, now, index, scenario)
+}
+
+fn open_incident(cx: &mut DecideContext<'_>, now: Now, index: usize, scenario: &ScenarioSettings) {
+    if cx.journal.ledger().open_incident(&scenario.name).is_some() {
+        return;
+    }
+    let outage_start = cx.monitor.outage_start(&scenario.when, now.mono).unwrap_or(now.mono);
+    let extent = cx.monitor.extent(&scenario.when, now.mono);
+    let mut objectives = crate::decide::outlook::objectives(cx.settings, scenario);
+    objectives.event = regional_event(cx.settings, cx.journal.ledger(), now, scenario, objectives.region.as_ref());
+    let extent_note = extent.as_ref().map(|extent| format!("; {extent}")).unwrap_or_default();
+    let entry = Entry::IncidentOpened {
+        incident: cx.journal.ledger().next_incident(now.wall),
+        scenario: scenario.name.clone(),
+        severity: scenario.severity.clone(),
+        outage_start: now.wall_of(outage_start),
+        votes: cx.monitor.evidence(&scenario.when, now),
+        replication: cx.monitor.replication_evidence(scenario, now),
+        extent,
+        objectives: Some(objectives),
+        declared: None,
+    };
+    if cx.commit(now, entry) {
+        let incident = cx.journal.ledger().open_incident(&scenario.name).cloned();
+        let moved_note = incident.as_ref().and_then(|incident| incident.left_by.as_ref()).map(|run| {
+            let service = &scenario.service;
+            format!("; {service} was failed over by {run} and not brought back, so that this is no outage of it")
+        });
+        let serving_note = serving_since(cx.journal.ledger(), scenario).map(|run| {
+            let failback = cx.decider.scenario(&run.scenario).and_then(|home| home.failback.as_ref());
+            let failback = failback.map(|_| format!("; to move it back: `failoverd failback {}`", run.scenario));
+            format!("; {} runs there since {}{}", scenario.service, run.id, failback.unwrap_or_default())
+        });
+        let moved_note = moved_note.or(serving_note).unwrap_or_default();
+        let subject = format!("{} {}: {}{extent_note}{moved_note}", scenario.severity, scenario.name, scenario.when);
+        if let Some(incident) = &incident {
+            stop_drill(cx, now, &format!("incident {} of {} opened", incident.id, scenario.name));
+        }
+        let is_covered =
+            incident.as_ref().is_some_and(|incident| better_scenario(cx.inputs(), now, index, incident).is_some());
+        let importance = match is_covered {
+            // The covering incident pages.
+            true => Importance::Info,
+            false => cx.notifier.unless_flapping(index, Importance::Page),
+        };
+        // An incident caused by a flapping probe creates no duties.
+        if let (Some(incident), Importance::Page) = (&incident, importance) {
+            assign_duties(&mut cx.notify_context(), now, &scenario.severity, &incident.id);
+        }
+        cx.notify(now, NoticeKind::IncidentOpened, importance, incident.as_ref(), subject);
+    }
+}
+
+pub(crate) fn close_orphans(cx: &mut DecideContext<'_>, now: Now) {
+    for id in std::mem::take(&mut cx.decider.orphans) {
+        let run = cx.journal.ledger().incidents.get(&id).and_then(|incident| incident.run.as_ref());
+        if run.is_some_and(|run| cx.journal.ledger().is_active(run)) {
+            // Let its run finish first.
+            cx.decider.orphans.push(id);
+            continue;
+        }
+        let reason = "its scenario is not in the configuration any more".to_owned();
+        if cx.commit(now, Entry::IncidentClosed { incident: id.clone(), why: reason.clone() }) {
+            let incident = cx.journal.ledger().incidents.get(&id).cloned();
+            cx.notify(now, NoticeKind::IncidentClosed, Importance::Info, incident.as_ref(), format!("{id}: {reason}"));
+            close_public(&mut cx.notify_context(), now, &id);
+        }
+    }
+}
+
+/// Closes the incident of a scenario whose condition is no longer met, once its run has finished.
+pub(crate) fn close_incident(cx: &mut DecideContext<'_>, now: Now, index: usize, scenario: &ScenarioSettings) {
+    if cx.journal.ledger().open_incident(&scenario.name).is_some() {
+        close_with_reason(cx, now, index, scenario, format!("it holds no longer: {}", scenario.when));
+    }
+}
+
+fn close_with_reason(cx: &mut DecideContext<'_>, now: Now, index: usize, scenario: &ScenarioSettings, reason: String) {
+    let Some(incident) = cx.journal.ledger().open_incident(&scenario.name) else { return };
+    if has_active_run(cx.journal.ledger(), incident) {
+        return;
+    }
+    let incident = incident.clone();
+    if cx.commit(now, Entry::IncidentClosed { incident: incident.id.clone(), why: reason }) {
+        cx.notifier.scenario_mut(index).reasons.clear();
+        let subject = format!("{} {} is over", scenario.severity, scenario.name);
+        cx.notify(now, NoticeKind::IncidentClosed, Importance::Info, Some(&incident), subject);
+        close_public(&mut cx.notify_context(), now, &incident.id);
+    }
+}
+
+/// Records that the outage has widened. Shrinking is not recorded: only the maximum extent matters, and a flapping
+/// target must not fill the journal.
+pub(crate) fn record_extent(cx: &mut DecideContext<'_>, now: Now, scenario: &ScenarioSettings) {
+    let Some(incident) = cx.journal.ledger().open_incident(&scenario.name) else { return };
+    let recorded = incident.extent.as_ref();
+    if recorded.is_some_and(|recorded| matches!(recorded.reach, Reach::Region { .. })) {
+        return;
+    }
+    let Some(extent) = cx.monitor.down_extent(&scenario.when, now.mono) else { return };
+    if recorded.is_some_and(|recorded| !extent.is_wider(recorded)) {
+        return;
+    }
+    let extent = match recorded {
+        Some(recorded) => extent.merge(recorded),
+        None => extent,
+    };
+    let entry = Entry::ExtentSeen { incident: incident.id.clone(), extent: cx.monitor.with_unclear(extent, now.mono) };
+    cx.commit(now, entry);
+}

@@ -1,0 +1,38 @@
+//! Formats a command as a command line for a second approver to repeat.
+
+use crate::event::Command;
+use crate::model::{HumanDuration, Mode, RunKind};
+
+/// Returns the full command line if the command can need several approvers, and otherwise only its name.
+pub(crate) fn to_command_line(command: &Command) -> String {
+    let loss = |loss: &Option<HumanDuration>| {
+        loss.map(|loss| format!(" --allow-data-loss {}", loss.to_string().replace(' ', ""))).unwrap_or_default()
+    };
+    match command {
+        Command::Failover { scenario, allow_data_loss } => {
+            format!("failoverd failover {scenario}{}", loss(allow_data_loss))
+        }
+        Command::Failback { scenario, discard } => {
+            format!("failoverd failback {scenario}{}", if *discard { " --discard" } else { "" })
+        }
+        Command::Execute { plan, parameters, kind, allow_data_loss, incident, anyway } => {
+            let set = parameters.iter().map(|(name, value)| {
+                let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+                format!(" --set '{name}={}'", value.replace('\'', r"'\''"))
+            });
+            let kind = if *kind == RunKind::Graceful { " --graceful" } else { "" };
+            let incident_flag = incident.as_ref().map(|id| format!(" --incident {id}")).unwrap_or_default();
+            let anyway = if *anyway { " --anyway" } else { "" };
+            format!(
+                "failoverd execute {plan}{}{kind}{}{incident_flag}{anyway}",
+                set.collect::<String>(),
+                loss(allow_data_loss)
+            )
+        }
+        Command::LeadWithoutCluster => "failoverd failover SCENARIO --without-cluster".to_owned(),
+        Command::Mode { mode } => {
+            format!("failoverd mode {}", mode.as_ref().map_or_else(|| "config".to_owned(), Mode::to_string))
+        }
+        other => format!("failoverd {}", other.name().replace('_', " ")),
+    }
+}

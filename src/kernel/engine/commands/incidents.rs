@@ -1,0 +1,79 @@
+//! The commands that acknowledge an incident, grade it, or complete one of its duties.
+
+use crate::engine::commands::lookup::require_open;
+use crate::engine::commands::runs::text_answer;
+use crate::event::permissions::Authorized;
+use crate::event::{Answer, Refusal, refuse};
+use crate::model::{DutyName, Entry, Grade, Importance, IncidentId, NoticeKind, Now};
+use crate::notify::context::Emitter;
+use crate::run::context::RunContext;
+
+pub(crate) fn ack(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, id: IncidentId) -> Result<Answer, Refusal> {
+    let incident = require_open(cx.journal.ledger(), &id)?;
+    if let Some(operator) = incident.acknowledged_by {
+        return Ok(text_answer(format!("already acknowledged by {operator}")));
+    }
+    let acknowledged = Entry::IncidentAcknowledged { incident: id.clone(), by: by.to_string() };
+    if cx.commit(now, acknowledged) {
+        let incident = cx.journal.ledger().incidents.get(&id).cloned();
+        let subject = format!("{id} acknowledged by {by}");
+        cx.notify(now, NoticeKind::IncidentAcknowledged, Importance::Info, incident.as_ref(), subject);
+    }
+    Ok(text_answer(format!("{id} acknowledged")))
+}
+
+/// Records an operator's grade for an incident. A later grade replaces an earlier one.
+pub(crate) fn grade_incident(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    id: &IncidentId,
+    grade: Grade,
+    note: Option<String>,
+) -> Result<Answer, Refusal> {
+    let incident = cx.journal.ledger().incidents.get(id);
+    let incident = incident.ok_or_else(|| refuse("not_found", format!("there is no incident {id}")))?;
+    if incident.would_act.is_none() {
+        return Err(refuse(
+            "not_now",
+            format!(
+                "{id} is not in the scorecard: alert-only mode would not have acted in it, so there is nothing to grade"
+            ),
+        ));
+    }
+    if incident.closed.is_none() {
+        return Err(refuse("not_now", format!("{id} is open: grade it when it is over")));
+    }
+    let replaces =
+        incident.grade.as_ref().map(|previous| format!(" in place of {}", previous.grade)).unwrap_or_default();
+    crate::model::text::validate_note(note.as_deref()).map_err(|reason| refuse("bad_note", reason))?;
+    cx.commit(now, Entry::IncidentGraded { incident: id.clone(), grade, by: by.to_string(), note });
+    Ok(Answer { text: format!("{id} is graded {grade}{replaces}"), run: None })
+}
+
+/// Marks a duty as done.
+pub(crate) fn complete_duty(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    id: &IncidentId,
+    name: &DutyName,
+    note: Option<String>,
+) -> Result<Answer, Refusal> {
+    let refuse = |code: &str, message: String| Refusal { code: code.to_owned(), message };
+    let incident = cx.journal.ledger().incidents.get(id);
+    let incident = incident.ok_or_else(|| refuse("not_found", format!("there is no incident {id}")))?;
+    let tracked = incident.told.duties.iter().find(|tracked| tracked.duty.name == *name);
+    let Some(tracked) = tracked else {
+        let names: Vec<&str> = incident.told.duties.iter().map(|tracked| tracked.duty.name.as_str()).collect();
+        let available = if names.is_empty() { "no duties".to_owned() } else { names.join(", ") };
+        return Err(refuse("not_found", format!("{id} has no duty {name}; it has: {available}")));
+    };
+    if let Some((at, operator)) = &tracked.done {
+        return Err(refuse("not_now", format!("duty {name} of {id} was done at {at} by {operator}")));
+    }
+    crate::model::text::validate_note(note.as_deref()).map_err(|reason| refuse("bad_note", reason))?;
+    let done = Entry::DutyDone { incident: id.clone(), duty: name.clone(), by: by.to_string(), note };
+    cx.commit(now, done);
+    Ok(Answer { text: format!("duty {name} of {id} is done"), run: None })
+}

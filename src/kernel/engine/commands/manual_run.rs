@@ -1,0 +1,135 @@
+//! The commands that start a run: `failover` and `execute`.
+
+use crate::decide::failback::{Direction, scenario_moved_by};
+use crate::decide::guards::evaluate::base_guards;
+use crate::decide::guards::target::{data_loss_hold, target_guards};
+use crate::decide::policy::effective_mode;
+use crate::engine::cluster::standalone::standalone_incident;
+use crate::engine::commands::failback::start_failback;
+use crate::engine::commands::lookup::{require_open_for_scenario, require_scenario};
+use crate::engine::commands::two_person_rule::{collect_approval, plan_change};
+use crate::event::permissions::Authorized;
+use crate::event::{Answer, Command, Refusal, refuse};
+use crate::model::{
+    Arguments, HoldReason, HumanDuration, Mode, Now, Plan, RunKind, ScenarioSettings, ServiceName, Settings, Step,
+    Trigger,
+};
+use crate::run::context::RunContext;
+use crate::run::drills::start::synthetic_scenario;
+use crate::run::parameters::bind_parameters;
+use crate::run::runs::Runs;
+use crate::run::start::{NewRun, start_plan};
+
+/// Starts a manual failover. It bypasses the condition, its confirmation, the startup grace, the cool-down and the
+/// limit, but not the guards that protect data.
+pub(crate) fn fail_over(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    command: &Command,
+) -> Result<Answer, Refusal> {
+    let Command::Failover { scenario: name, .. } = command else { return Err(refuse("internal", "no failover")) };
+    let scenario = require_scenario(cx.monitor, name)?;
+    let plan = scenario.plan.as_ref().and_then(|plan| cx.settings.plan(plan));
+    let plan = plan.ok_or_else(|| refuse("guard", format!("scenario {name} names no plan")))?;
+    let plan = plan.bind(&Arguments::new()).map_err(|reason| refuse("guard", reason))?;
+    start_manual_run(cx, now, by, &scenario, plan, command)
+}
+
+/// Runs a plan with parameters. If it moves a scenario's service, it must pass the guards of `failover` or
+/// `failback`.
+pub(crate) fn execute(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    command: &Command,
+) -> Result<Answer, Refusal> {
+    let Command::Execute { plan: name, parameters, allow_data_loss, .. } = command else {
+        return Err(refuse("internal", "no plan to carry out"));
+    };
+    let Some(plan) = cx.settings.plan(name) else {
+        let plan_names: Vec<&str> = cx.settings.plans.iter().map(|plan| plan.name.as_str()).collect();
+        return Err(refuse("not_found", format!("there is no plan {name}; there are: {}", plan_names.join(", "))));
+    };
+    let plan = bind_parameters(plan, parameters, cx.runs.facts()).map_err(|reason| refuse("bad_parameters", reason))?;
+    let scenario = match scenario_moved_by(cx.settings, cx.journal.ledger(), &plan) {
+        Some((scenario, Direction::Back)) => return start_failback(cx, now, by, &scenario, plan, command),
+        Some((scenario, Direction::Away)) => Some(scenario),
+        None => None,
+    };
+    let promotes = |step: &Step| step.work.action().is_some_and(|spec| spec.service.is_some());
+    // S5: for a plan without a scenario, the replica's lag is unknown.
+    if scenario.is_none() && allow_data_loss.is_none() && plan.steps.iter().any(promotes) {
+        let reason = "no scenario names it, so that nobody knows what would be lost";
+        let message = format!("plan {name} promotes a replica, and {reason} (--allow-data-loss DURATION accepts it)");
+        return Err(refuse("guard", message));
+    }
+    let scenario = scenario.unwrap_or_else(|| ScenarioSettings {
+        service: owning_service(cx.settings, cx.runs, &plan),
+        ..synthetic_scenario(cx.monitor, &plan)
+    });
+    start_manual_run(cx, now, by, &scenario, plan, command)
+}
+
+/// Returns the service whose resources a plan without a scenario changes, so that its run excludes other runs of
+/// that service. A plan that changes no service's resources is its own service.
+fn owning_service(settings: &Settings, runs: &Runs, plan: &Plan) -> ServiceName {
+    let touches = runs.facts().touched_by(plan);
+    let owner = settings.scenarios.iter().find(|scenario| {
+        let other_touches = scenario.plan.as_ref().and_then(|plan| settings.plan(plan));
+        let other_touches = other_touches.map(|plan| runs.facts().touched_by(plan)).unwrap_or_default();
+        touches.iter().any(|(_, touch)| other_touches.iter().any(|(_, other)| touch.overlaps(other)))
+    });
+    owner.map_or_else(|| plan.name.as_str().into(), |scenario| scenario.service.clone())
+}
+
+fn start_manual_run(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    scenario: &ScenarioSettings,
+    plan: Plan,
+    command: &Command,
+) -> Result<Answer, Refusal> {
+    let (kind, allow_data_loss) = match command {
+        Command::Execute { kind, allow_data_loss, .. } => (*kind, *allow_data_loss),
+        Command::Failover { allow_data_loss, .. } => (RunKind::Ungraceful, *allow_data_loss),
+        _ => (RunKind::Ungraceful, None),
+    };
+    if effective_mode(cx.settings, cx.journal.ledger(), scenario) == Mode::AlertOnly {
+        let message = "alert-only: `failoverd mode approve` first, or change the mode in the configuration";
+        return Err(refuse("guard", message));
+    }
+    let incident = match command {
+        Command::Execute { incident: Some(id), .. } => {
+            Some(require_open_for_scenario(cx.settings, cx.journal.ledger(), id, &scenario.name)?)
+        }
+        _ => cx.journal.ledger().open_incident(&scenario.name).cloned(),
+    };
+    let mut guards = base_guards(cx.inputs(), now, scenario);
+    guards.extend(target_guards(cx.inputs(), now, scenario, incident.as_ref(), true));
+    let allowed = allow_data_loss.map(|loss| (loss, cx.monitor.loss_shown(scenario, now.mono)));
+    let loss = data_loss_hold(cx.monitor, scenario, now.mono, allowed);
+    let reason =
+        guards.into_iter().filter(|guard| guard.name != "data_loss").find_map(|guard| guard.hold_reason).or(loss);
+    if let Some(reason) = reason {
+        let hint = match reason {
+            HoldReason::LagAboveRpo { .. } | HoldReason::LagUnknown { .. } => {
+                " (--allow-data-loss DURATION accepts it)"
+            }
+            _ => "",
+        };
+        return Err(refuse("guard", format!("{reason}{hint}")));
+    }
+    let by = match collect_approval(cx, now, by, &plan_change(cx.decider, cx.runs, scenario, &plan), command)? {
+        Ok(approvers) => approvers.into_names(),
+        Err(pending) => return Ok(pending),
+    };
+    let incident = incident.or_else(|| standalone_incident(cx, now, scenario));
+    let trigger = Trigger::Manual { by, allow_data_loss: allow_data_loss.map(HumanDuration::get) };
+    let new = NewRun { scenario, incident: incident.as_ref(), trigger, plan, kind };
+    match start_plan(cx, now, new) {
+        Some(run) => Ok(Answer { text: format!("run {run} started"), run: Some(run) }),
+        None => Err(refuse("guard", "the run could not be started; see `failoverd explain`")),
+    }
+}

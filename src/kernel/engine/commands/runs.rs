@@ -1,0 +1,161 @@
+//! The commands that pause, resume and abort runs.
+
+use crate::decide::drills::record_drill_verdict;
+use crate::engine::commands::lookup::require_active_run;
+use crate::event::permissions::Authorized;
+use crate::event::{Answer, Refusal, refuse};
+use crate::model::{DrillVerdict, Entry, Now, RunId, StepName};
+use crate::notify::context::Emitter;
+use crate::run::context::RunContext;
+use crate::run::state::activity::ActivityState;
+use crate::run::state::driver::Driver;
+
+pub(crate) fn text_answer(text: impl Into<String>) -> Answer {
+    Answer { text: text.into(), run: None }
+}
+
+pub(crate) fn pause(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>) -> Result<Answer, Refusal> {
+    if let Some(operator) = &cx.journal.ledger().paused {
+        return Ok(text_answer(format!("already paused by {operator}")));
+    }
+    cx.commit(now, Entry::Paused { by: by.to_string() });
+    Ok(text_answer("paused: no run and no step is started until `failoverd resume`; a step that is under way finishes"))
+}
+
+pub(crate) fn pause_run(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, run: RunId) -> Result<Answer, Refusal> {
+    let run = require_active_run(cx.journal.ledger(), Some(run))?;
+    if cx.status.serial_runs_only() {
+        let message = "a member of an older version could not read it: upgrade it, or `failoverd pause` without --run";
+        return Err(refuse("not_now", message));
+    }
+    if let Some(operator) = &cx.journal.run(&run).paused {
+        return Ok(Answer { text: format!("run {run} is already paused by {operator}"), run: Some(run) });
+    }
+    cx.commit(now, Entry::RunPaused { run: run.clone(), by: by.to_string() });
+    let text = format!("run {run} is paused: a step that is under way finishes, and no other is started");
+    Ok(Answer { text, run: Some(run) })
+}
+
+pub(crate) fn resume(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>) -> Result<Answer, Refusal> {
+    if cx.journal.ledger().paused.is_none() {
+        return Ok(text_answer("not paused"));
+    }
+    cx.commit(now, Entry::Resumed { by: by.to_string() });
+    cx.runs.drivers_mut().iter_mut().for_each(|driver| restart_timeouts(now, driver));
+    Ok(text_answer("resumed"))
+}
+
+pub(crate) fn resume_run(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, run: RunId) -> Result<Answer, Refusal> {
+    let run = require_active_run(cx.journal.ledger(), Some(run))?;
+    if cx.journal.run(&run).paused.is_none() {
+        return Ok(Answer { text: format!("run {run} is not paused"), run: Some(run) });
+    }
+    cx.commit(now, Entry::RunResumed { run: run.clone(), by: by.to_string() });
+    if let Some(driver) = cx.runs.driver_mut(&run) {
+        restart_timeouts(now, driver);
+    }
+    Ok(Answer { text: format!("run {run} goes on"), run: Some(run) })
+}
+
+/// Restarts the timeouts of waiting steps, because a pause does not count against them.
+fn restart_timeouts(now: Now, driver: &mut Driver) {
+    let is_waiting = |doing: &ActivityState| {
+        matches!(
+            doing,
+            ActivityState::Unclear { .. }
+                | ActivityState::Ready { .. }
+                | ActivityState::Backoff { .. }
+                | ActivityState::Asking { .. }
+                | ActivityState::Holding { .. }
+        )
+    };
+    for activity in driver.steps.iter_mut().filter(|activity| is_waiting(&activity.state)) {
+        let timeout = activity.deadline.zip(activity.started).map(|(end, start)| end.since(start));
+        activity.deadline = timeout.map(|timeout| now.mono + timeout);
+    }
+}
+
+/// Aborts each run independently, so that one past its point of no return does not block the others.
+pub(crate) fn abort_all(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>) -> Result<Answer, Refusal> {
+    let run_ids: Vec<RunId> = cx.journal.ledger().active_runs().map(|run| run.id.clone()).collect();
+    for_each_run(run_ids, "no run is active", |run| abort(cx, now, by, Some(run)))
+}
+
+pub(crate) fn abort(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    run: Option<RunId>,
+) -> Result<Answer, Refusal> {
+    let id = require_active_run(cx.journal.ledger(), run)?;
+    let run = cx.journal.run(&id);
+    if run.aborting.is_some() {
+        return Ok(Answer { text: format!("run {id} is aborting already"), run: Some(id) });
+    }
+    if run.is_drill() {
+        return Ok(abort_drill(cx, now, by, id));
+    }
+    if !run.stops.is_empty() && run.past_no_return() {
+        return Ok(abandon_run(cx, now, by, id));
+    }
+    // This includes a point of no return that was only observed, as after a manual promotion.
+    let observed_past =
+        run.stops.is_empty() && cx.runs.driver(&id).is_some_and(|driver| driver.observed_past_no_return(run));
+    if run.past_no_return() || observed_past {
+        let step = run.plan.point_of_no_return.as_ref().map_or("", StepName::as_str);
+        return Err(refuse(
+            "point_of_no_return",
+            format!(
+                "run {id} is past its point of no return (step {step}): it can only go forward. \
+                     `failoverd pause` stops it at the next step"
+            ),
+        ));
+    }
+    cx.commit(now, Entry::RunAborting { run: id.clone(), by: by.to_string(), compensate: true });
+    Ok(Answer { text: format!("aborting run {id}: what was done is undone, in the reverse order"), run: Some(id) })
+}
+
+/// Applies `action` to each run. The command is refused only if it is refused for every run.
+pub(crate) fn for_each_run(
+    runs: Vec<RunId>,
+    empty_message: &str,
+    mut action: impl FnMut(RunId) -> Result<Answer, Refusal>,
+) -> Result<Answer, Refusal> {
+    let (mut messages, mut refused) = (Vec::new(), Vec::new());
+    for run in runs {
+        match action(run) {
+            Ok(answer) => messages.push(answer.text),
+            Err(refusal) => refused.push(refusal),
+        }
+    }
+    match (messages.is_empty(), refused.first()) {
+        (true, None) => Err(refuse("not_now", empty_message)),
+        (true, Some(first)) if refused.len() == 1 => Err(first.clone()),
+        (true, Some(first)) => Err(Refusal { code: first.code.clone(), message: join_messages(&refused) }),
+        (false, None) => Ok(text_answer(messages.join("\n"))),
+        (false, Some(_)) => Ok(text_answer(format!("{}\nrefused: {}", messages.join("\n"), join_messages(&refused)))),
+    }
+}
+
+fn join_messages(refused: &[Refusal]) -> String {
+    refused.iter().map(|refusal| refusal.message.as_str()).collect::<Vec<_>>().join("; ")
+}
+
+/// Ends a stopped run that is past its point of no return, without undoing anything.
+pub(crate) fn abandon_run(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, run: RunId) -> Answer {
+    cx.commit(now, Entry::RunAborting { run: run.clone(), by: by.to_string(), compensate: false });
+    let text = format!(
+        "run {run} is given up as it stands: it is past its point of no return, so nothing is undone. If it has \
+             promoted a server, fence that one or make it follow the primary"
+    );
+    Answer { text, run: Some(run) }
+}
+
+/// Aborts a drill at an operator's request. A drill changes only substitutes, so it has no point of no return.
+pub(crate) fn abort_drill(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, id: RunId) -> Answer {
+    if record_drill_verdict(&mut cx.decide_context(), now, &id, DrillVerdict::Aborted { reason: format!("by {by}") }) {
+        let text = format!("aborting drill {id}: it cleans up now");
+        return Answer { text, run: Some(id) };
+    }
+    Answer { text: format!("drill {id} is over, and cleans up"), run: Some(id) }
+}

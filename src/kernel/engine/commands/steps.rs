@@ -1,0 +1,175 @@
+//! The commands that retry, skip, approve or complete a step.
+
+use crate::engine::commands::lookup::{find_task_run, require_step};
+use crate::engine::commands::runs::for_each_run;
+use crate::engine::commands::two_person_rule::{ChangeRequest, collect_approval, plan_change};
+use crate::event::permissions::Authorized;
+use crate::event::{Answer, Command, Effect, Refusal, refuse};
+use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::{Entry, Now, Phase, RunId, StepEnd, StepName, Work};
+use crate::notify::context::Emitter;
+use crate::run::context::RunContext;
+use crate::run::state::activity::{Activity, ActivityState};
+use crate::run::steps::end::{done, notify_recovery};
+
+pub(crate) fn step_retry_all(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    step: &StepName,
+) -> Result<Answer, Refusal> {
+    let is_stopped = |run: &&RunLedger| {
+        run.index(step).is_some_and(|index| matches!(run.steps[index].state, StepState::Parked { .. }))
+    };
+    let run_ids: Vec<RunId> = cx.journal.ledger().active_runs().filter(is_stopped).map(|run| run.id.clone()).collect();
+    let empty_message = format!("no step {step} is parked");
+    for_each_run(run_ids, &empty_message, |run| step_retry(cx, now, by, Some(run), step))
+}
+
+/// Stops a step that is only waiting, so that an operator can retry or skip it. A change in flight is left to
+/// finish.
+fn interrupt(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    (id, index): (&RunId, usize),
+) -> Result<(), Refusal> {
+    let run = cx.journal.run(id);
+    let (step, is_stopped) =
+        (run.plan.steps[index].name.clone(), matches!(run.steps[index].state, StepState::Parked { .. }));
+    let activity = cx.runs.driver_mut(id).map(|driver| &mut driver.steps[index]);
+    let objection = match activity.as_ref().map(|activity| &activity.state) {
+        _ if is_stopped => None,
+        _ if run.is_drill() || run.steps[index].is_finished() => Some("is not parked"),
+        Some(ActivityState::Calling { phase: Phase::Apply, .. }) => {
+            Some("is not parked, and is sending its change: wait for the outcome")
+        }
+        Some(ActivityState::Calling { .. } | ActivityState::Backoff { .. } | ActivityState::Holding { .. }) => None,
+        _ => Some("is not parked, and does not wait for its target"),
+    };
+    if let Some(objection) = objection {
+        return Err(refuse("not_now", format!("step {step} {objection}")));
+    }
+    if let Some(ActivityState::Calling { call, .. }) =
+        activity.map(|activity| std::mem::replace(&mut activity.state, ActivityState::Idle))
+    {
+        cx.effects.push(Effect::Cancel(call));
+    }
+    if !is_stopped {
+        let reason = format!("interrupted by {by}");
+        cx.commit(now, Entry::StepParked { run: id.clone(), step, reason, guard: None, recheck: None });
+    }
+    Ok(())
+}
+
+pub(crate) fn step_retry(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    run: Option<RunId>,
+    name: &StepName,
+) -> Result<Answer, Refusal> {
+    let (id, index) = require_step(cx.journal.ledger(), run, name)?;
+    interrupt(cx, now, by, (&id, index))?;
+    cx.commit(now, Entry::StepUnparked { run: id.clone(), step: name.clone(), by: by.to_string(), accepted: false });
+    if let Some(driver) = cx.runs.driver_mut(&id) {
+        driver.steps[index] = Activity::idle();
+    }
+    Ok(Answer { text: format!("step {name} is tried again: it looks first"), run: Some(id) })
+}
+
+pub(crate) fn step_skip(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    run: Option<RunId>,
+    name: &StepName,
+) -> Result<Answer, Refusal> {
+    let (id, index) = require_step(cx.journal.ledger(), run, name)?;
+    interrupt(cx, now, by, (&id, index))?;
+    let end = StepEnd::Skipped { by: by.to_string() };
+    end_step_manually(cx, now, &id, index, name, end);
+    Ok(Answer { text: format!("step {name} skipped; the run goes on without it"), run: Some(id) })
+}
+
+pub(crate) fn step_approve(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    run: Option<RunId>,
+    name: &StepName,
+) -> Result<Answer, Refusal> {
+    let (id, index) = require_step(cx.journal.ledger(), run, name)?;
+    let run = cx.journal.run(&id);
+    let is_approval = matches!(run.plan.steps[index].work, Work::Approval { .. });
+    let is_waiting = matches!(run.steps[index].state, StepState::Pending | StepState::Parked { .. });
+    if !is_approval || !is_waiting || !run.is_ready(index) {
+        return Err(refuse("not_now", format!("step {name} does not wait for an approval")));
+    }
+    end_step_manually(cx, now, &id, index, name, done(format!("approved by {by}"), false));
+    Ok(Answer { text: format!("step {name} approved"), run: Some(id) })
+}
+
+/// Marks a task as done, also if its run has finished.
+pub(crate) fn step_done(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    run: Option<RunId>,
+    name: &StepName,
+    note: Option<&str>,
+) -> Result<Answer, Refusal> {
+    let id = find_task_run(cx.journal.ledger(), run, name)?;
+    let run = cx.journal.run(&id);
+    let Some(index) = run.index(name) else {
+        return Err(refuse("not_found", format!("run {id} has no step {name}")));
+    };
+    let is_waiting = matches!(run.steps[index].state, StepState::Pending | StepState::Parked { .. });
+    if !matches!(run.plan.steps[index].work, Work::Task { .. }) || !is_waiting || !run.is_ready(index) {
+        return Err(refuse("not_now", format!("step {name} is no task that waits for somebody")));
+    }
+    crate::model::text::validate_note(note).map_err(|reason| refuse("bad_note", reason))?;
+    let note = note.map(|note| format!(": {note}")).unwrap_or_default();
+    end_step_manually(cx, now, &id, index, name, done(format!("done by {by}{note}"), false));
+    Ok(Answer { text: format!("task {name} of run {id} is done"), run: Some(id) })
+}
+
+fn end_step_manually(cx: &mut RunContext<'_>, now: Now, run: &RunId, index: usize, step: &StepName, end: StepEnd) {
+    let started = cx.runs.driver(run).and_then(|driver| driver.steps[index].started);
+    let took = now.mono.since(started.unwrap_or(now.mono));
+    let was_recovered = cx.journal.run(run).is_recovered();
+    cx.commit(now, Entry::StepEnded { run: run.clone(), step: step.clone(), end, took });
+    notify_recovery(cx, now, run, was_recovered);
+}
+
+/// Overrules the guard's objection for the rest of the run. It needs as many approvers as the run itself.
+pub(crate) fn overrule_guard(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    id: &RunId,
+    index: usize,
+) -> Result<Answer, Refusal> {
+    let run = cx.journal.run(id);
+    let step = run.plan.steps[index].name.clone();
+    let required = cx
+        .decider
+        .scenario(&run.scenario)
+        .map_or(1, |scenario| plan_change(cx.decider, cx.runs, scenario, &run.plan).required_approvers);
+    let change = ChangeRequest {
+        required_approvers: required,
+        description: format!("overruling the guard of step {step}"),
+        plan: None,
+    };
+    let command = Command::StepApprove { run: Some(id.clone()), step: step.clone() };
+    let by = match collect_approval(cx, now, by, &change, &command)? {
+        Ok(approvers) => approvers.into_names(),
+        Err(pending) => return Ok(pending),
+    };
+    let text = format!("step {step} goes on; what its guard objected to is accepted");
+    cx.commit(now, Entry::StepUnparked { run: id.clone(), step, by, accepted: true });
+    if let Some(driver) = cx.runs.driver_mut(id) {
+        driver.steps[index] = Activity::idle();
+    }
+    Ok(Answer { text, run: Some(id.clone()) })
+}

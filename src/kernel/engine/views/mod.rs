@@ -1,0 +1,8 @@
+//! Builds the status views from the engine's state.
+
+pub(crate) mod incidents;
+pub(crate) mod probes;
+pub(crate) mod protection;
+pub(crate) mod queries;
+pub(crate) mod runs;
+pub(crate) mod scenarios;

@@ -1,0 +1,92 @@
+//! Derives each service's protection from the guards of its scenarios.
+
+use std::collections::BTreeMap;
+
+use crate::decide::context::Inputs;
+use crate::journal::state::run::StepState;
+use crate::model::sabotage::{Sabotage, is_broken};
+use crate::model::{Mode, Role, ScenarioSettings, ServiceName, Truth};
+use crate::plan::target_region;
+use crate::report::protection::{Protection, Reason, Unprotected};
+use crate::report::view::ScenarioView;
+
+/// The guards that would block a failover now, whatever its cause.
+const GUARDS: [(&str, Reason); 9] = [
+    ("state", Reason::StateInDoubt),
+    ("paused", Reason::Paused),
+    ("startup_grace", Reason::WarmingUp),
+    ("tilt", Reason::WarmingUp),
+    ("standby", Reason::BackupDown),
+    ("unless", Reason::Vetoed),
+    ("data_loss", Reason::DataLoss),
+    ("failover_limit", Reason::LimitReached),
+    ("cool_down", Reason::CoolDown),
+];
+
+pub(crate) fn service_protection(inputs: Inputs<'_>, views: &[ScenarioView]) -> Vec<Protection> {
+    let mut services: BTreeMap<&ServiceName, Vec<(&ScenarioSettings, &ScenarioView)>> = BTreeMap::new();
+    for view in views {
+        let Some(scenario) = inputs.decider.scenario(&view.name) else { continue };
+        services.entry(&scenario.service).or_default().push((scenario, view));
+    }
+    let protection = |(service, mut scenarios): (&ServiceName, Vec<(&ScenarioSettings, &ScenarioView)>)| {
+        scenarios.retain(|(scenario, _)| scenario.plan.is_some());
+        // An alert-only scenario does not reduce the protection of those that act.
+        if scenarios.iter().any(|(_, view)| view.mode != Mode::AlertOnly) {
+            scenarios.retain(|(_, view)| view.mode != Mode::AlertOnly);
+        }
+        let mut protection = Protection { service: service.clone(), unprotected: None };
+        if scenarios.is_empty() {
+            protection.mark_unprotected(Reason::NoPlan, || "none of its scenarios has a plan".to_owned());
+        }
+        scenarios.iter().for_each(|(scenario, view)| weaken(inputs, &mut protection, scenario, view));
+        protection
+    };
+    services.into_iter().map(protection).collect()
+}
+
+fn weaken(inputs: Inputs<'_>, protection: &mut Protection, scenario: &ScenarioSettings, view: &ScenarioView) {
+    if let Some(run) = inputs.ledger.active_run_of(&scenario.service) {
+        let is_stopped = run.steps.iter().any(|step| matches!(step.state, StepState::Parked { .. }));
+        match is_stopped {
+            true => {
+                protection.mark_unprotected(Reason::RunStopped, || format!("run {} is stopped and needs you", run.id))
+            }
+            false => protection.mark_unprotected(Reason::RunActive, || format!("run {} is under way", run.id)),
+        }
+    }
+    if let Some(Unprotected { reason, detail }) = moved_away(inputs, scenario, view) {
+        protection.mark_unprotected(reason, || detail);
+    }
+    for (name, reason) in GUARDS {
+        let is_ignored = reason == Reason::BackupDown && is_broken(Sabotage::DeadBackupProtects);
+        if let Some(guard) = view.guards.iter().find(|guard| guard.name == name && !guard.passes && !is_ignored) {
+            protection.mark_unprotected(reason, || guard.detail.clone());
+        }
+    }
+    if view.truth == Truth::Unknown {
+        protection.mark_unprotected(Reason::Blind, || format!("the condition of {} cannot be evaluated", view.name));
+    }
+    if view.mode == Mode::AlertOnly {
+        protection.mark_unprotected(Reason::AlertOnly, || "the mode is alert-only".to_owned());
+    }
+}
+
+/// Reports a service that has moved, because no plan fails it over from its new side. Without a failback plan, a
+/// failback is not recorded, so the service counts as moved only while its home region is down or its standby is a
+/// primary.
+fn moved_away(inputs: Inputs<'_>, scenario: &ScenarioSettings, view: &ScenarioView) -> Option<Unprotected> {
+    let run = inputs.ledger.last_failover(&scenario.name)?;
+    let mut standbys = scenario.replication.iter().filter_map(|pair| inputs.monitor.detector(&pair.standby));
+    let is_promoted = standbys.any(|standby| standby.role() == Some(Role::Primary));
+    let region = target_region(inputs.settings, scenario).map_or("its backup".to_owned(), |name| name.to_string());
+    let failback_hint = match scenario.failback {
+        Some(_) => format!("only `failoverd failback {}` moves it from there", scenario.name),
+        None if view.incident.is_some() || is_promoted => "no plan moves it from there".to_owned(),
+        None => return None,
+    };
+    Some(Unprotected {
+        reason: Reason::Moved,
+        detail: format!("it runs in {region} since {}, and {failback_hint}", run.id),
+    })
+}

@@ -1,0 +1,185 @@
+//! The engine's read-only interface.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, HashMap};
+
+use crate::decide::approval::authorization::APPROVAL_TTL;
+use crate::decide::location::{moved_services, regional_events};
+use crate::decide::new_side::is_dormant;
+use crate::decide::policy::daemon_mode;
+use crate::detect::voting::verdict::ProbeStatus;
+use crate::engine::Engine;
+use crate::engine::views::incidents::{declared_incidents, escalation_views, incident_view};
+use crate::engine::views::probes::{probe_view, vantage_views};
+use crate::engine::views::protection::service_protection;
+use crate::engine::views::runs::run_view;
+use crate::engine::views::scenarios::scenario_view;
+use crate::journal::queries::has_approval_request;
+use crate::journal::state::compacted::{CompactedMap, Keyed};
+use crate::journal::state::incident::Incident;
+use crate::journal::state::run::RunLedger;
+use crate::model::{BallotVote, IncidentId, Now, ProbeName, RunId, ScenarioName};
+use crate::notify::duties::open_duties;
+use crate::notify::escalation::is_escalating;
+use crate::notify::tasks::open_tasks;
+use crate::report::incident_context::IncidentContext;
+use crate::report::matrix::EvidenceView;
+use crate::report::scorecard::{Scorecard, scorecard};
+use crate::report::slo::service_levels;
+use crate::report::view::{IncidentView, Page, RunView, ScenarioView, StatusView};
+
+impl Engine {
+    /// Returns a probe's current vote and verdict, or `None` if there is no such probe.
+    pub fn probe_status(&self, now: Now, probe: &ProbeName) -> Option<ProbeStatus> {
+        let index = self.monitor.index_of(probe)?;
+        Some(ProbeStatus {
+            vote: self.monitor.detector_at(index).health(),
+            verdict: self.monitor.verdict(index, now.mono).health(),
+        })
+    }
+
+    /// Returns this daemon's votes, as published to other vantages.
+    pub fn own_votes(&self, now: Now) -> Vec<BallotVote> {
+        self.monitor.local_votes(now)
+    }
+
+    /// Returns the scorecard of alert-only mode.
+    pub fn scorecard(&self, page: &Page) -> Scorecard {
+        scorecard(self.journal.ledger(), page)
+    }
+
+    /// Returns the daemon's overall status.
+    pub fn status(&self, now: Now) -> StatusView {
+        let runs = self.active_runs(now);
+        let scenarios = self.settings.scenarios.iter().enumerate();
+        let scenarios = scenarios.filter(|(_, scenario)| !is_dormant(self.journal.ledger(), scenario));
+        let scenarios: Vec<ScenarioView> =
+            scenarios.map(|(index, _)| scenario_view(self.inputs(), now, index)).collect();
+        StatusView {
+            protection: service_protection(self.inputs(), &scenarios),
+            name: self.settings.name.to_string(),
+            at: now.wall,
+            started: self.monitor.started().wall,
+            mode: daemon_mode(&self.settings, self.journal.ledger()),
+            mode_by: self.journal.ledger().mode.as_ref().map(|(_, by)| by.clone()),
+            paused_by: self.journal.ledger().paused.clone(),
+            tilt_until: self.monitor.tilt_until().filter(|until| now.mono < *until).map(|until| now.wall_of(until)),
+            in_doubt: self.status.doubt().map(str::to_owned),
+            isolated: self.monitor.is_isolated(),
+            epoch: self.journal.ledger().epoch,
+            tasks: open_tasks(self.journal.ledger()),
+            escalations: escalation_views(self.inputs().for_notices(), now),
+            declared: declared_incidents(self.journal.ledger()),
+            follow_ups: open_duties(self.journal.ledger()),
+            duties: open_duties(self.journal.ledger()),
+            budgets: self.runs.budgets().to_vec(),
+            services: service_levels(&self.settings, self.journal.ledger(), now),
+            scorecard: crate::report::scorecard::grade_counts(self.journal.ledger()),
+            readiness: Vec::new(),
+            members: None,
+            vantages: vantage_views(&self.monitor, now),
+            probes: (0..self.monitor.detectors().len()).map(|index| probe_view(&self.monitor, now, index)).collect(),
+            scenarios,
+            moved: moved_services(&self.settings, self.journal.ledger()),
+            events: regional_events(self.journal.ledger()),
+            run: runs.first().cloned(),
+            runs,
+        }
+    }
+
+    /// Returns the active runs, most urgent first: by RTO deadline, then by severity.
+    fn active_runs(&self, now: Now) -> Vec<RunView> {
+        let mut active: Vec<&RunLedger> = self.journal.ledger().active_runs().collect();
+        if active.len() > 1 {
+            let scenarios = self.settings.scenarios.iter().enumerate();
+            let severity: HashMap<&ScenarioName, usize> =
+                scenarios.map(|(index, scenario)| (&scenario.name, index)).collect();
+            active.sort_by_cached_key(|run| (run.outage_start + run.rto.get(), severity.get(&run.scenario).copied()));
+        }
+        active.into_iter().map(|run| run_view(self.journal.ledger(), &self.runs, now, run)).collect()
+    }
+
+    /// Returns all incidents, newest first.
+    pub fn incidents(&self) -> Vec<IncidentView> {
+        self.page_of_incidents(&Page::default())
+    }
+
+    /// Returns one page of incidents, newest first.
+    pub fn page_of_incidents(&self, page: &Page) -> Vec<IncidentView> {
+        let ledger = self.journal.ledger();
+        if page.open {
+            let open: BTreeMap<&IncidentId, &Incident> =
+                ledger.open_incidents().map(|incident| (&incident.id, incident)).collect();
+            let before = page.before.as_deref().map(IncidentId::from);
+            let older =
+                open.into_values().rev().filter(|incident| before.as_ref().is_none_or(|before| incident.id < *before));
+            return older.take(page.limit.unwrap_or(usize::MAX)).map(|incident| self.incident_view(incident)).collect();
+        }
+        paginate(&ledger.incidents, page).map(|incident| self.incident_view(&incident)).collect()
+    }
+
+    /// Returns the incident with this id.
+    pub fn incident(&self, id: &IncidentId) -> Option<IncidentView> {
+        self.journal.ledger().incidents.get(id).map(|incident| self.incident_view(incident))
+    }
+
+    fn incident_view(&self, incident: &Incident) -> IncidentView {
+        let scenario = self.settings.scenario(&incident.scenario);
+        incident_view(incident, scenario.map_or(1, |scenario| self.decider.required_approvals(scenario)))
+    }
+
+    /// Returns all runs, newest first.
+    pub fn runs(&self, now: Now) -> Vec<RunView> {
+        self.page_of_runs(now, &Page::default())
+    }
+
+    /// Returns one page of runs, newest first.
+    pub fn page_of_runs(&self, now: Now, page: &Page) -> Vec<RunView> {
+        let runs = paginate(&self.journal.ledger().runs, page);
+        runs.map(|run| run_view(self.journal.ledger(), &self.runs, now, &run)).collect()
+    }
+
+    /// Returns the data that an incident report needs in addition to the incident's records.
+    pub fn report_data(&self, id: &IncidentId) -> Option<IncidentContext> {
+        IncidentContext::from_ledger(self.journal.ledger(), id)
+    }
+
+    /// Returns the measured evidence for all plans.
+    pub fn plan_evidence(&self, now: Now) -> EvidenceView {
+        crate::report::matrix::evidence(&self.settings, self.journal.ledger(), now.wall)
+    }
+
+    /// Returns the run with this id.
+    pub fn run(&self, now: Now, id: &RunId) -> Option<RunView> {
+        self.journal.ledger().runs.get(id).map(|run| run_view(self.journal.ledger(), &self.runs, now, run))
+    }
+
+    /// True if the incident has been escalated and escalation continues.
+    pub fn is_escalated(&self, incident: &Incident) -> bool {
+        let notifications = &incident.told;
+        (notifications.unanswered || !notifications.rungs.is_empty())
+            && (notifications.answered.is_none() || is_escalating(&self.settings, self.journal.ledger(), incident))
+    }
+
+    /// True if the incident has an unanswered approval request, even while the decision is on hold.
+    pub fn is_unanswered(&self, incident: &Incident) -> bool {
+        has_approval_request(&self.settings, self.journal.ledger(), incident) && incident.answered.is_none()
+    }
+
+    /// True if a command waits for another approver.
+    pub fn awaits_second_approver(&self, now: Now) -> bool {
+        self.decider
+            .pending_command()
+            .into_iter()
+            .flat_map(|pending| &pending.by)
+            .any(|(_, at)| now.mono.since(*at) <= APPROVAL_TTL)
+    }
+}
+
+/// Returns one page of a map's values, newest first.
+fn paginate<'a, T>(map: &'a CompactedMap<T>, page: &Page) -> impl Iterator<Item = Cow<'a, T>>
+where
+    T: Keyed<Key: for<'b> From<&'b str>>,
+{
+    map.newest(page.before.as_deref().map(T::Key::from)).take(page.limit.unwrap_or(usize::MAX))
+}

@@ -1,0 +1,130 @@
+//! Builds the views of runs and their steps.
+
+use crate::journal::state::ledger::Ledger;
+use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::{Applied, HumanDuration, Now, Phase, StepEnd, Work};
+use crate::report::incident::time_breakdown;
+use crate::report::view::{RunView, StepStateView, StepView};
+use crate::run::runs::Runs;
+use crate::run::state::activity::{Activity, ActivityState};
+use crate::run::state::precheck::Precheck;
+
+pub(crate) fn run_view(ledger: &Ledger, runs: &Runs, now: Now, run: &RunLedger) -> RunView {
+    let driver = runs.driver(&run.id);
+    RunView {
+        id: run.id.clone(),
+        scenario: run.scenario.clone(),
+        incident: run.incident.clone(),
+        plan: run.plan.name.clone(),
+        plan_hash: run.plan_hash.clone(),
+        epoch: run.epoch,
+        trigger: run.trigger.to_string(),
+        outage_start: run.outage_start,
+        deadline: run.outage_start + run.rto.get(),
+        predicted_loss: run.predicted_loss,
+        predicted_writes: run.predicted_writes,
+        replication: run.replication.clone(),
+        measured_loss: run.measured.clone(),
+        started: run.started,
+        ended: run.ended.map(|(_, at)| at),
+        result: run.ended.map(|(result, _)| result),
+        aborting_by: run.aborting.as_ref().map(|(by, _)| by.clone()),
+        paused_by: run.paused.clone(),
+        point_of_no_return: run.plan.point_of_no_return.clone(),
+        past_no_return: run.past_no_return() || driver.is_some_and(|driver| driver.observed_past_no_return(run)),
+        last_look: driver.is_some_and(|driver| matches!(driver.precheck, Precheck::Running(_))),
+        steps: (0..run.steps.len()).map(|index| step_view(ledger, runs, now, run, index)).collect(),
+        split: time_breakdown(run, run.opened, now.wall),
+        drill_on: run.drill().map(|terms| terms.target.clone()),
+        verdict: run.judged.as_ref().map(|result| result.verdict.clone()),
+        set_aside: run.set_aside.clone(),
+    }
+}
+
+fn step_view(ledger: &Ledger, runs: &Runs, now: Now, run: &RunLedger, index: usize) -> StepView {
+    let (step, recorded) = (&run.plan.steps[index], &run.steps[index]);
+    let activity = runs.driver(&run.id).map(|driver| &driver.steps[index]);
+    let (state, detail) = match &recorded.state {
+        StepState::Ended(StepEnd::Done { evidence, already: true, .. }) => {
+            (StepStateView::AlreadyDone, evidence.clone())
+        }
+        StepState::Ended(StepEnd::Done { evidence, .. }) => (StepStateView::Done, evidence.clone()),
+        StepState::Ended(StepEnd::Failed { reason }) => (StepStateView::Failed, reason.clone()),
+        StepState::Ended(StepEnd::Skipped { by }) => (StepStateView::Skipped, format!("by {by}")),
+        StepState::Parked { reason } => (StepStateView::Parked, reason.clone()),
+        StepState::Undoing => (StepStateView::Applying, "undoing".to_owned()),
+        StepState::Undone(Applied::Accepted { evidence }) => (StepStateView::Compensated, evidence.clone()),
+        StepState::Undone(Applied::Refused { reason, .. } | Applied::Unknown { reason }) => {
+            (StepStateView::Failed, format!("not undone: {reason}"))
+        }
+        StepState::Pending | StepState::Intended | StepState::Applied(_) => match activity {
+            Some(Activity { gate: Some(gate), .. }) => (StepStateView::Waiting, gate.why.clone()),
+            Some(activity) => activity_view(activity, &recorded.state),
+            None => (StepStateView::Pending, String::new()),
+        },
+    };
+    let other = runs.driver(&run.id).filter(|_| state == StepStateView::Pending && run.is_ready(index));
+    let other = other.and_then(|driver| driver.waits_for(ledger, index));
+    let detail = match other {
+        Some((other, step)) => format!("{} changes the same at {}", other.id, other.plan.steps[step].name),
+        None => detail,
+    };
+    let target = match &step.work {
+        Work::Action(spec) => {
+            run.resolved_action(index).ok().flatten().map_or_else(|| spec.target.clone(), |spec| spec.target)
+        }
+        Work::Wait { duration } => duration.to_string(),
+        // Outputs of unfinished steps are not available yet.
+        Work::Approval { message } | Work::Task { message, .. } => {
+            run.render_message(index, message).unwrap_or_else(|_| message.clone())
+        }
+        Work::Gather { of: healths, .. } if healths.is_empty() => {
+            "whether its condition holds, for all that follow".into()
+        }
+        Work::Gather { of: healths, minimum: 0 } if healths.len() == 1 => "1 step".into(),
+        Work::Gather { of: healths, minimum: 0 } => format!("{} steps", healths.len()),
+        Work::Gather { of: healths, minimum } => format!("{minimum} of {} steps", healths.len()),
+        Work::VerifyProbe { probe, hold } if hold.get().is_zero() => probe.to_string(),
+        Work::VerifyProbe { probe, hold } => format!("{probe} for {hold}"),
+    };
+    StepView {
+        name: step.name.clone(),
+        kind: step.work.kind().to_string(),
+        target,
+        after: step.after.clone(),
+        state,
+        attempts: recorded.attempts,
+        started: activity.and_then(|activity| activity.started).map(|at| now.wall_of(at)),
+        ended: recorded.changed.filter(|_| state.is_terminal()),
+        took: recorded.took.map(HumanDuration),
+        estimate: ledger
+            .measured_p95(&run.plan.name, &step.name, &step.work.kind())
+            .map_or(step.estimate, HumanDuration),
+        detail,
+        stopped_by: run.guard_stop(index).map(|stop| stop.reason),
+    }
+}
+
+fn activity_view(activity: &Activity, state: &StepState) -> (StepStateView, String) {
+    let last = match (&activity.last_error, state) {
+        (Some(reason), _) | (_, StepState::Applied(Applied::Refused { reason, .. } | Applied::Unknown { reason })) => {
+            reason.clone()
+        }
+        _ => String::new(),
+    };
+    match &activity.state {
+        ActivityState::Idle => (StepStateView::Pending, last),
+        ActivityState::Unclear { why: reason } => (StepStateView::Waiting, reason.clone()),
+        ActivityState::Calling { phase: Phase::Observe, .. } => (StepStateView::Observing, last),
+        ActivityState::Calling { phase: Phase::Apply | Phase::Compensate, .. } => (StepStateView::Applying, last),
+        ActivityState::Calling { phase: Phase::Verify, .. } => (StepStateView::Verifying, last),
+        ActivityState::Ready { .. } => {
+            (StepStateView::Waiting, "for the last look at the primary, or the end of a pause".into())
+        }
+        ActivityState::Backoff { .. } => (StepStateView::Waiting, last),
+        ActivityState::Waiting { .. } => (StepStateView::Waiting, String::new()),
+        ActivityState::Asking { .. } => (StepStateView::Waiting, "for a person".into()),
+        ActivityState::Holding { .. } => (StepStateView::Verifying, "for the probe to be up".into()),
+        ActivityState::Promoted { .. } => (StepStateView::Verifying, String::new()),
+    }
+}

@@ -1,0 +1,124 @@
+//! Builds the views of scenarios and their guards.
+
+use crate::decide::approval::authorization::current_authorization;
+use crate::decide::approval::prompt::describe_stakes;
+use crate::decide::context::Inputs;
+use crate::decide::decision::decide;
+use crate::decide::guards::correlate::explain_choice;
+use crate::decide::guards::evaluate::all_guards;
+use crate::decide::new_side::evaluate_condition;
+use crate::decide::policy::{decide_by, effective_mode, plan_duration};
+use crate::decide::replication::two_primaries::split_pairs;
+use crate::engine::cluster::follower::not_leading;
+use crate::journal::state::incident::Incident;
+use crate::model::{HumanDuration, Now, OnNoAnswer, ScenarioSettings};
+use crate::report::view::{GuardView, ScenarioView};
+
+pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: usize) -> ScenarioView {
+    let scenario = &inputs.settings.scenarios[index];
+    let incident = inputs.ledger.open_incident(&scenario.name);
+    let outage_start = match incident {
+        Some(incident) => Some(incident.outage_start),
+        None => inputs.monitor.outage_start(&scenario.when, now.mono).map(|at| now.wall_of(at)),
+    };
+    let loss = inputs.monitor.predicted_loss(scenario, now.mono).ok().flatten().map(|(loss, _)| loss);
+    let plan = scenario.plan.as_ref().and_then(|plan| inputs.settings.plan(plan));
+    let service = inputs.settings.services.iter().find(|service| service.name == scenario.service);
+    let region = crate::plan::home_region(inputs.settings, scenario);
+    let target_region = incident.and_then(|_| crate::plan::target_region(inputs.settings, scenario));
+    ScenarioView {
+        name: scenario.name.clone(),
+        service: Some(scenario.service.clone()),
+        fails_over_to: target_region.filter(|target_region| region.as_ref() != Some(target_region)),
+        acts_unanswered: scenario.on_no_answer == OnNoAnswer::Failover && !inputs.decider.state(index).lacks_quorum,
+        region,
+        after: service.map(|service| service.after.clone()).unwrap_or_default(),
+        severity: scenario.severity.clone(),
+        mode: effective_mode(inputs.settings, inputs.ledger, scenario),
+        condition: scenario.when.to_string(),
+        truth: evaluate_condition(inputs, now, scenario).truth,
+        incident: incident.map(|incident| incident.id.clone()),
+        // The maximum extent comes from the journal. The unknown part is current.
+        extent: incident.and_then(|incident| Some(inputs.monitor.with_unclear(incident.extent.clone()?, now.mono))),
+        choice: incident.and_then(|incident| explain_choice(inputs, now, index, incident)),
+        decision: incident.map(|incident| decide(inputs, now, index, scenario, incident).0),
+        guards: guard_views(inputs, now, index, scenario, incident),
+        plan: scenario.plan.clone(),
+        plan_hash: inputs.decider.plan_hash(scenario).cloned(),
+        rto: scenario.rto,
+        rpo: scenario.rpo,
+        budget: plan.map(|plan| HumanDuration(plan_duration(inputs.ledger, plan))).unwrap_or_default(),
+        predicted_loss: loss,
+        predicted_writes: inputs.monitor.predicted_writes(scenario, now.mono),
+        two_primaries: split_pairs(inputs, now, scenario).and_then(|pairs| pairs.into_iter().next()),
+        stakes: outage_start.map(|start| describe_stakes(inputs, now, scenario, start)).unwrap_or_default(),
+        outage_start,
+        deadline: outage_start.map(|at| at + scenario.rto.get()),
+        decide_by: outage_start.map(|at| decide_by(inputs.settings, inputs.ledger, scenario, at)),
+    }
+}
+
+fn guard_views(
+    inputs: Inputs<'_>,
+    now: Now,
+    index: usize,
+    scenario: &ScenarioSettings,
+    incident: Option<&Incident>,
+) -> Vec<GuardView> {
+    let guards = all_guards(inputs, now, index, scenario, incident);
+    let is_met = inputs.decider.state(index).met_since.is_some();
+    let views = guards.into_iter().map(|guard| GuardView {
+        name: guard.name.to_owned(),
+        passes: guard.hold_reason.is_none(),
+        detail: guard
+            .hold_reason
+            .map_or_else(|| passing_detail(guard.name, is_met).to_owned(), |reason| reason.to_string()),
+        until: guard.until.map(|at| now.wall_of(at)),
+    });
+    let mut views: Vec<GuardView> = views.collect();
+    if inputs.status.is_follower() {
+        // A follower does nothing, whatever the other guards say.
+        let detail = not_leading(inputs.settings, inputs.status).message;
+        views.insert(0, GuardView { name: "leads".to_owned(), passes: false, detail, until: None });
+    }
+    if inputs.decider.state(index).lacks_quorum {
+        let authorization = incident.and_then(|incident| current_authorization(inputs, now, scenario, incident));
+        views.push(GuardView {
+            name: "quorum".to_owned(),
+            passes: authorization.is_some(),
+            detail: format!("a person has to decide: {}", inputs.monitor.describe_no_quorum(&scenario.when, now.mono)),
+            until: None,
+        });
+    }
+    views
+}
+
+/// Returns the description of a guard that passes.
+fn passing_detail(guard: &str, is_met: bool) -> &'static str {
+    match guard {
+        "plan" => "there is a plan",
+        "state" => "journal and clock are sound",
+        "run_active" => "no run is active",
+        "tilt" => "the clock and the loop are steady",
+        "paused" => "not paused",
+        "already_run" => "no run was carried out for this incident",
+        "condition" => "the condition holds",
+        "startup_grace" => "the start-up grace is over",
+        "flapping" => "what it waits for is steady",
+        "replicas" => "no replica hears the primary",
+        "confirming" if !is_met => "there is nothing to confirm",
+        "confirming" => "the condition has held for long enough",
+        "lower_layers_first" => "nothing below has a grace period left",
+        "explained_by" => "no other scenario explains better what is down",
+        "correlating" => "no broader scenario's probe is in doubt",
+        "unless" => "no veto",
+        "standby" => "what it would fail over to is healthy",
+        "data_loss" => "the predicted loss is within the RPO",
+        "cool_down" => "no cool-down",
+        "failover_limit" => "the failover limit leaves room",
+        "failovers_at_once" => "another service may move",
+        "after" => "the services that it needs are there",
+        "denied" => "nobody denied it",
+        _ => "passes",
+    }
+}

@@ -1,0 +1,92 @@
+//! The daemon's role in the cluster, and the conditions that keep it from writing or starting anything.
+
+use std::fmt::Debug;
+
+use crate::event::buffer::Effects;
+use crate::model::{Importance, Membership, Notice, NoticeKind, Now, VantageId};
+
+/// The state of this daemon process, as opposed to that of the services that it protects.
+#[derive(Debug, Default)]
+pub(crate) struct DaemonStatus {
+    membership: Membership,
+    serial_runs_only: bool,
+    store_error: Option<String>,
+    doubt: Option<String>,
+    shutting_down: bool,
+}
+
+impl DaemonStatus {
+    pub(crate) fn membership(&self) -> &Membership {
+        &self.membership
+    }
+
+    pub(crate) fn set_membership(&mut self, membership: Membership) {
+        self.membership = membership;
+    }
+
+    /// True if this daemon is a follower and makes no decisions.
+    pub(crate) fn is_follower(&self) -> bool {
+        matches!(self.membership, Membership::Follows { .. })
+    }
+
+    /// True if this daemon leads in standalone mode.
+    pub(crate) fn is_standalone(&self) -> bool {
+        self.membership == Membership::Apart
+    }
+
+    /// Records the member that leads. Only a follower tracks it.
+    pub(crate) fn set_leader(&mut self, leader: Option<VantageId>) {
+        if let Membership::Follows { leader: current } = &mut self.membership {
+            *current = leader;
+        }
+    }
+
+    /// True if some member cannot read a journal with concurrent runs.
+    pub(crate) fn serial_runs_only(&self) -> bool {
+        self.serial_runs_only
+    }
+
+    pub(crate) fn set_serial_runs_only(&mut self, serial_runs_only: bool) {
+        self.serial_runs_only = serial_runs_only;
+    }
+
+    /// Returns the error if the cluster store is unreachable from this daemon.
+    pub(crate) fn store_error(&self) -> Option<&str> {
+        self.store_error.as_deref()
+    }
+
+    pub(crate) fn replace_store_error(&mut self, error: Option<String>) -> Option<String> {
+        std::mem::replace(&mut self.store_error, error)
+    }
+
+    /// Returns the reason that nothing new may be started (S11).
+    pub(crate) fn doubt(&self) -> Option<&str> {
+        self.doubt.as_deref()
+    }
+
+    /// Puts the state in doubt and pages, unless it is in doubt already.
+    pub(crate) fn set_doubt(&mut self, effects: &mut Effects, now: Now, reason: String) {
+        if self.doubt.is_none() {
+            let subject = format!("state in doubt, starting nothing new: {reason}");
+            effects.notify(Notice::for_daemon(now.wall, NoticeKind::Daemon, Importance::Page, subject));
+            self.doubt = Some(reason);
+        }
+    }
+
+    pub(crate) fn clear_doubt(&mut self) {
+        self.doubt = None;
+    }
+
+    pub(crate) fn is_shutting_down(&self) -> bool {
+        self.shutting_down
+    }
+
+    pub(crate) fn begin_shutdown(&mut self) {
+        self.shutting_down = true;
+    }
+
+    /// Restores the conditions that a checkpoint saved.
+    pub(crate) fn restore(&mut self, store_error: Option<String>, doubt: Option<String>, shutting_down: bool) {
+        (self.store_error, self.doubt, self.shutting_down) = (store_error, doubt, shutting_down);
+    }
+}

@@ -1,0 +1,131 @@
+//! In-memory notification state of this process, which supplements the journal.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fmt::Debug;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::{Importance, MonoTime, ProbeName, RegionName, RunId, Settings, StepName};
+use crate::plan::shared_regions;
+
+/// The next reminder time of each open task.
+pub(crate) type Reminders = BTreeMap<(RunId, StepName), MonoTime>;
+
+/// The time of the next incident notification.
+#[derive(Debug, Default, Clone, Serialize, Deserialize)]
+pub(crate) struct NotificationSchedule {
+    /// The journal's last sequence number when `next_due` was computed. A newer record may change it.
+    #[serde(rename = "seen")]
+    pub(crate) computed_at_seq: Option<u64>,
+    #[serde(rename = "wake")]
+    pub(crate) next_due: Option<MonoTime>,
+    /// The journal's last sequence number when the task reminders were computed.
+    #[serde(rename = "reminded", default)]
+    pub(crate) reminders_computed_at_seq: Option<u64>,
+}
+
+/// The notices already sent for one scenario, used to suppress duplicates.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ScenarioNotices {
+    /// The scenario is waiting for a flapping probe.
+    pub(crate) is_flapping: bool,
+    /// The scenario's condition cannot be evaluated.
+    pub(crate) is_unevaluable: bool,
+    /// Two servers accept writes.
+    pub(crate) has_two_primaries: bool,
+    /// The old primaries that have since been reported in a page.
+    pub(crate) second_primaries: Vec<ProbeName>,
+    /// `fence_returned` was started for this pair of primaries.
+    pub(crate) is_fence_started: bool,
+    /// The reasons for not acting that were reported in this incident. Two alternating reasons are reported once each.
+    pub(crate) reasons: BTreeSet<Cow<'static, str>>,
+    /// The number of consecutive runs that a precheck has ended.
+    pub(crate) failed_prechecks: u32,
+}
+
+/// The notices that were sent and the times at which the next ones are due.
+#[derive(Debug)]
+pub(crate) struct Notifier {
+    pub(super) scenarios: Vec<ScenarioNotices>,
+    pub(super) reminders: Reminders,
+    pub(super) schedule: NotificationSchedule,
+    /// The regions in which more than one service is monitored.
+    pub(super) shared_regions: BTreeSet<RegionName>,
+}
+
+impl Notifier {
+    pub(crate) fn new(settings: &Settings) -> Self {
+        Self {
+            scenarios: vec![ScenarioNotices::default(); settings.scenarios.len()],
+            reminders: Reminders::new(),
+            schedule: NotificationSchedule::default(),
+            shared_regions: shared_regions(settings),
+        }
+    }
+
+    /// Applies new settings. Nothing is reported again for a scenario whose condition is unchanged.
+    pub(crate) fn reconfigure(&mut self, old: &Settings, new: &Settings) {
+        self.scenarios = carry_over(old, new, std::mem::take(&mut self.scenarios));
+        self.schedule = NotificationSchedule::default();
+        self.shared_regions = shared_regions(new);
+    }
+
+    /// Forgets what was sent, because this member no longer leads.
+    pub(crate) fn reset(&mut self) {
+        self.scenarios.fill(ScenarioNotices::default());
+        self.reminders.clear();
+        self.schedule = NotificationSchedule::default();
+    }
+
+    /// Restores the state that a checkpoint saved.
+    pub(crate) fn restore(
+        &mut self,
+        scenarios: Vec<ScenarioNotices>,
+        reminders: Reminders,
+        schedule: NotificationSchedule,
+    ) {
+        (self.scenarios, self.reminders, self.schedule) = (scenarios, reminders, schedule);
+    }
+
+    pub(crate) fn all_scenarios(&self) -> &[ScenarioNotices] {
+        &self.scenarios
+    }
+
+    pub(crate) fn scenario(&self, index: usize) -> &ScenarioNotices {
+        &self.scenarios[index]
+    }
+
+    pub(crate) fn scenario_mut(&mut self, index: usize) -> &mut ScenarioNotices {
+        &mut self.scenarios[index]
+    }
+
+    pub(crate) fn reminders(&self) -> &Reminders {
+        &self.reminders
+    }
+
+    pub(crate) fn schedule(&self) -> &NotificationSchedule {
+        &self.schedule
+    }
+
+    /// Returns `importance`, lowered to `Info` while the scenario is flapping.
+    pub(crate) fn unless_flapping(&self, index: usize, importance: Importance) -> Importance {
+        if self.scenarios[index].is_flapping { Importance::Info } else { importance }
+    }
+
+    /// Returns the times at which a notification or reminder is due.
+    pub(crate) fn wakeups(&self) -> impl Iterator<Item = MonoTime> {
+        self.reminders.values().copied().chain(self.schedule.next_due)
+    }
+}
+
+/// Maps per-scenario state to new settings. A scenario keeps its state if its condition is unchanged.
+pub(crate) fn carry_over<T: Default>(old: &Settings, new: &Settings, states: Vec<T>) -> Vec<T> {
+    let mut previous: HashMap<_, _> =
+        old.scenarios.iter().zip(states).map(|(scenario, state)| (&scenario.name, (&scenario.when, state))).collect();
+    let carried = new.scenarios.iter().map(|scenario| match previous.remove(&scenario.name) {
+        Some((when, state)) if *when == scenario.when => state,
+        _ => T::default(),
+    });
+    carried.collect()
+}

@@ -1,0 +1,210 @@
+//! Drives the steps of each active run, one phase at a time.
+//!
+//! A step is observe → (journal intent) → apply → (journal outcome) → verify. State that must survive a crash is in the
+//! ledger. The state of a driver can be recovered by observing.
+
+use crate::journal::queries::is_suspended;
+use crate::journal::state::run::StepState;
+use crate::model::{CallId, CallOutcome, Decision, Entry, Gate, HoldReason, Now, Phase, RunResult};
+use crate::notify::context::Emitter;
+use crate::run::context::RunContext;
+use crate::run::drills::lifecycle::drive_drill;
+use crate::run::finish::end_run;
+use crate::run::guards::gate::{GateResult, pass_gate, watch_guards};
+use crate::run::guards::precheck::drive_precheck;
+use crate::run::overdue::check_overdue;
+use crate::run::state::activity::{Activity, ActivityState, CALL_GRACE};
+use crate::run::state::driver::{Driver, relied_on};
+use crate::run::state::precheck::Precheck;
+use crate::run::steps::begin::{begin_step, drive_verify_probe, prompt_operator};
+use crate::run::steps::call::{abandon_calls, apply_step, dispatch_call};
+use crate::run::steps::end::{done, end_step, fail_step, time_out};
+use crate::run::steps::outcome::{on_call_lost, on_step_outcome, recheck_target};
+use crate::run::undo::{drive_abort, on_undo_outcome};
+
+/// Advances all runs as far as possible. Returns true if any has finished.
+pub(crate) fn drive(cx: &mut RunContext<'_>, now: Now) -> bool {
+    let mut drivers = std::mem::take(&mut cx.runs.drivers);
+    let count_before = drivers.len();
+    cx.runs.relied_on = relied_on(cx.journal.ledger(), &drivers);
+    for driver in &mut drivers {
+        // Every pass that reports progress has moved a step to a later state. The bound only guards against a bug
+        // here.
+        for _ in 0..(8 * (driver.steps.len() + 1)) {
+            if !drive_once(cx, now, driver) {
+                break;
+            }
+        }
+        check_overdue(cx, now, driver);
+    }
+    drivers.retain(|driver| cx.journal.ledger().is_active(&driver.run));
+    cx.runs.drivers = drivers;
+    cx.runs.drivers.len() < count_before
+}
+
+fn drive_once(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> bool {
+    let Some(run) = cx.journal.ledger().runs.get(&driver.run).filter(|run| run.ended.is_none()) else {
+        return false;
+    };
+    if run.is_drill()
+        && let Some(progress) = drive_drill(cx, now, driver)
+    {
+        return progress;
+    }
+    let run = cx.journal.run(&driver.run);
+    if run.aborting.is_some() {
+        return drive_abort(cx, now, driver);
+    }
+    let has_verdict = run.judged.is_some();
+    if run.is_complete() && !run.is_drill() {
+        // Announce each task to its owner, even if no other step is left.
+        let is_unannounced =
+            |index: &usize| run.is_follow_up_task(*index) && driver.steps[*index].state == ActivityState::Idle;
+        let unannounced = (0..run.steps.len())
+            .find(is_unannounced)
+            .filter(|_| !is_suspended(cx.journal.ledger(), cx.status, &driver.run));
+        if unannounced.is_some_and(|index| begin_step(cx, now, driver, index)) {
+            return true;
+        }
+        end_run(cx, now, driver, RunResult::Done);
+        return false;
+    }
+    if drive_precheck(cx, now, driver) {
+        return true;
+    }
+    let mut progress = false;
+    for index in 0..driver.steps.len() {
+        progress |= drive_step(cx, now, driver, index);
+        // That step may have started an abort. Do not drive the others: their records would be illegal and put the
+        // state in doubt.
+        let run = cx.journal.run(&driver.run);
+        if run.aborting.is_some() || run.judged.is_some() != has_verdict {
+            return true;
+        }
+    }
+    progress || watch_guards(cx, now, driver)
+}
+
+fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize) -> bool {
+    let run = cx.journal.run(&driver.run);
+    match run.steps[index].state {
+        StepState::Parked { .. } => {
+            driver.steps[index].gate = None;
+            recheck_target(cx, now, driver, index);
+            return false;
+        }
+        StepState::Ended(_) | StepState::Undoing | StepState::Undone(_) => {
+            (driver.steps[index].state, driver.steps[index].gate) = (ActivityState::Idle, None);
+            return false;
+        }
+        StepState::Pending | StepState::Intended | StepState::Applied(_) => {}
+    }
+    let paused = is_suspended(cx.journal.ledger(), cx.status, &driver.run);
+    if matches!(driver.steps[index].state, ActivityState::Ready { .. }) && (paused || !driver.precheck.is_open()) {
+        // The observations made at the gate will be stale by the time the step continues.
+        driver.steps[index].gate = None;
+    }
+    let activity = &driver.steps[index];
+    // `resume` extends the deadlines of waiting steps by the length of the pause.
+    let is_expired =
+        !paused && activity.gate.is_none() && activity.deadline.is_some_and(|deadline| now.mono >= deadline);
+    match &activity.state {
+        ActivityState::Idle if paused || !run.is_ready(index) => false,
+        ActivityState::Idle if driver.waits_for(cx.journal.ledger(), index).is_some() => false,
+        ActivityState::Idle => begin_step(cx, now, driver, index),
+        ActivityState::Unclear { .. } if paused => false,
+        ActivityState::Unclear { .. } => begin_step(cx, now, driver, index),
+        ActivityState::Calling { until, .. } if now.mono < *until + CALL_GRACE => false,
+        ActivityState::Calling { call, .. } => {
+            let call = *call;
+            on_call_lost(cx, now, driver, index, call);
+            true
+        }
+        ActivityState::Ready { .. } if paused => false,
+        ActivityState::Ready { .. } if is_expired => {
+            let last = activity.last_error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
+            time_out(cx, now, driver, index, Phase::Observe, format!("its time is over{last}"));
+            true
+        }
+        ActivityState::Ready { before } if driver.precheck.is_open() => {
+            let (before, gate) = (before.clone(), driver.gates.get(index).copied().flatten());
+            match gate.map_or(GateResult::Open, |gate| pass_gate(cx, now, driver, index, gate)) {
+                GateResult::Open => apply_step(cx, now, driver, index, before),
+                passage => passage == GateResult::Stopped,
+            }
+        }
+        ActivityState::Promoted { end } => {
+            let end = end.clone();
+            let passage = pass_gate(cx, now, driver, index, Gate::AfterPromotion);
+            if passage == GateResult::Open {
+                end_step(cx, now, driver, index, end);
+            }
+            passage != GateResult::Waiting
+        }
+        ActivityState::Backoff { until } if now.mono >= *until && !paused => {
+            dispatch_call(cx, now, driver, index, Phase::Observe);
+            true
+        }
+        ActivityState::Waiting { until } if now.mono >= *until => {
+            end_step(cx, now, driver, index, done("waited".to_owned(), false));
+            true
+        }
+        ActivityState::Asking { .. } if is_expired => {
+            fail_step(cx, now, driver, index, "nobody answered in time".to_owned())
+        }
+        ActivityState::Asking { remind: Some(at) } if now.mono >= *at => prompt_operator(cx, now, driver, index),
+        ActivityState::Holding { from, .. } => {
+            let from = *from;
+            drive_verify_probe(cx, now, driver, index, from, is_expired)
+        }
+        ActivityState::Ready { .. }
+        | ActivityState::Backoff { .. }
+        | ActivityState::Waiting { .. }
+        | ActivityState::Asking { .. } => false,
+    }
+}
+
+/// Handles the outcome of a call. A late outcome that no step waits for is dropped.
+pub(crate) fn on_outcome(cx: &mut RunContext<'_>, now: Now, call: CallId, outcome: CallOutcome) {
+    let awaits_call =
+        |activity: &Activity| matches!(&activity.state, ActivityState::Calling { call: out, .. } if *out == call);
+    let mut drivers = std::mem::take(&mut cx.runs.drivers);
+    let target = drivers.iter_mut().find_map(|driver| {
+        let step = driver.steps.iter().position(awaits_call);
+        (step.is_some() || driver.undo.awaits_call(call)).then_some((driver, step))
+    });
+    match target {
+        Some((driver, Some(index))) => on_step_outcome(cx, now, driver, index, outcome),
+        Some((driver, None)) => on_undo_outcome(cx, now, driver, outcome),
+        None => {}
+    }
+    cx.runs.drivers = drivers;
+}
+
+/// Resumes a preempted drill once no other run may be about to start. The epoch that it is granted would invalidate
+/// a pending approval request.
+pub(crate) fn resume_drill(cx: &mut RunContext<'_>, now: Now) {
+    if cx.journal.ledger().active_runs().next().is_some()
+        || cx.journal.ledger().paused.is_some()
+        || cx.status.doubt().is_some()
+        || cx.status.is_shutting_down()
+        || cx.monitor.tilt_until().is_some()
+    {
+        return;
+    }
+    let Some(id) = cx.journal.ledger().waiting_drill().map(|run| run.id.clone()) else { return };
+    let is_settled = |decision: &Option<Decision>| {
+        matches!(decision, Some(Decision::Alert | Decision::Hold(HoldReason::AlreadyRun { .. } | HoldReason::NoPlan)))
+    };
+    if cx.journal.ledger().open_incidents().any(|incident| !is_settled(&incident.decision)) {
+        return;
+    }
+    let epoch = cx.journal.ledger().epoch.next();
+    if !cx.commit(now, Entry::RunTakenUp { run: id.clone(), epoch }) {
+        return;
+    }
+    abandon_calls(cx, now, &id, "the call was out when the drill gave way");
+    let count = cx.journal.run(&id).steps.len();
+    cx.runs.drivers.push(Driver::new(id, Precheck::Open, vec![Activity::idle(); count]));
+    drive(cx, now);
+}

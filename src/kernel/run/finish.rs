@@ -1,0 +1,43 @@
+//! Ends a run and reports its result.
+
+use crate::decide::new_side::new_side_incident;
+use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::time_format::format_span;
+use crate::model::{Applied, Entry, Importance, NoticeKind, Now, RunResult};
+use crate::notify::context::Emitter;
+use crate::run::context::RunContext;
+use crate::run::state::driver::Driver;
+
+pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result: RunResult) {
+    if !cx.commit(now, Entry::RunEnded { run: driver.run.clone(), result }) {
+        return;
+    }
+    let Some(run) = cx.journal.ledger().runs.get(&driver.run) else { return };
+    let recovered = run.recovered_at().unwrap_or(now.wall);
+    let (took, rto) = (format_span(recovered.since(run.outage_start)), format_span(run.rto.get()));
+    let subject = match result {
+        RunResult::Done => {
+            let is_down = !run.is_failback() && new_side_incident(cx.inputs(), &run.scenario).is_some();
+            let caveat = if is_down { ", but the side that it moved to is down" } else { "" };
+            format!("run {} done, {took} after the outage began (RTO {rto}){caveat}", run.id)
+        }
+        RunResult::Aborted => {
+            let by = run.aborting.as_ref().map_or("", |(by, _)| by.as_str());
+            format!("run {} aborted: {by}{}", run.id, format_not_undone(run))
+        }
+    };
+    let id = run.id.clone();
+    cx.runs.invalidate_plan_budget(&run.plan.name);
+    cx.notify_run(now, NoticeKind::RunEnded, Importance::Page, &id, subject);
+}
+
+/// Formats the steps whose changes remain although the run was aborted.
+fn format_not_undone(run: &RunLedger) -> String {
+    let names: Vec<&str> = run
+        .intended
+        .iter()
+        .filter(|index| !matches!(run.steps[**index].state, StepState::Undone(Applied::Accepted { .. })))
+        .map(|index| run.plan.steps[*index].name.as_str())
+        .collect();
+    if names.is_empty() { String::new() } else { format!("; NOT undone: {}", names.join(", ")) }
+}

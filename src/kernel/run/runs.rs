@@ -1,0 +1,180 @@
+//! The in-memory state of all runs.
+
+use std::collections::{BTreeSet, HashMap};
+use std::fmt::Debug;
+
+use crate::journal::evidence::Budget;
+use crate::journal::state::ledger::Ledger;
+use crate::journal::state::run::RunLedger;
+use crate::model::{CallId, MonoTime, Phase, Plan, PlanName, RunId, ScenarioName, Settings, Trigger, WallTime};
+use crate::run::guards::approvers::ApprovalRequirements;
+use crate::run::parameters::ActionFacts;
+use crate::run::state::activity::{Activity, ActivityState};
+use crate::run::state::budgets::Budgets;
+use crate::run::state::drill_schedule::DrillScheduler;
+use crate::run::state::driver::Driver;
+use crate::run::state::shared::{ResourceIndex, SharedStep};
+
+/// The active runs, and the state that future runs depend on.
+#[derive(Debug)]
+pub(crate) struct Runs {
+    /// The drivers of the active runs, in start order.
+    pub(super) drivers: Vec<Driver>,
+    /// The resources that the active runs change.
+    pub(super) touched: ResourceIndex,
+    /// The steps whose result another run has reused. They are no longer compensated.
+    pub(super) relied_on: BTreeSet<(RunId, usize)>,
+    /// The id of the newest call.
+    pub(super) next_call: u64,
+    /// The recovery budget of each scenario.
+    pub(super) budgets: Budgets,
+    /// The drill schedule.
+    pub(super) drill_clock: DrillScheduler,
+    /// Metadata about action kinds.
+    pub(super) facts: ActionFacts,
+    /// The changes that require several approvers.
+    pub(super) guarded: ApprovalRequirements,
+}
+
+impl Runs {
+    /// `last_record_at` is the time of the previous process's newest record.
+    pub(crate) fn new(last_record_at: Option<WallTime>) -> Self {
+        Self {
+            drivers: Vec::new(),
+            touched: ResourceIndex::default(),
+            relied_on: BTreeSet::new(),
+            next_call: 0,
+            // Measurements from earlier processes count from the start.
+            budgets: Budgets::unknown(),
+            drill_clock: DrillScheduler::new(last_record_at),
+            facts: ActionFacts::default(),
+            guarded: ApprovalRequirements::default(),
+        }
+    }
+
+    /// Returns the times at which a timer expires.
+    pub(crate) fn wakeups(&self) -> impl Iterator<Item = MonoTime> {
+        self.drivers.iter().filter_map(Driver::earliest_wake).chain(self.drill_clock.wake)
+    }
+
+    /// Returns the driver of a run, if the run is active.
+    pub(crate) fn driver(&self, run: &RunId) -> Option<&Driver> {
+        self.drivers.iter().find(|driver| driver.run == *run)
+    }
+
+    pub(crate) fn driver_mut(&mut self, run: &RunId) -> Option<&mut Driver> {
+        self.drivers.iter_mut().find(|driver| driver.run == *run)
+    }
+
+    pub(crate) fn drivers(&self) -> &[Driver] {
+        &self.drivers
+    }
+
+    pub(crate) fn drivers_mut(&mut self) -> &mut [Driver] {
+        &mut self.drivers
+    }
+
+    /// Returns the recovery budget of each scenario.
+    pub(crate) fn budgets(&self) -> &[Budget] {
+        &self.budgets.all
+    }
+
+    pub(crate) fn facts(&self) -> &ActionFacts {
+        &self.facts
+    }
+
+    pub(crate) fn set_facts(&mut self, facts: ActionFacts) {
+        self.facts = facts;
+    }
+
+    /// Recomputes which changes require several approvers. Returns the scenarios that require more than they configure.
+    pub(crate) fn update_approval_requirements(&mut self, settings: &Settings) -> HashMap<ScenarioName, u32> {
+        self.guarded = ApprovalRequirements::new(settings, &self.facts);
+        self.guarded.raised_scenarios(settings, &self.facts)
+    }
+
+    /// Returns the number of approvers required to run a plan, at least 1.
+    pub(crate) fn required_approvers(&self, plan: &Plan) -> u32 {
+        self.guarded.required_approvers(plan, &self.facts)
+    }
+
+    /// Discards the values derived from the former settings.
+    pub(crate) fn reconfigure(&mut self) {
+        self.drill_clock.invalidate();
+        self.invalidate_budgets();
+    }
+
+    /// Stops driving all runs, because this member no longer leads.
+    pub(crate) fn reset(&mut self, now: WallTime) {
+        self.drivers.clear();
+        self.restart_drill_schedule(now);
+        self.invalidate_budgets();
+    }
+
+    /// Restarts the drill schedule from a time at which a leader was known to be alive.
+    pub(crate) fn restart_drill_schedule(&mut self, alive_at: WallTime) {
+        self.drill_clock = DrillScheduler::new(Some(alive_at));
+    }
+
+    pub(crate) fn snapshot(&self) -> RunsSnapshot {
+        RunsSnapshot { drill_clock: self.drill_clock.clone(), budgets: self.budgets.clone(), next_call: self.next_call }
+    }
+
+    /// Restores the state that a checkpoint saved.
+    pub(crate) fn restore(&mut self, drivers: Vec<Driver>, saved: RunsSnapshot) {
+        self.drivers = drivers;
+        (self.drill_clock, self.budgets, self.next_call) = (saved.drill_clock, saved.budgets, saved.next_call);
+    }
+
+    /// Marks all budgets as stale, because the settings that they are compared with have changed.
+    pub(crate) fn invalidate_budgets(&mut self) {
+        self.budgets.stale = true;
+    }
+
+    /// Marks the budgets of a plan as stale after a new measurement.
+    pub(crate) fn invalidate_plan_budget(&mut self, plan: &PlanName) {
+        self.budgets.measured.insert(plan.clone());
+    }
+
+    pub(crate) fn next_call_id(&mut self) -> CallId {
+        self.next_call += 1;
+        CallId(self.next_call)
+    }
+
+    /// Registers a starting run's resources and returns the steps that it shares with active runs.
+    pub(crate) fn register_shared_steps(&mut self, ledger: &Ledger, run: &RunLedger) -> Vec<SharedStep> {
+        if self.drivers.is_empty() {
+            self.touched = ResourceIndex::default();
+        }
+        let touches = self.facts.touched_by(&run.plan);
+        let mut shared = Vec::new();
+        for (step, touch) in &touches {
+            let earlier = self.touched.overlaps(touch);
+            shared.extend(
+                earlier.map(|(_, run, other_step)| SharedStep { step: *step, with: (run.clone(), *other_step) }),
+            );
+        }
+        touches.into_iter().for_each(|(step, touch)| self.touched.insert(touch, &run.id, step));
+        shared.dedup();
+        if matches!(run.trigger, Trigger::TwoPrimaries { .. }) {
+            // A fence must not wait for a step that comes after one stopped by the two primaries.
+            shared.retain(|SharedStep { with: (other, step), .. }| ledger.runs[other].is_ready(*step));
+        }
+        shared
+    }
+
+    /// Returns a run with a change in flight.
+    pub(crate) fn run_with_change_in_flight(&self) -> Option<&RunId> {
+        let is_change = |activity: &Activity| {
+            matches!(activity.state, ActivityState::Calling { phase: Phase::Apply | Phase::Compensate, .. })
+        };
+        self.drivers.iter().find(|driver| driver.steps.iter().any(is_change)).map(|driver| &driver.run)
+    }
+}
+
+/// The state that a checkpoint saves in addition to the drivers.
+pub(crate) struct RunsSnapshot {
+    pub(crate) drill_clock: DrillScheduler,
+    pub(crate) budgets: Budgets,
+    pub(crate) next_call: u64,
+}

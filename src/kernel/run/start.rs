@@ -1,0 +1,122 @@
+//! Starts runs, and resumes those that an earlier process or leader left.
+
+use crate::journal::state::incident::Incident;
+use crate::journal::state::run::StepState;
+use crate::model::{Arguments, Entry, Importance, NoticeKind, Now, Plan, RunId, RunKind, ScenarioSettings, Trigger};
+use crate::notify::context::Emitter;
+use crate::run::context::RunContext;
+use crate::run::drills::lifecycle::preempt_drill;
+use crate::run::guards::precheck::begin_precheck;
+use crate::run::state::activity::Activity;
+use crate::run::state::driver::Driver;
+use crate::run::state::precheck::Precheck;
+use crate::run::steps::call::abandon_calls;
+
+/// A run to be started, with its parameters filled in.
+pub(crate) struct NewRun<'a> {
+    pub(crate) scenario: &'a ScenarioSettings,
+    pub(crate) incident: Option<&'a Incident>,
+    pub(crate) trigger: Trigger,
+    pub(crate) plan: Plan,
+    pub(crate) kind: RunKind,
+}
+
+/// Starts the plan of a scenario.
+pub(crate) fn start_run(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    scenario: &ScenarioSettings,
+    incident: Option<&Incident>,
+    trigger: Trigger,
+) -> Option<RunId> {
+    let plan = scenario.plan.as_ref().and_then(|plan| cx.settings.plan(plan))?;
+    // `check` allows a scenario to name only plans whose parameters have defaults.
+    let plan = plan.bind(&Arguments::new()).ok()?;
+    start_plan(cx, now, NewRun { scenario, incident, trigger, plan, kind: RunKind::Ungraceful })
+}
+
+/// Starts a run.
+pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, new: NewRun<'_>) -> Option<RunId> {
+    let NewRun { scenario, incident, trigger, plan, kind } = new;
+    let outage_start = match incident {
+        Some(incident) => incident.outage_start,
+        None => cx.monitor.outage_start(&scenario.when, now.mono).map_or(now.wall, |at| now.wall_of(at)),
+    };
+    let predicted = cx.monitor.predicted_loss(scenario, now.mono).ok().flatten().map(|(loss, _)| loss);
+    let predicted_writes = cx.monitor.predicted_writes(scenario, now.mono);
+    let run = cx.journal.ledger().next_run(now.wall);
+    let needs_precheck = !trigger.is_manual();
+    let is_drill = matches!(trigger, Trigger::Drill { .. });
+    if !is_drill {
+        preempt_drill(cx, now, &format!("a run of {} starts", scenario.name));
+    }
+    let entry = Entry::RunStarted {
+        run: run.clone(),
+        incident: incident.map(|incident| incident.id.clone()),
+        scenario: scenario.name.clone(),
+        service: scenario.service.clone(),
+        epoch: cx.journal.ledger().epoch.next(),
+        trigger: trigger.clone(),
+        votes: cx.monitor.evidence(&scenario.when, now),
+        outage_start,
+        rto: scenario.rto,
+        predicted_loss: predicted,
+        predicted_writes,
+        replication: cx.monitor.replication_evidence(scenario, now),
+        plan_hash: plan.hash(),
+        plan: Box::new(plan),
+        run_kind: kind,
+    };
+    if !cx.commit(now, entry) {
+        return None;
+    }
+    add_driver(cx, now, &run, needs_precheck);
+    if is_drill {
+        let subject = format!("run {run} started, {trigger}");
+        cx.notify_run(now, NoticeKind::Drill, Importance::Info, &run, subject);
+        return Some(run);
+    }
+    let subject = format!("{} {}: run {run} started, {trigger}", scenario.severity, scenario.name);
+    cx.notify_run(now, NoticeKind::RunStarted, Importance::Page, &run, subject);
+    Some(run)
+}
+
+/// Resumes the runs that the previous process or leader left. Their in-flight calls have unknown outcomes.
+pub(crate) fn recover_runs(cx: &mut RunContext<'_>, now: Now, reason: &str) {
+    let active: Vec<RunId> = cx.journal.ledger().active_runs().map(|run| run.id.clone()).collect();
+    for run in active {
+        abandon_calls(cx, now, &run, reason);
+        recover_run(cx, now, &run);
+    }
+}
+
+fn recover_run(cx: &mut RunContext<'_>, now: Now, run: &RunId) {
+    let run = cx.journal.run(run);
+    let needs_precheck = !run.has_changes() && !run.trigger.is_manual();
+    let stopped = run.steps.iter().zip(&run.plan.steps).find_map(|(step, definition)| match &step.state {
+        StepState::Parked { reason } => Some(format!("it is parked at step {}: {reason}", definition.name)),
+        _ => None,
+    });
+    let id = run.id.clone();
+    // A run that continues needs no operator, and a daemon in a restart loop must not page each time.
+    let (kind, importance, subject) = match stopped {
+        Some(stopped) => (NoticeKind::RunParked, Importance::Page, format!("run {id} after a restart: {stopped}")),
+        None => (NoticeKind::RunStarted, Importance::Info, format!("run {id} goes on after a restart")),
+    };
+    add_driver(cx, now, &id, needs_precheck);
+    // A `wait` continues from where the former leader was.
+    let activities = cx.runs.drivers.last_mut().into_iter().flat_map(|driver| &mut driver.steps);
+    for (activity, step) in activities.zip(&cx.journal.run(&id).plan.steps) {
+        activity.started = cx.journal.times().waits_since(&id, &step.name);
+    }
+    cx.notify_run(now, kind, importance, &id, subject);
+}
+
+fn add_driver(cx: &mut RunContext<'_>, now: Now, run: &RunId, needs_precheck: bool) {
+    let run = cx.journal.run(run);
+    let (id, count, scenario) = (run.id.clone(), run.steps.len(), run.scenario.clone());
+    let (shared, gates) =
+        (cx.runs.register_shared_steps(cx.journal.ledger(), run), crate::plan::moves::gates(&run.plan));
+    let precheck = if needs_precheck { begin_precheck(cx, now, &scenario) } else { Precheck::Open };
+    cx.runs.drivers.push(Driver { shared, gates, ..Driver::new(id, precheck, vec![Activity::idle(); count]) });
+}

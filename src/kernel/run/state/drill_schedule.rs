@@ -1,0 +1,35 @@
+//! The due times of scheduled drills.
+
+use std::fmt::Debug;
+
+use crate::model::{MonoTime, WallTime};
+
+/// The in-memory schedule of drills.
+#[derive(Debug, Default, Clone, serde::Serialize, serde::Deserialize)]
+pub(crate) struct DrillScheduler {
+    /// The time of the previous process's last record. Drills due after it were missed.
+    #[serde(rename = "last_life")]
+    pub(crate) last_record_at: Option<WallTime>,
+    /// The next due time of each configured drill. Empty if it must be recomputed.
+    pub(crate) next: Vec<NextDrill>,
+    /// The time of the next drill or announcement.
+    pub(crate) wake: Option<MonoTime>,
+}
+
+#[derive(Clone, Copy, Debug, Default, serde::Serialize, serde::Deserialize)]
+pub(crate) struct NextDrill {
+    pub(crate) at: Option<WallTime>,
+    #[serde(rename = "is_told")]
+    pub(crate) is_announced: bool,
+}
+
+impl DrillScheduler {
+    pub(crate) fn new(last_record_at: Option<WallTime>) -> Self {
+        Self { last_record_at, ..Self::default() }
+    }
+
+    /// Discards the due times after the settings have changed.
+    pub(crate) fn invalidate(&mut self) {
+        self.next.clear();
+    }
+}

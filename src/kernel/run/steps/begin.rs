@@ -1,0 +1,160 @@
+//! Starts a step once it is ready: decides whether it runs, makes its first call, and handles steps that wait for a
+//! verdict, an operator or a probe.
+
+use crate::Effect;
+use crate::model::{Health, HumanDuration, Importance, MonoTime, NoticeKind, Now, Phase, StepEnd, Work, time_format};
+use crate::notify::context::Emitter;
+use crate::run::context::RunContext;
+use crate::run::state::activity::ActivityState;
+use crate::run::state::driver::Driver;
+use crate::run::steps::call::dispatch_call;
+use crate::run::steps::end::{done, end_step, fail_step};
+use crate::run::values::{StepDisposition, step_disposition};
+
+/// Starts a ready step, or re-evaluates whether it has to run.
+pub(crate) fn begin_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize) -> bool {
+    let run = cx.journal.run(&driver.run);
+    let step = &run.plan.steps[index];
+    let activity = &mut driver.steps[index];
+    activity.started.get_or_insert(now.mono);
+    activity.deadline.get_or_insert(now.mono + step.timeout.get());
+    // A step that has made an attempt continues, because its conditions were met at that time.
+    if run.steps[index].attempts == 0 {
+        match step_disposition(cx.monitor, now.mono, run, index) {
+            StepDisposition::Run => {}
+            StepDisposition::Skip(by) => {
+                end_step(cx, now, driver, index, StepEnd::Skipped { by });
+                return true;
+            }
+            StepDisposition::Unknown(reason) => {
+                return await_conditions(cx, now, driver, index, reason);
+            }
+        }
+    }
+    if matches!(activity.state, ActivityState::Unclear { .. }) {
+        // Time spent waiting for its conditions does not count against the step's timeout.
+        (activity.started, activity.deadline) = (Some(now.mono), Some(now.mono + step.timeout.get()));
+    }
+    match &step.work {
+        Work::Action(_) => match run.resolved_action(index) {
+            Ok(_) => dispatch_call(cx, now, driver, index, Phase::Observe),
+            Err(reason) => return fail_step(cx, now, driver, index, reason),
+        },
+        Work::Wait { duration } => {
+            activity.state = ActivityState::Waiting { until: activity.started.unwrap_or(now.mono) + duration.get() }
+        }
+        Work::Approval { .. } | Work::Task { .. } => return prompt_operator(cx, now, driver, index),
+        Work::Gather { of: members, minimum } => {
+            let end = run.gather(members, *minimum);
+            return match end {
+                Ok(end) => {
+                    end_step(cx, now, driver, index, end);
+                    true
+                }
+                Err(reason) => fail_step(cx, now, driver, index, reason),
+            };
+        }
+        Work::VerifyProbe { probe, .. } => {
+            activity.state = ActivityState::Holding { from: now.mono, probe_at: None };
+            cx.effects.push(Effect::ProbeNow(probe.clone()));
+        }
+    }
+    true
+}
+
+/// Waits for a missing verdict that decides whether the step runs. It requests probe attempts and waits until the
+/// step's timeout; only then does the step fail. Neither running nor skipping it could be undone.
+fn await_conditions(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, reason: String) -> bool {
+    let step = &cx.journal.run(&driver.run).plan.steps[index];
+    let activity = &mut driver.steps[index];
+    if activity.deadline.is_some_and(|deadline| now.mono >= deadline) {
+        let reason = format!("{reason}, and it could not be told for {} either", step.timeout);
+        return fail_step(cx, now, driver, index, reason);
+    }
+    if !matches!(activity.state, ActivityState::Unclear { .. }) {
+        cx.effects.extend(step.terms.probes().into_iter().map(Effect::ProbeNow));
+    }
+    activity.state = ActivityState::Unclear { why: reason };
+    false
+}
+
+/// Sends an operator the step's approval request or task, or a reminder of it.
+pub(crate) fn prompt_operator(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize) -> bool {
+    let run = cx.journal.run(&driver.run);
+    let step = &run.plan.steps[index];
+    let is_reminder = matches!(driver.steps[index].state, ActivityState::Asking { .. });
+    let (message, subcommand, remind) = match &step.work {
+        Work::Approval { message } => (message, "approve", None),
+        Work::Task { message, remind } => (message, "done", *remind),
+        _ => return false,
+    };
+    // The request is sent even if one of its values is missing.
+    let message = run.render_message(index, message).unwrap_or_else(|reason| format!("{message} ({reason})"));
+    let due = driver.steps[index].deadline.map(|at| now.wall_of(at));
+    let due = due
+        .map(|at| format!(", due {}", time_format::format_deadline(now.wall, at)))
+        .filter(|_| subcommand == "done")
+        .unwrap_or_default();
+    let prompt = match (subcommand, is_reminder) {
+        ("done", false) => "has a task for you",
+        ("done", true) => "still has a task for you",
+        _ => "asks",
+    };
+    let subject = format!(
+        "run {id} {prompt}: {message}{due} (failoverd step {subcommand} {} --run {id})",
+        step.name,
+        id = run.id
+    );
+    let remind = remind.filter(|interval| !interval.get().is_zero()).map(|interval| now.mono + interval.get());
+    driver.steps[index].state = ActivityState::Asking { remind };
+    let run = driver.run.clone();
+    cx.notify_run(now, NoticeKind::ApprovalAsked, Importance::Page, &run, subject);
+    true
+}
+
+/// Drives a `verify.probe` step: the probe must be Up without interruption for the hold time, in attempts started
+/// during the step.
+pub(crate) fn drive_verify_probe(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    driver: &mut Driver,
+    index: usize,
+    from: MonoTime,
+    is_expired: bool,
+) -> bool {
+    let Work::VerifyProbe { probe, hold } = cx.journal.run(&driver.run).plan.steps[index].work.clone() else {
+        return false;
+    };
+    let Some(detector) = cx.monitor.detector(&probe) else {
+        return fail_step(cx, now, driver, index, format!("there is no probe {probe} any more"));
+    };
+    let up = detector.health() == Some(Health::Up) && detector.seen() >= from && !detector.in_doubt();
+    // One failed attempt is an interruption, even if the probe does not fall.
+    let held_from = detector.since().max(from).max(detector.last_bad.unwrap_or_default());
+    let hold_ends_at = held_from + hold.get();
+    let outcome = if up && detector.seen() >= hold_ends_at {
+        let evidence = format!("{probe} has been up for {}", HumanDuration(detector.seen().since(held_from)));
+        Some(done(evidence, false))
+    } else {
+        None
+    };
+    let reason = detector.latest.as_ref().and_then(|latest| latest.cause.as_ref()).map(ToString::to_string);
+    if let ActivityState::Holding { probe_at, .. } = &mut driver.steps[index].state {
+        let due = up && now.mono >= hold_ends_at && probe_at.is_some();
+        *probe_at = (up && now.mono < hold_ends_at).then_some(hold_ends_at);
+        if due {
+            cx.effects.push(Effect::ProbeNow(probe.clone()));
+        }
+    }
+    match outcome {
+        Some(end) => {
+            end_step(cx, now, driver, index, end);
+            true
+        }
+        None if is_expired => {
+            let reason = reason.unwrap_or_else(|| "it was not up for long enough".to_owned());
+            fail_step(cx, now, driver, index, format!("probe {probe}: {reason}"))
+        }
+        None => false,
+    }
+}

@@ -1,0 +1,149 @@
+//! Ends a step, fails it, or stops it for an operator.
+
+use crate::decide::drills::record_drill_verdict;
+use crate::model::time_format::format_span;
+use crate::model::{DrillVerdict, Entry, Importance, NoticeKind, Now, OnError, Outputs, Phase, RunId, StepEnd};
+use crate::notify::context::Emitter;
+use crate::run::context::RunContext;
+use crate::run::state::activity::{Activity, ActivityState};
+use crate::run::state::driver::Driver;
+
+/// Records the end of a step, so that its successors may start.
+pub(crate) fn end_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, end: StepEnd) {
+    let step = cx.journal.run(&driver.run).plan.steps[index].name.clone();
+    let took = now.mono.since(driver.steps[index].started.unwrap_or(now.mono));
+    driver.steps[index].state = ActivityState::Idle;
+    let was_recovered = cx.journal.run(&driver.run).is_recovered();
+    cx.commit(now, Entry::StepEnded { run: driver.run.clone(), step, end, took });
+    notify_recovery(cx, now, &driver.run, was_recovered);
+}
+
+/// Notifies operators that the recovery is complete, if post-recovery steps remain.
+pub(crate) fn notify_recovery(cx: &mut RunContext<'_>, now: Now, run: &RunId, was_recovered: bool) {
+    let Some(run) = cx.journal.ledger().runs.get(run).filter(|run| !was_recovered && run.is_recovered()) else {
+        return;
+    };
+    let remaining = run.steps.iter().filter(|step| !step.is_finished()).count();
+    if remaining == 0 || run.is_drill() {
+        return;
+    }
+    let (took, rto) = (format_span(now.wall.since(run.outage_start)), format_span(run.rto.get()));
+    let follow_up = if remaining == 1 { "1 step follows".to_owned() } else { format!("{remaining} steps follow") };
+    let subject = format!("run {} has recovered, {took} after the outage began (RTO {rto}); {follow_up}", run.id);
+    let id = run.id.clone();
+    cx.notify_run(now, NoticeKind::RunRecovered, Importance::Page, &id, subject);
+}
+
+pub(crate) fn done(evidence: String, already: bool) -> StepEnd {
+    StepEnd::Done { evidence, already, outputs: Outputs::new() }
+}
+
+/// Handles a failed step according to its plan's error policy. Always reports progress.
+pub(crate) fn fail_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, reason: String) -> bool {
+    fail_or_stop(cx, now, driver, index, reason, None);
+    true
+}
+
+/// Fails or stops a step. `recheck` is the phase to repeat while it is stopped, so that it can resume
+/// automatically.
+pub(crate) fn fail_or_stop(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    driver: &mut Driver,
+    index: usize,
+    reason: String,
+    recheck: Option<Phase>,
+) {
+    let is_optional = cx.journal.run(&driver.run).plan.steps[index].is_optional();
+    if !is_optional && fail_drill(cx, now, driver, index, &reason) {
+        return;
+    }
+    let run = cx.journal.run(&driver.run);
+    let step = &run.plan.steps[index];
+    if is_optional {
+        end_step(cx, now, driver, index, StepEnd::Failed { reason });
+    } else if step.on_error == OnError::Compensate && !run.past_no_return() && !driver.observed_past_no_return(run) {
+        let by = run.failure_actor(index, &reason);
+        driver.steps[index].state = ActivityState::Idle;
+        cx.commit(now, Entry::RunAborting { run: driver.run.clone(), by, compensate: true });
+    } else {
+        stop_and_page(cx, now, driver, index, reason, recheck);
+    }
+}
+
+/// Stops the step and pages an operator.
+pub(crate) fn stop_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, reason: String) {
+    stop_and_page(cx, now, driver, index, reason, None);
+}
+
+fn stop_and_page(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    driver: &mut Driver,
+    index: usize,
+    reason: String,
+    recheck: Option<Phase>,
+) {
+    if fail_drill(cx, now, driver, index, &reason) {
+        return;
+    }
+    let step = cx.journal.run(&driver.run).plan.steps[index].name.clone();
+    driver.steps[index].state = ActivityState::Idle;
+    let entry =
+        Entry::StepParked { run: driver.run.clone(), step: step.clone(), reason: reason.clone(), guard: None, recheck };
+    if cx.commit(now, entry) {
+        let id = driver.run.clone();
+        let run = cx.journal.run(&id);
+        let abort = if run.past_no_return() || driver.observed_past_no_return(run) { "" } else { ", or abort" };
+        let resume_hint = if recheck.is_some() { "; it goes on by itself if that passes" } else { "" };
+        let subject = format!(
+            "run {id} is parked at step {step}: {reason} (failoverd step retry {step} --run {id}, or step \
+                 skip{abort}){resume_hint}"
+        );
+        // An API that serves reads but throttles changes would otherwise page at every timeout.
+        let is_repeat = recheck.is_some() && driver.steps[index].has_resumed;
+        let importance = if is_repeat { Importance::Info } else { Importance::Page };
+        cx.notify_run(now, NoticeKind::RunParked, importance, &id, subject);
+    }
+}
+
+/// Fails a step that timed out on transient errors. If it stops, `phase` is repeated until it succeeds.
+pub(crate) fn time_out(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    driver: &mut Driver,
+    index: usize,
+    phase: Phase,
+    reason: String,
+) {
+    let recheck = Some(phase).filter(|phase| cx.journal.run(&driver.run).may_resume(index, *phase));
+    fail_or_stop(cx, now, driver, index, reason, recheck);
+}
+
+/// Fails the drill, instead of waiting for an operator, because a rehearsed step cannot be done. Returns `false` if
+/// the step is not a rehearsed step of a drill.
+pub(crate) fn fail_drill(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, reason: &str) -> bool {
+    let run = cx.journal.run(&driver.run);
+    if !run.is_drill() || run.judged.is_some() {
+        return false;
+    }
+    driver.steps[index].state = ActivityState::Idle;
+    let reason = run.failure_actor(index, reason);
+    record_drill_verdict(&mut cx.decide_context(), now, &driver.run, DrillVerdict::Failed { reason })
+}
+
+/// The actor recorded when a stopped step resumes automatically.
+const DAEMON_ACTOR: &str = "failoverd";
+
+/// Resumes a stopped step automatically. Returns false if that could not be recorded.
+pub(crate) fn resume_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, reason: &str) -> bool {
+    let run = driver.run.clone();
+    let step = cx.journal.run(&run).plan.steps[index].name.clone();
+    let subject = format!("run {run} goes on at step {step}: {reason}");
+    if !cx.commit(now, Entry::StepUnparked { run: run.clone(), step, by: DAEMON_ACTOR.to_owned(), accepted: false }) {
+        return false;
+    }
+    driver.steps[index] = Activity::idle();
+    cx.notify_run(now, NoticeKind::RunStarted, Importance::Info, &run, subject);
+    true
+}

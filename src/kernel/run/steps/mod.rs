@@ -1,0 +1,7 @@
+//! The phases of one step: begin, call, handle the outcome, retry, end.
+
+pub(crate) mod begin;
+pub(crate) mod call;
+pub(crate) mod end;
+pub(crate) mod outcome;
+pub(crate) mod retry;

@@ -1,0 +1,294 @@
+//! Handles the outcomes of calls.
+
+use std::time::Duration;
+
+use crate::event::Effect;
+use crate::journal::queries::is_suspended;
+use crate::journal::state::ledger::Ledger;
+use crate::journal::state::run::StepState;
+use crate::model::{Applied, CallId, CallOutcome, Entry, Now, Observed, Phase, Repeat, StepEnd, Verified};
+use crate::notify::context::Emitter;
+use crate::run::context::RunContext;
+use crate::run::state::activity::{ActivityState, CALL_GRACE, ObservedChange};
+use crate::run::state::driver::Driver;
+use crate::run::steps::call::dispatch_call;
+use crate::run::steps::end::{done, end_step, fail_step, resume_step, stop_step, time_out};
+use crate::run::steps::retry::backoff;
+
+/// Treats a call for which the executor never responded as having an unknown outcome.
+pub(crate) fn on_call_lost(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, call: CallId) {
+    let ActivityState::Calling { phase, .. } = driver.steps[index].state else { return };
+    // An apply is left to finish, because cancelling it would make its outcome even less certain.
+    if phase != Phase::Apply {
+        cx.effects.push(Effect::Cancel(call));
+    }
+    let reason = "the call did not come back".to_owned();
+    let outcome = match phase {
+        Phase::Observe => CallOutcome::Observed(Observed::Unknown { reason }),
+        Phase::Apply | Phase::Compensate => CallOutcome::Applied(Applied::Unknown { reason }),
+        Phase::Verify => CallOutcome::Verified(Verified::NotYet { evidence: reason }),
+    };
+    on_step_outcome(cx, now, driver, index, outcome);
+}
+
+pub(crate) fn on_step_outcome(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    driver: &mut Driver,
+    index: usize,
+    outcome: CallOutcome,
+) {
+    let ActivityState::Calling { phase, .. } = driver.steps[index].state else { return };
+    if let CallOutcome::Progress { evidence } = outcome {
+        driver.steps[index].last_error = Some(evidence);
+        return;
+    }
+    driver.steps[index].state = ActivityState::Idle;
+    if matches!(cx.journal.run(&driver.run).steps[index].state, StepState::Parked { .. }) {
+        return on_recheck_outcome(cx, now, driver, index, outcome);
+    }
+    match (phase, outcome) {
+        (Phase::Observe, CallOutcome::Observed(observed)) => on_observed(cx, now, driver, index, observed),
+        (Phase::Apply, CallOutcome::Applied(applied)) => on_applied(cx, now, driver, index, applied),
+        (Phase::Apply, CallOutcome::NotPermitted { reason }) => {
+            // No call was made. An operator must investigate why calls are no longer permitted.
+            let applied = Applied::Refused { reason: format!("not permitted: {reason}"), again: false };
+            on_applied(cx, now, driver, index, applied);
+        }
+        (Phase::Verify, CallOutcome::Verified(verified)) => on_verified(cx, now, driver, index, verified),
+        (Phase::Apply, _) => {
+            let reason = "the executor answered another question".to_owned();
+            on_applied(cx, now, driver, index, Applied::Unknown { reason });
+        }
+        (Phase::Observe | Phase::Verify | Phase::Compensate, _) => driver.observe_again(now, index),
+    }
+}
+
+fn on_observed(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, observed: Observed) {
+    let run = cx.journal.run(&driver.run);
+    if run.is_stopped(index) {
+        return;
+    }
+    let (attempts, is_suspended) =
+        (run.steps[index].attempts, is_suspended(cx.journal.ledger(), cx.status, &driver.run));
+    match observed {
+        // A change that is observed as done must still be verified: a promoted database may not accept writes (S6).
+        Observed::Done { .. } | Observed::InProgress { .. } => {
+            (driver.steps[index].observed, driver.steps[index].last_error) = (ObservedChange::Standing, None);
+            dispatch_call(cx, now, driver, index, Phase::Verify);
+        }
+        Observed::Impossible { reason } => {
+            fail_step(cx, now, driver, index, reason);
+        }
+        Observed::NotDone { evidence, .. } if run.is_out_of_attempts(index, false) => {
+            let last = driver.steps[index].last_error.as_ref().unwrap_or(&evidence);
+            let reason = format!("not done after {attempts} attempts: {last}");
+            fail_step(cx, now, driver, index, reason);
+        }
+        Observed::NotDone { before, .. } => prepare_attempt(cx.journal.ledger(), now, driver, index, before),
+        Observed::Unobservable => on_unobservable(cx, now, driver, index),
+        Observed::Unknown { reason } => {
+            let deadline = run.response_deadline(index, &driver.steps[index]);
+            if deadline.is_some_and(|deadline| now.mono >= deadline) && !is_suspended {
+                let reason = format!("it could not be seen in time: {reason}");
+                time_out(cx, now, driver, index, Phase::Observe, reason);
+            } else {
+                driver.steps[index].last_error = Some(reason);
+                driver.steps[index].observe_again(now, deadline);
+            }
+        }
+    }
+}
+
+fn on_applied(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, outcome: Applied) {
+    let run = cx.journal.run(&driver.run);
+    let (step, attempt) = (&run.plan.steps[index], run.steps[index].attempts);
+    let entry = Entry::StepApplied { run: run.id.clone(), step: step.name.clone(), attempt, outcome: outcome.clone() };
+    let is_exhausted = run.is_out_of_attempts(index, false);
+    let stopped = run.is_stopped(index);
+    if !cx.commit(now, entry) || stopped {
+        return;
+    }
+    let is_accepted = matches!(outcome, Applied::Accepted { .. });
+    driver.steps[index].last_error = (!is_accepted).then(|| reason_of(&outcome).to_owned());
+    match outcome {
+        Applied::Accepted { .. } => dispatch_call(cx, now, driver, index, Phase::Verify),
+        Applied::Refused { reason, again: true } if is_exhausted => {
+            fail_step(cx, now, driver, index, format!("refused {attempt} times: {reason}"));
+        }
+        Applied::Refused { again: true, .. } => back_off_before_retry(cx.journal.ledger(), now, driver, index),
+        Applied::Refused { reason, again: false } => {
+            fail_step(cx, now, driver, index, reason);
+        }
+        // Observe immediately, before anything else (S8): the change may have been applied.
+        Applied::Unknown { .. } => dispatch_call(cx, now, driver, index, Phase::Observe),
+    }
+}
+
+/// Decides from the journal alone, because the action cannot be observed.
+fn on_unobservable(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize) {
+    let run = cx.journal.run(&driver.run);
+    let repeat = run.plan.steps[index].work.action().map(|spec| spec.repeat);
+    match (&run.steps[index].state, repeat) {
+        (StepState::Applied(Applied::Accepted { evidence }), _) => {
+            let evidence = evidence.clone();
+            end_step(cx, now, driver, index, done(evidence, false));
+        }
+        (StepState::Applied(Applied::Unknown { reason }), Some(Repeat::Never)) => {
+            let reason = format!("it is not known whether it was done, and it must not be done twice: {reason}");
+            stop_step(cx, now, driver, index, reason);
+        }
+        (StepState::Applied(outcome), _)
+            if run.is_out_of_attempts(index, matches!(outcome, Applied::Unknown { .. })) =>
+        {
+            let reason = format!("out of attempts: {}", reason_of(outcome));
+            fail_step(cx, now, driver, index, reason);
+        }
+        _ => prepare_attempt(cx.journal.ledger(), now, driver, index, serde_json::Value::Null),
+    }
+}
+
+/// Prepares to apply a change that is not in effect. After a failed attempt, it backs off first.
+fn prepare_attempt(ledger: &Ledger, now: Now, driver: &mut Driver, index: usize, before: serde_json::Value) {
+    let has_failed = matches!(ledger.runs[&driver.run].steps[index].state, StepState::Applied(_));
+    if has_failed && driver.steps[index].backed_off_attempt < ledger.runs[&driver.run].steps[index].attempts {
+        back_off_before_retry(ledger, now, driver, index);
+    } else {
+        driver.steps[index].state = ActivityState::Ready { before };
+    }
+}
+
+fn back_off_before_retry(ledger: &Ledger, now: Now, driver: &mut Driver, index: usize) {
+    let run = &ledger.runs[&driver.run];
+    let (step, ledger, activity) = (&run.plan.steps[index], &run.steps[index], &mut driver.steps[index]);
+    activity.backed_off_attempt = ledger.attempts;
+    let wait = backoff(&step.retry, ledger.attempts, run.id.as_str(), step.name.as_str());
+    activity.back_off(now, wait, activity.deadline);
+}
+
+pub(crate) fn on_verified(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, verified: Verified) {
+    let run = cx.journal.run(&driver.run);
+    if run.is_stopped(index) {
+        return;
+    }
+    let already = run.steps[index].attempts == 0;
+    match verified {
+        Verified::Yes { evidence, outputs } => {
+            let end = StepEnd::Done { evidence, already, outputs };
+            if run.promotions().any(|promotion| promotion == index) && !run.is_drill() {
+                driver.steps[index].state = ActivityState::Promoted { end };
+            } else {
+                end_step(cx, now, driver, index, end);
+            }
+        }
+        // A verification that timed out during a pause is repeated afterwards.
+        Verified::NotYet { .. } if is_suspended(cx.journal.ledger(), cx.status, &driver.run) => {
+            driver.observe_again(now, index)
+        }
+        Verified::NotYet { evidence } => {
+            let reason = format!("not seen from outside in time: {evidence}");
+            time_out(cx, now, driver, index, Phase::Verify, reason);
+        }
+        Verified::Lost { .. } if driver.steps[index].deadline.is_none_or(|deadline| now.mono < deadline) => {
+            driver.observe_again(now, index);
+        }
+        Verified::Lost { reason } => time_out(cx, now, driver, index, Phase::Observe, reason),
+        Verified::Failed { reason } => {
+            fail_step(cx, now, driver, index, reason);
+        }
+    }
+}
+
+fn reason_of(outcome: &Applied) -> &str {
+    match outcome {
+        Applied::Accepted { evidence } => evidence,
+        Applied::Refused { reason, .. } | Applied::Unknown { reason } => reason,
+    }
+}
+
+/// Interval between checks of a stopped step's target, and the time limit of each.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A run older than this resumes only on an operator's command.
+const MAX_AUTO_RESUME_AGE: Duration = Duration::from_secs(12 * 3600);
+
+/// Checks the target of a stopped step, without changing it.
+pub(crate) fn recheck_target(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize) {
+    let run = cx.journal.run(&driver.run);
+    let is_due =
+        !is_suspended(cx.journal.ledger(), cx.status, &run.id) && now.wall.since(run.started) < MAX_AUTO_RESUME_AGE;
+    let activity = &mut driver.steps[index];
+    match (run.recheck_phase(index).filter(|_| is_due), &activity.state) {
+        (None, _) => activity.state = ActivityState::Idle,
+        (Some(_), ActivityState::Calling { until, .. }) if now.mono < *until + CALL_GRACE => {}
+        (Some(_), ActivityState::Backoff { until }) if now.mono < *until => {}
+        (Some(phase), ActivityState::Backoff { .. }) => {
+            activity.deadline = Some(now.mono + RECHECK_INTERVAL + run.plan.steps[index].estimate.get());
+            dispatch_call(cx, now, driver, index, phase);
+        }
+        (Some(_), _) => activity.state = ActivityState::Backoff { until: now.mono + RECHECK_INTERVAL },
+    }
+}
+
+/// Handles the outcome of a recheck. The guards are evaluated again before the step changes anything.
+pub(crate) fn on_recheck_outcome(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    driver: &mut Driver,
+    index: usize,
+    outcome: CallOutcome,
+) {
+    let is_responding = match &outcome {
+        CallOutcome::Observed(observed) => !matches!(observed, Observed::Unknown { .. }),
+        CallOutcome::Verified(verified) => !matches!(verified, Verified::NotYet { .. } | Verified::Failed { .. }),
+        _ => false,
+    };
+    if !is_responding
+        || is_suspended(cx.journal.ledger(), cx.status, &driver.run)
+        || cx.journal.run(&driver.run).is_stopped(index)
+    {
+        return;
+    }
+    let started = driver.steps[index].started;
+    if !resume_step(cx, now, driver, index, "its target answers again") {
+        return;
+    }
+    (driver.steps[index].started, driver.steps[index].has_resumed) = (started, true);
+    if let CallOutcome::Verified(verified @ Verified::Yes { .. }) = outcome {
+        on_verified(cx, now, driver, index, verified);
+    }
+}
+
+/// Drains the in-flight calls of the selected steps, and returns true while any remains. An apply is awaited,
+/// because its effect must be known before it is undone. Observations are cancelled, and so are calls that do the
+/// work themselves, which may take hours.
+pub(crate) fn drain_calls(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    driver: &mut Driver,
+    is_selected: impl Fn(usize) -> bool,
+) -> bool {
+    let mut waiting = false;
+    for index in (0..driver.steps.len()).filter(|index| is_selected(*index)) {
+        driver.steps[index].gate = None;
+        match driver.steps[index].state {
+            ActivityState::Calling { call, phase: Phase::Apply, until } => {
+                let run = cx.journal.run(&driver.run);
+                if run.plan.steps[index].work.action().is_some_and(|spec| spec.works) {
+                    cx.effects.push(Effect::Cancel(call));
+                    on_call_lost(cx, now, driver, index, call);
+                } else if now.mono < until + CALL_GRACE {
+                    waiting = true;
+                } else {
+                    on_call_lost(cx, now, driver, index, call);
+                }
+            }
+            ActivityState::Calling { call, .. } => {
+                cx.effects.push(Effect::Cancel(call));
+                driver.steps[index].state = ActivityState::Idle;
+            }
+            _ => driver.steps[index].state = ActivityState::Idle,
+        }
+    }
+    waiting
+}
