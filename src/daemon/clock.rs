@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use kernel::Event;
 use kernel::model::{MonoTime, Now, WallTime};
 
 /// Initial value of the engine's monotonic clock, so that it can represent times before startup, such as the start of
@@ -40,13 +41,16 @@ impl Clock {
         self.start + at.since(MonoTime::ZERO + START_OFFSET)
     }
 
-    /// Returns the size of the wall clock's jump since the last call, if it jumped.
-    pub(crate) fn detect_jump(&mut self) -> Option<Duration> {
+    /// Returns the event for the engine if the wall clock has jumped since the last call.
+    pub(crate) fn detect_jump(&mut self) -> Option<Event> {
         let offset = self.wall_offset();
-        let jump =
+        let by =
             Duration::from_millis(u64::try_from((offset - self.wall_offset_ms).unsigned_abs()).unwrap_or(u64::MAX));
         self.wall_offset_ms = offset;
-        (jump > JUMP_THRESHOLD).then_some(jump)
+        (by > JUMP_THRESHOLD).then(|| {
+            tracing::warn!(?by, "the wall clock jumped");
+            Event::Stalled { by }
+        })
     }
 
     fn wall_offset(&self) -> i128 {
@@ -55,7 +59,20 @@ impl Clock {
     }
 }
 
-fn wall_now() -> WallTime {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    WallTime(i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX))
+/// Reads the wall clock at its full resolution.
+pub(crate) fn since_epoch() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// Reads the wall clock.
+pub(crate) fn wall_now() -> WallTime {
+    WallTime(i64::try_from(since_epoch().as_millis()).unwrap_or(i64::MAX))
+}
+
+/// Sleeps until `deadline`, or forever if there is none.
+pub(crate) async fn sleep_until(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => tokio::time::sleep_until(deadline.into()).await,
+        None => std::future::pending().await,
+    }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::clock::wall_now;
 use super::tasks::readiness::ReadinessMonitor;
 use crate::store::read_range;
 use kernel::event::permissions::rule_for;
@@ -19,6 +20,9 @@ use kernel::report::scorecard::Scorecard;
 use kernel::report::view::{IncidentView, NoticeView, Page, ReadinessRequested, ReadinessView, RunView, StatusView};
 use kernel::{Answer, Command, Refusal};
 use providers::sdk::traits::JournalError;
+
+/// The channel for a command's result.
+pub(crate) type ReplySender = oneshot::Sender<Result<Answer, Refusal>>;
 
 /// A request to the event loop.
 pub(crate) enum Request {
@@ -36,7 +40,7 @@ pub(crate) enum Request {
         by: String,
         role: Role,
         command: Command,
-        reply: oneshot::Sender<Result<Answer, Refusal>>,
+        reply: ReplySender,
     },
     /// Records a request that was denied for lack of permission.
     Refused {
@@ -167,7 +171,7 @@ impl crate::api::Handle for DaemonHandle {
     }
 
     fn tokens(&self) -> Vec<Token> {
-        let now = super::clock::Clock::new().now().wall;
+        let now = wall_now();
         self.tokens.borrow().iter().filter(|token| now < token.expires).cloned().collect()
     }
 

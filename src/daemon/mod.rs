@@ -1,19 +1,23 @@
 //! The runtime around the engine: real time and real effects.
 //!
-//! Contains the wiring, the event loop that turns events into effects, the step executor, notice delivery, signals,
-//! logging and the systemd integration. Decisions are made in `core`, and the protocols of targets are in `probes`,
-//! `actions` and `notify`. May import every other module.
+//! `start` wires the parts together. `event_loop` waits for the next event and passes it to the part that handles it:
+//! `commands`, `cluster`, `voting` or `reload`. They reach the engine through `driver`, which executes its effects.
+//! Decisions are made in the kernel crate, and the protocols of targets are in the providers crate. May import every
+//! other module.
 
 mod clock;
 mod cluster;
-mod config_changes;
-mod console;
+mod commands;
 mod delivery;
+mod driver;
+mod error;
 mod event_loop;
 mod executor;
 mod handle;
-mod health_switches;
+mod pacing;
+mod probes;
 mod reload;
+mod servers;
 mod signals;
 mod start;
 pub mod systemd;
@@ -22,8 +26,9 @@ pub mod telemetry;
 mod voting;
 mod witness;
 
-pub use cluster::membership::etcd_settings;
-pub use start::{RunOptions, StartError, run};
+pub use cluster::join::etcd_settings;
+pub use error::StartError;
+pub use start::{RunOptions, run};
 pub use witness::run as run_witness;
 
 #[doc(hidden)]

@@ -1,6 +1,10 @@
 //! Signal handling: HUP reloads, USR1 starts a manual failover, USR2 pauses or resumes, TERM and INT shut down.
 
+use std::path::Path;
+
 use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use super::reload::config_changes;
 
 /// The action that a signal requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,10 +49,10 @@ impl Signals {
         }
     }
 
-    /// Starts or stops watching the configuration file.
-    pub(crate) fn watch_config(&mut self, file: &std::path::Path, enabled: bool) {
-        if enabled != self.config_changes.is_some() {
-            self.config_changes = enabled.then(|| super::config_changes::watch(file.to_owned()));
+    /// Starts watching the configuration file, or stops if it is `None`.
+    pub(crate) fn watch_config(&mut self, file: Option<&Path>) {
+        if file.is_some() != self.config_changes.is_some() {
+            self.config_changes = file.map(|file| config_changes::watch(file.to_owned()));
         }
     }
 }

@@ -1,6 +1,8 @@
 //! Running as a member of a cluster: leadership, command forwarding, standalone mode and configuration drift.
 
-pub(super) mod config_drift;
-pub(super) mod eligibility;
-pub(super) mod membership;
-pub(super) mod standalone;
+mod clock_warnings;
+mod config_drift;
+pub(super) mod join;
+pub(super) mod member;
+pub(super) mod roster;
+mod standalone;

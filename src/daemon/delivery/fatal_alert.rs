@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::notices::Route;
-use kernel::model::{Importance, Notice, NoticeKind, RunId, WallTime};
+use crate::daemon::clock::wall_now;
+use kernel::model::{Importance, Notice, NoticeKind, RunId};
 
 /// Interval after which the same alert is sent again.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(15 * 60);
@@ -28,27 +29,10 @@ impl FatalAlert {
     }
 
     /// Builds a page that states what the daemon stopped doing, and why.
-    pub(crate) fn notice(
-        daemon: &str,
-        action: &str,
-        reason: &dyn std::fmt::Display,
-        at: WallTime,
-        run: Option<RunId>,
-    ) -> Notice {
-        Notice {
-            kind: NoticeKind::Daemon,
-            importance: Importance::Page,
-            at,
-            scenario: None,
-            severity: None,
-            incident: None,
-            run,
-            subject: format!("{daemon} {action}: {reason}"),
-            body: "Nothing is watched and nothing is carried out until it is started again.".into(),
-            approval: None,
-            routes: None,
-            situation: None,
-        }
+    pub(crate) fn notice(daemon: &str, action: &str, reason: &dyn std::fmt::Display, run: Option<RunId>) -> Notice {
+        let subject = format!("{daemon} {action}: {reason}");
+        let body = "Nothing is watched and nothing is carried out until it is started again.".into();
+        Notice { run, body, ..Notice::for_daemon(wall_now(), NoticeKind::Daemon, Importance::Page, subject) }
     }
 
     /// Sends the alert once to all receivers concurrently. A failure is only logged, because the process is about to

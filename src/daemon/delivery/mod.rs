@@ -5,4 +5,5 @@ pub(super) mod digest;
 pub(super) mod fatal_alert;
 pub(super) mod notices;
 pub(super) mod open_alerts;
+pub(super) mod receivers;
 pub(super) mod report_upload;

@@ -8,14 +8,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
-use jiff::Timestamp;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::digest;
 use super::digest::DeliveryBatch;
+use crate::daemon::clock::wall_now;
 use crate::metrics::Metrics;
-use kernel::model::{Audience, Importance, IncidentId, Notice, NoticeKind, WallTime};
+use kernel::model::{Audience, Importance, IncidentId, Notice, NoticeKind};
 use kernel::report::view::{NoticeState, NoticeView};
 use providers::notify::NotifyFrom;
 use providers::sdk::traits::{
@@ -221,7 +221,7 @@ impl DeliveryWorker {
             if pending.is_empty() {
                 return MAX_BACKOFF;
             }
-            if let Some(delay) = digest::remaining_group_wait(&pending, WallTime(Timestamp::now().as_millisecond())) {
+            if let Some(delay) = digest::remaining_group_wait(&pending, wall_now()) {
                 tokio::time::sleep(delay).await;
                 continue;
             }

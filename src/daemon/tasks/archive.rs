@@ -9,11 +9,13 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::raw::JournalTable;
+use crate::daemon::clock::wall_now;
 use crate::store::{Archiver, SealedArchive, archive_path};
-use kernel::model::{HumanDuration, WallTime};
+use kernel::model::HumanDuration;
 use providers::aws::s3::client as s3;
 use providers::notify::receivers::s3::NotifyS3;
 use providers::sdk::clients::Clients;
+use providers::sdk::traits::JournalError;
 
 /// Interval between archive runs.
 const INTERVAL: Duration = Duration::from_secs(86_400);
@@ -21,6 +23,14 @@ const INTERVAL: Duration = Duration::from_secs(86_400);
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(300);
 /// The lowest priority.
 const NICE: i32 = 19;
+
+#[derive(Debug, thiserror::Error)]
+enum ArchiveError {
+    #[error(transparent)]
+    Journal(#[from] JournalError),
+    #[error("{0}")]
+    Upload(String),
+}
 
 struct ArchiveTask {
     archiver: Archiver,
@@ -76,32 +86,31 @@ impl ArchiveTask {
         }
     }
 
-    fn run_once(&self) -> Result<Option<u64>, String> {
-        let to_message = |error: providers::sdk::traits::JournalError| error.to_string();
-        self.archiver.delete_archived_rows().map_err(to_message)?;
-        let now = jiff::Timestamp::now().as_millisecond();
-        let cutoff = WallTime(now).minus(self.min_age.get());
-        let Some(mut sealed) = self.archiver.seal(cutoff, &self.dir).map_err(to_message)? else { return Ok(None) };
+    fn run_once(&self) -> Result<Option<u64>, ArchiveError> {
+        self.archiver.delete_archived_rows()?;
+        let cutoff = wall_now().minus(self.min_age.get());
+        let Some(mut sealed) = self.archiver.seal(cutoff, &self.dir)? else { return Ok(None) };
         let files: Vec<PathBuf> = sealed.files().map(PathBuf::from).collect();
         if let Some(bucket) = &self.bucket {
             self.runtime.block_on(self.upload(bucket, &files))?;
             sealed = relocate_to_bucket(sealed, bucket);
         }
-        self.archiver.register(&sealed).map_err(to_message)?;
+        self.archiver.register(&sealed)?;
         if self.bucket.is_some() {
             // The files are in the bucket and can be copied back from there.
             files.iter().for_each(|file| drop(std::fs::remove_file(file)));
         }
-        self.archiver.delete_archived_rows().map_err(to_message)?;
+        self.archiver.delete_archived_rows()?;
         Ok(Some(sealed.last_seq()))
     }
 
-    async fn upload(&self, bucket: &NotifyS3, files: &[PathBuf]) -> Result<(), String> {
+    async fn upload(&self, bucket: &NotifyS3, files: &[PathBuf]) -> Result<(), ArchiveError> {
         for file in files {
             let name = file.file_name().unwrap_or_default().to_string_lossy();
             let key = format!("{}{name}", bucket.prefix.as_deref().unwrap_or_default());
             let destination = (bucket.region.as_str(), bucket.bucket.as_str());
-            s3::put_file(&self.clients, destination, &key, file, Instant::now() + UPLOAD_TIMEOUT).await?;
+            let upload = s3::put_file(&self.clients, destination, &key, file, Instant::now() + UPLOAD_TIMEOUT);
+            upload.await.map_err(|error| ArchiveError::Upload(error.to_string()))?;
         }
         Ok(())
     }

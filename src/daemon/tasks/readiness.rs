@@ -311,18 +311,5 @@ fn build_notice(transition: ReadinessChange, plan: &PlanReadiness, not_ready_imp
         ReadinessChange::ReadyAgain => (format!("plan {name} is ready again"), String::new()),
     };
     let importance = if transition == ReadinessChange::NotReady { not_ready_importance } else { Importance::Info };
-    Notice {
-        kind: NoticeKind::Readiness,
-        importance,
-        at: plan.at,
-        scenario: None,
-        severity: None,
-        incident: None,
-        run: None,
-        subject,
-        body,
-        approval: None,
-        routes: None,
-        situation: None,
-    }
+    Notice { body, ..Notice::for_daemon(plan.at, NoticeKind::Readiness, importance, subject) }
 }

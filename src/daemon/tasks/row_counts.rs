@@ -2,6 +2,7 @@
 //! predate the damage.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
@@ -9,11 +10,22 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::raw::CountsTable;
 use providers::postgres::backup::row_counts::{CountSnapshot, append_snapshot, count_rows, newest_snapshot};
+use providers::sdk::failure::Failure;
 
 /// Timeout of one count, which reads whole tables.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(600);
 /// Delay before retrying a failed count, unless the next regular count comes sooner.
 const RETRY_DELAY: Duration = Duration::from_secs(300);
+
+#[derive(Debug, thiserror::Error)]
+enum CountError {
+    #[error("{}", .0.reason)]
+    Query(Failure),
+    #[error(transparent)]
+    Task(#[from] tokio::task::JoinError),
+    #[error("cannot write {}: {source}", path.display())]
+    Write { path: PathBuf, source: std::io::Error },
+}
 
 /// The running count tasks.
 pub(crate) struct RowCounter {
@@ -77,12 +89,11 @@ async fn count_loop(name: &str, table: &CountsTable) {
     }
 }
 
-async fn count_and_store(table: &CountsTable) -> Result<(), String> {
+async fn count_and_store(table: &CountsTable) -> Result<(), CountError> {
     let deadline = Instant::now() + COUNT_TIMEOUT;
     let counts = count_rows(&table.url, table.ca_file.as_deref(), table.tables.iter(), deadline).await;
-    let snapshot = CountSnapshot { at: Some(Timestamp::now()), counts: counts.map_err(|failure| failure.reason)? };
+    let snapshot = CountSnapshot { at: Some(Timestamp::now()), counts: counts.map_err(CountError::Query)? };
     let (path, retention) = (table.file.clone(), table.keep.get());
-    let stored = tokio::task::spawn_blocking(move || append_snapshot(&path, snapshot, retention)).await;
-    let stored = stored.map_err(|error| error.to_string())?;
-    stored.map_err(|error| format!("cannot write {}: {error}", table.file.display()))
+    let stored = tokio::task::spawn_blocking(move || append_snapshot(&path, snapshot, retention)).await?;
+    stored.map_err(|source| CountError::Write { path: table.file.clone(), source })
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::EnvFilter;
@@ -25,7 +25,8 @@ use tracing_subscriber::{Layer, fmt as layer};
 
 use super::log_throttle::{LogThrottle, THROTTLE_WINDOW};
 use crate::config::raw::{Log, LogFormat};
-use kernel::model::{WallTime, text};
+use crate::daemon::clock::wall_now;
+use kernel::model::text;
 use providers::sdk::sanitize::secrets;
 
 /// Environment variables that override the configured filter, in order of precedence.
@@ -227,10 +228,10 @@ impl Style {
     /// Formats a warning from the logger itself.
     fn warning_line(self, message: &str) -> String {
         match self {
-            Self::Human { .. } => format!("{} WARN {message}\n", now()),
+            Self::Human { .. } => format!("{} WARN {message}\n", wall_now()),
             Self::Json => {
                 let message = serde_json::Value::from(message);
-                format!(r#"{{"timestamp":"{}","level":"WARN","message":{message}}}{}"#, now(), '\n')
+                format!(r#"{{"timestamp":"{}","level":"WARN","message":{message}}}{}"#, wall_now(), '\n')
             }
             Self::Journald => format!("<4>{message}\n"),
         }
@@ -250,17 +251,12 @@ fn may_colour(no_color: Option<&OsStr>, term: Option<&OsStr>) -> bool {
     no_color.is_none_or(OsStr::is_empty) && term.is_none_or(|term| term.as_bytes() != b"dumb")
 }
 
-fn now() -> WallTime {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    WallTime(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
-}
-
 /// Formats timestamps as everywhere else in failoverd: UTC, with milliseconds.
 struct UtcTimer;
 
 impl FormatTime for UtcTimer {
     fn format_time(&self, writer: &mut Writer<'_>) -> fmt::Result {
-        write!(writer, "{}", now())
+        write!(writer, "{}", wall_now())
     }
 }
 
@@ -397,6 +393,7 @@ mod tests {
     use std::sync::Mutex;
 
     use super::*;
+    use kernel::model::WallTime;
 
     #[derive(Clone, Default)]
     struct CapturedOutput(Arc<Mutex<Vec<u8>>>);
@@ -458,7 +455,7 @@ mod tests {
         assert_eq!((&lines[0]["step"], &lines[0]["took_ms"]), (&"promote".into(), &12.into()));
         assert_eq!(lines[0]["spans"][0]["run"], "RUN-1");
         let time: WallTime = serde_json::from_value(lines[0]["timestamp"].clone()).unwrap();
-        assert!(now().since(time) < Duration::from_secs(60));
+        assert!(wall_now().since(time) < Duration::from_secs(60));
         assert_eq!(lines[1]["message"], "first line\nSTOPPING=1");
     }
 

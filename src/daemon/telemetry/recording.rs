@@ -2,10 +2,11 @@
 //! never waits. Data that the thread cannot take in time is dropped, counted and reported by the replay.
 
 use std::path::PathBuf;
-use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
-use crate::config::raw as shape;
+use super::writer_thread::WriterThread;
+use crate::config::raw::Recording;
 use crate::metrics::Metrics;
 use crate::store::{InputsError, InputsWriter};
 use kernel::engine::recording::codec::Writer;
@@ -18,8 +19,6 @@ const MAX_SEGMENT_DURATION: Duration = Duration::from_secs(300);
 const BLOCK_BYTES: usize = 64 << 10;
 /// Maximum number of blocks queued for the writer.
 const MAX_QUEUED_BLOCKS: usize = 64;
-/// Time that shutdown waits for the last block.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 enum Job {
     StartSegment(Box<Checkpoint>),
@@ -28,9 +27,7 @@ enum Job {
 
 /// The input encoder and the channel to its writer thread.
 pub(crate) struct InputRecorder {
-    /// `None` if recording is disabled or has stopped.
-    jobs: Option<SyncSender<Job>>,
-    done: Receiver<()>,
+    writer: WriterThread<Job>,
     encoder: Option<Writer>,
     segment_started: Instant,
     /// Number of inputs since the last block was sent.
@@ -47,29 +44,18 @@ pub(crate) struct InputRecorder {
 
 impl InputRecorder {
     /// Starts recording to `dir`, unless the configuration disables it.
-    pub(crate) fn start(settings: &shape::Recording, dir: PathBuf, metrics: &Metrics) -> Self {
-        let (jobs, receiver) = sync_channel::<Job>(MAX_QUEUED_BLOCKS);
-        let (done_tx, done) = sync_channel(1);
+    pub(crate) fn start(settings: &Recording, dir: PathBuf, metrics: &Metrics) -> Self {
         let (retention, max_bytes) = (settings.keep.get(), u64::from(settings.max_size_mib) << 20);
-        let mut jobs = Some(jobs).filter(|_| !retention.is_zero());
-        if jobs.is_some() {
+        let writer = if retention.is_zero() {
+            WriterThread::disabled()
+        } else {
             let metrics = metrics.clone();
-            let work = move || {
-                if let Err(error) = write_loop(&dir, retention, max_bytes, &receiver, &metrics) {
-                    metrics.set_recording(false);
-                    tracing::warn!("{error}; what the brain is told is not recorded until the next start");
-                }
-                let _disconnected = done_tx.send(());
-            };
-            if let Err(error) = std::thread::Builder::new().name("recording".into()).spawn(work) {
-                tracing::warn!(%error, "what the brain is told is not recorded: no thread for it");
-                jobs = None;
-            }
-        }
-        let metrics = metrics.clone();
+            WriterThread::spawn("recording", "what the brain is told", MAX_QUEUED_BLOCKS, move |jobs| {
+                write_loop(&dir, retention, max_bytes, jobs, &metrics).inspect_err(|_| metrics.set_recording(false))
+            })
+        };
         Self {
-            jobs,
-            done,
+            writer,
             encoder: None,
             segment_started: Instant::now(),
             buffered_inputs: 0,
@@ -77,20 +63,20 @@ impl InputRecorder {
             is_marked: false,
             needs_flush: false,
             is_reloaded: false,
-            metrics,
+            metrics: metrics.clone(),
         }
     }
 
     /// Starts the first segment. Call before the engine starts.
     pub(crate) fn begin(&mut self, now: Now, engine: &Engine) {
-        if self.jobs.is_some() {
+        if self.writer.is_running() {
             self.start_segment(engine.initial_checkpoint(now, env!("CARGO_PKG_VERSION")));
         }
     }
 
     /// Records an input. Call before the engine handles it.
     pub(crate) fn record_input(&mut self, now: Now, event: &Event, engine: &Engine) {
-        if self.jobs.is_none() {
+        if !self.writer.is_running() {
             return;
         }
         match &mut self.encoder {
@@ -106,7 +92,7 @@ impl InputRecorder {
     /// Records an input that the engine queues for the next evaluation. Call before queueing it.
     pub(crate) fn record_queued(&mut self, now: Now, event: &Event, engine: &Engine) {
         match &mut self.encoder {
-            _ if self.jobs.is_none() => {}
+            _ if !self.writer.is_running() => {}
             Some(encoder) => {
                 self.buffered_inputs += 1;
                 encoder.ingested_input(now, event, |probe| engine.probe_index(probe));
@@ -128,7 +114,7 @@ impl InputRecorder {
         if self.needs_flush || self.encoder.as_ref().is_some_and(|encoder| encoder.buffered_len() >= BLOCK_BYTES) {
             self.flush(engine);
         }
-        if std::mem::take(&mut self.is_reloaded) && self.jobs.is_some() {
+        if std::mem::take(&mut self.is_reloaded) && self.writer.is_running() {
             // A reload changes the probe indexes, so start a new segment.
             self.start_segment(engine.checkpoint(now, env!("CARGO_PKG_VERSION")));
         }
@@ -136,7 +122,7 @@ impl InputRecorder {
 
     /// Starts a new segment after the engine was reset and its last decision discarded.
     pub(crate) fn restart_segment(&mut self, now: Now, engine: &Engine) {
-        if self.jobs.is_some() {
+        if self.writer.is_running() {
             self.needs_flush = false;
             self.buffered_inputs = 0;
             self.start_segment(engine.checkpoint(now, env!("CARGO_PKG_VERSION")));
@@ -145,7 +131,7 @@ impl InputRecorder {
 
     /// Flushes and rotates segments. Called periodically, between two inputs.
     pub(crate) fn tick(&mut self, now: Now, engine: &Engine) {
-        if self.jobs.is_none() {
+        if !self.writer.is_running() {
             return;
         }
         self.flush(engine);
@@ -159,9 +145,7 @@ impl InputRecorder {
         if effects_executed {
             self.flush(engine);
         }
-        if self.jobs.take().is_some() {
-            let _in_time = self.done.recv_timeout(SHUTDOWN_TIMEOUT);
-        }
+        self.writer.finish();
     }
 
     fn start_segment(&mut self, mut checkpoint: Checkpoint) {
@@ -197,14 +181,11 @@ impl InputRecorder {
     }
 
     fn send(&mut self, job: Job) -> bool {
-        match self.jobs.as_ref().map(|jobs| jobs.try_send(job)) {
-            Some(Ok(())) => true,
-            Some(Err(TrySendError::Full(_))) => false,
-            Some(Err(TrySendError::Disconnected(_))) | None => {
-                (self.jobs, self.encoder) = (None, None);
-                false
-            }
+        let is_sent = self.writer.try_send(job).is_ok();
+        if !self.writer.is_running() {
+            self.encoder = None;
         }
+        is_sent
     }
 }
 
@@ -222,9 +203,9 @@ fn write_loop(
             Job::StartSegment(checkpoint) => {
                 writer.start_segment(&serde_json::to_vec(&checkpoint).unwrap_or_default())?
             }
-            Job::Block { bytes, has_incident: keep } => {
+            Job::Block { bytes, has_incident } => {
                 writer.write(&bytes)?;
-                if keep {
+                if has_incident {
                     writer.mark_incident()?;
                 }
             }

@@ -2,8 +2,8 @@
 //! the logs of two vantages shows which detected a change first and how long the quorum took.
 
 use std::collections::HashMap;
-use std::time::{SystemTime, UNIX_EPOCH};
 
+use crate::daemon::clock::since_epoch;
 use kernel::model::{Now, ProbeName};
 use kernel::{Engine, Event, ProbeStatus};
 
@@ -50,8 +50,7 @@ impl VoteLog {
     fn log_if_changed(&mut self, probe: &ProbeName, engine: &Engine, now: Now) {
         let Some(status) = engine.probe_status(now, probe) else { return };
         if self.last_logged.insert(probe.clone(), status) != Some(status) {
-            let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-            let unix_us = u64::try_from(since_epoch.as_micros()).unwrap_or(u64::MAX);
+            let unix_us = u64::try_from(since_epoch().as_micros()).unwrap_or(u64::MAX);
             let vote = status.vote.map_or_else(|| "none".to_owned(), |vote| vote.to_string());
             tracing::debug!(target: TARGET, %probe, vote, verdict = %status.verdict, unix_us, "sight");
         }

@@ -9,9 +9,8 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::config::load::Loaded;
+use super::error::CertificateError;
 use crate::config::raw::Vantages;
-use crate::daemon::event_loop::EventLoop;
 use providers::sdk::config::diagnostics::diagnostic::Level;
 use providers::sdk::config::trust;
 use providers::sdk::config::trust::FilePurpose;
@@ -81,8 +80,8 @@ struct FileSnapshot {
 
 impl FileSnapshot {
     fn read(files: &WatchedFiles, user: Option<u32>) -> Self {
-        let finding = files.iter().flat_map(|(path, matter)| trust::inspect(path, *matter, user));
-        let violations = finding.filter(|finding| finding.level == Level::Error);
+        let findings = files.iter().flat_map(|(path, purpose)| trust::inspect(path, *purpose, user));
+        let violations = findings.filter(|finding| finding.level == Level::Error);
         Self {
             contents: files.iter().map(|(path, _)| std::fs::read(path).ok()).collect(),
             violations: violations
@@ -94,7 +93,7 @@ impl FileSnapshot {
 
 /// A request to load the files. The reply is true if they differ from those in use, or the reason why they are
 /// unusable.
-pub(crate) type RenewalRequest = oneshot::Sender<Result<bool, String>>;
+pub(crate) type RenewalRequest = oneshot::Sender<Result<bool, CertificateError>>;
 
 /// Requests a renewal whenever the files may differ from those in use, until the receiver is dropped.
 pub(crate) async fn watch_files(
@@ -138,45 +137,13 @@ pub(crate) async fn watch_files(
 async fn request_renewal(
     snapshot: &FileSnapshot,
     request_tx: &mpsc::Sender<RenewalRequest>,
-) -> Option<Result<bool, String>> {
+) -> Option<Result<bool, CertificateError>> {
     if !snapshot.violations.is_empty() {
-        return Some(Err(snapshot.violations.join("; ")));
+        return Some(Err(CertificateError::UntrustedFiles(snapshot.violations.clone())));
     }
     let (reply_tx, result) = oneshot::channel();
     request_tx.send(reply_tx).await.ok()?;
     result.await.ok()
-}
-
-impl EventLoop {
-    /// Applies a new configuration to witness polling and to the ballot server. Returns `false` if either keeps its old
-    /// state.
-    pub(crate) fn reload_vantages(&mut self, loaded: &Loaded) -> bool {
-        let vantages = Vantages::from_file(&loaded.file);
-        let client_result = self.witnesses.reload(&vantages, &loaded.settings);
-        if let Err(error) = &client_result {
-            tracing::error!("the witnesses are asked as before: {error}");
-        }
-        let name = &loaded.settings.name;
-        let server_result =
-            self.members.as_mut().map_or(Ok(false), |members| members.reload_certificate(&vantages, name));
-        if let Err(error) = &server_result {
-            tracing::error!("the others are told our votes under the former certificate: {error}");
-        }
-        self.renewals.reconfigure(vantages);
-        client_result.is_ok() && server_result.is_ok()
-    }
-
-    /// Switches to the certificates on disk if they changed.
-    pub(crate) fn renew_certificates(&mut self, renewal: RenewalRequest) {
-        let (config, settings) = (self.renewals.config(), self.engine.settings());
-        let client_result = self.witnesses.renew(config, settings);
-        let server_result =
-            self.members.as_mut().map_or(Ok(false), |members| members.reload_certificate(config, &settings.name));
-        // The watcher may already have stopped during shutdown.
-        drop(renewal.send(
-            client_result.and_then(|client_result| server_result.map(|server_result| client_result || server_result)),
-        ));
-    }
 }
 
 #[cfg(test)]
@@ -214,7 +181,7 @@ mod tests {
             assert!(next_request(TEST_INTERVAL * 3).await.is_none(), "nothing has changed");
             write(name, "another");
             let renewal = next_request(TEST_TIMEOUT).await.unwrap_or_else(|| panic!("{name} has changed"));
-            renewal.send(Err("it is not valid yet".to_owned())).expect("heard");
+            renewal.send(Err(CertificateError::NoRandomness)).expect("heard");
             let renewal = next_request(TEST_TIMEOUT).await.unwrap_or_else(|| panic!("{name} was not used"));
             renewal.send(Ok(true)).expect("heard");
         }

@@ -9,6 +9,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use url::Url;
 
+use super::error::CertificateError;
 use crate::config::raw::Vantages;
 use crate::daemon::clock::Clock;
 use crate::metrics::Metrics;
@@ -40,13 +41,18 @@ pub(crate) struct WitnessPoller {
     /// The time at which each unresponsive witness stopped responding.
     lost_since: BTreeMap<VantageId, Instant>,
     /// Set in a cluster, where the other members are also polled for their status.
-    pub(crate) peers: Option<PeerState>,
+    peers: Option<PeerState>,
     metrics: Metrics,
 }
 
 impl WitnessPoller {
     /// Creates a poller without any witnesses.
-    pub(crate) fn new(results: mpsc::Sender<PollResult>, metrics: Metrics, stop: CancellationToken) -> Self {
+    pub(crate) fn new(
+        results: mpsc::Sender<PollResult>,
+        peers: Option<PeerState>,
+        metrics: Metrics,
+        stop: CancellationToken,
+    ) -> Self {
         let polling_stop = stop.child_token();
         Self {
             results,
@@ -55,7 +61,7 @@ impl WitnessPoller {
             validators: BTreeMap::new(),
             identity: None,
             presented: PeerCertificates::default(),
-            peers: None,
+            peers,
             lost_since: BTreeMap::new(),
             metrics,
         }
@@ -79,20 +85,19 @@ impl WitnessPoller {
     ///
     /// # Errors
     /// Returns the problem and its remedy, and leaves polling unchanged.
-    pub(crate) fn reload(&mut self, config: &Vantages, settings: &Settings) -> Result<(), String> {
+    pub(crate) fn reload(&mut self, config: &Vantages, settings: &Settings) -> Result<(), CertificateError> {
         let mut tasks = Vec::new();
         if let Some(tls) = config.vantage_tls.as_ref().filter(|_| !settings.witnesses.is_empty()) {
-            let identity = Identity::load(tls).map_err(|error| error.to_string())?;
-            identity.check_subject(&settings.name, &settings.domain).map_err(|error| error.to_string())?;
+            let identity = Identity::load(tls)?;
+            identity.check_subject(&settings.name, &settings.domain)?;
             if let Some(previous) = &self.identity {
-                identity.replaces(previous, UnixTime::now()).map_err(|error| error.to_string())?;
+                identity.replaces(previous, UnixTime::now())?;
             }
-            let client = Arc::new(poll::client(&identity).map_err(|error| error.to_string())?);
+            let client = Arc::new(poll::client(&identity)?);
             for configured in &settings.witnesses {
                 let name = configured.name.as_str();
                 let Some(table) = config.witnesses.get(name).or_else(|| config.members.get(name)) else { continue };
-                let url =
-                    Url::parse(&table.url).map_err(|_| format!("witnesses.{}.url: no address", configured.name))?;
+                let url = Url::parse(&table.url).map_err(|_| CertificateError::InvalidUrl(configured.name.clone()))?;
                 let asker = settings.name.clone();
                 let witness = poll::Witness { name: configured.name.clone(), url, asker, wait: poll_wait(settings) };
                 tasks.push((witness, configured.domain.clone(), Arc::clone(&client)));
@@ -131,10 +136,10 @@ impl WitnessPoller {
     ///
     /// # Errors
     /// See [`Self::reload`].
-    pub(crate) fn renew(&mut self, config: &Vantages, settings: &Settings) -> Result<bool, String> {
+    pub(crate) fn renew(&mut self, config: &Vantages, settings: &Settings) -> Result<bool, CertificateError> {
         let (Some(tls), Some(previous)) = (&config.vantage_tls, &self.identity) else { return Ok(false) };
-        let identity = Identity::load(tls).map_err(|error| error.to_string())?;
-        if !identity.replaces(previous, UnixTime::now()).map_err(|error| error.to_string())? {
+        let identity = Identity::load(tls)?;
+        if !identity.replaces(previous, UnixTime::now())? {
             return Ok(false);
         }
         self.reload(config, settings).map(|()| true)

@@ -41,20 +41,7 @@ impl Notifier for FakeNotifier {
 }
 
 fn notice(subject: &str) -> Notice {
-    Notice {
-        kind: NoticeKind::Daemon,
-        importance: Importance::Page,
-        at: WallTime(0),
-        scenario: None,
-        severity: None,
-        incident: None,
-        run: None,
-        subject: subject.to_owned(),
-        body: String::new(),
-        approval: None,
-        routes: None,
-        situation: None,
-    }
+    Notice::for_daemon(WallTime(0), NoticeKind::Daemon, Importance::Page, subject.to_owned())
 }
 
 fn route(name: &str, notifier: &Arc<FakeNotifier>) -> Route {

@@ -1,61 +1,36 @@
-//! Starts the console. Links are generated at delivery time, so that none is stored in the outbox.
+//! Starts the console.
 
 use std::sync::Arc;
 
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::clock::Clock;
-use super::handle::DaemonHandle;
-use super::reload::Reloader;
-use super::start::StartError;
-use super::voting::cert_renewal;
+use super::tcp;
+use crate::api::auth::peer::Gate;
 use crate::api::serve::{TcpSource, serve};
+use crate::config::load::LoadOptions;
 use crate::config::raw::{ConsoleTls, File};
 use crate::console::{Access, BOUNDS, CertifiedSource, Parts, router};
+use crate::daemon::clock::wall_now;
+use crate::daemon::error::{BuildError, StartError};
+use crate::daemon::handle::DaemonHandle;
+use crate::daemon::voting::cert_renewal;
+use crate::daemon::voting::error::CertificateError;
 use crate::metrics::Metrics;
 use crate::vantage::serve::TlsSource;
-use kernel::model::Notice;
+use providers::sdk::clients::Clients;
 use providers::sdk::config::trust::FilePurpose;
 use providers::sdk::net::tls;
-use providers::sdk::traits::{AnyNotifier, Notifier};
 
 /// Builds the console's access control, if a console is configured.
 ///
 /// # Errors
 /// Returns the reason why the key is unusable, with a remedy.
-pub(crate) fn build_access(file: &File) -> Result<Option<Arc<Access>>, String> {
+pub(crate) fn build_access(file: &File) -> Result<Option<Arc<Access>>, BuildError> {
     let Some(console) = &file.console else { return Ok(None) };
-    let access = console.key.read().map_err(|error| error.to_string()).and_then(|key| Access::new(key.trim(), console));
-    access.map(|access| Some(Arc::new(access))).map_err(|error| format!("console.key: {error}"))
-}
-
-/// A notifier that adds a console link to its notices. The link is signed if the receiver belongs to one approver.
-pub(crate) struct LinkingNotifier {
-    pub(crate) inner: Box<dyn AnyNotifier>,
-    pub(crate) access: Arc<Access>,
-    pub(crate) approver: Option<String>,
-}
-
-impl Notifier for LinkingNotifier {
-    async fn deliver(&self, notice: &Notice) -> Result<(), String> {
-        let Some(line) = self.access.link_line(notice, self.approver.as_deref()) else {
-            return self.inner.deliver(notice).await;
-        };
-        self.inner.deliver(&Notice { body: format!("{line}\n{}", notice.body), ..notice.clone() }).await
-    }
-
-    fn follows_incidents(&self) -> bool {
-        self.inner.follows_incidents()
-    }
-
-    fn keep_threads(&self, threads: Arc<dyn providers::sdk::traits::Threads>) {
-        self.inner.keep_threads(threads);
-    }
-
-    async fn warm(&self) {
-        self.inner.warm().await;
-    }
+    let key = console.key.read().map_err(|error| BuildError::ConsoleKey(error.to_string()))?;
+    let access = Access::new(key.trim(), console).map_err(|error| BuildError::ConsoleKey(error.to_string()))?;
+    Ok(Some(Arc::new(access)))
 }
 
 /// Serves the console. Returns a sender through which a reload replaces the access control.
@@ -64,34 +39,34 @@ impl Notifier for LinkingNotifier {
 /// Returns [`StartError`] if the address cannot be bound or the certificate is unusable.
 pub(crate) async fn start(
     file: &File,
-    reloader: &Reloader,
+    options: &LoadOptions,
+    gate: &Arc<Gate>,
+    clients: &Arc<Clients>,
     handle: DaemonHandle,
     metrics: &Metrics,
     stop: &CancellationToken,
 ) -> Result<Option<watch::Sender<Arc<Access>>>, StartError> {
     let Some(console) = &file.console else { return Ok(None) };
-    let Some(access) = build_access(file).map_err(StartError::Configuration)? else { return Ok(None) };
-    let ((access_tx, access), clock, user) = (watch::channel(access), Clock::new(), reloader.options.user);
+    let Some(access) = build_access(file)? else { return Ok(None) };
+    let (access_tx, access) = watch::channel(access);
     let router = router(Parts {
         handle: Arc::new(handle),
         access,
-        gate: Arc::clone(&reloader.gate),
+        gate: Arc::clone(gate),
         metrics: metrics.clone(),
-        clients: Arc::clone(&reloader.clients),
-        configuration: Some(reloader.options.clone()),
-        now: Box::new(move || clock.now().wall),
+        clients: Arc::clone(clients),
+        configuration: Some(options.clone()),
+        now: Box::new(wall_now),
     });
-    let listener = tokio::net::TcpListener::bind(&console.listen).await;
-    let listener = listener.map_err(|source| StartError::Listen {
-        address: console.listen.clone(),
-        what: "the console",
-        setting: "console.listen",
-        source,
-    })?;
+    let listener = tcp::bind(&console.listen, "the console", "console.listen").await?;
     match &console.tls {
         Some(tls) => {
-            let (config_tx, config) = watch::channel(tls_config(tls).map_err(StartError::Configuration)?);
-            tokio::spawn(stop.clone().run_until_cancelled_owned(watch_certificates(tls.clone(), user, config_tx)));
+            let (config_tx, config) = watch::channel(tls_config(tls).map_err(StartError::configuration)?);
+            tokio::spawn(stop.clone().run_until_cancelled_owned(watch_certificates(
+                tls.clone(),
+                options.user,
+                config_tx,
+            )));
             let source = TlsSource { listener: Arc::new(listener), config };
             tokio::spawn(serve(CertifiedSource(source), router, BOUNDS, stop.clone()))
         }
@@ -100,9 +75,9 @@ pub(crate) async fn start(
     Ok(Some(access_tx))
 }
 
-fn tls_config(tls: &ConsoleTls) -> Result<Arc<rustls::ServerConfig>, String> {
+fn tls_config(tls: &ConsoleTls) -> Result<Arc<rustls::ServerConfig>, CertificateError> {
     tls::server_config(&tls.certificate_file, &tls.key_file, tls.client_ca_file.as_deref())
-        .map_err(|error| format!("console.tls.{error}"))
+        .map_err(CertificateError::Console)
 }
 
 /// Reloads the console's certificate whenever its files change.

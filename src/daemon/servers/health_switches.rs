@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
-use super::start::StartError;
+use super::tcp;
 use crate::api::health_switch::{LIMITS, SwitchLookup, router};
 use crate::api::serve::{TcpSource, serve};
 use crate::config::raw::{HealthSwitches, SwitchState};
+use crate::daemon::error::StartError;
 use crate::metrics::Metrics;
 use providers::health_switch::client::Switches;
 
@@ -33,12 +34,7 @@ pub(crate) async fn start(
     let switches = Arc::new(Switches::new(config.directory().to_owned(), initial_states(config)));
     let Some(address) = config.address() else { return Ok(switches) };
     refresh(&switches, metrics).await;
-    let listener = tokio::net::TcpListener::bind(address).await.map_err(|source| StartError::Listen {
-        address: address.to_owned(),
-        what: "the health switches",
-        setting: "health_switch.listen",
-        source,
-    })?;
+    let listener = tcp::bind(address, "the health switches", "health_switch.listen").await?;
     let served = Arc::clone(&switches);
     let lookup: SwitchLookup = Arc::new(move |name| served.state(name));
     tokio::spawn(serve(TcpSource(listener), router(lookup), LIMITS, stop.clone()));

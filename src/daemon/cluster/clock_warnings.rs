@@ -1,0 +1,33 @@
+//! Reports members whose clocks are wrong.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use crate::store::etcd::PeerState;
+use kernel::model::VantageId;
+
+/// Interval at which a clock that stays wrong is reported again.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+
+/// Remembers when each member's clock was last reported.
+#[derive(Default)]
+pub(super) struct ClockWarnings {
+    sent: BTreeMap<VantageId, Instant>,
+}
+
+impl ClockWarnings {
+    /// Returns the warnings that are due, by member, and counts them as sent.
+    pub(super) fn take_due(&mut self, peers: &PeerState) -> BTreeMap<VantageId, String> {
+        let mut warnings = peers.report().clocks;
+        self.sent.retain(|_, at| at.elapsed() < REPEAT_INTERVAL);
+        warnings.retain(|name, _| !self.sent.contains_key(name));
+        self.sent.extend(warnings.keys().map(|name| (name.clone(), Instant::now())));
+        warnings
+    }
+}
+
+/// Returns true if this member pages about the clock of `name`. Only one does: the one with the wrong clock, or else
+/// the first of the two by name.
+pub(super) fn should_page(peers: &PeerState, local_name: &VantageId, name: &VantageId) -> bool {
+    name == local_name || (local_name < name && peers.query(|peers, now| peers.clock_skew(name, now).is_none()))
+}

@@ -1,0 +1,320 @@
+//! Cluster membership: handles events from the shared store, changes of leadership, and forwarding to the leader.
+
+use std::time::Instant;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tokio::sync::watch;
+
+use super::clock_warnings::ClockWarnings;
+use super::config_drift::DriftDetector;
+use super::roster::Roster;
+use super::{clock_warnings, config_drift, standalone};
+use crate::api::auth::peer::Gate;
+use crate::daemon::driver::EngineDriver;
+use crate::daemon::handle::ReplySender;
+use crate::daemon::voting::witness_poller::WitnessPoller;
+use crate::store::etcd::{Cluster, ForwardedPayload, ForwardedRequest, PeerState, Reply, StoreEvent};
+use crate::vantage::wire;
+use kernel::journal::cluster::adopt::next_term;
+use kernel::model::access::Role;
+use kernel::model::{Settings, Term, VantageId};
+use kernel::{Command, Event, Membership, Refusal, StepDownReason};
+use providers::sdk::traits::JournalError;
+
+/// This daemon as a member of a cluster.
+pub(crate) struct ClusterMember {
+    cluster: Cluster,
+    /// Shared with the status publisher.
+    roster: watch::Sender<Roster>,
+    /// The store's term at this member's last election. The journal's term is higher after a restore.
+    elected_term: Term,
+    /// A term won while a standalone change was in flight. It is assumed once that call has finished.
+    deferred_term: Option<Term>,
+    clock_warnings: ClockWarnings,
+    drift_detector: DriftDetector,
+}
+
+impl ClusterMember {
+    pub(super) fn new(cluster: Cluster) -> Self {
+        Self {
+            roster: watch::Sender::new(Roster::new(cluster.peers())),
+            cluster,
+            elected_term: Term(0),
+            deferred_term: None,
+            clock_warnings: ClockWarnings::default(),
+            drift_detector: DriftDetector::default(),
+        }
+    }
+
+    pub(crate) fn peers(&self) -> PeerState {
+        self.cluster.peers()
+    }
+
+    pub(crate) fn subscribe_to_roster(&self) -> watch::Receiver<Roster> {
+        self.roster.subscribe()
+    }
+
+    /// Publishes the hashes of a new configuration to the other members.
+    pub(crate) fn reconfigure(&self, settings: &Settings) {
+        self.cluster.set_config_hashes(config_drift::section_hashes(settings));
+    }
+
+    /// Revokes the lease, so that no member waits for it to expire.
+    pub(crate) fn shutdown(&mut self) {
+        tokio::task::block_in_place(|| self.cluster.shutdown());
+    }
+
+    /// Handles an event from the store. `gate` and `poller` are needed for commands that other members forward.
+    pub(crate) fn on_store_event(
+        &mut self,
+        driver: &mut EngineDriver,
+        event: StoreEvent,
+        gate: &Gate,
+        poller: &WitnessPoller,
+    ) -> Result<(), JournalError> {
+        match event {
+            StoreEvent::Records(records, max_age) => {
+                driver.journal().replicate(&records)?;
+                standalone::note_replicated(&self.cluster, driver, &records);
+                // In standalone mode the records stay in the replica until the member rejoins.
+                if !driver.is_standalone() {
+                    driver.feed(Event::Replicated { records, within: max_age })?;
+                }
+                driver.publish_tokens();
+                Ok(())
+            }
+            StoreEvent::Elected(term) => self.on_elected(driver, term),
+            StoreEvent::Lost { term, why: reason } if driver.is_elected() && self.elected_term == term => {
+                self.step_down(driver, &StepDownReason::Lost { why: reason })
+            }
+            StoreEvent::Lost { .. } => Ok(()),
+            StoreEvent::Leader(leader) => {
+                tracing::info!(leader = leader.as_ref().map_or("nobody", VantageId::as_str), "who leads");
+                driver.feed(Event::Follows { leader })
+            }
+            StoreEvent::Members(live_members) => {
+                let previous = self.roster.borrow().common_schema();
+                self.roster.send_modify(|roster| roster.set_live_members(live_members));
+                let format = self.roster.borrow().common_schema().filter(|format| Some(*format) != previous);
+                format.map_or(Ok(()), |format| driver.feed(Event::JournalReadable { format }))
+            }
+            StoreEvent::PutBack { first, last } => driver.page(format!(
+                "the state store had been set back to an older copy: {} put records {first} to {last} of the journal \
+                 back into it, from its own copy; look whether somebody restored etcd",
+                driver.name()
+            )),
+            StoreEvent::Reached(store_error) => self.on_store_status(driver, store_error),
+            StoreEvent::Asked(ForwardedRequest { by, errand: ForwardedPayload::Refused(what), .. }) => {
+                driver.feed(Event::Refused { by, what })
+            }
+            StoreEvent::Asked(ForwardedRequest { id, by, role, errand: ForwardedPayload::Command(command) }) => {
+                tracing::info!(%by, id, "another member hands a command on");
+                // Use this member's access lists, because the forwarding member's may be outdated.
+                let role = gate.role_of(&by).unwrap_or(Role::Viewer).min(role);
+                if let Some(reply) = self.submit_command(driver, poller, (by, role), command)? {
+                    self.cluster.send_reply(id, reply);
+                }
+                self.transfer_if_requested(driver)
+            }
+        }
+    }
+
+    fn on_store_status(&self, driver: &mut EngineDriver, error: Option<String>) -> Result<(), JournalError> {
+        match &error {
+            Some(reason) => tracing::error!("the state store: {reason}"),
+            None => tracing::info!("the state store is reached again"),
+        }
+        let mut is_new_reason = false;
+        self.roster.send_modify(|roster| is_new_reason = roster.record_store_error(error.as_ref()));
+        if let Some(reason) = error.as_ref().filter(|_| is_new_reason) {
+            driver.page(format!("{} still cannot use the state store: {reason}", driver.name()))?;
+        }
+        driver.feed(Event::StoreReached { trouble: error })
+    }
+
+    fn on_elected(&mut self, driver: &mut EngineDriver, term: Term) -> Result<(), JournalError> {
+        if self.cluster.acting_term() != Some(term) {
+            // The event is stale: the lease has expired or was given up meanwhile.
+            self.cluster.resign(term);
+            return Ok(());
+        }
+        if driver.is_standalone() && driver.mutations_in_flight() > 0 {
+            self.deferred_term = Some(term);
+            return Ok(());
+        }
+        if driver.is_follower() || driver.is_standalone() {
+            self.elected_term = term;
+            if !self.prepare_to_lead(driver)? {
+                self.cluster.resign(term);
+                return Ok(());
+            }
+        }
+        // A restored store reuses revisions, but the journal accepts each term only once.
+        let term = term.max(next_term(driver.engine().ledger()));
+        tracing::warn!(%term, "this member leads");
+        driver.feed(Event::Leads { term })
+    }
+
+    /// Prepares a newly elected member to lead. It first merges its standalone records into etcd, and pauses if others
+    /// may have acted. Returns `false` if it must not lead.
+    fn prepare_to_lead(&self, driver: &mut EngineDriver) -> Result<bool, JournalError> {
+        if driver.is_standalone() {
+            self.step_down(driver, &StepDownReason::Rejoins)?;
+        }
+        Ok(standalone::merge_records(&self.cluster, driver)?
+            && self.standalone_peer(driver).is_none()
+            && standalone::pause_if_unaccounted(&self.cluster, driver)?)
+    }
+
+    fn standalone_peer(&self, driver: &EngineDriver) -> Option<VantageId> {
+        self.roster.borrow().standalone_peer(driver.name())
+    }
+
+    /// Checks on each heartbeat that this member may still lead, so that it steps down while idle and not in the middle
+    /// of a write. Also reports wrong clocks.
+    pub(crate) fn on_heartbeat(&mut self, driver: &mut EngineDriver) -> Result<(), JournalError> {
+        if driver.is_elected()
+            && let Some(reason) = self.cluster.act_denial()
+        {
+            self.step_down(driver, &StepDownReason::Lost { why: reason })?;
+        }
+        let peers = self.peers();
+        let warnings = self.clock_warnings.take_due(&peers);
+        if let Some(term) = self.deferred_term.take() {
+            self.on_elected(driver, term)?;
+        }
+        standalone::note_replicated(&self.cluster, driver, &[]);
+        for (name, warning) in warnings {
+            tracing::warn!("{warning}");
+            if clock_warnings::should_page(&peers, driver.name(), &name) {
+                driver
+                    .page(format!("{warning}: correct it. A member with a wrong clock leads only if no other can"))?;
+            }
+        }
+        if driver.is_elected()
+            && let Some(reason) = self.yield_reason(driver)
+        {
+            self.step_down(driver, &StepDownReason::Lost { why: reason })?;
+        }
+        Ok(())
+    }
+
+    /// Returns the reason why another member should lead instead of this one.
+    fn yield_reason(&self, driver: &EngineDriver) -> Option<String> {
+        if let Some(name) = self.standalone_peer(driver) {
+            return Some(format!("{name} has led without the cluster, and brings its records first"));
+        }
+        let is_idle = driver.engine().ledger().active_runs().next().is_none();
+        self.peers().query(|peers, now| peers.yield_reason(now)).filter(|_| is_idle)
+    }
+
+    /// Pages if another member's configuration has drifted. Only the leader does this.
+    pub(crate) fn notify_config_drift(&mut self, driver: &mut EngineDriver) -> Result<(), JournalError> {
+        if driver.is_follower() {
+            return Ok(());
+        }
+        let differences = self.roster.borrow().config_differences(driver.name());
+        let notice = self.drift_detector.check(&differences, Instant::now(), driver.now().wall);
+        notice.map_or(Ok(()), |notice| driver.send_notice(notice))
+    }
+
+    /// Handles a failed journal write. A leader that cannot reach etcd steps down and continues. A daemon that cannot
+    /// write to its own disk exits.
+    pub(crate) fn recover_from_write_error(
+        &self,
+        driver: &mut EngineDriver,
+        error: JournalError,
+    ) -> Result<(), JournalError> {
+        if driver.is_follower() || driver.journal().sound().is_err() {
+            return Err(error);
+        }
+        tracing::error!("{error}");
+        self.step_down(driver, &StepDownReason::Lost { why: error.to_string() })
+    }
+
+    /// Performs a leadership transfer if the engine has requested one.
+    pub(crate) fn transfer_if_requested(&self, driver: &mut EngineDriver) -> Result<(), JournalError> {
+        let Some((successor, reason)) = driver.take_requested_transfer() else { return Ok(()) };
+        if driver.is_elected() {
+            self.cluster.transfer_leadership(self.elected_term, successor);
+        }
+        self.step_down(driver, &reason)
+    }
+
+    fn step_down(&self, driver: &mut EngineDriver, reason: &StepDownReason) -> Result<(), JournalError> {
+        self.cluster.standalone_journal().leave();
+        if driver.is_elected() && matches!(reason, StepDownReason::Lost { .. }) {
+            self.cluster.resign(self.elected_term);
+        }
+        tracing::warn!("this member leads no more: {reason}");
+        driver.reset_as_follower(reason)
+    }
+
+    /// Passes a command to the engine, unless it would hand leadership to an ineligible member.
+    pub(crate) fn submit_command(
+        &self,
+        driver: &mut EngineDriver,
+        poller: &WitnessPoller,
+        (by, role): (String, Role),
+        command: Command,
+    ) -> Result<Option<Reply>, JournalError> {
+        if let Command::HandOver { to: Some(successor) } = &command
+            && let Some(reason) = self.ineligibility_reason(driver, poller, successor)
+        {
+            let message = format!("{reason}: {} keeps the lead", driver.name());
+            driver.feed(Event::Refused { by, what: format!("hand_over: {reason}") })?;
+            return Ok(Some(Err(Refusal { code: "not_now".to_owned(), message })));
+        }
+        driver.request(Event::Command { by, role, command })
+    }
+
+    fn ineligibility_reason(
+        &self,
+        driver: &EngineDriver,
+        poller: &WitnessPoller,
+        successor: &VantageId,
+    ) -> Option<String> {
+        // The engine itself handles its own name and unknown names.
+        let is_other_vantage = driver.engine().settings().witnesses.iter().any(|other| other.name == *successor);
+        if !driver.is_elected() || !is_other_vantage {
+            return None;
+        }
+        if !poller.is_alive(successor) {
+            return Some(format!("{successor} does not answer"));
+        }
+        self.roster.borrow().ineligibility_reason(successor)
+    }
+
+    /// Handles [`Command::LeadWithoutCluster`] on a member that is not elected.
+    pub(crate) fn lead_standalone(
+        &self,
+        driver: &mut EngineDriver,
+        caller: (String, Role),
+        reply: ReplySender,
+    ) -> Result<(), JournalError> {
+        standalone::lead(&self.cluster, driver, caller, reply)
+    }
+
+    /// Forwards a command if another member is the leader, and returns the future of its reply.
+    pub(crate) fn forward_to_leader(
+        &self,
+        driver: &EngineDriver,
+        (by, role): (&str, Role),
+        command: &Command,
+    ) -> Option<BoxFuture<'static, Reply>> {
+        let Membership::Follows { leader: Some(leader) } = driver.engine().membership() else { return None };
+        let id = wire::random_id().filter(|_| leader != driver.name())?;
+        tracing::info!(%by, %leader, "a command is handed on");
+        let payload = ForwardedPayload::Command(command.clone());
+        Some(self.cluster.forward(ForwardedRequest { id, by: by.to_owned(), role, errand: payload }).boxed())
+    }
+
+    /// Passes a denied request to the leader for its journal, if there is one.
+    pub(crate) fn forward_denial(&self, driver: &EngineDriver, by: &str, what: String) {
+        if let (Membership::Follows { leader: Some(_) }, Some(id)) = (driver.engine().membership(), wire::random_id()) {
+            let (by, payload) = (format!("{by} at {}", driver.name()), ForwardedPayload::Refused(what));
+            self.cluster.forward_detached(ForwardedRequest { id, by, role: Role::Viewer, errand: payload });
+        }
+    }
+}

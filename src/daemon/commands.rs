@@ -1,0 +1,115 @@
+//! Answers the control API's requests and executes the commands that arrive as signals.
+
+use super::cluster::member::ClusterMember;
+use super::driver::EngineDriver;
+use super::handle::{ReplySender, Request};
+use super::voting::witness_poller::WitnessPoller;
+use crate::metrics::Metrics;
+use crate::store::etcd::Reply;
+use kernel::model::access::Role;
+use kernel::{Command, Event};
+use providers::sdk::traits::JournalError;
+
+/// Passes operators' commands to the local engine, or to the leader if this daemon is a follower.
+pub(crate) struct Commands<'a> {
+    driver: &'a mut EngineDriver,
+    member: Option<&'a ClusterMember>,
+    poller: &'a WitnessPoller,
+}
+
+impl<'a> Commands<'a> {
+    pub(crate) fn new(
+        driver: &'a mut EngineDriver,
+        member: Option<&'a ClusterMember>,
+        poller: &'a WitnessPoller,
+    ) -> Self {
+        Self { driver, member, poller }
+    }
+
+    pub(crate) fn on_request(&mut self, request: Request) -> Result<(), JournalError> {
+        let (engine, now) = (self.driver.engine(), self.driver.now());
+        // Send errors are ignored, because the requester may have disconnected.
+        match request {
+            Request::Status(reply) => drop(reply.send(self.driver.status_view())),
+            Request::Incidents(page, reply) => drop(reply.send(engine.page_of_incidents(&page))),
+            Request::Incident(id, reply) => drop(reply.send(engine.incident(&id))),
+            Request::Runs(page, reply) => drop(reply.send(engine.page_of_runs(now, &page))),
+            Request::Run(id, reply) => drop(reply.send(engine.run(now, &id))),
+            Request::Notices(reply) => drop(reply.send(self.driver.notices().undelivered())),
+            Request::Evidence(reply) => drop(reply.send(engine.plan_evidence(now))),
+            Request::Scorecard(page, reply) => drop(reply.send(engine.scorecard(&page))),
+            Request::ReportContext(id, reply) => drop(reply.send(engine.report_data(&id).map(Box::new))),
+            Request::Command { by, role, command, reply } => self.on_command(by, role, command, reply)?,
+            Request::Refused { by, what } => self.audit_denied(by, what)?,
+        }
+        Ok(())
+    }
+
+    fn on_command(&mut self, by: String, role: Role, command: Command, reply: ReplySender) -> Result<(), JournalError> {
+        let result = match self.member {
+            None => self.driver.request(Event::Command { by, role, command })?,
+            Some(member) if matches!(command, Command::LeadWithoutCluster) && !self.driver.is_elected() => {
+                return member.lead_standalone(self.driver, (by, role), reply);
+            }
+            Some(member) => {
+                if let Some(forwarded) = member.forward_to_leader(self.driver, (&by, role), &command) {
+                    // The requester may have disconnected. The leader has journaled the result.
+                    tokio::spawn(async move { drop(reply.send(forwarded.await)) });
+                    return Ok(());
+                }
+                member.submit_command(self.driver, self.poller, (by, role), command)?
+            }
+        };
+        if let Some(result) = result {
+            self.driver.publish_tokens();
+            drop(reply.send(result));
+        }
+        Ok(())
+    }
+
+    /// Journals a denied request, whichever member received it. The API limits the rate of these.
+    fn audit_denied(&mut self, by: String, what: String) -> Result<(), JournalError> {
+        match self.member.filter(|_| self.driver.is_follower()) {
+            Some(member) => member.forward_denial(self.driver, &by, what),
+            None => self.driver.feed(Event::Refused { by, what })?,
+        }
+        Ok(())
+    }
+
+    /// Handles SIGUSR1, which fails over `daemon.manual_scenario`.
+    pub(crate) fn on_failover_signal(&mut self) -> Result<(), JournalError> {
+        let Some(scenario) = self.driver.engine().settings().manual_scenario.clone() else {
+            tracing::error!("SIGUSR1: daemon.manual_scenario is not set, so there is nothing to carry out");
+            let what = "failover: daemon.manual_scenario is not set".to_owned();
+            return self.audit_denied("signal SIGUSR1".into(), what);
+        };
+        self.on_signal_command("SIGUSR1", Command::Failover { scenario, allow_data_loss: None })
+    }
+
+    /// Handles SIGUSR2, which pauses or resumes.
+    pub(crate) fn on_pause_signal(&mut self) -> Result<(), JournalError> {
+        let is_paused = self.driver.engine().ledger().paused.is_some();
+        self.on_signal_command("SIGUSR2", if is_paused { Command::Resume } else { Command::Pause })
+    }
+
+    fn on_signal_command(&mut self, signal: &'static str, command: Command) -> Result<(), JournalError> {
+        let (by, role) = (format!("signal {signal}"), Role::Approver);
+        let (name, metrics) = (command.name(), self.driver.metrics().clone());
+        let forwarded = self.member.and_then(|member| member.forward_to_leader(self.driver, (&by, role), &command));
+        if let Some(forwarded) = forwarded {
+            tokio::spawn(async move { log_signal_reply(signal, name, &forwarded.await, &metrics) });
+        } else if let Some(reply) = self.driver.request(Event::Command { by, role, command })? {
+            log_signal_reply(signal, name, &reply, &metrics);
+        }
+        Ok(())
+    }
+}
+
+/// Logs and counts the result of a signal's command. The API counts its own commands.
+fn log_signal_reply(signal: &str, name: &'static str, reply: &Reply, metrics: &Metrics) {
+    metrics.command(name, if reply.is_ok() { "done" } else { "refused" });
+    match reply {
+        Ok(answer) => tracing::warn!("{signal}: {}", answer.text),
+        Err(refusal) => tracing::error!("{signal}: refused: {refusal}"),
+    }
+}

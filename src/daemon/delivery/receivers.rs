@@ -1,0 +1,88 @@
+//! Builds the receivers from a configuration.
+
+use std::sync::Arc;
+
+use super::notices::{ReceiverKind, Route};
+use super::report_upload::{ReportSource, ReportUploader};
+use crate::config::raw::File;
+use crate::console::Access;
+use crate::daemon::error::BuildError;
+use crate::daemon::servers::console;
+use kernel::model::{Audience, Notice};
+use providers::notify;
+use providers::notify::NotifyFrom;
+use providers::notify::receivers::s3::Bucket;
+use providers::sdk::clients::Clients;
+use providers::sdk::traits::{AnyNotifier, Notifier, Threads};
+
+/// Builds the receivers.
+///
+/// # Errors
+/// Names each receiver that cannot be built.
+pub(crate) fn build_routes(
+    file: &File,
+    clients: &Arc<Clients>,
+    reports: &ReportSource,
+) -> Result<Vec<Route>, BuildError> {
+    let mut routes = Vec::new();
+    let mut errors = Vec::new();
+    let access = console::build_access(file)?;
+    for (name, route) in &file.notify {
+        let mut built = notify::build(route, &file.daemon.name, &file.templates, clients);
+        let mut kind = if route.supports_acknowledgement() { ReceiverKind::Pager } else { ReceiverKind::Channel };
+        if let Some(bucket) = route.s3.clone().filter(|_| route.reports) {
+            let bucket = Bucket::new(bucket, Arc::new(clients.acting_as(route.role().as_ref())));
+            built = Ok(Box::new(ReportUploader { bucket, reports: Arc::clone(reports) }));
+            kind = ReceiverKind::Reports;
+        }
+        match built {
+            Ok(notifier) => routes.push(Route {
+                kind,
+                name: name.clone(),
+                min_importance: route.from.unwrap_or(NotifyFrom::Page),
+                notifier: match access.clone() {
+                    Some(access)
+                        if route.approver.is_some()
+                            || (access.signs_people_in && route.audience() == Audience::Internal) =>
+                    {
+                        Arc::new(LinkingNotifier { inner: notifier, access, approver: route.approver.clone() })
+                    }
+                    _ => Arc::from(notifier),
+                },
+                audience: route.audience(),
+                fallback: route.fallback.clone(),
+            }),
+            Err(error) => errors.push((name.clone(), error.to_string())),
+        }
+    }
+    if errors.is_empty() { Ok(routes) } else { Err(BuildError::Receivers(errors)) }
+}
+
+/// A notifier that adds a console link to its notices. The link is signed if the receiver belongs to one approver.
+/// It is generated at delivery time, so that none is stored in the outbox.
+struct LinkingNotifier {
+    inner: Box<dyn AnyNotifier>,
+    access: Arc<Access>,
+    approver: Option<String>,
+}
+
+impl Notifier for LinkingNotifier {
+    async fn deliver(&self, notice: &Notice) -> Result<(), String> {
+        let Some(line) = self.access.link_line(notice, self.approver.as_deref()) else {
+            return self.inner.deliver(notice).await;
+        };
+        self.inner.deliver(&Notice { body: format!("{line}\n{}", notice.body), ..notice.clone() }).await
+    }
+
+    fn follows_incidents(&self) -> bool {
+        self.inner.follows_incidents()
+    }
+
+    fn keep_threads(&self, threads: Arc<dyn Threads>) {
+        self.inner.keep_threads(threads);
+    }
+
+    async fn warm(&self) {
+        self.inner.warm().await;
+    }
+}

@@ -1,0 +1,340 @@
+//! Drives the engine: reads the clock, feeds it events and executes its effects in order.
+
+use std::time::Instant;
+
+use super::clock::Clock;
+use super::delivery::notices::{NoticeDispatcher, Route};
+use super::delivery::open_alerts::OpenAlerts;
+use super::executor::{CallResult, Executor, is_mutating};
+use super::pacing::Pacing;
+use super::probes;
+use super::systemd::Systemd;
+use super::telemetry::history::HistoryRecorder;
+use super::telemetry::journal_metrics;
+use super::telemetry::recording::InputRecorder;
+use super::telemetry::status::StatusPublisher;
+use super::telemetry::vote_log::VoteLog;
+use super::voting::vote_publisher::VotePublisher;
+use crate::metrics::Metrics;
+use crate::store::etcd::Reply;
+use kernel::journal::state::ledger::Ledger;
+use kernel::model::{CallOutcome, Importance, Notice, NoticeKind, Now, Record, VantageId};
+use kernel::report::view::StatusView;
+use kernel::{Effect, Engine, Event, Membership, StepDownReason};
+use providers::sdk::prober::runner::{RunnerEvent, RunnerHandle};
+use providers::sdk::traits::{AddressedNotice, Journal, JournalError};
+
+/// The adapters that execute the engine's effects and record its activity.
+pub(crate) struct Adapters {
+    pub(crate) journal: Box<dyn Journal>,
+    pub(crate) executor: Executor,
+    pub(crate) notices: NoticeDispatcher,
+    pub(crate) runner: RunnerHandle,
+    /// `None` if no other vantage polls this daemon.
+    pub(crate) votes: Option<VotePublisher>,
+    pub(crate) status: StatusPublisher,
+    pub(crate) history: HistoryRecorder,
+    pub(crate) recording: InputRecorder,
+    pub(crate) metrics: Metrics,
+    pub(crate) systemd: Systemd,
+}
+
+/// The engine with its clock and its adapters. Every change of the engine passes through here.
+pub(crate) struct EngineDriver {
+    engine: Engine,
+    clock: Clock,
+    adapters: Adapters,
+    pacing: Pacing,
+    vote_log: VoteLog,
+    open_alerts: OpenAlerts,
+    /// A requested leadership transfer, performed once all earlier effects are executed.
+    requested_transfer: Option<(Option<VantageId>, StepDownReason)>,
+}
+
+impl EngineDriver {
+    /// Starts the engine and executes its first effects.
+    pub(crate) fn start(engine: Engine, clock: Clock, adapters: Adapters) -> Result<Self, JournalError> {
+        let now = clock.now();
+        let mut driver = Self {
+            engine,
+            clock,
+            adapters,
+            pacing: Pacing::new(Instant::now()),
+            vote_log: VoteLog::default(),
+            open_alerts: OpenAlerts::default(),
+            requested_transfer: None,
+        };
+        driver.adapters.recording.begin(now, &driver.engine);
+        let effects = driver.engine.begin(now, env!("CARGO_PKG_VERSION"));
+        driver.adapters.recording.record_effects(&effects);
+        driver.execute_effects(effects)?;
+        driver.adapters.recording.commit(now, &driver.engine);
+        Ok(driver)
+    }
+
+    pub(crate) fn engine(&self) -> &Engine {
+        &self.engine
+    }
+
+    pub(crate) fn clock(&self) -> &Clock {
+        &self.clock
+    }
+
+    pub(crate) fn now(&self) -> Now {
+        self.clock.now()
+    }
+
+    pub(crate) fn name(&self) -> &VantageId {
+        &self.engine.settings().name
+    }
+
+    pub(crate) fn journal(&mut self) -> &mut dyn Journal {
+        self.adapters.journal.as_mut()
+    }
+
+    pub(crate) fn notices(&self) -> &NoticeDispatcher {
+        &self.adapters.notices
+    }
+
+    pub(crate) fn status(&self) -> &StatusPublisher {
+        &self.adapters.status
+    }
+
+    pub(crate) fn metrics(&self) -> &Metrics {
+        &self.adapters.metrics
+    }
+
+    pub(crate) fn systemd(&self) -> &Systemd {
+        &self.adapters.systemd
+    }
+
+    pub(crate) fn feed_watchdog(&mut self) {
+        self.adapters.systemd.feed();
+    }
+
+    /// Returns true if this daemon leaves decisions to another member.
+    pub(crate) fn is_follower(&self) -> bool {
+        matches!(self.engine.membership(), Membership::Follows { .. })
+    }
+
+    /// Returns true if this daemon is the elected leader of a cluster.
+    pub(crate) fn is_elected(&self) -> bool {
+        matches!(self.engine.membership(), Membership::Leads { .. })
+    }
+
+    /// Returns true if this daemon leads without its cluster.
+    pub(crate) fn is_standalone(&self) -> bool {
+        *self.engine.membership() == Membership::Apart
+    }
+
+    pub(crate) fn mutations_in_flight(&self) -> usize {
+        self.adapters.executor.mutations_in_flight()
+    }
+
+    /// Takes the successor and the reason of a leadership transfer that the engine has requested.
+    pub(crate) fn take_requested_transfer(&mut self) -> Option<(Option<VantageId>, StepDownReason)> {
+        self.requested_transfer.take()
+    }
+
+    /// Returns the time at which the engine needs an [`Event::Tick`].
+    pub(crate) fn next_tick(&self) -> Option<Instant> {
+        let timer = self.engine.next_wake().map(|at| self.clock.instant(at));
+        self.pacing.next_evaluation(timer, self.engine.is_pending())
+    }
+
+    /// Returns the time at which [`Self::publish_status`] is due.
+    pub(crate) fn next_publication(&self) -> Option<Instant> {
+        self.pacing.next_publication()
+    }
+
+    /// Handles a report of the probe runner. With `has_more`, it is evaluated together with the reports that follow.
+    pub(crate) fn on_probe_report(&mut self, event: RunnerEvent, has_more: bool) -> Result<(), JournalError> {
+        let can_wait = match &event {
+            RunnerEvent::Report(report) => {
+                if let Some(probe) = self.engine.settings().probes.get(report.index) {
+                    let at = self.now().wall_of(self.clock.mono(report.started));
+                    let elapsed = report.finished.saturating_duration_since(report.started);
+                    self.adapters.history.record(&report.probe, at, probe.interval.get(), &report.observation, elapsed);
+                }
+                has_more || self.pacing.is_batching(Instant::now())
+            }
+            RunnerEvent::Stalled { lasted } => {
+                tracing::warn!(?lasted, "we stood still");
+                false
+            }
+        };
+        self.enqueue_or_feed(probes::to_engine_event(event, &self.clock, self.metrics()), can_wait)
+    }
+
+    /// Handles the outcome of a call. With `has_more`, it is evaluated together with the outcomes that follow.
+    pub(crate) fn on_call_result(
+        &mut self,
+        CallResult { call, outcome }: CallResult,
+        has_more: bool,
+        is_shutting_down: bool,
+    ) -> Result<(), JournalError> {
+        if !matches!(outcome, CallOutcome::Progress { .. }) {
+            self.adapters.executor.acknowledge(call);
+        }
+        // During shutdown the daemon exits once no call is in flight, so nothing may be left for a later write.
+        let can_wait = has_more || (!is_shutting_down && self.pacing.is_batching(Instant::now()));
+        self.enqueue_or_feed(Event::Outcome { call, outcome }, can_wait)
+    }
+
+    /// Does the periodic work: checks the clock, refreshes the status and flushes the recorders.
+    pub(crate) fn on_heartbeat(&mut self) -> Result<(), JournalError> {
+        if let Some(stalled) = self.clock.detect_jump() {
+            self.feed(stalled)?;
+        }
+        if self.pacing.is_refresh_due(self.engine.settings().probes.len(), Instant::now()) {
+            self.publish_status();
+        }
+        if self.engine.is_pending() {
+            // A new recording segment may start below, which requires that no input is pending.
+            self.feed(Event::Tick)?;
+        }
+        let now = self.now();
+        self.adapters.history.tick(now.wall);
+        self.adapters.recording.tick(now, &self.engine);
+        Ok(())
+    }
+
+    /// Queues the event in the engine if it can wait for the next evaluation, and otherwise feeds it.
+    fn enqueue_or_feed(&mut self, event: Event, can_wait: bool) -> Result<(), JournalError> {
+        if !can_wait {
+            return self.feed(event);
+        }
+        let (now, scope) = (self.now(), VoteLog::scope_of(&event));
+        self.adapters.votes.iter_mut().for_each(|votes| votes.note_event(&event));
+        self.adapters.recording.record_queued(now, &event, &self.engine);
+        self.engine.ingest(now, event);
+        self.vote_log.log_changes(scope, &self.engine, now);
+        Ok(())
+    }
+
+    /// Feeds an event to the engine and executes the resulting effects.
+    pub(crate) fn feed(&mut self, event: Event) -> Result<(), JournalError> {
+        self.request(event).map(drop)
+    }
+
+    /// Like [`Self::feed`], and returns the engine's reply to a command.
+    pub(crate) fn request(&mut self, event: Event) -> Result<Option<Reply>, JournalError> {
+        let (now, scope) = (self.now(), VoteLog::scope_of(&event));
+        self.adapters.votes.iter_mut().for_each(|votes| votes.note_event(&event));
+        self.adapters.recording.record_input(now, &event, &self.engine);
+        let started = Instant::now();
+        let effects = self.engine.handle(now, event);
+        self.pacing.record_evaluation(started, Instant::now());
+        self.adapters.recording.record_effects(&effects);
+        self.vote_log.log_changes(scope, &self.engine, now);
+        self.adapters.votes.iter_mut().for_each(|votes| votes.publish(now, &self.engine));
+        let reply = if effects.is_empty() { None } else { self.execute_effects(effects)? };
+        self.adapters.recording.commit(now, &self.engine);
+        Ok(reply)
+    }
+
+    /// Makes the engine a follower and resets it from the journal, because a decision that is not durable was never
+    /// made.
+    pub(crate) fn reset_as_follower(&mut self, reason: &StepDownReason) -> Result<(), JournalError> {
+        let records = self.adapters.journal.replay()?;
+        let ledger = Ledger::replay(&records).map_err(|error| JournalError::Corrupt {
+            path: "this member's copy of the journal".to_owned(),
+            seq: error.seq,
+            reason: error.to_string(),
+        })?;
+        let now = self.now();
+        let effects = self.engine.step_down(now, ledger, reason);
+        self.adapters.recording.restart_segment(now, &self.engine);
+        self.execute_effects(effects).map(drop)
+    }
+
+    /// Executes effects in order. Records are on disk before any external change (S2). All records of one evaluation go
+    /// into one write, whether for one verdict or for the runs of a thousand services. Read-only effects (a probe, an
+    /// observation) do not wait for the disk. A notice is stored with its record, so that a crash loses both or neither
+    /// and the notice needs no extra write.
+    fn execute_effects(&mut self, effects: Vec<Effect>) -> Result<Option<Reply>, JournalError> {
+        let (mut records, mut notices, mut mutations, mut reply) = (Vec::new(), Vec::new(), Vec::new(), None);
+        let is_significant = effects.iter().any(|effect| !matches!(effect, Effect::Pace { .. } | Effect::ProbeNow(_)));
+        for effect in effects {
+            match effect {
+                Effect::Journal(more) => records.extend(more),
+                Effect::Notify(notice) => notices.push(self.adapters.notices.address(notice)),
+                Effect::ProbeNow(probe) => self.adapters.runner.probe_now(&probe),
+                Effect::Call(call) if is_mutating(call.phase) => mutations.push(*call),
+                Effect::Call(call) => self.adapters.executor.start(*call),
+                Effect::Cancel(call) => self.adapters.executor.cancel(call),
+                Effect::Pace { probe, fast } => probes::set_pace(&self.adapters.runner, &probe, fast),
+                Effect::HandOver { to, why: reason } => self.requested_transfer = Some((to, reason)),
+                Effect::Reply(answer) => reply = Some(answer),
+            }
+        }
+        self.commit(&records, &notices)?;
+        mutations.into_iter().for_each(|call| self.adapters.executor.start(call));
+        if self.pacing.record_change(is_significant, Instant::now()) {
+            self.publish_status();
+        }
+        Ok(reply)
+    }
+
+    /// Writes records and notices in one transaction.
+    fn commit(&mut self, records: &[Record], notices: &[AddressedNotice]) -> Result<(), JournalError> {
+        if records.is_empty() && notices.is_empty() {
+            return Ok(());
+        }
+        let Adapters { journal, notices: dispatcher, metrics, .. } = &mut self.adapters;
+        let started = Instant::now();
+        // Block the loop: nothing that follows may start before the records are on disk.
+        tokio::task::block_in_place(|| journal.append_and_tell(records, notices, dispatcher.outbox()))?;
+        metrics.journal_append(started.elapsed());
+        dispatcher.wake_workers(notices);
+        self.open_alerts.record_sent(notices);
+        records.iter().for_each(|record| journal_metrics::observe(metrics, self.engine.ledger(), record));
+        Ok(())
+    }
+
+    /// Sends a notice that has no journal record.
+    pub(crate) fn send_notice(&mut self, notice: Notice) -> Result<(), JournalError> {
+        self.commit(&[], &[self.adapters.notices.address(notice)])
+    }
+
+    /// Pages about the daemon itself.
+    pub(crate) fn page(&mut self, subject: String) -> Result<(), JournalError> {
+        self.send_notice(Notice::for_daemon(self.now().wall, NoticeKind::Daemon, Importance::Page, subject))
+    }
+
+    /// Sends the resolutions of pager alerts, followed by `others`. A follower only logs the latter.
+    pub(crate) fn send_with_resolutions(&mut self, others: Vec<Notice>) -> Result<(), JournalError> {
+        let mut notices = self.open_alerts.take_resolutions();
+        notices.extend(others.into_iter().map(|notice| self.adapters.notices.address(notice)));
+        if self.is_follower() { Ok(()) } else { self.commit(&[], &notices) }
+    }
+
+    pub(crate) fn replace_routes(&mut self, routes: Vec<Route>) {
+        self.adapters.notices.reconfigure(routes, &self.adapters.metrics);
+    }
+
+    /// Builds a current status view without publishing it.
+    pub(crate) fn status_view(&self) -> StatusView {
+        self.adapters.status.build_view(&self.engine, self.now())
+    }
+
+    pub(crate) fn publish_status(&mut self) {
+        let started = Instant::now();
+        self.publish_tokens();
+        let view = self.status_view();
+        self.open_alerts.reconcile(&view, (&self.engine, self.clock.now()), self.adapters.notices.routes());
+        self.adapters.status.publish(view);
+        self.pacing.record_publication(started, Instant::now());
+        self.adapters.systemd.status(&self.adapters.status.summary());
+    }
+
+    pub(crate) fn publish_tokens(&self) {
+        self.adapters.status.publish_tokens(self.engine.ledger());
+    }
+
+    /// Flushes the recorders at shutdown. `effects_executed` is false after a failed journal write.
+    pub(crate) fn finish_recording(&mut self, effects_executed: bool) {
+        self.adapters.history.finish(self.clock.now().wall);
+        self.adapters.recording.finish(&self.engine, effects_executed);
+    }
+}

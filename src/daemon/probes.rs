@@ -1,0 +1,127 @@
+//! Runs the configured probes, and translates between their runner and the engine.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+
+use super::clock::Clock;
+use super::error::{BuildError, StartError};
+use crate::config::load::Loaded;
+use crate::metrics::Metrics;
+use kernel::Event;
+use kernel::model::{AwsRole, ProbeName, TargetHash};
+use providers::sdk::clients::Clients;
+use providers::sdk::prober::runner::{Pace, ProbeRunner, ProbeSpec, RunnerEvent, RunnerHandle};
+use providers::sdk::prober::{ProbeClients, ProbeContext};
+use providers::sdk::traits::AnyProbe;
+
+/// Capacity of the queue of probe reports.
+const REPORT_QUEUE_CAPACITY: usize = 1024;
+
+/// The probes of the active configuration.
+pub(crate) struct ProbeSet {
+    clients: ProbeClients,
+    runner: RunnerHandle,
+    /// An unchanged probe survives a reload, and so does its connection.
+    probes: HashMap<ProbeName, CachedProbe>,
+}
+
+/// A probe and the settings from which it was built.
+struct CachedProbe {
+    target: TargetHash,
+    role: Option<AwsRole>,
+    timeout: Duration,
+    probe: Arc<dyn AnyProbe>,
+}
+
+impl ProbeSet {
+    /// Builds the probes. They start when the returned runner is passed to [`spawn`].
+    pub(crate) fn new(
+        loaded: &Loaded,
+        clients: Arc<Clients>,
+        stop: &CancellationToken,
+    ) -> Result<(Self, ProbeRunner, mpsc::Receiver<RunnerEvent>), BuildError> {
+        let (report_tx, reports) = mpsc::channel(REPORT_QUEUE_CAPACITY);
+        let (probe_runner, runner) = ProbeRunner::new(report_tx, stop.clone());
+        let mut probes = Self { clients: ProbeClients::system().with_apis(clients), runner, probes: HashMap::new() };
+        probes.reconfigure(loaded)?;
+        Ok((probes, probe_runner, reports))
+    }
+
+    pub(crate) fn runner(&self) -> &RunnerHandle {
+        &self.runner
+    }
+
+    /// Replaces the probes, reusing those that did not change. After an error the current ones keep running.
+    pub(crate) fn reconfigure(&mut self, loaded: &Loaded) -> Result<(), BuildError> {
+        let mut specs = Vec::new();
+        let mut probes = HashMap::new();
+        for (index, config) in loaded.probes.iter().enumerate().filter(|(_, config)| config.kind.is_active()) {
+            let (target, timeout) = (config.settings.target.clone(), config.settings.timeout.get());
+            let probe = match self.probes.get(&config.name) {
+                Some(cached) if cached.target == target && cached.timeout == timeout && cached.role == config.role => {
+                    Arc::clone(&cached.probe)
+                }
+                _ => {
+                    let context = ProbeContext {
+                        clients: self.clients.acting_as(config.role.as_ref()),
+                        timeout,
+                        nudge: Some(self.runner.recheck_trigger(&config.name)),
+                        phase: u32::try_from(index % 1000).unwrap_or_default(),
+                    };
+                    let built = config.kind.build(&context);
+                    Arc::from(
+                        built.map_err(|error| BuildError::Probe {
+                            name: config.name.clone(),
+                            reason: error.to_string(),
+                        })?,
+                    )
+                }
+            };
+            specs.push(ProbeSpec {
+                name: config.name.clone(),
+                index,
+                interval: config.settings.interval.get(),
+                fast_interval: config.settings.fast_interval.get(),
+                timeout,
+                probe: Arc::clone(&probe),
+            });
+            probes.insert(config.name.clone(), CachedProbe { target, role: config.role.clone(), timeout, probe });
+        }
+        self.probes = probes;
+        self.runner.replace(specs);
+        Ok(())
+    }
+}
+
+/// Starts the probes on a thread of their own.
+pub(crate) fn spawn(runner: ProbeRunner) -> Result<(), StartError> {
+    runner.spawn_on_thread().map(drop).map_err(StartError::system("cannot start the thread of the probes"))
+}
+
+/// Executes [`kernel::Effect::Pace`].
+pub(crate) fn set_pace(runner: &RunnerHandle, probe: &ProbeName, is_fast: bool) {
+    runner.set_pace(probe, if is_fast { Pace::Fast } else { Pace::Normal });
+}
+
+/// Counts a runner's event in the metrics and converts it to the engine's event.
+pub(crate) fn to_engine_event(event: RunnerEvent, clock: &Clock, metrics: &Metrics) -> Event {
+    match event {
+        RunnerEvent::Report(report) => {
+            let elapsed = report.finished.saturating_duration_since(report.started);
+            metrics.probe_attempt(&report.probe, &report.observation, elapsed);
+            Event::Observed {
+                probe: report.probe,
+                started: clock.mono(report.started),
+                observation: report.observation,
+            }
+        }
+        RunnerEvent::Stalled { lasted } => {
+            metrics.loop_stalled();
+            Event::Stalled { by: lasted }
+        }
+    }
+}

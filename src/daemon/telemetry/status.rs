@@ -1,0 +1,78 @@
+//! Publishes the engine's status and the API tokens to readers outside the event loop.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use crate::daemon::cluster::roster::Roster;
+use crate::daemon::tasks::readiness::ReadinessMonitor;
+use kernel::Engine;
+use kernel::journal::state::ledger::Ledger;
+use kernel::model::Now;
+use kernel::model::token::Token;
+use kernel::report::view::StatusView;
+
+/// Builds status views and holds the last published one.
+pub(crate) struct StatusPublisher {
+    status: watch::Sender<Arc<StatusView>>,
+    tokens: watch::Sender<Vec<Token>>,
+    readiness: ReadinessMonitor,
+    /// `None` if this daemon is not part of a cluster.
+    roster: Option<watch::Receiver<Roster>>,
+}
+
+impl StatusPublisher {
+    pub(crate) fn new(
+        status: watch::Sender<Arc<StatusView>>,
+        ledger: &Ledger,
+        readiness: ReadinessMonitor,
+        roster: Option<watch::Receiver<Roster>>,
+    ) -> Self {
+        let tokens = watch::Sender::new(ledger.tokens.values().cloned().collect());
+        Self { status, tokens, readiness, roster }
+    }
+
+    pub(crate) fn subscribe_to_tokens(&self) -> watch::Receiver<Vec<Token>> {
+        self.tokens.subscribe()
+    }
+
+    /// Builds the status view, including the parts that the engine does not know.
+    pub(crate) fn build_view(&self, engine: &Engine, now: Now) -> StatusView {
+        let local_name = &engine.settings().name;
+        let members = self.roster.as_ref().map(|roster| roster.borrow().view(local_name, engine.membership()));
+        StatusView { members, ..engine.status(now).with_readiness(self.readiness.summaries()) }
+    }
+
+    pub(crate) fn publish(&self, view: StatusView) {
+        self.status.send_replace(Arc::new(view));
+    }
+
+    /// Returns the last published view.
+    pub(crate) fn latest(&self) -> Arc<StatusView> {
+        Arc::clone(&self.status.borrow())
+    }
+
+    /// Returns the line shown by `systemctl status`.
+    pub(crate) fn summary(&self) -> String {
+        let view = self.status.borrow();
+        let incidents = view.scenarios.iter().filter(|scenario| scenario.incident.is_some()).count();
+        let run = match view.active_runs() {
+            [] => "no run".to_owned(),
+            [run] => format!("run {} active", run.id),
+            runs => format!("{} runs active", runs.len()),
+        };
+        let paused = if view.paused_by.is_some() { ", paused" } else { "" };
+        let incidents =
+            if incidents == 1 { "1 open incident".to_owned() } else { format!("{incidents} open incidents") };
+        format!("watching {} probes, mode {}{paused}, {incidents}, {run}", view.probes.len(), view.mode)
+    }
+
+    /// Publishes the tokens, so that callers are authenticated outside the event loop and unauthenticated ones cannot
+    /// keep it busy.
+    pub(crate) fn publish_tokens(&self, ledger: &Ledger) {
+        let tokens = ledger.tokens.values();
+        if !self.tokens.borrow().iter().eq(tokens.clone()) {
+            self.tokens.send_replace(tokens.cloned().collect());
+        }
+    }
+}
