@@ -92,7 +92,7 @@ pub mod told {
     pub use kernel::journal::notifications::state::DutyLedger;
 }
 pub mod values {
-    pub use kernel::run::values::{render_template as fill, template_identifier as plain};
+    pub use kernel::model::template::{render_template as fill, template_identifier as plain};
 }
 pub mod view {
     pub use kernel::report::view::{

@@ -93,6 +93,6 @@ pub mod run {
         pub use crate::run::drills::substitutes::{real_plans, touches_production};
     }
     pub mod values {
-        pub use crate::run::values::{render_template as fill, template_identifier as plain};
+        pub use crate::model::template::{render_template as fill, template_identifier as plain};
     }
 }

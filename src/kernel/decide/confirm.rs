@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::decide::context::DecideContext;
 use crate::detect::voting::quorum_loss::Outage;
+use crate::model::indexes::ScenarioIndex;
 use crate::model::time_format::format_dated;
 use crate::model::{Importance, NoticeKind, Now, ScenarioSettings, Truth};
 use crate::notify::context::Emitter;
@@ -15,7 +16,7 @@ pub(crate) const MIN_UNKNOWN_DURATION: Duration = Duration::from_secs(10);
 pub(crate) fn confirm(
     cx: &mut DecideContext<'_>,
     now: Now,
-    index: usize,
+    index: ScenarioIndex,
     scenario: &ScenarioSettings,
     outage: Outage,
 ) -> Truth {
@@ -30,7 +31,7 @@ pub(crate) fn confirm(
 }
 
 /// Pages once if the condition has been unknown for too long. Nothing is done meanwhile.
-fn notify_unknown(cx: &mut DecideContext<'_>, now: Now, index: usize, scenario: &ScenarioSettings) {
+fn notify_unknown(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, scenario: &ScenarioSettings) {
     let state = &mut cx.decider.scenarios[index];
     if state.truth != Truth::Unknown {
         state.unknown_since = None;
@@ -54,7 +55,7 @@ fn notify_unknown(cx: &mut DecideContext<'_>, now: Now, index: usize, scenario: 
 
 /// Sends one page when a scenario starts waiting for a flapping probe, instead of one per incident. Sends another
 /// when the flapping ends while an incident remains.
-pub(crate) fn notify_flapping(cx: &mut DecideContext<'_>, now: Now, index: usize, scenario: &ScenarioSettings) {
+pub(crate) fn notify_flapping(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, scenario: &ScenarioSettings) {
     let flapping = cx.monitor.flapping_probe(now.mono, scenario);
     let is_met = cx.decider.scenarios[index].truth == Truth::True;
     let notices = cx.notifier.scenario_mut(index);

@@ -2,12 +2,12 @@
 
 use std::borrow::Cow;
 use std::collections::HashMap;
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use crate::decide::approval::pending::PendingCommand;
 use crate::decide::state::ScenarioState;
 use crate::journal::state::ledger::Ledger;
+use crate::model::indexes::ScenarioIndex;
 use crate::model::{Arguments, IncidentId, Plan, PlanHash, PlanName, ScenarioName, ScenarioSettings, Settings};
 use crate::notify::notifier::carry_over;
 use crate::plan::correlation::{RelatedScenarios, related_scenarios};
@@ -21,7 +21,7 @@ pub(crate) struct Decider {
     /// Cached hashes of the configured plans. Every decision needs one, and hashing is expensive.
     pub(super) plan_hashes: HashMap<PlanName, PlanHash>,
     /// The index of each scenario in the settings.
-    scenario_indexes: HashMap<ScenarioName, usize>,
+    scenario_indexes: HashMap<ScenarioName, ScenarioIndex>,
     /// The open incidents found by `find_orphans`.
     pub(super) orphans: Vec<IncidentId>,
     /// The scenarios that require more approvals than they configure, because another scenario that changes the same
@@ -74,7 +74,7 @@ impl Decider {
         (self.scenarios, self.orphans, self.pending_command) = (states, orphans, pending);
     }
 
-    pub(crate) fn scenario_index(&self, scenario: &ScenarioName) -> Option<usize> {
+    pub(crate) fn scenario_index(&self, scenario: &ScenarioName) -> Option<ScenarioIndex> {
         self.scenario_indexes.get(scenario).copied()
     }
 
@@ -86,11 +86,11 @@ impl Decider {
         &self.scenarios
     }
 
-    pub(crate) fn state(&self, index: usize) -> &ScenarioState {
+    pub(crate) fn state(&self, index: ScenarioIndex) -> &ScenarioState {
         &self.scenarios[index]
     }
 
-    pub(crate) fn state_mut(&mut self, index: usize) -> &mut ScenarioState {
+    pub(crate) fn state_mut(&mut self, index: ScenarioIndex) -> &mut ScenarioState {
         &mut self.scenarios[index]
     }
 
@@ -133,8 +133,8 @@ impl Decider {
     }
 }
 
-fn index_scenarios(settings: &Settings) -> HashMap<ScenarioName, usize> {
-    settings.scenarios.iter().enumerate().map(|(index, scenario)| (scenario.name.clone(), index)).collect()
+fn index_scenarios(settings: &Settings) -> HashMap<ScenarioName, ScenarioIndex> {
+    ScenarioIndex::enumerate(&settings.scenarios).map(|(index, scenario)| (scenario.name.clone(), index)).collect()
 }
 
 /// Returns the hash of each plan as it would run now, reusing the hashes of unchanged plans.

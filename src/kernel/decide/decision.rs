@@ -7,11 +7,13 @@ use crate::decide::approval::prompt::no_quorum_reason;
 use crate::decide::approval::request::request_approval;
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::guards::correlate::explain_choice;
-use crate::decide::guards::evaluate::{evaluate_guards, startup_grace_guard};
+use crate::decide::guards::evaluate::{first_blocking_stage, startup_grace_guard};
+use crate::decide::guards::guard::GuardContext;
 use crate::decide::outlook::predict_outlook;
 use crate::decide::policy::{effective_mode, time_to_decide};
 use crate::journal::queries::has_approval_request;
 use crate::journal::state::incident::Incident;
+use crate::model::indexes::ScenarioIndex;
 use crate::model::{
     Decision, Entry, HoldReason, HumanDuration, Importance, IncidentId, Mode, MonoTime, NoticeKind, Now, OnNoAnswer,
     ScenarioSettings, Trigger,
@@ -34,11 +36,11 @@ impl RecordedDecision {
 pub(crate) fn decide(
     inputs: Inputs<'_>,
     now: Now,
-    index: usize,
+    index: ScenarioIndex,
     scenario: &ScenarioSettings,
     incident: &Incident,
 ) -> (Decision, Option<MonoTime>) {
-    let guards = evaluate_guards(inputs, now, index, scenario, Some(incident), true);
+    let guards = first_blocking_stage(GuardContext { inputs, now, scenario, incident: Some(incident) }, index);
     let wake = guards.iter().filter_map(|guard| guard.until).min();
     if let Some(reason) = guards.into_iter().find_map(|guard| guard.hold_reason) {
         return (Decision::Hold(reason), wake);
@@ -74,7 +76,7 @@ pub(crate) fn decide(
 pub(crate) fn decide_and_record(
     cx: &mut DecideContext<'_>,
     now: Now,
-    index: usize,
+    index: ScenarioIndex,
     scenario: &ScenarioSettings,
     id: IncidentId,
 ) -> Option<RecordedDecision> {
@@ -95,7 +97,7 @@ pub(crate) fn decide_and_record(
 pub(crate) fn announce(
     cx: &mut DecideContext<'_>,
     now: Now,
-    index: usize,
+    index: ScenarioIndex,
     scenario: &ScenarioSettings,
     RecordedDecision { incident: id, decision }: &RecordedDecision,
 ) -> Option<Trigger> {
@@ -128,7 +130,7 @@ pub(crate) fn announce(
 fn run_trigger(
     inputs: Inputs<'_>,
     now: Now,
-    index: usize,
+    index: ScenarioIndex,
     scenario: &ScenarioSettings,
     incident: &Incident,
 ) -> Trigger {
@@ -152,7 +154,7 @@ fn run_trigger(
 fn notify_once(
     cx: &mut DecideContext<'_>,
     now: Now,
-    index: usize,
+    index: ScenarioIndex,
     incident: &IncidentId,
     (name, kind): (&'static str, NoticeKind),
     subject: impl FnOnce() -> String,

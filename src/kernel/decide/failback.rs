@@ -1,7 +1,5 @@
 //! Treats a failback as an ordinary move, with the sides of each replication pair swapped.
 
-use std::fmt::Debug;
-
 use crate::decide::context::Inputs;
 use crate::decide::new_side::new_side_incident;
 use crate::detect::monitor::Monitor;

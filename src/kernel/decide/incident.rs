@@ -11,6 +11,7 @@ use crate::decide::replication::loss::record_loss;
 use crate::decide::replication::two_primaries::notify_two_primaries;
 use crate::journal::queries::has_active_run;
 use crate::journal::state::run::RunLedger;
+use crate::model::indexes::ScenarioIndex;
 use crate::model::{
     Entry, Importance, IncidentId, NoticeKind, Now, ProbeName, Reach, RunResult, ScenarioSettings, Truth,
 };
@@ -22,7 +23,7 @@ use crate::notify::public_status::close_public;
 pub(crate) fn track_incident(
     cx: &mut DecideContext<'_>,
     now: Now,
-    index: usize,
+    index: ScenarioIndex,
     scenario: &ScenarioSettings,
     truth: Truth,
 ) -> Option<IncidentId> {
@@ -36,7 +37,7 @@ pub(crate) fn track_incident(
 
 /// Closes an incident whose failover has been failed back, so that it does not mask a new outage. Probes get time
 /// to rise first.
-fn close_after_failback(cx: &mut DecideContext<'_>, now: Now, index: usize, scenario: &ScenarioSettings) {
+fn close_after_failback(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, scenario: &ScenarioSettings) {
     let ledger = cx.journal.ledger();
     let incident = ledger.open_incident(&scenario.name);
     let run = incident.and_then(|incident| ledger.runs.get(incident.run.as_ref().or(incident.left_by.as_ref())?));
@@ -68,7 +69,7 @@ fn close_after_failback(cx: &mut DecideContext<'_>, now: Now, index: usize, scen
 pub(crate) fn record_evidence(
     cx: &mut DecideContext<'_>,
     now: Now,
-    index: usize,
+    index: ScenarioIndex,
     scenario: &ScenarioSettings,
 ) -> Option<ProbeName> {
     record_replication(cx, now, scenario);
@@ -77,7 +78,7 @@ pub(crate) fn record_evidence(
     notify_two_primaries(cx, now, index, scenario)
 }
 
-fn open_incident(cx: &mut DecideContext<'_>, now: Now, index: usize, scenario: &ScenarioSettings) {
+fn open_incident(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, scenario: &ScenarioSettings) {
     if cx.journal.ledger().open_incident(&scenario.name).is_some() {
         return;
     }
@@ -146,13 +147,19 @@ pub(crate) fn close_orphans(cx: &mut DecideContext<'_>, now: Now) {
 }
 
 /// Closes the incident of a scenario whose condition is no longer met, once its run has finished.
-pub(crate) fn close_incident(cx: &mut DecideContext<'_>, now: Now, index: usize, scenario: &ScenarioSettings) {
+pub(crate) fn close_incident(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, scenario: &ScenarioSettings) {
     if cx.journal.ledger().open_incident(&scenario.name).is_some() {
         close_with_reason(cx, now, index, scenario, format!("it holds no longer: {}", scenario.when));
     }
 }
 
-fn close_with_reason(cx: &mut DecideContext<'_>, now: Now, index: usize, scenario: &ScenarioSettings, reason: String) {
+fn close_with_reason(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    index: ScenarioIndex,
+    scenario: &ScenarioSettings,
+    reason: String,
+) {
     let Some(incident) = cx.journal.ledger().open_incident(&scenario.name) else { return };
     if has_active_run(cx.journal.ledger(), incident) {
         return;

@@ -4,8 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::journal::failover_window::GROUPING_WINDOW;
-use crate::journal::state::incident::Incident;
+use crate::journal::state::incident::{GROUPING_WINDOW, Incident};
 use crate::journal::state::ledger::Ledger;
 use crate::model::{IncidentId, Now, RegionName, ScenarioSettings, ServiceName, Settings, Severity};
 use crate::plan::target_region;

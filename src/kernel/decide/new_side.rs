@@ -7,6 +7,7 @@ use crate::detect::voting::quorum_loss::Outage;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::RunLedger;
+use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{
     Condition, EffectKind, Health, Now, ProbeName, ScenarioName, ScenarioSettings, Subject, Truth, WallTime, Work,
@@ -33,7 +34,7 @@ pub(crate) fn is_dormant(ledger: &Ledger, scenario: &ScenarioSettings) -> bool {
 /// Returns the open incident of the side that this scenario's service moved to.
 pub(crate) fn new_side_incident<'a>(inputs: Inputs<'a>, scenario: &ScenarioName) -> Option<&'a Incident> {
     // Each watcher directly follows its scenario in the settings.
-    let watcher = inputs.settings.scenarios.get(inputs.decider.scenario_index(scenario)? + 1)?;
+    let watcher = inputs.settings.scenarios.get(inputs.decider.scenario_index(scenario)?.0 + 1)?;
     inputs.ledger.open_incident(&watcher.name).filter(|_| watcher.watches_after.as_ref() == Some(scenario))
 }
 
@@ -81,7 +82,7 @@ fn should_be_up(
         required.any(|subject| subject.probe == *probe)
             || scenario.replication.iter().any(|pair| pair.standby == *probe)
     });
-    let is_verified = run.plan.steps.iter().enumerate().any(|(step_index, step)| {
+    let is_verified = StepIndex::enumerate(&run.plan.steps).any(|(step_index, step)| {
         matches!(&step.work, Work::VerifyProbe { probe: verified, .. } if verified == probe) && run.is_done(step_index)
     });
     if !is_required && !is_verified {

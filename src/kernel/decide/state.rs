@@ -1,7 +1,5 @@
 //! The in-memory state of a scenario.
 
-use std::fmt::Debug;
-
 use crate::detect::voting::quorum_loss::Outage;
 use crate::model::{MonoTime, Truth};
 

@@ -10,6 +10,7 @@ use crate::decide::replication::roles::sync_roles;
 use crate::decide::state::ScenarioState;
 use crate::engine::Engine;
 use crate::engine::commands::failback::fence_returned;
+use crate::model::indexes::ScenarioIndex;
 use crate::model::{Decision, HoldReason, Now, ScenarioSettings, Truth};
 use crate::notify::context::Emitter;
 use crate::notify::due::send_due_notifications;
@@ -71,7 +72,7 @@ impl Engine {
         self.monitor.begin_evaluation(now.mono);
         let settings = Arc::clone(&self.settings);
         let mut cleared = Vec::new();
-        for (index, scenario) in settings.scenarios.iter().enumerate() {
+        for (index, scenario) in ScenarioIndex::enumerate(&settings.scenarios) {
             if !filter(self.decider.state(index)) {
                 continue;
             }

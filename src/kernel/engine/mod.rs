@@ -10,7 +10,6 @@ pub(crate) mod observe;
 pub mod recording;
 pub(crate) mod views;
 
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use crate::decide::context::{DecideContext, Inputs};
@@ -22,7 +21,6 @@ use crate::detect::voting::quorum::PeerVote;
 use crate::engine::cluster::follower::{not_leading, on_store_status, replicate};
 use crate::engine::cluster::standalone::authorize_standalone;
 use crate::engine::cluster::visibility::Visibility;
-use crate::engine::observe::{take_effects, tilt};
 use crate::event::buffer::Effects;
 use crate::event::{Command, Effect, Event};
 use crate::journal::cluster::status::DaemonStatus;
@@ -111,13 +109,13 @@ impl Engine {
     pub fn begin(&mut self, now: Now, version: &str) -> Vec<Effect> {
         if self.status.is_follower() {
             self.evaluate_as_follower(now);
-            return take_effects(&mut self.run_context());
+            return self.take_effects();
         }
         self.commit(now, Entry::DaemonStarted { version: version.to_owned() });
         recover_runs(&mut self.run_context(), now, "the daemon ended while the call was out");
         report_missed_drills(&mut self.run_context(), now);
         self.reconcile(now);
-        take_effects(&mut self.run_context())
+        self.take_effects()
     }
 
     /// Applies an observation, a vote or a call outcome, and defers the evaluation to the next event. A thousand probes
@@ -138,7 +136,7 @@ impl Engine {
         if self.apply_event(now, event) | std::mem::take(&mut self.is_pending) {
             self.reconcile(now);
         }
-        take_effects(&mut self.run_context())
+        self.take_effects()
     }
 
     /// Applies an event. Returns true if an evaluation is needed.
@@ -190,7 +188,7 @@ impl Engine {
                 false
             }
             Event::Stalled { by } => {
-                tilt(&mut self.run_context(), now, by);
+                self.tilt(now, by);
                 true
             }
             Event::Reload(settings) => {

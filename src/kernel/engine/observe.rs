@@ -11,7 +11,6 @@ use crate::model::{
     FailureDomain, Health, HumanDuration, Importance, MonoTime, NoticeKind, Now, Observation, ProbeName, VantageId,
 };
 use crate::notify::context::Emitter;
-use crate::run::context::RunContext;
 use crate::run::guards::precheck::record_precheck_result;
 use crate::run::pace::set_pace;
 
@@ -61,7 +60,7 @@ impl Engine {
         change == Change::Changed || (change == Change::Same && self.needs_every_observation)
     }
 
-    /// Applies all votes of another vantage. Its ballots arrive in order ([`super::BallotValidator`]), so a newer one
+    /// Applies all votes of another vantage. Its ballots arrive in order ([`crate::BallotValidator`]), so a newer one
     /// replaces all earlier votes regardless of their observation times. A probe that it omits has no vote.
     pub(crate) fn on_ballot(
         &mut self,
@@ -91,27 +90,27 @@ impl Engine {
         }
         changed
     }
-}
 
-pub(crate) fn tilt(cx: &mut RunContext<'_>, now: Now, jump: std::time::Duration) {
-    cx.monitor.tilt(now.mono);
-    let jump = HumanDuration(jump);
-    cx.notify(
-        now,
-        NoticeKind::Daemon,
-        Importance::Info,
-        None,
-        format!("tilt: the loop or the clock jumped by {jump}; votes were dropped"),
-    );
-}
-
-/// Drains the effect queue.
-pub(crate) fn take_effects(cx: &mut RunContext<'_>) -> Vec<Effect> {
-    let mut effects = cx.effects.take();
-    if effects.len() > 1 {
-        // Runs that start together request the same anchors.
-        let mut requested = HashSet::new();
-        effects.retain(|effect| !matches!(effect, Effect::ProbeNow(probe) if !requested.insert(probe.clone())));
+    pub(crate) fn tilt(&mut self, now: Now, jump: std::time::Duration) {
+        self.monitor.tilt(now.mono);
+        let jump = HumanDuration(jump);
+        self.notify(
+            now,
+            NoticeKind::Daemon,
+            Importance::Info,
+            None,
+            format!("tilt: the loop or the clock jumped by {jump}; votes were dropped"),
+        );
     }
-    cx.monitor.redirect_window_effects(effects)
+
+    /// Drains the effect queue.
+    pub(crate) fn take_effects(&mut self) -> Vec<Effect> {
+        let mut effects = self.effects.take();
+        if effects.len() > 1 {
+            // Runs that start together request the same anchors.
+            let mut requested = HashSet::new();
+            effects.retain(|effect| !matches!(effect, Effect::ProbeNow(probe) if !requested.insert(probe.clone())));
+        }
+        self.monitor.redirect_window_effects(effects)
+    }
 }

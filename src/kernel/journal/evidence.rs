@@ -1,12 +1,12 @@
 //! Step durations measured in runs and drills, and the values derived from them: plan duration, probability of meeting
 //! the RTO, and decision deadline.
 
-use std::fmt::Debug;
 use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::journal::hash::fnv1a;
 use crate::journal::state::ledger::Ledger;
 use crate::model::{
     ActionKind, HumanDuration, Plan, PlanName, ScenarioName, ScenarioSettings, Settings, Step, StepName,
@@ -199,11 +199,7 @@ fn success_probability(ledger: &Ledger, plan: &Plan, limit: Option<Duration>) ->
     }
     let Some(limit) = limit else { return Some(0.0) };
     let paths = StepGraph::new(plan);
-    let mut state = plan
-        .name
-        .as_str()
-        .bytes()
-        .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3));
+    let mut state = fnv1a(plan.name.as_str().bytes());
     let met = (0..SIMULATED_RUNS).filter(|_| {
         let longest = paths.critical_path_length(|index| match measured[index] {
             Some(times) => times[next_random(&mut state, times.len())],
@@ -222,6 +218,15 @@ fn next_random(state: &mut u64, bound: usize) -> usize {
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     let bound = u64::try_from(bound.max(1)).unwrap_or(u64::MAX);
     usize::try_from((z ^ (z >> 31)) % bound).unwrap_or(0)
+}
+
+impl Ledger {
+    /// Returns the 95th percentile of a step's measured durations, once there are three samples: from runs, or from
+    /// drills if there are too few runs.
+    pub fn measured_p95(&self, plan: &PlanName, step: &StepName, kind: &ActionKind) -> Option<Duration> {
+        let (_, times) = samples(self, plan, step, kind)?;
+        Quantiles::from_samples(times).map(|quantiles| quantiles.p95.get())
+    }
 }
 
 #[cfg(test)]

@@ -4,16 +4,12 @@
 //! when a run leaves the window or stops counting.
 
 use std::collections::BTreeSet;
-use std::fmt::Debug;
 use std::time::Duration;
 
+use crate::journal::state::incident::GROUPING_WINDOW;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::RunLedger;
 use crate::model::{RunId, ServiceName, WallTime};
-
-/// Outages that start within this time of the first are grouped. Probes differ in how soon they detect a failure, and
-/// services in how long they survive without their dependencies.
-pub(crate) const GROUPING_WINDOW: Duration = Duration::from_secs(600);
 
 /// The failovers of services that failed together.
 #[derive(Clone, Debug)]

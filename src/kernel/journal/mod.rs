@@ -3,6 +3,7 @@
 pub mod cluster;
 pub mod evidence;
 pub(crate) mod failover_window;
+pub(crate) mod hash;
 pub mod notifications;
 pub(crate) mod queries;
 pub mod state;

@@ -1,7 +1,5 @@
 //! Applies records to the ledger and queues them for the store.
 
-use std::fmt::Debug;
-
 use crate::event::buffer::Effects;
 use crate::journal::cluster::status::DaemonStatus;
 use crate::journal::state::ledger::{IllegalRecord, Ledger};

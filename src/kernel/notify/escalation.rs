@@ -77,7 +77,7 @@ pub(crate) fn escalate(cx: &mut NotifyContext<'_>, now: Now, id: &IncidentId, fl
 pub(crate) fn is_escalating(settings: &Settings, ledger: &Ledger, incident: &Incident) -> bool {
     match severity_settings(settings, incident).map(|severity| severity.escalate_until) {
         Some(EscalateUntil::Recovered) => {
-            let run = incident.run.as_ref().and_then(|run| ledger.runs.get(run));
+            let run = ledger.newest_run_of(incident);
             super::situation::stage(incident, run) < Stage::Monitoring
         }
         _ => incident.told.answered.is_none(),

@@ -2,6 +2,7 @@
 
 use crate::journal::state::incident::Incident;
 use crate::journal::state::run::RunLedger;
+use crate::model::indexes::ScenarioIndex;
 use crate::model::time_format::format_clock_seconds;
 use crate::model::{Importance, Notice, NoticeKind, Now, RunId, Situation, text};
 use crate::notify::inputs::NotifyInputs;
@@ -65,8 +66,8 @@ pub(crate) fn build_run_notice(
 /// True for the start or end of a repeated run that failed its precheck. Only the first one pages. Repeated
 /// failures have their own page, with the reason.
 fn is_repeated(inputs: NotifyInputs<'_>, kind: NoticeKind, incident: &Incident) -> bool {
-    let Some(index) = inputs.settings.scenario_index(&incident.scenario) else { return false };
-    let Some(run) = incident.run.as_ref().and_then(|run| inputs.ledger.runs.get(run)) else { return false };
+    let Some(index) = inputs.settings.scenario_index(&incident.scenario).map(ScenarioIndex) else { return false };
+    let Some(run) = inputs.ledger.newest_run_of(incident) else { return false };
     let failed_prechecks = inputs.notifier.scenario(index).failed_prechecks;
     match kind {
         NoticeKind::RunStarted => failed_prechecks > 0 && !run.trigger.is_manual() && !run.has_changes(),

@@ -2,10 +2,10 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::fmt::Debug;
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::indexes::ScenarioIndex;
 use crate::model::{Importance, MonoTime, ProbeName, RegionName, RunId, Settings, StepName};
 use crate::plan::shared_regions;
 
@@ -92,11 +92,11 @@ impl Notifier {
         &self.scenarios
     }
 
-    pub(crate) fn scenario(&self, index: usize) -> &ScenarioNotices {
+    pub(crate) fn scenario(&self, index: ScenarioIndex) -> &ScenarioNotices {
         &self.scenarios[index]
     }
 
-    pub(crate) fn scenario_mut(&mut self, index: usize) -> &mut ScenarioNotices {
+    pub(crate) fn scenario_mut(&mut self, index: ScenarioIndex) -> &mut ScenarioNotices {
         &mut self.scenarios[index]
     }
 
@@ -109,7 +109,7 @@ impl Notifier {
     }
 
     /// Returns `importance`, lowered to `Info` while the scenario is flapping.
-    pub(crate) fn unless_flapping(&self, index: usize, importance: Importance) -> Importance {
+    pub(crate) fn unless_flapping(&self, index: ScenarioIndex, importance: Importance) -> Importance {
         if self.scenarios[index].is_flapping { Importance::Info } else { importance }
     }
 

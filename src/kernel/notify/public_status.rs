@@ -175,7 +175,7 @@ fn outage_stage(settings: &Settings, ledger: &Ledger, outage: &Outage<'_>) -> St
         if settings.scenario(&incident.scenario).is_some_and(|scenario| scenario.watches_after.is_some()) {
             return Stage::Investigating;
         }
-        let run = incident.run.as_ref().and_then(|run| ledger.runs.get(run));
+        let run = ledger.newest_run_of(incident);
         let stage = super::situation::stage(incident, run);
         let furthest = services.entry(incident.service(run)).or_insert(stage);
         *furthest = stage.max(*furthest);
@@ -225,7 +225,7 @@ fn publish_update(
     // An outage that is still ongoing pages according to its severity.
     let importance = if stage < Stage::Monitoring { Importance::Page } else { Importance::Info };
     let mut notice = build_notice(cx.inputs(), now, kind, importance, Some(&current), subject);
-    let run = current.run.as_ref().and_then(|run| cx.journal.ledger().runs.get(run));
+    let run = cx.journal.ledger().newest_run_of(&current);
     let recovered_at = current.recovered_at(run).filter(|_| stage >= Stage::Monitoring);
     if let Some(situation) = notice.situation.take() {
         let outage = Some(outage.clone());

@@ -14,7 +14,7 @@ use crate::notify::receivers::severity_settings;
 
 /// Returns the current summary of an incident.
 pub(crate) fn summarize(inputs: NotifyInputs<'_>, now: Now, incident: &Incident) -> Situation {
-    let run = incident.run.as_ref().and_then(|run| inputs.ledger.runs.get(run));
+    let run = inputs.ledger.newest_run_of(incident);
     let age = incident_age(inputs.times, now, incident);
     let due = next_update(inputs.settings, incident).filter(|_| incident.closed.is_none());
     Situation {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::RunLedger;
+use crate::model::indexes::StepIndex;
 use crate::model::{Importance, MonoTime, NoticeKind, Now, Work, time_format};
 use crate::notify::context::{Emitter, NotifyContext};
 use crate::report::view::TaskView;
@@ -18,7 +19,7 @@ const DEFAULT_REMINDER_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// Returns the open tasks, earliest due first.
 pub(crate) fn open_tasks(ledger: &Ledger) -> Vec<TaskView> {
     let run_tasks = |run: &RunLedger| {
-        let view = |index: usize| {
+        let view = |index: StepIndex| {
             let Work::Task { message, .. } = &run.plan.steps[index].work else { return None };
             Some(TaskView {
                 run: run.id.clone(),

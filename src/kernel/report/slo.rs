@@ -106,7 +106,7 @@ pub fn format_window(window: HumanDuration) -> String {
 /// outage.
 pub fn outages(ledger: &Ledger, service: &ServiceName, from: WallTime) -> Vec<(WallTime, Option<WallTime>)> {
     let open = ledger.open_incidents().filter_map(|incident| {
-        let run = incident.run.as_ref().and_then(|run| ledger.runs.get(run));
+        let run = ledger.newest_run_of(incident);
         let belongs_to_service = incident.left_by.is_none() && incident.service(run) == Some(service);
         belongs_to_service.then(|| (incident.outage_start, incident.recovered_at(run)))
     });

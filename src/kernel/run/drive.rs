@@ -5,6 +5,7 @@
 
 use crate::journal::queries::is_suspended;
 use crate::journal::state::run::StepState;
+use crate::model::indexes::StepIndex;
 use crate::model::{CallId, CallOutcome, Decision, Entry, Gate, HoldReason, Now, Phase, RunResult};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -59,8 +60,9 @@ fn drive_once(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> bool {
     if run.is_complete() && !run.is_drill() {
         // Announce each task to its owner, even if no other step is left.
         let is_unannounced =
-            |index: &usize| run.is_follow_up_task(*index) && driver.steps[*index].state == ActivityState::Idle;
-        let unannounced = (0..run.steps.len())
+            |index: &StepIndex| run.is_follow_up_task(*index) && driver.steps[*index].state == ActivityState::Idle;
+        let unannounced = run
+            .step_indexes()
             .find(is_unannounced)
             .filter(|_| !is_suspended(cx.journal.ledger(), cx.status, &driver.run));
         if unannounced.is_some_and(|index| begin_step(cx, now, driver, index)) {
@@ -73,7 +75,7 @@ fn drive_once(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> bool {
         return true;
     }
     let mut progress = false;
-    for index in 0..driver.steps.len() {
+    for index in (0..driver.steps.len()).map(StepIndex) {
         progress |= drive_step(cx, now, driver, index);
         // That step may have started an abort. Do not drive the others: their records would be illegal and put the
         // state in doubt.
@@ -85,7 +87,7 @@ fn drive_once(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> bool {
     progress || watch_guards(cx, now, driver)
 }
 
-fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize) -> bool {
+fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex) -> bool {
     let run = cx.journal.run(&driver.run);
     match run.steps[index].state {
         StepState::Parked { .. } => {
@@ -109,7 +111,7 @@ fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usi
     let is_expired =
         !paused && activity.gate.is_none() && activity.deadline.is_some_and(|deadline| now.mono >= deadline);
     match &activity.state {
-        ActivityState::Idle if paused || !run.is_ready(index) => false,
+        ActivityState::Idle if paused || !run.is_step_ready(index) => false,
         ActivityState::Idle if driver.waits_for(cx.journal.ledger(), index).is_some() => false,
         ActivityState::Idle => begin_step(cx, now, driver, index),
         ActivityState::Unclear { .. } if paused => false,
@@ -127,7 +129,7 @@ fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usi
             true
         }
         ActivityState::Ready { before } if driver.precheck.is_open() => {
-            let (before, gate) = (before.clone(), driver.gates.get(index).copied().flatten());
+            let (before, gate) = (before.clone(), driver.gates.get(index.0).copied().flatten());
             match gate.map_or(GateResult::Open, |gate| pass_gate(cx, now, driver, index, gate)) {
                 GateResult::Open => apply_step(cx, now, driver, index, before),
                 passage => passage == GateResult::Stopped,
@@ -150,7 +152,8 @@ fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usi
             true
         }
         ActivityState::Asking { .. } if is_expired => {
-            fail_step(cx, now, driver, index, "nobody answered in time".to_owned())
+            fail_step(cx, now, driver, index, "nobody answered in time".to_owned());
+            true
         }
         ActivityState::Asking { remind: Some(at) } if now.mono >= *at => prompt_operator(cx, now, driver, index),
         ActivityState::Holding { from, .. } => {
@@ -170,7 +173,7 @@ pub(crate) fn on_outcome(cx: &mut RunContext<'_>, now: Now, call: CallId, outcom
         |activity: &Activity| matches!(&activity.state, ActivityState::Calling { call: out, .. } if *out == call);
     let mut drivers = std::mem::take(&mut cx.runs.drivers);
     let target = drivers.iter_mut().find_map(|driver| {
-        let step = driver.steps.iter().position(awaits_call);
+        let step = driver.steps.iter().position(awaits_call).map(StepIndex);
         (step.is_some() || driver.undo.awaits_call(call)).then_some((driver, step))
     });
     match target {

@@ -14,7 +14,6 @@ pub(crate) mod start;
 pub(crate) mod state;
 pub(crate) mod steps;
 pub(crate) mod undo;
-pub mod values;
 
 #[doc(hidden)]
 pub use crate::compat::run::*;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::journal::queries::is_suspended;
 use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::indexes::StepIndex;
 use crate::model::time_format::format_span;
 use crate::model::{Importance, MonoTime, NoticeKind, Now, Trigger, Work};
 use crate::notify::context::Emitter;
@@ -38,7 +39,7 @@ pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driv
     let (id, rto) = (run.id.clone(), format_span(run.rto.get()));
     let subject = match slowest {
         _ if has_passed => {
-            let open = (0..run.steps.len()).find(|index| !run.steps[*index].is_finished() && run.is_ready(*index));
+            let open = run.step_indexes().find(|index| !run.steps[*index].is_finished() && run.is_step_ready(*index));
             let step = slowest.map(|(_, index)| index).or(open).map(|index| describe_step(now, run, driver, index));
             format!("run {id} has not recovered within the RTO of {rto}{}", step.unwrap_or_default())
         }
@@ -60,8 +61,8 @@ pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driv
 
 /// Returns the time and index of the running step that overruns first. Steps that wait for an operator have already
 /// paged.
-fn first_overrun(run: &RunLedger, driver: &Driver) -> Option<(MonoTime, usize)> {
-    let overrun = |index: usize| {
+fn first_overrun(run: &RunLedger, driver: &Driver) -> Option<(MonoTime, StepIndex)> {
+    let overrun = |index: StepIndex| {
         let (step, activity) = (&run.plan.steps[index], &driver.steps[index]);
         let is_running = matches!(step.work, Work::Action(_) | Work::VerifyProbe { .. })
             && matches!(run.steps[index].state, StepState::Pending | StepState::Intended | StepState::Applied(_))
@@ -71,18 +72,18 @@ fn first_overrun(run: &RunLedger, driver: &Driver) -> Option<(MonoTime, usize)> 
         let estimate = step.estimate.get();
         Some((activity.started.filter(|_| is_running)? + estimate + estimate.max(MIN_OVERRUN), index))
     };
-    (0..run.steps.len()).filter_map(overrun).min()
+    run.step_indexes().filter_map(overrun).min()
 }
 
 /// Returns the estimated recovery time if every unfinished step started now.
 fn remaining_estimate(run: &RunLedger) -> Duration {
-    let is_open = |name| run.index(name).is_some_and(|index| !run.steps[index].is_finished());
+    let is_open = |name| run.step_index(name).is_some_and(|index| !run.steps[index].is_finished());
     let open = run.plan.steps.iter().filter(|step| is_open(&step.name) && !step.terms.post_recovery);
     let open: std::collections::BTreeSet<_> = open.map(|step| &step.name).collect();
     critical_path(&run.plan, |step| if open.contains(&step.name) { step.estimate.get() } else { Duration::ZERO }).total
 }
 
-fn describe_step(now: Now, run: &RunLedger, driver: &Driver, index: usize) -> String {
+fn describe_step(now: Now, run: &RunLedger, driver: &Driver, index: StepIndex) -> String {
     let (step, activity) = (&run.plan.steps[index], &driver.steps[index]);
     let (name, id) = (&step.name, &run.id);
     let state = match (&run.steps[index].state, activity.started) {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use crate::model::execution::reference::{Reference, format_value};
+use crate::model::indexes::StepIndex;
 use crate::model::{
     ActionSpec, Arguments, EffectKind, InvalidValue, Parameter, Plan, ResourceKind, Step, StepGuard, Touch,
 };
@@ -41,8 +42,8 @@ impl ActionFacts {
 
     /// Returns the resources that a plan changes, each with its step's index. Notifications are excluded, because they
     /// cannot conflict.
-    pub(crate) fn touched_by(&self, plan: &Plan) -> Vec<(usize, Touch)> {
-        let steps = plan.steps.iter().enumerate();
+    pub(crate) fn touched_by(&self, plan: &Plan) -> Vec<(StepIndex, Touch)> {
+        let steps = StepIndex::enumerate(&plan.steps);
         let actions = steps.filter_map(|(index, step)| Some((index, step.work.action()?)));
         let actions = actions.filter(|(_, spec)| spec.effect != EffectKind::Notify);
         actions

@@ -1,11 +1,11 @@
 //! The in-memory state of all runs.
 
 use std::collections::{BTreeSet, HashMap};
-use std::fmt::Debug;
 
 use crate::journal::evidence::Budget;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::RunLedger;
+use crate::model::indexes::StepIndex;
 use crate::model::{CallId, MonoTime, Phase, Plan, PlanName, RunId, ScenarioName, Settings, Trigger, WallTime};
 use crate::run::guards::approvers::ApprovalRequirements;
 use crate::run::parameters::ActionFacts;
@@ -23,7 +23,7 @@ pub(crate) struct Runs {
     /// The resources that the active runs change.
     pub(super) touched: ResourceIndex,
     /// The steps whose result another run has reused. They are no longer compensated.
-    pub(super) relied_on: BTreeSet<(RunId, usize)>,
+    pub(super) relied_on: BTreeSet<(RunId, StepIndex)>,
     /// The id of the newest call.
     pub(super) next_call: u64,
     /// The recovery budget of each scenario.
@@ -158,7 +158,7 @@ impl Runs {
         shared.dedup();
         if matches!(run.trigger, Trigger::TwoPrimaries { .. }) {
             // A fence must not wait for a step that comes after one stopped by the two primaries.
-            shared.retain(|SharedStep { with: (other, step), .. }| ledger.runs[other].is_ready(*step));
+            shared.retain(|SharedStep { with: (other, step), .. }| ledger.runs[other].is_step_ready(*step));
         }
         shared
     }

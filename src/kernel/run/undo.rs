@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::event::Effect;
 use crate::journal::queries::is_paused;
 use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::indexes::StepIndex;
 use crate::model::{Applied, CallOutcome, Entry, Now, Observed, Phase, RunId, RunResult, StepCall, StepEnd};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -97,7 +98,7 @@ fn drive_undo(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> bool {
 }
 
 /// Records the intent to compensate, unless it is already recorded.
-fn record_undo_intent(cx: &mut RunContext<'_>, now: Now, driver: &Driver, index: usize) -> bool {
+fn record_undo_intent(cx: &mut RunContext<'_>, now: Now, driver: &Driver, index: StepIndex) -> bool {
     let run = cx.journal.run(&driver.run);
     let (step, epoch) = (run.plan.steps[index].name.clone(), run.epoch);
     run.steps[index].state == StepState::Undoing
@@ -148,8 +149,8 @@ fn is_in_effect(state: &StepState) -> bool {
 }
 
 /// Returns the last step that made a change that can be undone.
-fn next_to_undo(run: &RunLedger, relied_on: &BTreeSet<(RunId, usize)>) -> Option<usize> {
-    run.intended.iter().rev().copied().find(|index| {
+fn next_to_undo(run: &RunLedger, relied_on: &BTreeSet<(RunId, StepIndex)>) -> Option<StepIndex> {
+    run.intended.iter().rev().copied().map(StepIndex).find(|index| {
         let step = &run.steps[*index];
         let may_be_in_effect = match &step.state {
             StepState::Ended(StepEnd::Done { .. } | StepEnd::Failed { .. } | StepEnd::Skipped { .. })

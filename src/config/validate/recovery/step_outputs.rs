@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value, json};
 
 use kernel::model::execution::reference::Reference;
+use kernel::model::template::{render_template, template_identifier};
 use kernel::model::{Plan, Step, StepName, Work};
 use kernel::plan::ancestors;
-use kernel::run::values::{render_template, template_identifier};
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::diagnostics::suggest;
 use providers::sdk::config::path::Path;

@@ -1,6 +1,5 @@
 //! Authorization by approvers: how many approvals are required, what they accepted, and how long they stay valid.
 
-use std::fmt::Debug;
 use std::time::Duration;
 
 use crate::decide::context::Inputs;

@@ -1,7 +1,5 @@
 //! A manual command that needs more than one approver.
 
-use std::fmt::Debug;
-
 use crate::event::Command;
 use crate::model::{Epoch, MonoTime, PlanHash};
 

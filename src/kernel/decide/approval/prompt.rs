@@ -5,6 +5,7 @@ use crate::decide::decider::Decider;
 use crate::decide::policy::{decide_by, plan_duration};
 use crate::detect::monitor::Monitor;
 use crate::journal::state::incident::Incident;
+use crate::model::indexes::ScenarioIndex;
 use crate::model::{HumanDuration, Now, OnNoAnswer, PlanName, ScenarioSettings, Settings, WallTime, time_format};
 use crate::plan::{home_region, target_region};
 use crate::report::slo::error_budget;
@@ -107,7 +108,7 @@ pub(crate) fn no_quorum_reason(
     monitor: &Monitor,
     decider: &Decider,
     now: Now,
-    index: usize,
+    index: ScenarioIndex,
     scenario: &ScenarioSettings,
 ) -> Option<String> {
     decider.scenarios[index].lacks_quorum.then(|| monitor.describe_no_quorum(&scenario.when, now.mono))

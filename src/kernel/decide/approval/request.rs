@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::decide::approval::authorization::valid_approvals;
 use crate::decide::approval::prompt::{describe_stakes, format_approval_request, no_quorum_reason, plan_name};
 use crate::decide::context::DecideContext;
+use crate::model::indexes::ScenarioIndex;
 use crate::model::{ApprovalScope, Entry, Importance, IncidentId, NoticeKind, Now, ScenarioSettings, WallTime};
 use crate::notify::context::Emitter;
 use crate::notify::notices::build_notice;
@@ -24,7 +25,7 @@ const REMINDER_TOLERANCE: Duration = Duration::from_mins(1);
 pub(crate) fn request_approval(
     cx: &mut DecideContext<'_>,
     now: Now,
-    index: usize,
+    index: ScenarioIndex,
     scenario: &ScenarioSettings,
     id: &IncidentId,
     deadline: WallTime,
@@ -68,7 +69,7 @@ pub(crate) fn request_approval(
 fn send_approval_request(
     cx: &mut DecideContext<'_>,
     now: Now,
-    index: usize,
+    index: ScenarioIndex,
     scenario: &ScenarioSettings,
     (id, deadline): (&IncidentId, WallTime),
     prefix: &str,

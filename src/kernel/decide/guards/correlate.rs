@@ -19,24 +19,20 @@ use std::cmp::Reverse;
 
 use crate::decide::context::Inputs;
 use crate::decide::decider::Decider;
-use crate::decide::guards::guard::Guard;
+use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
 use crate::detect::monitor::Monitor;
 use crate::journal::state::incident::Incident;
 use crate::journal::times::MonotonicTimes;
+use crate::model::indexes::ScenarioIndex;
 use crate::model::{Choice, HoldReason, MonoTime, Now, Preference, ProbeName, Reach, ScenarioSettings, Truth};
 use crate::plan::fall_budget;
 
 /// Returns the correlation and lower-layer guards, in evaluation order.
-pub(crate) fn correlation_guards(
-    inputs: Inputs<'_>,
-    now: Now,
-    index: usize,
-    scenario: &ScenarioSettings,
-    incident: Option<&Incident>,
-) -> Vec<Guard> {
+pub(crate) fn correlation_guards(cx: GuardContext<'_>, index: ScenarioIndex) -> Vec<Guard> {
+    let GuardContext { inputs, now, scenario, incident } = cx;
     let grace = incident.and_then(|incident| lower_layers_deadline(inputs.times, now, scenario, incident));
     let layer = scenario.local_failover_first.as_ref();
-    let lower = Guard::timed("lower_layers_first", now.mono, grace, || HoldReason::LowerLayersFirst {
+    let lower = Guard::timed(GuardName::LowerLayersFirst, now.mono, grace, || HoldReason::LowerLayersFirst {
         layer: layer.map(|lower| lower.layer.clone()).unwrap_or_default(),
         until: grace.map_or(now.wall, |at| now.wall_of(at)),
     });
@@ -48,22 +44,22 @@ pub(crate) fn correlation_guards(
     });
     let pending = incident.and_then(|_| pending_probe(inputs, now, index, scenario, grace));
     let until = pending.as_ref().map(|(until, _)| *until);
-    let correlating = Guard::timed("correlating", now.mono, until, || HoldReason::Correlating {
+    let correlating = Guard::timed(GuardName::Correlating, now.mono, until, || HoldReason::Correlating {
         probe: pending.map_or_else(|| "".into(), |(_, probe)| probe),
         until: until.map_or(now.wall, |at| now.wall_of(at)),
     });
-    vec![lower, Guard::new("explained_by", explained), correlating]
+    vec![lower, Guard::new(GuardName::ExplainedBy, explained), correlating]
 }
 
 /// Returns the probes that the scenario requires to be down and that are down.
-fn explained_probes(monitor: &Monitor, decider: &Decider, index: usize, now: MonoTime) -> Vec<usize> {
+fn explained_probes(monitor: &Monitor, decider: &Decider, index: ScenarioIndex, now: MonoTime) -> Vec<usize> {
     let wanted = decider.related[index].down_probes.iter().copied();
     wanted.filter(|probe| monitor.is_down(*probe, now)).collect()
 }
 
 /// Returns the scenario's rivals whose conditions are met, with the probes that they explain.
-fn active_rivals(inputs: Inputs<'_>, now: Now, index: usize) -> Vec<(usize, Vec<usize>)> {
-    let rivals = inputs.decider.related[index].rivals.iter().copied();
+fn active_rivals(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Vec<(ScenarioIndex, Vec<usize>)> {
+    let rivals = inputs.decider.related[index].rivals.iter().copied().map(ScenarioIndex);
     let active = rivals.filter(|rival| {
         let other = &inputs.settings.scenarios[*rival];
         inputs.monitor.truth(&other.when, now.mono) == Truth::True && !inputs.monitor.is_ruled_out(other, now.mono)
@@ -72,7 +68,11 @@ fn active_rivals(inputs: Inputs<'_>, now: Now, index: usize) -> Vec<(usize, Vec<
 }
 
 /// Returns a scenario's sort key. The smaller key ranks first.
-fn scenario_rank(decider: &Decider, index: usize, explained: &[usize]) -> (Reverse<usize>, usize, usize) {
+fn scenario_rank(
+    decider: &Decider,
+    index: ScenarioIndex,
+    explained: &[usize],
+) -> (Reverse<usize>, usize, ScenarioIndex) {
     (Reverse(explained.len()), decider.related[index].down_probes.len(), index)
 }
 
@@ -80,8 +80,8 @@ fn scenario_rank(decider: &Decider, index: usize, explained: &[usize]) -> (Rever
 fn preference(
     monitor: &Monitor,
     decider: &Decider,
-    candidate: (usize, &[usize]),
-    other: (usize, &[usize]),
+    candidate: (ScenarioIndex, &[usize]),
+    other: (ScenarioIndex, &[usize]),
     reach: &Reach,
 ) -> Option<Preference> {
     let explains_more = other.1.len() > candidate.1.len();
@@ -101,9 +101,9 @@ fn preference(
 pub(crate) fn better_scenario(
     inputs: Inputs<'_>,
     now: Now,
-    index: usize,
+    index: ScenarioIndex,
     incident: &Incident,
-) -> Option<(usize, Preference)> {
+) -> Option<(ScenarioIndex, Preference)> {
     if inputs.decider.related[index].rivals.is_empty() {
         return None;
     }
@@ -118,7 +118,12 @@ pub(crate) fn better_scenario(
 }
 
 /// Returns the reason that this scenario may act, or `None` if it had no competitor.
-pub(crate) fn explain_choice(inputs: Inputs<'_>, now: Now, index: usize, incident: &Incident) -> Option<Choice> {
+pub(crate) fn explain_choice(
+    inputs: Inputs<'_>,
+    now: Now,
+    index: ScenarioIndex,
+    incident: &Incident,
+) -> Option<Choice> {
     let explained = explained_probes(inputs.monitor, inputs.decider, index, now.mono);
     let reach = incident.extent.as_ref().map_or(&Reach::Services, |extent| &extent.reach);
     let rivals = active_rivals(inputs, now, index);
@@ -136,7 +141,7 @@ pub(crate) fn explain_choice(inputs: Inputs<'_>, now: Now, index: usize, inciden
 fn pending_probe(
     inputs: Inputs<'_>,
     now: Now,
-    index: usize,
+    index: ScenarioIndex,
     scenario: &ScenarioSettings,
     grace: Option<MonoTime>,
 ) -> Option<(MonoTime, ProbeName)> {

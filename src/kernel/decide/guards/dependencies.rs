@@ -1,7 +1,7 @@
 //! Recovery order: a service fails over after the services that it depends on (`[services.NAME] after`).
 
 use crate::decide::context::Inputs;
-use crate::decide::guards::guard::Guard;
+use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
 use crate::decide::new_side::evaluate_condition;
 use crate::detect::monitor::Monitor;
 use crate::journal::state::run::StepState;
@@ -19,7 +19,8 @@ enum DependencyState {
 }
 
 /// Returns the guard that makes a service wait for its dependencies, and reports one that cannot be recovered.
-pub(crate) fn dependency_guard(inputs: Inputs<'_>, scenario: &ScenarioSettings, now: Now) -> Guard {
+pub(crate) fn dependency_guard(cx: GuardContext<'_>) -> Guard {
+    let GuardContext { inputs, now, scenario, .. } = cx;
     let service = inputs.settings.services.iter().find(|service| service.name == scenario.service);
     let dependencies = service.map(|service| service.after.as_slice()).unwrap_or_default();
     let hold_reason = dependencies.iter().find_map(|service| match dependency_state(inputs, service, now) {
@@ -29,7 +30,7 @@ pub(crate) fn dependency_guard(inputs: Inputs<'_>, scenario: &ScenarioSettings, 
         }
         DependencyState::Stuck(detail) => Some(HoldReason::ServiceStuck { service: service.clone(), what: detail }),
     });
-    Guard::new("after", hold_reason)
+    Guard::new(GuardName::After, hold_reason)
 }
 
 fn dependency_state(inputs: Inputs<'_>, service: &ServiceName, now: Now) -> DependencyState {
@@ -57,7 +58,7 @@ fn scenario_recovery_state(inputs: Inputs<'_>, scenario: &ScenarioSettings, now:
         return doubt
             .map_or(DependencyState::Recovered, |probe| DependencyState::Recovering(format!("{probe} is in doubt")));
     };
-    if let Some(run) = incident.run.as_ref().and_then(|run| inputs.ledger.runs.get(run)) {
+    if let Some(run) = inputs.ledger.newest_run_of(incident) {
         let id = &run.id;
         match run.ended {
             Some((RunResult::Done, _)) => return DependencyState::Recovered,

@@ -1,146 +1,52 @@
 //! Evaluates the guards of a scenario, in order.
 
 use crate::decide::context::Inputs;
-use crate::decide::decider::Decider;
 use crate::decide::guards::correlate::correlation_guards;
 use crate::decide::guards::dependencies::dependency_guard;
-use crate::decide::guards::guard::Guard;
+use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
 use crate::decide::guards::limits::limit_guards;
 use crate::decide::guards::target::target_guards;
 use crate::decide::replication::replica_veto::replica_veto;
 use crate::detect::monitor::Monitor;
-use crate::journal::state::incident::Incident;
-use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::RunLedger;
-use crate::model::{HoldReason, Now, ScenarioSettings, Settings, Truth};
-use crate::notify::notifier::Notifier;
+use crate::model::indexes::ScenarioIndex;
+use crate::model::{HoldReason, Now, Truth};
 
 /// Number of consecutive failed prechecks at which an operator is paged.
 const PRECHECK_PAGE_THRESHOLD: u32 = 3;
 
-/// A run that a precheck ended (the primary responded) does not count, and does not hide an earlier run that does.
-fn already_run_guard(settings: &Settings, ledger: &Ledger, incident: Option<&Incident>) -> Guard {
-    let ended = |run: &&RunLedger| run.counts() && run.ended.is_some();
-    let already = incident.and_then(|incident| {
-        let newest = incident.run.as_ref().and_then(|run| ledger.runs.get(run))?;
-        if newest.ended.is_none() || ended(&newest) {
-            return Some(newest).filter(ended);
-        }
-        ledger.runs_of(&incident.id).find(ended)
-    });
-    let already = already.map(|run| HoldReason::AlreadyRun { run: run.id.clone(), left: false });
-    // Only with a failback plan can the daemon know that the service has not failed back.
-    let has_failback = incident
-        .and_then(|incident| settings.scenario(&incident.scenario))
-        .is_some_and(|scenario| scenario.failback.is_some());
-    let moved_away = incident.filter(|_| has_failback).and_then(|incident| incident.left_by.clone());
-    let moved_away = moved_away.map(|run| HoldReason::AlreadyRun { run, left: true });
-    Guard::new("already_run", already.or(moved_away))
-}
+/// A group of guards that are evaluated together.
+type GuardStage = fn(GuardContext<'_>, ScenarioIndex) -> Vec<Guard>;
 
-pub(crate) fn startup_grace_guard(monitor: &Monitor, now: Now) -> Guard {
-    let until = monitor.started().mono + monitor.settings().startup_grace.get();
-    Guard::timed("startup_grace", now.mono, Some(until), || HoldReason::StartupGrace { until: now.wall_of(until) })
-}
+/// The guards in evaluation order. The first one that blocks gives the reason for the decision.
+const STAGES: [GuardStage; 10] = [
+    |cx, _| base_guards(cx),
+    |cx, _| vec![already_run_guard(cx)],
+    |cx, index| vec![condition_guard(cx, index), startup_grace_guard(cx.inputs.monitor, cx.now)],
+    |cx, index| vec![flapping_guard(cx), confirmation_guard(cx, index)],
+    |cx, _| vec![Guard::new(GuardName::Replicas, replica_veto(cx.inputs.monitor, cx.now, cx.scenario))],
+    correlation_guards,
+    |cx, index| target_guards(cx, cx.inputs.decider.state(index).lacks_quorum),
+    |cx, _| std::iter::once(dependency_guard(cx)).chain(limit_guards(cx)).collect(),
+    |cx, _| vec![denial_guard(cx)],
+    |cx, _| standalone_guard(cx).into_iter().collect(),
+];
 
 /// Evaluates all guards of a scenario, in order.
-pub(crate) fn all_guards(
-    inputs: Inputs<'_>,
-    now: Now,
-    index: usize,
-    scenario: &ScenarioSettings,
-    incident: Option<&Incident>,
-) -> Vec<Guard> {
-    evaluate_guards(inputs, now, index, scenario, incident, false)
+pub(crate) fn all_guards(cx: GuardContext<'_>, index: ScenarioIndex) -> Vec<Guard> {
+    STAGES.iter().flat_map(|stage| stage(cx, index)).collect()
 }
 
-/// Evaluates the guards, optionally stopping at the first that blocks. That saves work when thousands of services
-/// are waiting.
-pub(crate) fn evaluate_guards(
-    inputs: Inputs<'_>,
-    now: Now,
-    index: usize,
-    scenario: &ScenarioSettings,
-    incident: Option<&Incident>,
-    short_circuit: bool,
-) -> Vec<Guard> {
-    let state = &inputs.decider.scenarios[index];
-    let stages: [&dyn Fn() -> Vec<Guard>; 9] = [
-        &|| vec![already_run_guard(inputs.settings, inputs.ledger, incident)],
-        &|| {
-            vec![
-                condition_guard(inputs.monitor, inputs.decider, now, index, scenario),
-                startup_grace_guard(inputs.monitor, now),
-            ]
-        },
-        &|| {
-            let (flaps, steady) = inputs.monitor.flap_hold(now, scenario).unzip();
-            vec![
-                Guard { name: "flapping", hold_reason: flaps, until: steady },
-                confirmation_guard(inputs.notifier, inputs.decider, now, index, scenario),
-            ]
-        },
-        &|| vec![Guard::new("replicas", replica_veto(inputs.monitor, now, scenario))],
-        &|| correlation_guards(inputs, now, index, scenario, incident),
-        &|| target_guards(inputs, now, scenario, incident, state.lacks_quorum),
-        &|| {
-            std::iter::once(dependency_guard(inputs, scenario, now))
-                .chain(limit_guards(inputs, now, scenario, incident))
-                .collect()
-        },
-        &|| {
-            let answered = incident.and_then(|incident| incident.answered.as_ref());
-            let denied = answered.filter(|response| !response.approved);
-            vec![Guard::new("denied", denied.map(|response| HoldReason::Denied { by: response.by.clone() }))]
-        },
-        &|| {
-            let detail =
-                || format!("without the cluster only a person starts a run: `failoverd failover {}`", scenario.name);
-            inputs
-                .status
-                .is_standalone()
-                .then(|| Guard::new("cluster", Some(HoldReason::StateInDoubt { what: detail() })))
-                .into_iter()
-                .collect()
-        },
-    ];
-    let mut guards = base_guards(inputs, now, scenario);
-    for stage in stages {
-        if short_circuit && guards.iter().any(|guard| guard.hold_reason.is_some()) {
-            break;
-        }
-        guards.extend(stage());
-    }
-    guards
-}
-
-fn condition_guard(monitor: &Monitor, decider: &Decider, now: Now, index: usize, scenario: &ScenarioSettings) -> Guard {
-    let unmet = match decider.scenarios[index].truth {
-        Truth::True => None,
-        Truth::False => Some(HoldReason::Quiet { condition: scenario.when.to_string() }),
-        Truth::Unknown => Some(HoldReason::Inconclusive { why: monitor.describe_unknown(&scenario.when, now.mono) }),
-    };
-    Guard::new("condition", unmet)
-}
-
-fn confirmation_guard(
-    notifier: &Notifier,
-    decider: &Decider,
-    now: Now,
-    index: usize,
-    scenario: &ScenarioSettings,
-) -> Guard {
-    let state = &decider.scenarios[index];
-    let confirmed = state.met_since.map(|since| since + scenario.confirm_for.get()).max(state.not_before);
-    let until = confirmed.map_or(now.wall, |at| now.wall_of(at));
-    Guard::timed("confirming", now.mono, confirmed, || match notifier.scenario(index).failed_prechecks {
-        ..PRECHECK_PAGE_THRESHOLD => HoldReason::Confirming { until },
-        attempts => HoldReason::LooksInVain { times: attempts, until },
-    })
+/// Returns the first stage with a guard that blocks, or nothing if all pass. Skipping the later stages saves work when
+/// thousands of services are waiting.
+pub(crate) fn first_blocking_stage(cx: GuardContext<'_>, index: ScenarioIndex) -> Vec<Guard> {
+    let mut stages = STAGES.iter().map(|stage| stage(cx, index));
+    stages.find(|guards| guards.iter().any(|guard| guard.hold_reason.is_some())).unwrap_or_default()
 }
 
 /// Returns the guards that apply to every run, including manual ones.
-pub(crate) fn base_guards(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> Vec<Guard> {
+pub(crate) fn base_guards(cx: GuardContext<'_>) -> Vec<Guard> {
+    let GuardContext { inputs, now, scenario, .. } = cx;
     let no_plan = scenario.plan.as_ref().is_none_or(|plan| !inputs.decider.plan_hashes.contains_key(plan));
     let shutting_down = inputs.status.is_shutting_down().then(|| "the daemon is ending".to_owned());
     let doubt = inputs
@@ -161,12 +67,79 @@ pub(crate) fn base_guards(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSetti
     let active = active.map(|run| HoldReason::RunActive { run: run.id.clone() });
     let paused = inputs.ledger.paused.clone().map(|by| HoldReason::Paused { by });
     vec![
-        Guard::new("plan", no_plan.then_some(HoldReason::NoPlan)),
-        Guard::new("state", doubt),
-        Guard::new("run_active", active),
-        Guard::timed("tilt", now.mono, inputs.monitor.tilt_until(), || HoldReason::Tilt {
+        Guard::new(GuardName::Plan, no_plan.then_some(HoldReason::NoPlan)),
+        Guard::new(GuardName::State, doubt),
+        Guard::new(GuardName::RunActive, active),
+        Guard::timed(GuardName::Tilt, now.mono, inputs.monitor.tilt_until(), || HoldReason::Tilt {
             until: inputs.monitor.tilt_until().map_or(now.wall, |at| now.wall_of(at)),
         }),
-        Guard::new("paused", paused),
+        Guard::new(GuardName::Paused, paused),
     ]
+}
+
+/// A run that a precheck ended (the primary responded) does not count, and does not hide an earlier run that does.
+fn already_run_guard(cx: GuardContext<'_>) -> Guard {
+    let GuardContext { inputs: Inputs { settings, ledger, .. }, incident, .. } = cx;
+    let ended = |run: &&RunLedger| run.counts() && run.ended.is_some();
+    let already = incident.and_then(|incident| {
+        let newest = ledger.newest_run_of(incident)?;
+        if newest.ended.is_none() || ended(&newest) {
+            return Some(newest).filter(ended);
+        }
+        ledger.runs_of(&incident.id).find(ended)
+    });
+    let already = already.map(|run| HoldReason::AlreadyRun { run: run.id.clone(), left: false });
+    // Only with a failback plan can the daemon know that the service has not failed back.
+    let has_failback = incident
+        .and_then(|incident| settings.scenario(&incident.scenario))
+        .is_some_and(|scenario| scenario.failback.is_some());
+    let moved_away = incident.filter(|_| has_failback).and_then(|incident| incident.left_by.clone());
+    let moved_away = moved_away.map(|run| HoldReason::AlreadyRun { run, left: true });
+    Guard::new(GuardName::AlreadyRun, already.or(moved_away))
+}
+
+pub(crate) fn startup_grace_guard(monitor: &Monitor, now: Now) -> Guard {
+    let until = monitor.started().mono + monitor.settings().startup_grace.get();
+    Guard::timed(GuardName::StartupGrace, now.mono, Some(until), || HoldReason::StartupGrace {
+        until: now.wall_of(until),
+    })
+}
+
+fn condition_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Guard {
+    let GuardContext { inputs: Inputs { monitor, decider, .. }, now, scenario, .. } = cx;
+    let unmet = match decider.scenarios[index].truth {
+        Truth::True => None,
+        Truth::False => Some(HoldReason::Quiet { condition: scenario.when.to_string() }),
+        Truth::Unknown => Some(HoldReason::Inconclusive { why: monitor.describe_unknown(&scenario.when, now.mono) }),
+    };
+    Guard::new(GuardName::Condition, unmet)
+}
+
+fn confirmation_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Guard {
+    let GuardContext { inputs: Inputs { notifier, decider, .. }, now, scenario, .. } = cx;
+    let state = &decider.scenarios[index];
+    let confirmed = state.met_since.map(|since| since + scenario.confirm_for.get()).max(state.not_before);
+    let until = confirmed.map_or(now.wall, |at| now.wall_of(at));
+    Guard::timed(GuardName::Confirming, now.mono, confirmed, || match notifier.scenario(index).failed_prechecks {
+        ..PRECHECK_PAGE_THRESHOLD => HoldReason::Confirming { until },
+        attempts => HoldReason::LooksInVain { times: attempts, until },
+    })
+}
+
+fn flapping_guard(cx: GuardContext<'_>) -> Guard {
+    let (hold_reason, until) = cx.inputs.monitor.flap_hold(cx.now, cx.scenario).unzip();
+    Guard { name: GuardName::Flapping, hold_reason, until }
+}
+
+fn denial_guard(cx: GuardContext<'_>) -> Guard {
+    let denial = cx.incident.and_then(|incident| incident.answered.as_ref()).filter(|response| !response.approved);
+    Guard::new(GuardName::Denied, denial.map(|response| HoldReason::Denied { by: response.by.clone() }))
+}
+
+/// Returns a blocking guard in standalone mode. Otherwise the guard is not listed.
+fn standalone_guard(cx: GuardContext<'_>) -> Option<Guard> {
+    cx.inputs.status.is_standalone().then(|| {
+        let what = format!("without the cluster only a person starts a run: `failoverd failover {}`", cx.scenario.name);
+        Guard::new(GuardName::Cluster, Some(HoldReason::StateInDoubt { what }))
+    })
 }

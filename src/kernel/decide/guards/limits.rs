@@ -10,19 +10,14 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
-use crate::decide::guards::guard::Guard;
-use crate::journal::state::incident::Incident;
+use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
 use crate::journal::state::ledger::Ledger;
 use crate::model::{HoldReason, MonoTime, Now, Plan, ScenarioSettings, ServiceName, Settings, WallTime};
 use crate::plan::moves::moves;
 
 /// Returns the guards that clear with time or when another run finishes.
-pub(crate) fn limit_guards(
-    inputs: Inputs<'_>,
-    now: Now,
-    scenario: &ScenarioSettings,
-    incident: Option<&Incident>,
-) -> [Guard; 3] {
+pub(crate) fn limit_guards(cx: GuardContext<'_>) -> [Guard; 3] {
+    let GuardContext { inputs, now, scenario, incident } = cx;
     let plan = scenario.plan.as_ref().and_then(|plan| inputs.settings.plan(plan));
     let since_failover = inputs.times.since_failover(&scenario.service, now.mono);
     let finishes_move =
@@ -43,9 +38,13 @@ pub(crate) fn limit_guards(
     }
     let wall = |at: Option<MonoTime>| at.map_or(now.wall, |at| now.wall_of(at));
     [
-        Guard::timed("cool_down", now.mono, cool_down_end, || HoldReason::CoolDown { until: wall(cool_down_end) }),
-        Guard::timed("failover_limit", now.mono, limit_end, || HoldReason::FailoverLimit { until: wall(limit_end) }),
-        Guard::new("failovers_at_once", concurrency_hold(inputs.settings, inputs.ledger)),
+        Guard::timed(GuardName::CoolDown, now.mono, cool_down_end, || HoldReason::CoolDown {
+            until: wall(cool_down_end),
+        }),
+        Guard::timed(GuardName::FailoverLimit, now.mono, limit_end, || HoldReason::FailoverLimit {
+            until: wall(limit_end),
+        }),
+        Guard::new(GuardName::FailoversAtOnce, concurrency_hold(inputs.settings, inputs.ledger)),
     ]
 }
 

@@ -1,23 +1,16 @@
 //! The guards on the side that a service would move to: its health and the data that it lacks.
 
 use crate::decide::approval::authorization::current_authorization;
-use crate::decide::context::Inputs;
-use crate::decide::guards::guard::Guard;
+use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::UnknownLoss;
-use crate::journal::state::incident::Incident;
 use crate::model::sabotage::{Sabotage, is_broken};
-use crate::model::{Condition, HoldReason, HumanDuration, LossShown, MonoTime, Now, ScenarioSettings, Truth};
+use crate::model::{Condition, HoldReason, HumanDuration, LossShown, MonoTime, ScenarioSettings, Truth};
 
 /// Checks that the target is healthy and its data is fresh enough. With `without_quorum`, conditions are evaluated
 /// from the remaining vantages, for an operator who knows that some are missing.
-pub(crate) fn target_guards(
-    inputs: Inputs<'_>,
-    now: Now,
-    scenario: &ScenarioSettings,
-    incident: Option<&Incident>,
-    without_quorum: bool,
-) -> Vec<Guard> {
+pub(crate) fn target_guards(cx: GuardContext<'_>, without_quorum: bool) -> Vec<Guard> {
+    let GuardContext { inputs, now, scenario, incident } = cx;
     let truth = |condition: &Condition| match without_quorum {
         true => inputs.monitor.truth_without_quorum(condition, now.mono),
         false => inputs.monitor.truth(condition, now.mono),
@@ -31,9 +24,9 @@ pub(crate) fn target_guards(
         .and_then(|incident| current_authorization(inputs, now, scenario, incident))
         .and_then(|authorization| Some((authorization.allow_data_loss?, authorization.loss_shown)));
     vec![
-        Guard::new("unless", vetoed),
-        Guard::new("standby", unhealthy),
-        Guard::new("data_loss", data_loss_hold(inputs.monitor, scenario, now.mono, allowed)),
+        Guard::new(GuardName::Unless, vetoed),
+        Guard::new(GuardName::Standby, unhealthy),
+        Guard::new(GuardName::DataLoss, data_loss_hold(inputs.monitor, scenario, now.mono, allowed)),
     ]
 }
 

@@ -3,8 +3,6 @@
 //! The RPO is in seconds, which `predicted_loss` computes. Bytes and transactions are what an operator can assess, and
 //! what can be counted afterwards.
 
-use std::fmt::Debug;
-
 use crate::decide::context::DecideContext;
 use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;

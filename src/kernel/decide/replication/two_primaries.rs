@@ -4,6 +4,7 @@ use crate::decide::context::{DecideContext, Inputs};
 use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::same_cluster;
+use crate::model::indexes::ScenarioIndex;
 use crate::model::{EffectKind, Importance, MonoTime, NoticeKind, Now, ProbeName, Role, ScenarioSettings};
 use crate::notify::context::Emitter;
 
@@ -60,7 +61,7 @@ pub(crate) fn split_pairs(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSetti
 pub(crate) fn notify_two_primaries(
     cx: &mut DecideContext<'_>,
     now: Now,
-    index: usize,
+    index: ScenarioIndex,
     scenario: &ScenarioSettings,
 ) -> Option<ProbeName> {
     let pairs = split_pairs(cx.inputs(), now, scenario)?;

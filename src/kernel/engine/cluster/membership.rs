@@ -11,6 +11,7 @@ use crate::engine::cluster::visibility::{VISIBILITY_TIMEOUT, Visibility};
 use crate::event::{Command, Effect};
 use crate::journal::cluster::adopt::next_term;
 use crate::journal::state::ledger::Ledger;
+use crate::model::indexes::ScenarioIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{Entry, Health, Importance, Membership, NoticeKind, Now, StepDownReason, Term};
 use crate::notify::context::Emitter;
@@ -112,7 +113,7 @@ impl Engine {
         self.monitor.record_flaps(now.mono);
         sync_roles(&mut self.decide_context());
         let settings = std::sync::Arc::clone(&self.settings);
-        for (index, scenario) in settings.scenarios.iter().enumerate() {
+        for (index, scenario) in ScenarioIndex::enumerate(&settings.scenarios) {
             let outage = self.monitor.outage(&scenario.when, now.mono);
             self.decider.state_mut(index).confirm(now.mono, outage);
             // The state at a primary's last writes can only be captured now.

@@ -6,6 +6,7 @@ use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, refuse};
 use crate::journal::state::incident::Incident;
 use crate::model::access::Role;
+use crate::model::indexes::ScenarioIndex;
 use crate::model::{Now, ScenarioSettings, Truth};
 use crate::run::context::RunContext;
 
@@ -36,7 +37,7 @@ pub(crate) fn authorize_standalone(cx: &mut RunContext<'_>, now: Now, caller: (&
 /// Opens the scenario's incident in standalone mode, where no quorum has opened one. Otherwise the cluster would
 /// open one later and treat it as an outage without a run.
 pub(crate) fn standalone_incident(cx: &mut RunContext<'_>, now: Now, scenario: &ScenarioSettings) -> Option<Incident> {
-    let index = cx.settings.scenario_index(&scenario.name).filter(|_| cx.status.is_standalone())?;
+    let index = cx.settings.scenario_index(&scenario.name).map(ScenarioIndex).filter(|_| cx.status.is_standalone())?;
     if cx.decider.state(index).truth != Truth::False {
         track_incident(&mut cx.decide_context(), now, index, scenario, Truth::True);
     }

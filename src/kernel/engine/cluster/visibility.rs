@@ -1,6 +1,5 @@
 //! Whether the leader can observe its targets.
 
-use std::fmt::Debug;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};

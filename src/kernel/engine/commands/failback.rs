@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::decide::context::Inputs;
 use crate::decide::failback::{failback_scenario, stored_loss};
 use crate::decide::guards::evaluate::base_guards;
-use crate::decide::guards::guard::Guard;
+use crate::decide::guards::guard::{GuardContext, GuardName};
 use crate::decide::policy::effective_mode;
 use crate::decide::replication::loss::{Comparison, compare_primaries};
 use crate::detect::monitor::Monitor;
@@ -15,6 +15,7 @@ use crate::engine::commands::lookup::require_open_for_scenario;
 use crate::engine::commands::two_person_rule::{collect_approval, plan_change};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal};
+use crate::model::indexes::ScenarioIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::time_format::{format_allowance, format_span};
 use crate::model::{
@@ -86,7 +87,7 @@ pub(crate) fn start_failback(
             "alert-only: `failoverd mode approve` first, or change the mode in the configuration",
         ));
     }
-    if let Some(reason) = base_guards(cx.inputs(), now, scenario).into_iter().find_map(failback_hold) {
+    if let Some(reason) = failback_holds(cx.inputs(), now, scenario).next() {
         return Err(guard_refusal(reason.to_string()));
     }
     let incident = incident
@@ -116,7 +117,7 @@ pub(crate) fn start_failback(
 pub(crate) fn fence_returned(
     cx: &mut RunContext<'_>,
     now: Now,
-    index: usize,
+    index: ScenarioIndex,
     scenario: &ScenarioSettings,
     old: ProbeName,
 ) {
@@ -136,7 +137,7 @@ pub(crate) fn fence_returned(
     if effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::Auto || !has_promoted || is_busy {
         return;
     }
-    let mut hold_reasons = base_guards(cx.inputs(), now, scenario).into_iter().filter_map(failback_hold);
+    let mut hold_reasons = failback_holds(cx.inputs(), now, scenario);
     if hold_reasons.any(|reason| active.is_none() || !matches!(reason, HoldReason::RunActive { .. })) {
         return;
     }
@@ -260,11 +261,16 @@ fn check_divergence(
     Ok(divergence_check)
 }
 
-/// Returns a guard's hold reason if it also blocks a failback. A scenario without a failover plan does not.
-fn failback_hold(guard: Guard) -> Option<HoldReason> {
-    guard.hold_reason.filter(|reason| !matches!(reason, HoldReason::NoPlan))
-}
-
 fn primary_name(pair: &ReplicationPair) -> &str {
     pair.primary.as_ref().map_or("the primary", ProbeName::as_str)
+}
+
+/// Returns the reasons of the guards that also block a failback. A missing failover plan does not.
+fn failback_holds(
+    inputs: Inputs<'_>,
+    now: Now,
+    scenario: &ScenarioSettings,
+) -> impl Iterator<Item = HoldReason> + use<> {
+    let guards = base_guards(GuardContext { inputs, now, scenario, incident: None });
+    guards.into_iter().filter(|guard| guard.name != GuardName::Plan).filter_map(|guard| guard.hold_reason)
 }

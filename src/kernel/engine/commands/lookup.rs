@@ -4,6 +4,7 @@ use crate::detect::monitor::Monitor;
 use crate::event::{Refusal, refuse};
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
+use crate::model::indexes::StepIndex;
 use crate::model::{IncidentId, RunId, ScenarioName, ScenarioSettings, Settings, StepName};
 use crate::notify::tasks::open_tasks;
 
@@ -36,13 +37,17 @@ pub(crate) fn require_active_run(ledger: &Ledger, run: Option<RunId>) -> Result<
     }
 }
 
-pub(crate) fn require_step(ledger: &Ledger, run: Option<RunId>, name: &StepName) -> Result<(RunId, usize), Refusal> {
+pub(crate) fn require_step(
+    ledger: &Ledger,
+    run: Option<RunId>,
+    name: &StepName,
+) -> Result<(RunId, StepIndex), Refusal> {
     let id = require_active_run(ledger, run)?;
     let run = &ledger.runs[&id];
     if run.aborting.is_some() && !run.is_drill() {
         return Err(refuse("not_now", format!("run {id} is aborting")));
     }
-    let index = run.index(name).ok_or_else(|| refuse("not_found", format!("run {id} has no step {name}")))?;
+    let index = run.step_index(name).ok_or_else(|| refuse("not_found", format!("run {id} has no step {name}")))?;
     Ok((id, index))
 }
 
@@ -53,7 +58,7 @@ pub(crate) fn find_task_run(ledger: &Ledger, run: Option<RunId>, name: &StepName
         let exists = ledger.runs.contains_key(&run);
         return if exists { Ok(run) } else { Err(refuse("not_found", format!("there is no run {run}"))) };
     }
-    let active = ledger.active_runs().filter(|run| run.index(name).is_some()).map(|run| run.id.clone());
+    let active = ledger.active_runs().filter(|run| run.step_index(name).is_some()).map(|run| run.id.clone());
     let mut active_ids: Vec<RunId> = active.collect();
     let mut open: Vec<RunId> =
         open_tasks(ledger).into_iter().filter(|task| task.step == *name).map(|task| task.run).collect();

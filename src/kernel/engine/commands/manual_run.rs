@@ -2,6 +2,7 @@
 
 use crate::decide::failback::{Direction, scenario_moved_by};
 use crate::decide::guards::evaluate::base_guards;
+use crate::decide::guards::guard::{GuardContext, GuardName};
 use crate::decide::guards::target::{data_loss_hold, target_guards};
 use crate::decide::policy::effective_mode;
 use crate::engine::cluster::standalone::standalone_incident;
@@ -106,12 +107,16 @@ fn start_manual_run(
         }
         _ => cx.journal.ledger().open_incident(&scenario.name).cloned(),
     };
-    let mut guards = base_guards(cx.inputs(), now, scenario);
-    guards.extend(target_guards(cx.inputs(), now, scenario, incident.as_ref(), true));
+    let guard_cx = GuardContext { inputs: cx.inputs(), now, scenario, incident: incident.as_ref() };
+    let mut guards = base_guards(guard_cx);
+    guards.extend(target_guards(guard_cx, true));
     let allowed = allow_data_loss.map(|loss| (loss, cx.monitor.loss_shown(scenario, now.mono)));
     let loss = data_loss_hold(cx.monitor, scenario, now.mono, allowed);
-    let reason =
-        guards.into_iter().filter(|guard| guard.name != "data_loss").find_map(|guard| guard.hold_reason).or(loss);
+    let reason = guards
+        .into_iter()
+        .filter(|guard| guard.name != GuardName::DataLoss)
+        .find_map(|guard| guard.hold_reason)
+        .or(loss);
     if let Some(reason) = reason {
         let hint = match reason {
             HoldReason::LagAboveRpo { .. } | HoldReason::LagUnknown { .. } => {

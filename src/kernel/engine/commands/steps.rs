@@ -6,6 +6,7 @@ use crate::engine::commands::two_person_rule::{ChangeRequest, collect_approval, 
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Effect, Refusal, refuse};
 use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::indexes::StepIndex;
 use crate::model::{Entry, Now, Phase, RunId, StepEnd, StepName, Work};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -19,7 +20,7 @@ pub(crate) fn step_retry_all(
     step: &StepName,
 ) -> Result<Answer, Refusal> {
     let is_stopped = |run: &&RunLedger| {
-        run.index(step).is_some_and(|index| matches!(run.steps[index].state, StepState::Parked { .. }))
+        run.step_index(step).is_some_and(|index| matches!(run.steps[index].state, StepState::Parked { .. }))
     };
     let run_ids: Vec<RunId> = cx.journal.ledger().active_runs().filter(is_stopped).map(|run| run.id.clone()).collect();
     let empty_message = format!("no step {step} is parked");
@@ -32,7 +33,7 @@ fn interrupt(
     cx: &mut RunContext<'_>,
     now: Now,
     by: Authorized<'_>,
-    (id, index): (&RunId, usize),
+    (id, index): (&RunId, StepIndex),
 ) -> Result<(), Refusal> {
     let run = cx.journal.run(id);
     let (step, is_stopped) =
@@ -103,7 +104,7 @@ pub(crate) fn step_approve(
     let run = cx.journal.run(&id);
     let is_approval = matches!(run.plan.steps[index].work, Work::Approval { .. });
     let is_waiting = matches!(run.steps[index].state, StepState::Pending | StepState::Parked { .. });
-    if !is_approval || !is_waiting || !run.is_ready(index) {
+    if !is_approval || !is_waiting || !run.is_step_ready(index) {
         return Err(refuse("not_now", format!("step {name} does not wait for an approval")));
     }
     end_step_manually(cx, now, &id, index, name, done(format!("approved by {by}"), false));
@@ -121,11 +122,11 @@ pub(crate) fn step_done(
 ) -> Result<Answer, Refusal> {
     let id = find_task_run(cx.journal.ledger(), run, name)?;
     let run = cx.journal.run(&id);
-    let Some(index) = run.index(name) else {
+    let Some(index) = run.step_index(name) else {
         return Err(refuse("not_found", format!("run {id} has no step {name}")));
     };
     let is_waiting = matches!(run.steps[index].state, StepState::Pending | StepState::Parked { .. });
-    if !matches!(run.plan.steps[index].work, Work::Task { .. }) || !is_waiting || !run.is_ready(index) {
+    if !matches!(run.plan.steps[index].work, Work::Task { .. }) || !is_waiting || !run.is_step_ready(index) {
         return Err(refuse("not_now", format!("step {name} is no task that waits for somebody")));
     }
     crate::model::text::validate_note(note).map_err(|reason| refuse("bad_note", reason))?;
@@ -134,7 +135,7 @@ pub(crate) fn step_done(
     Ok(Answer { text: format!("task {name} of run {id} is done"), run: Some(id) })
 }
 
-fn end_step_manually(cx: &mut RunContext<'_>, now: Now, run: &RunId, index: usize, step: &StepName, end: StepEnd) {
+fn end_step_manually(cx: &mut RunContext<'_>, now: Now, run: &RunId, index: StepIndex, step: &StepName, end: StepEnd) {
     let started = cx.runs.driver(run).and_then(|driver| driver.steps[index].started);
     let took = now.mono.since(started.unwrap_or(now.mono));
     let was_recovered = cx.journal.run(run).is_recovered();
@@ -148,7 +149,7 @@ pub(crate) fn overrule_guard(
     now: Now,
     by: Authorized<'_>,
     id: &RunId,
-    index: usize,
+    index: StepIndex,
 ) -> Result<Answer, Refusal> {
     let run = cx.journal.run(id);
     let step = run.plan.steps[index].name.clone();

@@ -3,7 +3,6 @@
 //!
 //! Times are encoded as deltas from the previous time. Everything else is JSON, as in the journal.
 
-use std::fmt::Debug;
 use std::time::Duration;
 
 use crate::event::{Effect, Event};
@@ -111,6 +110,25 @@ pub fn read(from: Now, bytes: &[u8], name: impl Fn(usize) -> Option<ProbeName>) 
     Ok(frames)
 }
 
+/// The bytes at some offset are not a frame.
+#[derive(Debug, thiserror::Error)]
+enum FrameError {
+    #[error("it ends too soon")]
+    Truncated,
+    #[error("a kind {0} is not known")]
+    UnknownTag(u8),
+    #[error("an input has to follow")]
+    InputExpected,
+    #[error("there is no probe {0}")]
+    NoSuchProbe(usize),
+    #[error("a number is too long")]
+    VarintTooLong,
+    #[error(transparent)]
+    OutOfRange(#[from] std::num::TryFromIntError),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+}
+
 struct Reader<'a> {
     bytes: &'a [u8],
     offset: usize,
@@ -118,12 +136,12 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn read_frame(&mut self, name: &impl Fn(usize) -> Option<ProbeName>) -> Result<Frame, String> {
+    fn read_frame(&mut self, name: &impl Fn(usize) -> Option<ProbeName>) -> Result<Frame, FrameError> {
         match self.read_byte()? {
             TAG_PROBE_UP => {
                 let now = self.read_time()?;
-                let index = usize::try_from(self.read_varint()?).map_err(|error| error.to_string())?;
-                let probe = name(index).ok_or_else(|| format!("there is no probe {index}"))?;
+                let index = usize::try_from(self.read_varint()?)?;
+                let probe = name(index).ok_or(FrameError::NoSuchProbe(index))?;
                 let started = MonoTime(now.mono.0.wrapping_sub(self.read_zigzag()?.cast_unsigned()));
                 let latency = Duration::from_nanos(self.read_varint()?);
                 Ok(Frame::Input(now, Event::Observed { probe, started, observation: Observation::up(latency) }))
@@ -131,42 +149,43 @@ impl Reader<'_> {
             TAG_EVENT => {
                 let now = self.read_time()?;
                 let json = self.read_json()?;
-                let event = serde_json::from_slice(json).map_err(|error| error.to_string())?;
+                let event = serde_json::from_slice(json)?;
                 Ok(Frame::Input(now, event))
             }
             TAG_EFFECTS => Ok(Frame::Output(self.read_json()?.to_vec())),
             // Allow only one prefix, so that untrusted input cannot cause unbounded recursion.
             TAG_INGESTED if self.bytes.get(self.offset) != Some(&TAG_INGESTED) => match self.read_frame(name)? {
                 Frame::Input(now, event) => Ok(Frame::TakenIn(now, event)),
-                _ => Err("an input has to follow".into()),
+                _ => Err(FrameError::InputExpected),
             },
-            other => Err(format!("a kind {other} is not known")),
+            other => Err(FrameError::UnknownTag(other)),
         }
     }
 
-    fn read_time(&mut self) -> Result<Now, String> {
+    fn read_time(&mut self) -> Result<Now, FrameError> {
         let mono = MonoTime(self.last.mono.0.wrapping_add(self.read_zigzag()?.cast_unsigned()));
         let wall = WallTime(self.last.wall.0.wrapping_add(self.read_zigzag()?));
         self.last = Now { mono, wall };
         Ok(self.last)
     }
 
-    fn read_json(&mut self) -> Result<&[u8], String> {
-        let length = usize::try_from(self.read_varint()?).map_err(|error| error.to_string())?;
-        let end = self.offset.checked_add(length).filter(|end| *end <= self.bytes.len()).ok_or("it ends too soon")?;
+    fn read_json(&mut self) -> Result<&[u8], FrameError> {
+        let length = usize::try_from(self.read_varint()?)?;
+        let end =
+            self.offset.checked_add(length).filter(|end| *end <= self.bytes.len()).ok_or(FrameError::Truncated)?;
         let json = &self.bytes[self.offset..end];
         self.offset = end;
         Ok(json)
     }
 
-    fn read_byte(&mut self) -> Result<u8, String> {
-        let byte = self.bytes.get(self.offset).ok_or("it ends too soon")?;
+    fn read_byte(&mut self) -> Result<u8, FrameError> {
+        let byte = self.bytes.get(self.offset).ok_or(FrameError::Truncated)?;
         self.offset += 1;
         Ok(*byte)
     }
 
     /// Reads a varint: seven bits per byte, least significant first.
-    fn read_varint(&mut self) -> Result<u64, String> {
+    fn read_varint(&mut self) -> Result<u64, FrameError> {
         let mut value = 0;
         for shift in (0..64).step_by(7) {
             let byte = self.read_byte()?;
@@ -175,10 +194,10 @@ impl Reader<'_> {
                 return Ok(value);
             }
         }
-        Err("a number is too long".into())
+        Err(FrameError::VarintTooLong)
     }
 
-    fn read_zigzag(&mut self) -> Result<i64, String> {
+    fn read_zigzag(&mut self) -> Result<i64, FrameError> {
         let value = self.read_varint()?;
         Ok((value >> 1).cast_signed() ^ -((value & 1).cast_signed()))
     }

@@ -1,7 +1,6 @@
 //! Run-length encodes the daemon's own probe results, for `failoverd backtest --history`.
 
 use std::collections::HashMap;
-use std::fmt::Debug;
 use std::time::Duration;
 
 use crate::model::detection::histogram::Bucket;

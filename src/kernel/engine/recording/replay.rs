@@ -1,7 +1,5 @@
 //! Replays a recording of the engine: the same inputs must produce the same decisions, byte for byte.
 
-use std::fmt::Debug;
-
 use serde::Serialize;
 
 use crate::engine::Engine;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::decide::context::Inputs;
+use crate::decide::guards::guard::GuardName;
 use crate::journal::state::run::StepState;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{Mode, Role, ScenarioSettings, ServiceName, Truth};
@@ -11,16 +12,16 @@ use crate::report::protection::{Protection, Reason, Unprotected};
 use crate::report::view::ScenarioView;
 
 /// The guards that would block a failover now, whatever its cause.
-const GUARDS: [(&str, Reason); 9] = [
-    ("state", Reason::StateInDoubt),
-    ("paused", Reason::Paused),
-    ("startup_grace", Reason::WarmingUp),
-    ("tilt", Reason::WarmingUp),
-    ("standby", Reason::BackupDown),
-    ("unless", Reason::Vetoed),
-    ("data_loss", Reason::DataLoss),
-    ("failover_limit", Reason::LimitReached),
-    ("cool_down", Reason::CoolDown),
+const GUARDS: [(GuardName, Reason); 9] = [
+    (GuardName::State, Reason::StateInDoubt),
+    (GuardName::Paused, Reason::Paused),
+    (GuardName::StartupGrace, Reason::WarmingUp),
+    (GuardName::Tilt, Reason::WarmingUp),
+    (GuardName::Standby, Reason::BackupDown),
+    (GuardName::Unless, Reason::Vetoed),
+    (GuardName::DataLoss, Reason::DataLoss),
+    (GuardName::FailoverLimit, Reason::LimitReached),
+    (GuardName::CoolDown, Reason::CoolDown),
 ];
 
 pub(crate) fn service_protection(inputs: Inputs<'_>, views: &[ScenarioView]) -> Vec<Protection> {
@@ -60,7 +61,9 @@ fn weaken(inputs: Inputs<'_>, protection: &mut Protection, scenario: &ScenarioSe
     }
     for (name, reason) in GUARDS {
         let is_ignored = reason == Reason::BackupDown && is_broken(Sabotage::DeadBackupProtects);
-        if let Some(guard) = view.guards.iter().find(|guard| guard.name == name && !guard.passes && !is_ignored) {
+        if let Some(guard) =
+            view.guards.iter().find(|guard| guard.name == name.as_str() && !guard.passes && !is_ignored)
+        {
             protection.mark_unprotected(reason, || guard.detail.clone());
         }
     }

@@ -18,6 +18,7 @@ use crate::journal::queries::has_approval_request;
 use crate::journal::state::compacted::{CompactedMap, Keyed};
 use crate::journal::state::incident::Incident;
 use crate::journal::state::run::RunLedger;
+use crate::model::indexes::ScenarioIndex;
 use crate::model::{BallotVote, IncidentId, Now, ProbeName, RunId, ScenarioName};
 use crate::notify::duties::open_duties;
 use crate::notify::escalation::is_escalating;
@@ -50,8 +51,8 @@ impl Engine {
 
     /// Returns the daemon's overall status.
     pub fn status(&self, now: Now) -> StatusView {
-        let runs = self.active_runs(now);
-        let scenarios = self.settings.scenarios.iter().enumerate();
+        let (runs, duties) = (self.active_runs(now), open_duties(self.journal.ledger()));
+        let scenarios = ScenarioIndex::enumerate(&self.settings.scenarios);
         let scenarios = scenarios.filter(|(_, scenario)| !is_dormant(self.journal.ledger(), scenario));
         let scenarios: Vec<ScenarioView> =
             scenarios.map(|(index, _)| scenario_view(self.inputs(), now, index)).collect();
@@ -70,8 +71,8 @@ impl Engine {
             tasks: open_tasks(self.journal.ledger()),
             escalations: escalation_views(self.inputs().for_notices(), now),
             declared: declared_incidents(self.journal.ledger()),
-            follow_ups: open_duties(self.journal.ledger()),
-            duties: open_duties(self.journal.ledger()),
+            follow_ups: duties.clone(),
+            duties,
             budgets: self.runs.budgets().to_vec(),
             services: service_levels(&self.settings, self.journal.ledger(), now),
             scorecard: crate::report::scorecard::grade_counts(self.journal.ledger()),
@@ -91,8 +92,8 @@ impl Engine {
     fn active_runs(&self, now: Now) -> Vec<RunView> {
         let mut active: Vec<&RunLedger> = self.journal.ledger().active_runs().collect();
         if active.len() > 1 {
-            let scenarios = self.settings.scenarios.iter().enumerate();
-            let severity: HashMap<&ScenarioName, usize> =
+            let scenarios = ScenarioIndex::enumerate(&self.settings.scenarios);
+            let severity: HashMap<&ScenarioName, ScenarioIndex> =
                 scenarios.map(|(index, scenario)| (&scenario.name, index)).collect();
             active.sort_by_cached_key(|run| (run.outage_start + run.rto.get(), severity.get(&run.scenario).copied()));
         }

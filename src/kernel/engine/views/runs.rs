@@ -2,6 +2,7 @@
 
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::indexes::StepIndex;
 use crate::model::{Applied, HumanDuration, Now, Phase, StepEnd, Work};
 use crate::report::incident::time_breakdown;
 use crate::report::view::{RunView, StepStateView, StepView};
@@ -33,7 +34,7 @@ pub(crate) fn run_view(ledger: &Ledger, runs: &Runs, now: Now, run: &RunLedger) 
         point_of_no_return: run.plan.point_of_no_return.clone(),
         past_no_return: run.past_no_return() || driver.is_some_and(|driver| driver.observed_past_no_return(run)),
         last_look: driver.is_some_and(|driver| matches!(driver.precheck, Precheck::Running(_))),
-        steps: (0..run.steps.len()).map(|index| step_view(ledger, runs, now, run, index)).collect(),
+        steps: run.step_indexes().map(|index| step_view(ledger, runs, now, run, index)).collect(),
         split: time_breakdown(run, run.opened, now.wall),
         drill_on: run.drill().map(|terms| terms.target.clone()),
         verdict: run.judged.as_ref().map(|result| result.verdict.clone()),
@@ -41,7 +42,7 @@ pub(crate) fn run_view(ledger: &Ledger, runs: &Runs, now: Now, run: &RunLedger) 
     }
 }
 
-fn step_view(ledger: &Ledger, runs: &Runs, now: Now, run: &RunLedger, index: usize) -> StepView {
+fn step_view(ledger: &Ledger, runs: &Runs, now: Now, run: &RunLedger, index: StepIndex) -> StepView {
     let (step, recorded) = (&run.plan.steps[index], &run.steps[index]);
     let activity = runs.driver(&run.id).map(|driver| &driver.steps[index]);
     let (state, detail) = match &recorded.state {
@@ -63,7 +64,7 @@ fn step_view(ledger: &Ledger, runs: &Runs, now: Now, run: &RunLedger, index: usi
             None => (StepStateView::Pending, String::new()),
         },
     };
-    let other = runs.driver(&run.id).filter(|_| state == StepStateView::Pending && run.is_ready(index));
+    let other = runs.driver(&run.id).filter(|_| state == StepStateView::Pending && run.is_step_ready(index));
     let other = other.and_then(|driver| driver.waits_for(ledger, index));
     let detail = match other {
         Some((other, step)) => format!("{} changes the same at {}", other.id, other.plan.steps[step].name),

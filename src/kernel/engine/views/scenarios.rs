@@ -6,15 +6,17 @@ use crate::decide::context::Inputs;
 use crate::decide::decision::decide;
 use crate::decide::guards::correlate::explain_choice;
 use crate::decide::guards::evaluate::all_guards;
+use crate::decide::guards::guard::{GuardContext, GuardName};
 use crate::decide::new_side::evaluate_condition;
 use crate::decide::policy::{decide_by, effective_mode, plan_duration};
 use crate::decide::replication::two_primaries::split_pairs;
 use crate::engine::cluster::follower::not_leading;
 use crate::journal::state::incident::Incident;
+use crate::model::indexes::ScenarioIndex;
 use crate::model::{HumanDuration, Now, OnNoAnswer, ScenarioSettings};
 use crate::report::view::{GuardView, ScenarioView};
 
-pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: usize) -> ScenarioView {
+pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> ScenarioView {
     let scenario = &inputs.settings.scenarios[index];
     let incident = inputs.ledger.open_incident(&scenario.name);
     let outage_start = match incident {
@@ -61,14 +63,14 @@ pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: usize) -> Scena
 fn guard_views(
     inputs: Inputs<'_>,
     now: Now,
-    index: usize,
+    index: ScenarioIndex,
     scenario: &ScenarioSettings,
     incident: Option<&Incident>,
 ) -> Vec<GuardView> {
-    let guards = all_guards(inputs, now, index, scenario, incident);
+    let guards = all_guards(GuardContext { inputs, now, scenario, incident }, index);
     let is_met = inputs.decider.state(index).met_since.is_some();
     let views = guards.into_iter().map(|guard| GuardView {
-        name: guard.name.to_owned(),
+        name: guard.name.as_str().to_owned(),
         passes: guard.hold_reason.is_none(),
         detail: guard
             .hold_reason
@@ -79,12 +81,12 @@ fn guard_views(
     if inputs.status.is_follower() {
         // A follower does nothing, whatever the other guards say.
         let detail = not_leading(inputs.settings, inputs.status).message;
-        views.insert(0, GuardView { name: "leads".to_owned(), passes: false, detail, until: None });
+        views.insert(0, GuardView { name: GuardName::Leads.as_str().to_owned(), passes: false, detail, until: None });
     }
     if inputs.decider.state(index).lacks_quorum {
         let authorization = incident.and_then(|incident| current_authorization(inputs, now, scenario, incident));
         views.push(GuardView {
-            name: "quorum".to_owned(),
+            name: GuardName::Quorum.as_str().to_owned(),
             passes: authorization.is_some(),
             detail: format!("a person has to decide: {}", inputs.monitor.describe_no_quorum(&scenario.when, now.mono)),
             until: None,
@@ -94,31 +96,31 @@ fn guard_views(
 }
 
 /// Returns the description of a guard that passes.
-fn passing_detail(guard: &str, is_met: bool) -> &'static str {
+fn passing_detail(guard: GuardName, is_met: bool) -> &'static str {
     match guard {
-        "plan" => "there is a plan",
-        "state" => "journal and clock are sound",
-        "run_active" => "no run is active",
-        "tilt" => "the clock and the loop are steady",
-        "paused" => "not paused",
-        "already_run" => "no run was carried out for this incident",
-        "condition" => "the condition holds",
-        "startup_grace" => "the start-up grace is over",
-        "flapping" => "what it waits for is steady",
-        "replicas" => "no replica hears the primary",
-        "confirming" if !is_met => "there is nothing to confirm",
-        "confirming" => "the condition has held for long enough",
-        "lower_layers_first" => "nothing below has a grace period left",
-        "explained_by" => "no other scenario explains better what is down",
-        "correlating" => "no broader scenario's probe is in doubt",
-        "unless" => "no veto",
-        "standby" => "what it would fail over to is healthy",
-        "data_loss" => "the predicted loss is within the RPO",
-        "cool_down" => "no cool-down",
-        "failover_limit" => "the failover limit leaves room",
-        "failovers_at_once" => "another service may move",
-        "after" => "the services that it needs are there",
-        "denied" => "nobody denied it",
-        _ => "passes",
+        GuardName::Plan => "there is a plan",
+        GuardName::State => "journal and clock are sound",
+        GuardName::RunActive => "no run is active",
+        GuardName::Tilt => "the clock and the loop are steady",
+        GuardName::Paused => "not paused",
+        GuardName::AlreadyRun => "no run was carried out for this incident",
+        GuardName::Condition => "the condition holds",
+        GuardName::StartupGrace => "the start-up grace is over",
+        GuardName::Flapping => "what it waits for is steady",
+        GuardName::Replicas => "no replica hears the primary",
+        GuardName::Confirming if !is_met => "there is nothing to confirm",
+        GuardName::Confirming => "the condition has held for long enough",
+        GuardName::LowerLayersFirst => "nothing below has a grace period left",
+        GuardName::ExplainedBy => "no other scenario explains better what is down",
+        GuardName::Correlating => "no broader scenario's probe is in doubt",
+        GuardName::Unless => "no veto",
+        GuardName::Standby => "what it would fail over to is healthy",
+        GuardName::DataLoss => "the predicted loss is within the RPO",
+        GuardName::CoolDown => "no cool-down",
+        GuardName::FailoverLimit => "the failover limit leaves room",
+        GuardName::FailoversAtOnce => "another service may move",
+        GuardName::After => "the services that it needs are there",
+        GuardName::Denied => "nobody denied it",
+        GuardName::Cluster | GuardName::Leads | GuardName::Quorum => "passes",
     }
 }

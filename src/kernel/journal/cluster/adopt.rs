@@ -1,7 +1,5 @@
 //! Merges the records that a member wrote in standalone mode into the cluster's journal.
 
-use std::fmt::Debug;
-
 use super::peers::PAUSED_BY;
 use crate::journal::state::ledger::Ledger;
 use crate::model::{Entry, Record, Term, WallTime};

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::fmt::Debug;
 use std::time::Duration;
 
 use crate::model::VantageId;

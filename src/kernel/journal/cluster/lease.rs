@@ -5,7 +5,6 @@
 //! before another member can lead, even if the holder's clock runs at half the speed of the store's. Calls that are
 //! delayed in flight are fenced by the epoch (S3).
 
-use std::fmt::Debug;
 use std::time::Duration;
 
 use crate::model::sabotage::{Sabotage, is_broken};

@@ -6,7 +6,6 @@
 //! keeps the revisions but starts a new log.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::time::Duration;
 
 use super::campaign::{UnverifiedJournal, unreported_members};

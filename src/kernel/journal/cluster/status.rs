@@ -1,7 +1,5 @@
 //! The daemon's role in the cluster, and the conditions that keep it from writing or starting anything.
 
-use std::fmt::Debug;
-
 use crate::event::buffer::Effects;
 use crate::model::{Importance, Membership, Notice, NoticeKind, Now, VantageId};
 

@@ -1,9 +1,8 @@
 //! The durable notification state of an incident: escalations, responses and duties.
 
-use std::fmt::Debug;
-
 use serde::{Deserialize, Serialize};
 
+use crate::journal::state::error::RecordError;
 use crate::model::{Duty, DutyFrom, DutyName, Entry, HumanDuration, Stage, WallTime};
 
 /// The notifications sent for an incident, and the operators' responses and actions.
@@ -53,7 +52,7 @@ impl NotificationState {
     ///
     /// # Errors
     /// Fails, without changing anything, if the record is invalid in the current state.
-    pub(crate) fn apply(&mut self, at: WallTime, entry: &Entry) -> Result<Option<String>, String> {
+    pub(crate) fn apply(&mut self, at: WallTime, entry: &Entry) -> Result<Option<String>, RecordError> {
         Ok(Some(match entry {
             Entry::IncidentAcknowledged { by, .. } | Entry::ApprovalAnswered { by, .. } => {
                 self.answered.get_or_insert((at, by.clone()));
@@ -61,7 +60,7 @@ impl NotificationState {
             }
             Entry::Escalated { after, to, .. } => {
                 if self.rungs.contains(after) {
-                    return Err(format!("the rung at {after} was told"));
+                    return Err(RecordError::AlreadyEscalated(*after));
                 }
                 self.rungs.push(*after);
                 format!("told to {to}")
@@ -98,9 +97,9 @@ impl NotificationState {
         }))
     }
 
-    fn open_duty(&mut self, name: &DutyName) -> Result<&mut DutyLedger, String> {
+    fn open_duty(&mut self, name: &DutyName) -> Result<&mut DutyLedger, RecordError> {
         let duty = self.duties.iter_mut().find(|tracked| tracked.duty.name == *name);
-        duty.filter(|tracked| tracked.done.is_none()).ok_or_else(|| format!("no duty {name} is open"))
+        duty.filter(|tracked| tracked.done.is_none()).ok_or_else(|| RecordError::NoOpenDuty(name.clone()))
     }
 }
 

@@ -44,6 +44,19 @@ struct Pack<V: Keyed> {
     cache: OnceLock<Vec<V>>,
 }
 
+/// A stored pack is corrupt.
+#[derive(Debug, thiserror::Error)]
+enum PackError {
+    #[error(transparent)]
+    Base64(#[from] base64::DecodeError),
+    #[error(transparent)]
+    Lz4(#[from] lz4_flex::block::DecompressError),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("it is empty")]
+    Empty,
+}
+
 impl<V: Keyed> Pack<V> {
     /// Compresses `values`. Returns `None` if they do not survive a round trip; they then stay uncompressed.
     fn compress(values: &[V]) -> Option<Self> {
@@ -54,11 +67,11 @@ impl<V: Keyed> Pack<V> {
     }
 
     /// Decodes a stored pack. It is fully parsed once here, so that corruption is detected at load time.
-    fn decode(text: &str) -> Result<(V::Key, Self), String> {
-        let packed = BASE64.decode(text).map_err(|error| error.to_string())?.into_boxed_slice();
-        let text = lz4_flex::decompress_size_prepended(&packed).map_err(|error| error.to_string())?;
-        let values: Vec<V> = serde_json::from_slice(&text).map_err(|error| error.to_string())?;
-        let (Some(first), Some(last)) = (values.first(), values.last()) else { return Err("it is empty".to_owned()) };
+    fn decode(text: &str) -> Result<(V::Key, Self), PackError> {
+        let packed = BASE64.decode(text)?.into_boxed_slice();
+        let text = lz4_flex::decompress_size_prepended(&packed)?;
+        let values: Vec<V> = serde_json::from_slice(&text)?;
+        let (Some(first), Some(last)) = (values.first(), values.last()) else { return Err(PackError::Empty) };
         Ok((first.key().clone(), Self { last: last.key().clone(), packed, cache: OnceLock::new() }))
     }
 
@@ -316,16 +329,16 @@ mod tests {
     #[cfg(not(feature = "sabotage"))]
     fn unneeded_values_are_compressed() {
         let mut compacted = CompactedMap::default();
-        (0..10_000).for_each(|id| compacted.insert(thing(id, id == 7)));
+        (0..10_000).for_each(|id| compacted.insert(item(id, id == 7)));
         compacted.pack(100, |value| value.is_needed);
-        assert_eq!(compacted.loose.len(), 101, "the newest, and one that is needed");
+        assert_eq!(compacted.unpacked.len(), 101, "the newest, and one that is needed");
         let packed: usize = compacted.packs.values().map(|pack| pack.packed.len()).sum();
         let plain = serde_json::to_vec(&compacted.values().collect::<Vec<_>>()).expect("JSON").len();
         assert!(packed * 4 < plain, "{packed} of {plain} bytes");
         compacted.pack(100, |value| value.is_needed);
-        assert_eq!(compacted[&5_000], thing(5_000, false));
+        assert_eq!(compacted[&5_000], item(5_000, false));
         let cached_packs =
-            |compacted: &CompactedMap<Item>| compacted.packs.values().filter(|pack| pack.open.get().is_some()).count();
+            |compacted: &CompactedMap<Item>| compacted.packs.values().filter(|pack| pack.cache.get().is_some()).count();
         assert_eq!(cached_packs(&compacted), 1, "only what was asked for");
         compacted.pack(100, |value| value.is_needed);
         assert_eq!(cached_packs(&compacted), 0);

@@ -1,29 +1,31 @@
 //! The parts of a run's state machine that only drills have.
 
+use crate::journal::state::error::RecordError;
 use crate::journal::state::run::{DrillResult, RunLedger, StepLedger, StepState};
+use crate::model::indexes::StepIndex;
 use crate::model::{Applied, DrillVerdict, EffectKind, Entry, RunResult, WallTime};
 
 impl RunLedger {
     /// True if all rehearsed steps have finished, except post-recovery tasks.
     pub(crate) fn is_rehearsed(&self) -> bool {
-        let is_finished = |index: usize| {
+        let is_finished = |index: StepIndex| {
             self.is_cleanup(index)
                 || self.steps[index].is_finished()
-                || (self.is_follow_up_task(index) && self.is_ready(index))
+                || (self.is_follow_up_task(index) && self.is_step_ready(index))
         };
-        (0..self.steps.len()).all(is_finished)
+        self.step_indexes().all(is_finished)
     }
 
     /// True if the drill has a cleanup plan instead of compensation.
     pub(crate) fn has_cleanup(&self) -> bool {
-        (0..self.steps.len()).any(|index| self.is_cleanup(index))
+        self.step_indexes().any(|index| self.is_cleanup(index))
     }
 
     /// Returns the drill's result, or `None` until it has cleaned up.
     pub(crate) fn drill_result(&self) -> Option<RunResult> {
         let outcome = self.judged.as_ref()?;
         let cleaned = if self.has_cleanup() {
-            (0..self.steps.len()).all(|index| !self.is_cleanup(index) || self.steps[index].is_finished())
+            self.step_indexes().all(|index| !self.is_cleanup(index) || self.steps[index].is_finished())
         } else {
             let busy = |state: &StepState| matches!(state, StepState::Parked { .. } | StepState::Undoing);
             self.aborting.is_some() && !self.steps.iter().any(|step| busy(&step.state))
@@ -33,14 +35,14 @@ impl RunLedger {
     }
 
     /// Returns the steps whose compensation failed, with the reasons.
-    pub(crate) fn failed_compensations(&self) -> Vec<(usize, String)> {
-        let failed = |(index, step): (usize, &StepLedger)| match &step.state {
+    pub(crate) fn failed_compensations(&self) -> Vec<(StepIndex, String)> {
+        let failed = |(index, step): (StepIndex, &StepLedger)| match &step.state {
             StepState::Undone(Applied::Refused { reason, .. } | Applied::Unknown { reason }) => {
                 Some((index, reason.clone()))
             }
             _ => None,
         };
-        self.steps.iter().enumerate().filter_map(failed).collect()
+        StepIndex::enumerate(&self.steps).filter_map(failed).collect()
     }
 
     /// Returns the steps whose changes are not known to be undone after the cleanup.
@@ -58,9 +60,9 @@ impl RunLedger {
     }
 
     /// Applies a record that only drills have.
-    pub(crate) fn apply_to_drill(&mut self, at: WallTime, entry: &Entry) -> Result<(), String> {
+    pub(crate) fn apply_to_drill(&mut self, at: WallTime, entry: &Entry) -> Result<(), RecordError> {
         if !self.is_drill() {
-            return Err("it is no drill".into());
+            return Err(RecordError::NotADrill);
         }
         match entry {
             Entry::DrillJudged { verdict, took, .. } if self.judged.is_none() => {
@@ -71,7 +73,7 @@ impl RunLedger {
                 self.set_aside = Some(by.clone());
                 Ok(())
             }
-            _ => Err("it was judged already".into()),
+            _ => Err(RecordError::DrillHasVerdict),
         }
     }
 }

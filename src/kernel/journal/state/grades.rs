@@ -1,7 +1,5 @@
 //! The action that alert-only mode withheld in an incident, and an operator's grade of it.
 
-use std::fmt::Debug;
-
 use serde::{Deserialize, Serialize};
 
 use crate::model::{Grade, Outlook, WallTime};

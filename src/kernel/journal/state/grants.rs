@@ -2,7 +2,6 @@
 //! finished run, a preempted drill or a former leader.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,6 @@
 //! Per-day counters for incident and run ids.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 
 use serde::{Deserialize, Serialize};
 

@@ -1,11 +1,12 @@
 //! One incident in the ledger: its state and its timeline.
 
-use std::fmt::Debug;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::journal::notifications::state::{NotificationState, is_allowed_after_close};
 use crate::journal::state::compacted::Keyed;
+use crate::journal::state::error::RecordError;
 use crate::journal::state::grades::{Graded, WouldAct};
 use crate::journal::state::run::RunLedger;
 use crate::model::access::is_same_person;
@@ -21,6 +22,10 @@ const MAX_TIMELINE_LINES: usize = 500;
 /// Number of lines retained at each end of a truncated timeline.
 const RETAINED_LINES: usize = MAX_TIMELINE_LINES / 2;
 const TRUNCATION_MARKER: &str = "more was left out here; the journal has it";
+
+/// Outages that start within this time of the first are grouped. Probes differ in how soon they detect a failure, and
+/// services in how long they survive without their dependencies.
+pub(crate) const GROUPING_WINDOW: Duration = Duration::from_secs(600);
 
 /// An incident.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -176,7 +181,7 @@ impl Incident {
     }
 
     /// Creates an incident from its opening record.
-    pub(crate) fn open(at: WallTime, entry: &Entry) -> Result<Self, String> {
+    pub(crate) fn open(at: WallTime, entry: &Entry) -> Result<Self, RecordError> {
         let Entry::IncidentOpened {
             incident,
             scenario,
@@ -189,7 +194,7 @@ impl Incident {
             declared,
         } = entry
         else {
-            return Err("not an opening".into());
+            return Err(RecordError::NotAnOpening);
         };
         let first_line = if declared.is_some() { "it began" } else { "first bad observation" };
         let mut timeline = vec![(*outage_start, first_line.to_owned())];
@@ -234,9 +239,9 @@ impl Incident {
     }
 
     /// Applies a record of this incident.
-    pub(crate) fn apply(&mut self, at: WallTime, entry: &Entry) -> Result<(), String> {
+    pub(crate) fn apply(&mut self, at: WallTime, entry: &Entry) -> Result<(), RecordError> {
         if self.closed.is_some() && !is_allowed_after_close(entry) {
-            return Err(format!("incident {} is closed", self.id));
+            return Err(RecordError::IncidentClosed(self.id.clone()));
         }
         if let Some(line) = self.told.apply(at, entry)? {
             self.push_timeline(at, line);
@@ -304,7 +309,7 @@ impl Incident {
             }
             Entry::IncidentGraded { grade, by, note, .. } => {
                 if self.closed.is_none() {
-                    return Err(format!("incident {} is open", self.id));
+                    return Err(RecordError::IncidentOpen(self.id.clone()));
                 }
                 self.grade = Some(Graded { grade: *grade, by: by.clone(), at, note: note.clone() });
                 let note = note.as_ref().map(|note| format!(": {note}")).unwrap_or_default();
@@ -319,7 +324,7 @@ impl Incident {
                 self.earlier_runs.extend(self.run.replace(run.clone()));
                 format!("run {run} started, {trigger}, epoch {epoch}")
             }
-            _ => return Err("not a record of an incident".into()),
+            _ => return Err(RecordError::NotAnIncidentRecord),
         };
         self.push_timeline(at, line);
         Ok(())

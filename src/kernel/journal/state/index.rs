@@ -3,7 +3,6 @@
 //! They are derived from the ledger's incidents and runs, and are updated by the same records.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fmt::Debug;
 
 use serde::{Deserialize, Serialize};
 

@@ -5,15 +5,13 @@
 //! as an error.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::journal::evidence::Quantiles;
-use crate::journal::failover_window::GROUPING_WINDOW;
 use crate::journal::state::compacted::CompactedMap;
-use crate::journal::state::incident::Incident;
+use crate::journal::state::error::RecordError;
+use crate::journal::state::incident::{GROUPING_WINDOW, Incident};
 use crate::journal::state::index;
 use crate::journal::state::index::Index;
 use crate::journal::state::run::RunLedger;
@@ -113,13 +111,13 @@ impl Ledger {
     /// # Errors
     /// Returns [`IllegalRecord`] if the record is invalid in the current state, which is then unchanged.
     pub fn apply(&mut self, record: &Record) -> Result<(), IllegalRecord> {
-        let illegal = |reason: String| IllegalRecord {
+        let illegal = |error: RecordError| IllegalRecord {
             seq: record.seq,
             entry: format!("{:?}", record.entry).chars().take_while(|c| c.is_alphanumeric()).collect(),
-            reason,
+            reason: error.to_string(),
         };
         if record.seq != self.seq + 1 {
-            return Err(illegal(format!("it comes after record {}", self.seq)));
+            return Err(illegal(RecordError::OutOfSequence(self.seq)));
         }
         self.apply_entry(record.at, &record.entry).map_err(illegal)?;
         self.seq = record.seq;
@@ -180,17 +178,15 @@ impl Ledger {
         epoch <= self.epoch.next() && self.fences.get(service).copied().unwrap_or_default() < epoch
     }
 
+    /// Returns the newest run of an incident.
+    pub(crate) fn newest_run_of(&self, incident: &Incident) -> Option<&RunLedger> {
+        self.runs.get(incident.run.as_ref()?)
+    }
+
     /// Returns the runs of an incident, newest first.
     pub(crate) fn runs_of(&self, incident: &IncidentId) -> impl Iterator<Item = &RunLedger> {
         let incident = self.incidents.get(incident);
         incident.into_iter().flat_map(Incident::runs).map(|run| &self.runs[run])
-    }
-
-    /// Returns the 95th percentile of a step's measured durations, once there are three samples: from runs, or from
-    /// drills if there are too few runs.
-    pub fn measured_p95(&self, plan: &PlanName, step: &StepName, kind: &ActionKind) -> Option<Duration> {
-        let (_, times) = crate::journal::evidence::samples(self, plan, step, kind)?;
-        Quantiles::from_samples(times).map(|quantiles| quantiles.p95.get())
     }
 
     /// Returns the next incident id for the day of `at`.
@@ -203,7 +199,7 @@ impl Ledger {
         RunId::new(self.index.numbers.next(&format!("RUN-{}-", at.date())))
     }
 
-    fn apply_entry(&mut self, at: WallTime, entry: &Entry) -> Result<(), String> {
+    fn apply_entry(&mut self, at: WallTime, entry: &Entry) -> Result<(), RecordError> {
         let seq = self.seq + 1;
         match entry {
             Entry::DaemonStarted { version } => {
@@ -239,10 +235,10 @@ impl Ledger {
             }
             Entry::IncidentOpened { incident, scenario, .. } => {
                 if self.open_incident(scenario).is_some() {
-                    return Err(format!("scenario {scenario} has an open incident"));
+                    return Err(RecordError::ScenarioHasIncident(scenario.clone()));
                 }
                 if self.incidents.contains_key(incident) {
-                    return Err(format!("incident {incident} exists"));
+                    return Err(RecordError::IncidentExists(incident.clone()));
                 }
                 let opened = Incident { records: (seq, seq), ..Incident::open(at, entry)? };
                 let (outage_of, left_by) = (self.first_incident_of_outage(&opened), self.unreverted_failover(&opened));
@@ -265,7 +261,8 @@ impl Ledger {
             | Entry::DutyDone { incident, .. }
             | Entry::IncidentGraded { incident, .. }
             | Entry::IncidentClosed { incident, .. } => {
-                let target = self.incidents.get_mut(incident).ok_or(format!("there is no incident {incident}"))?;
+                let target =
+                    self.incidents.get_mut(incident).ok_or_else(|| RecordError::NoSuchIncident(incident.clone()))?;
                 let before = index::grade_key(target);
                 target.apply(at, entry)?;
                 target.records.1 = seq;
@@ -348,17 +345,14 @@ impl Ledger {
         member: &VantageId,
         term: Term,
         (epoch, extra_epochs): (Option<Epoch>, u64),
-    ) -> Result<(), String> {
+    ) -> Result<(), RecordError> {
         if let Some((leader, current_term)) = self.leader.as_ref().filter(|(_, current_term)| term <= *current_term) {
-            return Err(format!("term {term} does not follow term {current_term} of {leader}"));
+            return Err(RecordError::StaleTerm { term, current: *current_term, leader: leader.clone() });
         }
         let mut active: Vec<(Epoch, RunId)> = self.active_runs().map(|run| (run.epoch, run.id.clone())).collect();
         active.sort_unstable();
         if extra_epochs != active.len().saturating_sub(1) as u64 {
-            return Err(format!(
-                "{} runs are active, and {extra_epochs} epochs more than one are granted",
-                active.len()
-            ));
+            return Err(RecordError::EpochCount { active: active.len(), extra_epochs });
         }
         match (active.first().map(|(_, run)| run), epoch) {
             (None, None) => {}
@@ -367,10 +361,9 @@ impl Ledger {
                 active.iter().for_each(|(_, run)| self.grant_epoch(run));
             }
             (Some(run), epoch) => {
-                let granted = epoch.map_or("none".to_owned(), |epoch| epoch.to_string());
-                return Err(format!("run {run} is active under epoch {}, and is granted {granted}", self.epoch));
+                return Err(RecordError::WrongGrant { run: run.clone(), current: self.epoch, granted: epoch });
             }
-            (None, Some(epoch)) => return Err(format!("it grants epoch {epoch}, and no run is active")),
+            (None, Some(epoch)) => return Err(RecordError::GrantWithoutRun(epoch)),
         }
         self.leader = Some((member.clone(), term));
         Ok(())
@@ -386,16 +379,16 @@ impl Ledger {
     }
 
     /// Resumes a preempted drill under the next epoch.
-    fn resume_drill(&mut self, id: &RunId, epoch: Epoch) -> Result<(), String> {
+    fn resume_drill(&mut self, id: &RunId, epoch: Epoch) -> Result<(), RecordError> {
         if let Some(active) = self.active_runs().next() {
-            return Err(format!("run {} is active", active.id));
+            return Err(RecordError::RunActive(active.id.clone()));
         }
         if epoch != self.epoch.next() {
-            return Err(format!("epoch {epoch} does not follow epoch {}", self.epoch));
+            return Err(RecordError::EpochOutOfSequence { epoch, current: self.epoch });
         }
-        let run = self.runs.get_mut(id).ok_or(format!("there is no run {id}"))?;
+        let run = self.runs.get_mut(id).ok_or_else(|| RecordError::NoSuchRun(id.clone()))?;
         if run.ended.is_some() || run.set_aside.take().is_none() {
-            return Err(format!("run {id} was not set aside"));
+            return Err(RecordError::NotPreempted(id.clone()));
         }
         self.grant_epoch(id);
         Ok(())
@@ -403,24 +396,25 @@ impl Ledger {
 
     /// Enforces S1: at most one run per service at a time. A drill runs alone and is preempted before another run
     /// starts.
-    fn start_run(&mut self, at: WallTime, entry: &Entry) -> Result<(), String> {
-        let Entry::RunStarted { run, incident, epoch, .. } = entry else { return Err("not a start".into()) };
+    fn start_run(&mut self, at: WallTime, entry: &Entry) -> Result<(), RecordError> {
+        let Entry::RunStarted { run, incident, epoch, .. } = entry else { return Err(RecordError::NotAStart) };
         let mut ledger = RunLedger::start(at, entry)?;
         let conflicting = match ledger.is_drill() {
             true => self.active_runs().next(),
             false => self.active_run_of(&ledger.service).or_else(|| self.active_drill()),
         };
         if let Some(active) = conflicting {
-            return Err(format!("run {} is active", active.id));
+            return Err(RecordError::RunActive(active.id.clone()));
         }
         if *epoch != self.epoch.next() {
-            return Err(format!("epoch {epoch} does not follow epoch {}", self.epoch));
+            return Err(RecordError::EpochOutOfSequence { epoch: *epoch, current: self.epoch });
         }
         if self.runs.contains_key(run) {
-            return Err(format!("run {run} exists"));
+            return Err(RecordError::RunExists(run.clone()));
         }
         if let Some(incident) = incident {
-            let incident = self.incidents.get_mut(incident).ok_or(format!("there is no incident {incident}"))?;
+            let incident =
+                self.incidents.get_mut(incident).ok_or_else(|| RecordError::NoSuchIncident(incident.clone()))?;
             incident.apply(at, entry)?;
             incident.records.1 = self.seq + 1;
             ledger.opened = Some(incident.opened);
@@ -437,7 +431,7 @@ impl Ledger {
         Ok(())
     }
 
-    fn apply_to_run(&mut self, at: WallTime, id: &RunId, entry: &Entry) -> Result<(), String> {
+    fn apply_to_run(&mut self, at: WallTime, id: &RunId, entry: &Entry) -> Result<(), RecordError> {
         let reverted = self.also_reverted(id, entry);
         let was_recovered = self.runs.get(id).is_some_and(RunLedger::is_recovered);
         self.update_run(at, id, entry)?;
@@ -448,8 +442,8 @@ impl Ledger {
         Ok(())
     }
 
-    fn update_run(&mut self, at: WallTime, id: &RunId, entry: &Entry) -> Result<(), String> {
-        let run = self.runs.get_mut(id).ok_or(format!("there is no run {id}"))?;
+    fn update_run(&mut self, at: WallTime, id: &RunId, entry: &Entry) -> Result<(), RecordError> {
+        let run = self.runs.get_mut(id).ok_or_else(|| RecordError::NoSuchRun(id.clone()))?;
         run.apply(at, entry)?;
         let mut incident = run.incident.as_ref().and_then(|id| self.incidents.get_mut(id));
         if let Some(incident) = &mut incident {

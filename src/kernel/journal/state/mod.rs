@@ -2,6 +2,7 @@
 
 pub mod compacted;
 pub(crate) mod drill;
+pub(crate) mod error;
 pub mod grades;
 pub mod grants;
 pub(crate) mod id_counters;
@@ -12,3 +13,4 @@ pub(crate) mod moves;
 pub mod outcome;
 pub mod run;
 pub(crate) mod tasks;
+pub(crate) mod values;

@@ -3,10 +3,11 @@
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{
-    Applied, Decision, EffectKind, Entry, HoldReason, IncidentId, Objectives, Plan, ProbeName, RunId, RunResult,
-    ScenarioName, ServiceName, StepEnd, Trigger, WallTime,
+    Applied, Decision, EffectKind, Entry, HoldReason, IncidentId, Objectives, Plan, ProbeName, RunId, RunKind,
+    RunResult, ScenarioName, ServiceName, StepEnd, Trigger, WallTime,
 };
 use crate::plan::moves::{effect, includes_moves, is_move, moves};
 
@@ -22,7 +23,7 @@ impl RunLedger {
     }
 
     /// True if the step's change is or may be in effect.
-    pub(crate) fn may_have_changed(&self, index: usize) -> bool {
+    pub(crate) fn may_have_changed(&self, index: StepIndex) -> bool {
         match &self.steps[index].state {
             StepState::Intended
             | StepState::Applied(Applied::Accepted { .. } | Applied::Unknown { .. })
@@ -36,12 +37,12 @@ impl RunLedger {
     }
 
     /// Returns the indexes of the steps with this effect.
-    pub(crate) fn steps_with(&self, kind: EffectKind) -> impl Iterator<Item = usize> {
-        (0..self.steps.len()).filter(move |index| effect(&self.plan.steps[*index]) == Some(kind))
+    pub(crate) fn steps_with(&self, kind: EffectKind) -> impl Iterator<Item = StepIndex> {
+        self.step_indexes().filter(move |index| effect(&self.plan.steps[*index]) == Some(kind))
     }
 
     /// Returns the indexes of the steps that promote a server at another address.
-    pub(crate) fn promotions(&self) -> impl Iterator<Item = usize> {
+    pub(crate) fn promotions(&self) -> impl Iterator<Item = StepIndex> {
         self.steps_with(EffectKind::Promote).filter(|index| self.plan.steps[*index].work.action().is_some_and(is_move))
     }
 
@@ -49,8 +50,19 @@ impl RunLedger {
         self.promotions().any(|index| self.may_have_changed(index))
     }
 
-    pub(crate) fn is_done(&self, index: usize) -> bool {
+    pub(crate) fn is_done(&self, index: StepIndex) -> bool {
         matches!(self.steps[index].state, StepState::Ended(StepEnd::Done { .. }))
+    }
+
+    /// True for a move between two healthy regions.
+    pub(crate) fn is_planned(&self) -> bool {
+        self.kind == RunKind::Graceful || self.is_failback()
+    }
+
+    /// True once a fence, a promotion or a traffic change may have taken effect.
+    pub(crate) fn has_begun_move(&self) -> bool {
+        let effects = [EffectKind::Fence, EffectKind::Promote, EffectKind::Route];
+        effects.into_iter().flat_map(|effect| self.steps_with(effect)).any(|index| self.may_have_changed(index))
     }
 }
 

@@ -1,7 +1,6 @@
 //! Run outcomes, retained as evidence for their plans.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};

@@ -1,12 +1,13 @@
 //! The state machine of one run in the ledger. Any pair of state and record that is not listed is an error.
 
-use std::fmt::Debug;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::journal::state::compacted::Keyed;
+use crate::journal::state::error::RecordError;
+use crate::model::indexes::StepIndex;
 use crate::model::{
     ActionSpec, Applied, Divergence, DrillPart, DrillTerms, DrillVerdict, EffectKind, Entry, Epoch, GuardStop,
     HumanDuration, IncidentId, Outputs, Phase, Plan, PlanHash, ReplicationEvidence, RunId, RunKind, RunResult,
@@ -78,10 +79,10 @@ pub struct RunLedger {
     pub(crate) finishes_move: bool,
     /// The steps that a guard has stopped, by index.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) stops: Vec<(usize, GuardStop)>,
+    pub(crate) stops: Vec<(StepIndex, GuardStop)>,
     /// The stopped steps that timed out, each with the phase to repeat.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) rechecks: Vec<(usize, Phase)>,
+    pub(crate) rechecks: Vec<(StepIndex, Phase)>,
     /// True once a guard has found writes that only the old primary has.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) was_stranded: bool,
@@ -158,7 +159,7 @@ impl Keyed for RunLedger {
 
 impl RunLedger {
     /// Creates a run from its start record.
-    pub(crate) fn start(at: WallTime, entry: &Entry) -> Result<Self, String> {
+    pub(crate) fn start(at: WallTime, entry: &Entry) -> Result<Self, RecordError> {
         let Entry::RunStarted {
             run,
             incident,
@@ -177,10 +178,10 @@ impl RunLedger {
             run_kind,
         } = entry
         else {
-            return Err("not a start".into());
+            return Err(RecordError::NotAStart);
         };
         if plan.hash() != *plan_hash {
-            return Err(format!("the plan's hash is not {plan_hash}"));
+            return Err(RecordError::PlanHashMismatch(plan_hash.clone()));
         }
         let pending = StepLedger {
             state: StepState::Pending,
@@ -227,6 +228,14 @@ impl RunLedger {
     /// Returns the index of a step in the plan.
     pub fn index(&self, step: &StepName) -> Option<usize> {
         self.plan.steps.iter().position(|candidate| candidate.name == *step)
+    }
+
+    pub(crate) fn step_index(&self, step: &StepName) -> Option<StepIndex> {
+        self.index(step).map(StepIndex)
+    }
+
+    pub(crate) fn step_indexes(&self) -> impl Iterator<Item = StepIndex> + use<> {
+        (0..self.steps.len()).map(StepIndex)
     }
 
     /// True if an intent was recorded for any step other than a notification or verification.
@@ -282,60 +291,64 @@ impl RunLedger {
     }
 
     /// True if the step cleans up after a drill.
-    pub(crate) fn is_cleanup(&self, index: usize) -> bool {
+    pub(crate) fn is_cleanup(&self, index: StepIndex) -> bool {
         self.plan.steps[index].terms.drill == DrillPart::Cleanup
     }
 
     /// True if no new call may start for this step. The outcomes of in-flight calls are still recorded.
-    pub(crate) fn is_stopped(&self, index: usize) -> bool {
+    pub(crate) fn is_stopped(&self, index: StepIndex) -> bool {
         self.aborting.is_some() || (self.judged.is_some() && !self.is_cleanup(index))
     }
 
     /// Returns the actor that is recorded for an abort caused by a failed step.
-    pub(crate) fn failure_actor(&self, index: usize, reason: &str) -> String {
+    pub(crate) fn failure_actor(&self, index: StepIndex, reason: &str) -> String {
         format!("step {} failed: {reason}", self.plan.steps[index].name)
     }
 
     /// True if a failed step, not an operator, caused the abort.
     pub(crate) fn is_aborted_by_failure(&self) -> bool {
         let is_failure_actor =
-            |by: &str| (0..self.plan.steps.len()).any(|index| by.starts_with(&self.failure_actor(index, "")));
+            |by: &str| self.step_indexes().any(|index| by.starts_with(&self.failure_actor(index, "")));
         self.aborting.as_ref().is_some_and(|(by, _)| is_failure_actor(by))
     }
 
     /// True if the point of no return has a recorded intent or was found already done (for example after a manual
     /// promotion).
     pub fn past_no_return(&self) -> bool {
-        self.plan.point_of_no_return.as_ref().and_then(|step| self.index(step)).is_some_and(|index| {
-            self.intended.contains(&index) || matches!(self.steps[index].state, StepState::Ended(StepEnd::Done { .. }))
+        self.plan.point_of_no_return.as_ref().and_then(|step| self.step_index(step)).is_some_and(|index| {
+            self.intended.contains(&index.0)
+                || matches!(self.steps[index].state, StepState::Ended(StepEnd::Done { .. }))
         })
     }
 
     /// Returns the guard stop of this step, if any.
-    pub(crate) fn guard_stop(&self, index: usize) -> Option<GuardStop> {
+    pub(crate) fn guard_stop(&self, index: StepIndex) -> Option<GuardStop> {
         self.stops.iter().find(|(step, _)| *step == index).map(|(_, stop)| *stop)
     }
 
     /// Returns the phase to repeat for a stopped step that may resume automatically.
-    pub(crate) fn recheck_phase(&self, index: usize) -> Option<Phase> {
+    pub(crate) fn recheck_phase(&self, index: StepIndex) -> Option<Phase> {
         self.rechecks.iter().find(|(step, _)| *step == index).map(|(_, phase)| *phase)
     }
 
     /// True if all predecessors of this step have finished. A post-recovery step also waits for all recovery steps.
     pub fn is_ready(&self, index: usize) -> bool {
+        self.is_step_ready(StepIndex(index))
+    }
+
+    pub(crate) fn is_step_ready(&self, index: StepIndex) -> bool {
         let step = &self.plan.steps[index];
         if self.judged.is_some() || self.is_cleanup(index) {
             // A drill runs its cleanup steps in their own order, whatever happened to the rehearsed steps.
             let is_blocking =
-                |predecessor: usize| self.is_cleanup(predecessor) && !self.steps[predecessor].is_finished();
+                |predecessor: StepIndex| self.is_cleanup(predecessor) && !self.steps[predecessor].is_finished();
             return self.judged.is_some()
                 && self.is_cleanup(index)
-                && !step.after.iter().filter_map(|predecessor| self.index(predecessor)).any(is_blocking);
+                && !step.after.iter().filter_map(|predecessor| self.step_index(predecessor)).any(is_blocking);
         }
-        step.after
-            .iter()
-            .all(|predecessor| self.index(predecessor).is_some_and(|predecessor| self.steps[predecessor].is_finished()))
-            && (!step.terms.post_recovery || self.is_recovered())
+        step.after.iter().all(|predecessor| {
+            self.step_index(predecessor).is_some_and(|predecessor| self.steps[predecessor].is_finished())
+        }) && (!step.terms.post_recovery || self.is_recovered())
     }
 
     /// True if all recovery steps have finished.
@@ -345,10 +358,10 @@ impl RunLedger {
 
     /// Succeeds if at least `minimum` of these steps are done; skipped steps do not count against it. Their outputs are
     /// merged, and the last value wins for a duplicate name.
-    pub(crate) fn gather(&self, members: &[StepName], minimum: usize) -> Result<StepEnd, String> {
+    pub(crate) fn gather(&self, members: &[StepName], minimum: usize) -> StepEnd {
         let (mut done, mut outputs, mut failed) = (0, Outputs::new(), Vec::new());
         for name in members {
-            match self.index(name).map(|index| &self.steps[index].state) {
+            match self.step_index(name).map(|index| &self.steps[index].state) {
                 Some(StepState::Ended(StepEnd::Done { outputs: step_outputs, .. })) => {
                     done += 1;
                     outputs.extend(step_outputs.clone());
@@ -359,9 +372,9 @@ impl RunLedger {
         }
         let evidence = if members.is_empty() { "it holds".into() } else { format!("{done} of {} done", members.len()) };
         if done >= minimum.min(done + failed.len()) {
-            return Ok(StepEnd::Done { evidence, already: false, outputs });
+            return StepEnd::Done { evidence, already: false, outputs };
         }
-        Err(format!("{evidence}, and {minimum} are needed; not done: {}", failed.join(", ")))
+        StepEnd::Failed { reason: format!("{evidence}, and {minimum} are needed; not done: {}", failed.join(", ")) }
     }
 
     /// Returns the time at which the last recovery step finished.
@@ -378,16 +391,16 @@ impl RunLedger {
     }
 
     /// Applies a record of this run.
-    pub(crate) fn apply(&mut self, at: WallTime, entry: &Entry) -> Result<(), String> {
-        let is_task = |step: &StepName| self.index(step).is_some_and(|index| self.is_follow_up_task(index));
+    pub(crate) fn apply(&mut self, at: WallTime, entry: &Entry) -> Result<(), RecordError> {
+        let is_task = |step: &StepName| self.step_index(step).is_some_and(|index| self.is_follow_up_task(index));
         match (&self.ended, entry) {
             (None, _) => {}
             (Some((RunResult::Done, _)), Entry::StepEnded { step, .. }) if is_task(step) => {}
             (Some((RunResult::Done, _)), Entry::LossMeasured { .. }) => {}
-            (Some(_), _) => return Err(format!("run {} has ended", self.id)),
+            (Some(_), _) => return Err(RecordError::RunEnded(self.id.clone())),
         }
         if let Some(by) = &self.set_aside {
-            return Err(format!("run {} was set aside: {by}", self.id));
+            return Err(RecordError::Preempted { run: self.id.clone(), by: by.clone() });
         }
         match entry {
             Entry::DrillJudged { .. } | Entry::RunSetAside { .. } => self.apply_to_drill(at, entry),
@@ -401,13 +414,13 @@ impl RunLedger {
             }
             Entry::RunAborting { by, compensate, .. } => {
                 if self.aborting.is_some() {
-                    return Err("it is aborting already".into());
+                    return Err(RecordError::AlreadyAborting);
                 }
                 // A drill passes the point of no return only on a substitute. A run that a guard stopped can be
                 // abandoned without compensation.
                 let is_abandoned = !self.stops.is_empty() && !*compensate;
                 if self.past_no_return() && !self.is_drill() && !is_abandoned {
-                    return Err("it is past its point of no return".into());
+                    return Err(RecordError::PastNoReturn);
                 }
                 self.aborting = Some((by.clone(), *compensate));
                 Ok(())
@@ -417,14 +430,14 @@ impl RunLedger {
                     _ if self.is_drill() && self.drill_result() == Some(*result) => {}
                     (RunResult::Done, None) if self.is_complete() => {}
                     (RunResult::Aborted, Some(_)) => {}
-                    _ => return Err(format!("it cannot end as {result} now")),
+                    _ => return Err(RecordError::CannotEnd(*result)),
                 }
                 self.ended = Some((*result, at));
                 Ok(())
             }
             Entry::LossMeasured { divergence, .. } => {
                 if self.ended.is_none() {
-                    return Err("it has not ended".into());
+                    return Err(RecordError::RunNotEnded);
                 }
                 // The newest measurement of a pair wins: an old primary that still accepts writes diverges further.
                 self.measured.retain(|existing| (&existing.old, &existing.new) != (&divergence.old, &divergence.new));
@@ -440,7 +453,7 @@ impl RunLedger {
             | Entry::StepEnded { step, .. }
             | Entry::CompensationIntent { step, .. }
             | Entry::CompensationEnded { step, .. } => self.apply_to_step(at, step, entry),
-            _ => Err("not a record of a run".into()),
+            _ => Err(RecordError::NotARunRecord),
         }
     }
 
@@ -452,35 +465,36 @@ impl RunLedger {
         epoch: Epoch,
         promotes: Option<&ServiceName>,
         before: &Value,
-    ) -> Result<(), String> {
-        let index = self.index(name).ok_or(format!("there is no step {name}"))?;
+    ) -> Result<(), RecordError> {
+        let index = self.step_index(name).ok_or_else(|| RecordError::NoSuchStep(name.clone()))?;
         if self.aborting.is_some() {
-            return Err("the run is aborting".into());
+            return Err(RecordError::Aborting);
         }
         if epoch != self.epoch {
-            return Err(format!("its epoch is {}, not {epoch}", self.epoch));
+            return Err(RecordError::WrongEpoch { epoch, current: self.epoch });
         }
-        if !self.is_ready(index) {
-            return Err(format!("a step before {name} has not ended"));
+        if !self.is_step_ready(index) {
+            return Err(RecordError::StepNotReady(name.clone()));
         }
         if let Some(service) = promotes
             && let Some(other) = self.intended.iter().find(|other| {
-                **other != index
+                **other != index.0
                     && self.plan.steps[**other].work.action().is_some_and(|spec| spec.service.as_ref() == Some(service))
             })
         {
-            return Err(format!(
-                "step {} has promoted a replica of {service} in epoch {epoch} (S1)",
-                self.plan.steps[*other].name
-            ));
+            return Err(RecordError::SecondPromotion {
+                first: self.plan.steps[*other].name.clone(),
+                service: service.clone(),
+                epoch,
+            });
         }
         let step = &mut self.steps[index];
         if attempt != step.attempts + 1 {
-            return Err(format!("attempt {attempt} does not follow attempt {}", step.attempts));
+            return Err(RecordError::AttemptOutOfSequence { attempt, current: step.attempts });
         }
         match &step.state {
             StepState::Pending | StepState::Applied(_) => {}
-            other => return Err(format!("an intent in state {other:?}")),
+            other => return Err(RecordError::UnexpectedIntent { state: format!("{other:?}") }),
         }
         if step.before.is_null() {
             step.before = before.clone();
@@ -488,14 +502,14 @@ impl RunLedger {
         step.attempts = attempt;
         step.state = StepState::Intended;
         step.changed = Some(at);
-        if !self.intended.contains(&index) {
-            self.intended.push(index);
+        if !self.intended.contains(&index.0) {
+            self.intended.push(index.0);
         }
         Ok(())
     }
 
-    fn apply_to_step(&mut self, at: WallTime, name: &StepName, entry: &Entry) -> Result<(), String> {
-        let index = self.index(name).ok_or(format!("there is no step {name}"))?;
+    fn apply_to_step(&mut self, at: WallTime, name: &StepName, entry: &Entry) -> Result<(), RecordError> {
+        let index = self.step_index(name).ok_or_else(|| RecordError::NoSuchStep(name.clone()))?;
         let undoing = self.aborting.as_ref().is_some_and(|(_, compensate)| *compensate);
         let aborting = self.aborting.is_some();
         let is_drill = self.is_drill();
@@ -531,7 +545,9 @@ impl RunLedger {
                 Entry::CompensationIntent { epoch, .. },
             ) if undoing && *epoch == self.epoch && step.attempts > 0 => StepState::Undoing,
             (StepState::Undoing, Entry::CompensationEnded { outcome, .. }) => StepState::Undone(outcome.clone()),
-            (state, _) => return Err(format!("step {name} is {state:?}")),
+            (state, _) => {
+                return Err(RecordError::UnexpectedStepRecord { step: name.clone(), state: format!("{state:?}") });
+            }
         };
         step.state = next;
         step.changed = Some(at);

@@ -62,7 +62,7 @@ fn drive_cleanup(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> Opti
         let by = "the drill is over".to_owned();
         return Some(cx.commit(now, Entry::RunAborting { run: driver.run.clone(), by, compensate: true }));
     }
-    let rehearsed: Vec<bool> = (0..run.steps.len()).map(|index| !run.is_cleanup(index)).collect();
+    let rehearsed: Vec<bool> = run.step_indexes().map(|index| !run.is_cleanup(index)).collect();
     if drain_calls(cx, now, driver, |index| rehearsed[index]) {
         return Some(false);
     }

@@ -3,6 +3,7 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::evaluate::base_guards;
+use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::target_guards;
 use crate::decide::policy::effective_mode;
 use crate::detect::monitor::Monitor;
@@ -120,8 +121,9 @@ fn drill_blocker(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, dril
     if let Some(window) = drill.blocked.iter().find(|window| window.contains(&local)) {
         return Some(format!("no drill of it is begun from {window}"));
     }
-    let mut guards = base_guards(inputs, now, scenario);
-    guards.extend(target_guards(inputs, now, scenario, None, false));
+    let guard_cx = GuardContext { inputs, now, scenario, incident: None };
+    let mut guards = base_guards(guard_cx);
+    guards.extend(target_guards(guard_cx, false));
     if let Some(reason) = guards.into_iter().find_map(|guard| guard.hold_reason) {
         return Some(reason.to_string());
     }

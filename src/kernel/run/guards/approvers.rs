@@ -2,7 +2,6 @@
 //! that changes it needs as many.
 
 use std::collections::HashMap;
-use std::fmt::Debug;
 
 use crate::model::{Plan, PlanName, ResourceKind, ScenarioName, Settings, Touch};
 use crate::run::parameters::ActionFacts;

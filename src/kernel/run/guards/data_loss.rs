@@ -6,6 +6,7 @@ use crate::decide::replication::loss::{Comparison, compare_primaries};
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::{UnknownLoss, same_cluster};
 use crate::journal::state::run::RunLedger;
+use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::time_format::format_span;
 use crate::model::{
@@ -69,7 +70,7 @@ impl RunGuards<'_> {
             return self.unmeasured_return();
         }
         // This includes a promotion that was sent and then skipped by an operator.
-        let was_sent = |step: usize| self.run.steps[step].is_finished() && self.run.steps[step].attempts > 0;
+        let was_sent = |step: StepIndex| self.run.steps[step].is_finished() && self.run.steps[step].attempts > 0;
         let has_promoted = self.gate == Gate::AfterPromotion
             || self.run.promotions().any(|step| self.run.is_done(step) || was_sent(step));
         let objections = self.directed_pairs().filter_map(|sides| match sides.target.role() {
@@ -286,7 +287,7 @@ impl RunGuards<'_> {
         let Some(action) = self.run.plan.steps[self.step].work.action() else { return false };
         let has_promoted = |other: &RunLedger| {
             let is_same =
-                |step: usize| other.plan.steps[step].work.action().is_some_and(|spec| is_same_move(action, spec));
+                |step: StepIndex| other.plan.steps[step].work.action().is_some_and(|spec| is_same_move(action, spec));
             let mut applied = other.promotions().filter(|step| other.steps[*step].attempts > 0);
             !other.is_drill() && applied.any(|step| other.may_have_changed(step) && is_same(step))
         };

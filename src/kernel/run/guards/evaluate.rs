@@ -1,7 +1,6 @@
 //! The guards of an active run (S16): objections to continuing, at a gate or between gates.
 
 use std::borrow::Cow;
-use std::fmt::Debug;
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
@@ -9,6 +8,7 @@ use crate::decide::failback::failback_scenario;
 use crate::decide::policy::effective_mode;
 use crate::detect::detector::Detector;
 use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{
     Condition, EffectKind, ExpectedState, Gate, GuardStop, Health, HumanDuration, Mode, MonoTime, Now, ProbeName, Role,
@@ -50,14 +50,19 @@ pub(crate) struct RunGuards<'a> {
     pub(crate) run: &'a RunLedger,
     /// The scenario, with its pairs in the direction of the run: `standby` is the target.
     pub(crate) scenario: Cow<'a, ScenarioSettings>,
-    pub(crate) step: usize,
+    pub(crate) step: StepIndex,
     pub(crate) gate: Gate,
     pub(crate) now: Now,
 }
 
 impl<'a> RunGuards<'a> {
     /// Returns `None` for a run that no scenario guards: a drill, a fence, or a plan without a scenario.
-    pub(crate) fn new(inputs: Inputs<'a>, now: Now, run: &'a RunLedger, (step, gate): (usize, Gate)) -> Option<Self> {
+    pub(crate) fn new(
+        inputs: Inputs<'a>,
+        now: Now,
+        run: &'a RunLedger,
+        (step, gate): (StepIndex, Gate),
+    ) -> Option<Self> {
         if matches!(run.trigger, Trigger::Drill { .. } | Trigger::TwoPrimaries { .. }) {
             return None;
         }

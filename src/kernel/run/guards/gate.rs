@@ -1,12 +1,12 @@
 //! Holds a step at its gate while a guard objects, stops the run if the objection persists, and resumes it when the
 //! objection clears.
 
-use std::fmt::Debug;
 use std::time::Duration;
 
 use crate::event::Effect;
 use crate::journal::queries::is_suspended;
 use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::indexes::StepIndex;
 use crate::model::{Entry, Gate, Importance, NoticeKind, Now, ProbeName, StopReason};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -50,7 +50,7 @@ pub(crate) fn pass_gate(
     cx: &mut RunContext<'_>,
     now: Now,
     driver: &mut Driver,
-    index: usize,
+    index: StepIndex,
     gate: Gate,
 ) -> GateResult {
     let run = cx.journal.run(&driver.run);
@@ -112,7 +112,7 @@ pub(crate) fn watch_guards(cx: &mut RunContext<'_>, now: Now, driver: &mut Drive
 }
 
 /// Returns the step whose guards are evaluated now although it is not at its gate.
-fn watched_step(run: &RunLedger, driver: &Driver) -> Option<(usize, Gate, CheckContext)> {
+fn watched_step(run: &RunLedger, driver: &Driver) -> Option<(StepIndex, Gate, CheckContext)> {
     if let Some((step, stop)) = run.stops.first() {
         // A stopped planned move must not fence unexpectedly hours later.
         let is_final = matches!(stop.reason, StopReason::Shortfall | StopReason::PromotedEarlier)
@@ -122,7 +122,7 @@ fn watched_step(run: &RunLedger, driver: &Driver) -> Option<(usize, Gate, CheckC
     if !run.has_changes() || driver.steps.iter().any(|activity| activity.gate.is_some()) {
         return None;
     }
-    driver.gates.iter().enumerate().find_map(|(step, gate)| {
+    StepIndex::enumerate(&driver.gates).find_map(|(step, gate)| {
         let is_idle = run.steps[step].state == StepState::Pending && driver.steps[step].state == ActivityState::Idle;
         let is_certain = !run.plan.steps[step].terms.is_conditional();
         gate.filter(|_| is_idle && is_certain).map(|gate| (step, gate, CheckContext::Between))
@@ -130,7 +130,7 @@ fn watched_step(run: &RunLedger, driver: &Driver) -> Option<(usize, Gate, CheckC
 }
 
 /// Stops the step, and pages with both choices and their costs.
-fn stop_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, objection: &Objection) {
+fn stop_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, objection: &Objection) {
     let run = driver.run.clone();
     let step = cx.journal.run(&run).plan.steps[index].name.clone();
     let Objection { stop, problem, cost_to_continue: going_on, cost_to_stay: staying, .. } = objection;

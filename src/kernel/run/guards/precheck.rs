@@ -13,6 +13,7 @@ use crate::detect::voting::quorum::QuorumParams;
 use crate::event::Effect;
 use crate::journal::queries::is_paused;
 use crate::journal::state::ledger::Ledger;
+use crate::model::indexes::ScenarioIndex;
 use crate::model::{
     Condition, Entry, ExpectedState, Health, Importance, MonoTime, NoticeKind, Now, ProbeName, RunId, ScenarioName,
     Subject, Trigger, Truth, Verdict,
@@ -57,7 +58,7 @@ fn request_precheck(cx: &mut RunContext<'_>, now: Now, when: Condition) -> Prech
 /// Pages that a run continues after earlier failed prechecks, because its start did not page.
 fn notify_precheck_passed(cx: &mut RunContext<'_>, now: Now, run: &RunId) {
     let scenario = &cx.journal.run(run).scenario;
-    let index = cx.settings.scenario_index(scenario);
+    let index = cx.settings.scenario_index(scenario).map(ScenarioIndex);
     let Some(notices) = index.map(|index| cx.notifier.scenario_mut(index)) else { return };
     if std::mem::take(&mut notices.failed_prechecks) > 0 {
         let subject = format!("run {run} goes on: the last look saw the primary down");
@@ -68,7 +69,7 @@ fn notify_precheck_passed(cx: &mut RunContext<'_>, now: Now, run: &RunId) {
 /// Returns the earliest time for the next run after a failed precheck. The delay doubles with each failure, so that
 /// a flapping primary does not start, abort and page a run every few seconds. A real outage may follow at any time,
 /// so the delay stays short and ends at the decision deadline.
-fn next_attempt_at(inputs: Inputs<'_>, now: Now, index: usize, run: &RunId) -> MonoTime {
+fn next_attempt_at(inputs: Inputs<'_>, now: Now, index: ScenarioIndex, run: &RunId) -> MonoTime {
     let scenario = &inputs.settings.scenarios[index];
     let wait = scenario.confirm_for.get().max(MIN_RETRY_DELAY);
     let doublings = inputs.notifier.scenario(index).failed_prechecks.saturating_sub(1).min(5);
@@ -165,7 +166,7 @@ fn replica_veto_reason(inputs: Inputs<'_>, now: Now, run: &RunId) -> Option<Stri
 fn fail_precheck(cx: &mut RunContext<'_>, now: Now, driver: &Driver, reason: &str) -> bool {
     let scenario = cx.journal.run(&driver.run).scenario.clone();
     let entry = Entry::RunAborting { run: driver.run.clone(), by: reason.to_owned(), compensate: false };
-    let index = cx.settings.scenario_index(&scenario);
+    let index = cx.settings.scenario_index(&scenario).map(ScenarioIndex);
     if cx.commit(now, entry)
         && let Some(index) = index
     {

@@ -1,6 +1,5 @@
 //! The in-memory activity of a step. All of it can be recovered by observing.
 
-use std::fmt::Debug;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,6 @@
 //! The cached recovery budgets.
 
 use std::collections::BTreeSet;
-use std::fmt::Debug;
 
 use crate::journal::evidence::Budget;
 use crate::model::PlanName;

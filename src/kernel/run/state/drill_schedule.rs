@@ -1,7 +1,5 @@
 //! The due times of scheduled drills.
 
-use std::fmt::Debug;
-
 use crate::model::{MonoTime, WallTime};
 
 /// The in-memory schedule of drills.

@@ -1,12 +1,12 @@
 //! The in-memory state of an active run. All of it can be recovered by observing.
 
 use std::collections::BTreeSet;
-use std::fmt::Debug;
 
 use serde::{Deserialize, Serialize};
 
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::indexes::StepIndex;
 use crate::model::{CallId, Gate, MonoTime, Now, Phase, RunId, StepEnd};
 use crate::run::state::activity::{Activity, ObservedChange};
 use crate::run::state::precheck::Precheck;
@@ -53,7 +53,7 @@ impl Driver {
     /// True if the point of no return was observed to be in effect. Until the step's end is recorded, only this process
     /// knows; the next one observes again.
     pub(crate) fn observed_past_no_return(&self, run: &RunLedger) -> bool {
-        let point = run.plan.point_of_no_return.as_ref().and_then(|step| run.index(step));
+        let point = run.plan.point_of_no_return.as_ref().and_then(|step| run.step_index(step));
         point.is_some_and(|index| self.steps[index].observed == ObservedChange::Standing)
     }
 
@@ -71,7 +71,7 @@ impl Driver {
     }
 
     /// Returns the run and step that this step waits for because they change the same resource.
-    pub(crate) fn waits_for<'l>(&self, ledger: &'l Ledger, step: usize) -> Option<(&'l RunLedger, usize)> {
+    pub(crate) fn waits_for<'l>(&self, ledger: &'l Ledger, step: StepIndex) -> Option<(&'l RunLedger, StepIndex)> {
         let mut shared_steps = self.shared.iter().filter(|shared| shared.step == step);
         shared_steps.find_map(|SharedStep { with: (run, other_step), .. }| {
             let run = ledger.runs.get(run).filter(|_| ledger.is_active(run))?;
@@ -80,15 +80,15 @@ impl Driver {
         })
     }
 
-    pub(crate) fn observe_again(&mut self, now: Now, index: usize) {
+    pub(crate) fn observe_again(&mut self, now: Now, index: StepIndex) {
         let deadline = self.steps[index].deadline;
         self.steps[index].observe_again(now, deadline);
     }
 }
 
 /// Returns the steps whose changes another run relies on, so that an abort must not undo them.
-pub(crate) fn relied_on(ledger: &Ledger, drivers: &[Driver]) -> BTreeSet<(RunId, usize)> {
-    let is_done = |driver: &Driver, step: usize| {
+pub(crate) fn relied_on(ledger: &Ledger, drivers: &[Driver]) -> BTreeSet<(RunId, StepIndex)> {
+    let is_done = |driver: &Driver, step: StepIndex| {
         let run = ledger.runs.get(&driver.run).filter(|run| run.aborting.is_none());
         run.is_some_and(|run| matches!(run.steps[step].state, StepState::Ended(StepEnd::Done { .. })))
     };
@@ -99,7 +99,7 @@ pub(crate) fn relied_on(ledger: &Ledger, drivers: &[Driver]) -> BTreeSet<(RunId,
 /// A change in the guards' result that has not yet lasted for its grace period, for a step that is not at its gate.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct PendingChange {
-    pub(crate) step: usize,
+    pub(crate) step: StepIndex,
     pub(crate) due: MonoTime,
 }
 
@@ -122,7 +122,7 @@ pub(crate) struct Undo {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct UndoAttempt {
-    pub(crate) index: usize,
+    pub(crate) index: StepIndex,
     pub(crate) tries: u32,
     /// True if it is unknown whether the change is in effect. It is then observed before it is undone (S8).
     #[serde(rename = "unsure")]

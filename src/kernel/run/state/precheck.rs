@@ -1,7 +1,6 @@
 //! The state of a run's precheck.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 
 use serde::{Deserialize, Serialize};
 

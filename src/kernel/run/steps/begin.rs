@@ -2,17 +2,18 @@
 //! verdict, an operator or a probe.
 
 use crate::Effect;
+use crate::model::indexes::StepIndex;
 use crate::model::{Health, HumanDuration, Importance, MonoTime, NoticeKind, Now, Phase, StepEnd, Work, time_format};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
 use crate::run::steps::call::dispatch_call;
+use crate::run::steps::conditions::{StepDisposition, step_disposition};
 use crate::run::steps::end::{done, end_step, fail_step};
-use crate::run::values::{StepDisposition, step_disposition};
 
 /// Starts a ready step, or re-evaluates whether it has to run.
-pub(crate) fn begin_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize) -> bool {
+pub(crate) fn begin_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex) -> bool {
     let run = cx.journal.run(&driver.run);
     let step = &run.plan.steps[index];
     let activity = &mut driver.steps[index];
@@ -38,22 +39,16 @@ pub(crate) fn begin_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver,
     match &step.work {
         Work::Action(_) => match run.resolved_action(index) {
             Ok(_) => dispatch_call(cx, now, driver, index, Phase::Observe),
-            Err(reason) => return fail_step(cx, now, driver, index, reason),
+            Err(reason) => fail_step(cx, now, driver, index, reason),
         },
         Work::Wait { duration } => {
             activity.state = ActivityState::Waiting { until: activity.started.unwrap_or(now.mono) + duration.get() }
         }
         Work::Approval { .. } | Work::Task { .. } => return prompt_operator(cx, now, driver, index),
-        Work::Gather { of: members, minimum } => {
-            let end = run.gather(members, *minimum);
-            return match end {
-                Ok(end) => {
-                    end_step(cx, now, driver, index, end);
-                    true
-                }
-                Err(reason) => fail_step(cx, now, driver, index, reason),
-            };
-        }
+        Work::Gather { of: members, minimum } => match run.gather(members, *minimum) {
+            StepEnd::Failed { reason } => fail_step(cx, now, driver, index, reason),
+            end => end_step(cx, now, driver, index, end),
+        },
         Work::VerifyProbe { probe, .. } => {
             activity.state = ActivityState::Holding { from: now.mono, probe_at: None };
             cx.effects.push(Effect::ProbeNow(probe.clone()));
@@ -64,12 +59,13 @@ pub(crate) fn begin_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver,
 
 /// Waits for a missing verdict that decides whether the step runs. It requests probe attempts and waits until the
 /// step's timeout; only then does the step fail. Neither running nor skipping it could be undone.
-fn await_conditions(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, reason: String) -> bool {
+fn await_conditions(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, reason: String) -> bool {
     let step = &cx.journal.run(&driver.run).plan.steps[index];
     let activity = &mut driver.steps[index];
     if activity.deadline.is_some_and(|deadline| now.mono >= deadline) {
         let reason = format!("{reason}, and it could not be told for {} either", step.timeout);
-        return fail_step(cx, now, driver, index, reason);
+        fail_step(cx, now, driver, index, reason);
+        return true;
     }
     if !matches!(activity.state, ActivityState::Unclear { .. }) {
         cx.effects.extend(step.terms.probes().into_iter().map(Effect::ProbeNow));
@@ -79,7 +75,7 @@ fn await_conditions(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, inde
 }
 
 /// Sends an operator the step's approval request or task, or a reminder of it.
-pub(crate) fn prompt_operator(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize) -> bool {
+pub(crate) fn prompt_operator(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex) -> bool {
     let run = cx.journal.run(&driver.run);
     let step = &run.plan.steps[index];
     let is_reminder = matches!(driver.steps[index].state, ActivityState::Asking { .. });
@@ -118,7 +114,7 @@ pub(crate) fn drive_verify_probe(
     cx: &mut RunContext<'_>,
     now: Now,
     driver: &mut Driver,
-    index: usize,
+    index: StepIndex,
     from: MonoTime,
     is_expired: bool,
 ) -> bool {
@@ -126,7 +122,8 @@ pub(crate) fn drive_verify_probe(
         return false;
     };
     let Some(detector) = cx.monitor.detector(&probe) else {
-        return fail_step(cx, now, driver, index, format!("there is no probe {probe} any more"));
+        fail_step(cx, now, driver, index, format!("there is no probe {probe} any more"));
+        return true;
     };
     let up = detector.health() == Some(Health::Up) && detector.seen() >= from && !detector.in_doubt();
     // One failed attempt is an interruption, even if the probe does not fall.
@@ -153,7 +150,8 @@ pub(crate) fn drive_verify_probe(
         }
         None if is_expired => {
             let reason = reason.unwrap_or_else(|| "it was not up for long enough".to_owned());
-            fail_step(cx, now, driver, index, format!("probe {probe}: {reason}"))
+            fail_step(cx, now, driver, index, format!("probe {probe}: {reason}"));
+            true
         }
         None => false,
     }

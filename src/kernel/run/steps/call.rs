@@ -7,12 +7,14 @@ use serde_json::Value;
 use crate::detect::monitor::Monitor;
 use crate::event::Effect;
 use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{Applied, Entry, Now, Phase, RunId, StepCall, Urgency};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
+use crate::run::steps::retry::response_deadline;
 
 /// Maximum duration of an observe call.
 const OBSERVE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -24,7 +26,13 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
 const MIN_CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Records the intent (S2), then makes the call.
-pub(crate) fn apply_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, before: Value) -> bool {
+pub(crate) fn apply_step(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    driver: &mut Driver,
+    index: StepIndex,
+    before: Value,
+) -> bool {
     let run = cx.journal.run(&driver.run);
     let (step, ledger) = (&run.plan.steps[index], &run.steps[index]);
     let entry = Entry::StepIntent {
@@ -47,7 +55,7 @@ pub(crate) fn apply_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver,
 }
 
 /// Sends one phase of a step to the executor.
-pub(crate) fn dispatch_call(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, phase: Phase) {
+pub(crate) fn dispatch_call(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, phase: Phase) {
     let call = cx.runs.next_call_id();
     let run = cx.journal.run(&driver.run);
     let (step, ledger) = (&run.plan.steps[index], &run.steps[index]);
@@ -59,7 +67,7 @@ pub(crate) fn dispatch_call(cx: &mut RunContext<'_>, now: Now, driver: &mut Driv
         Phase::Observe if run.recheck_phase(index).is_some() => OBSERVE_TIMEOUT,
         Phase::Observe => {
             let remaining =
-                run.response_deadline(index, activity).map_or(remaining, |deadline| deadline.since(now.mono));
+                response_deadline(run, index, activity).map_or(remaining, |deadline| deadline.since(now.mono));
             remaining.clamp(MIN_CALL_TIMEOUT, OBSERVE_TIMEOUT)
         }
         Phase::Apply if spec.works => remaining.max(MIN_CALL_TIMEOUT),

@@ -1,15 +1,17 @@
 //! Ends a step, fails it, or stops it for an operator.
 
 use crate::decide::drills::record_drill_verdict;
+use crate::model::indexes::StepIndex;
 use crate::model::time_format::format_span;
 use crate::model::{DrillVerdict, Entry, Importance, NoticeKind, Now, OnError, Outputs, Phase, RunId, StepEnd};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::state::activity::{Activity, ActivityState};
 use crate::run::state::driver::Driver;
+use crate::run::steps::retry::{is_optional, may_resume};
 
 /// Records the end of a step, so that its successors may start.
-pub(crate) fn end_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, end: StepEnd) {
+pub(crate) fn end_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, end: StepEnd) {
     let step = cx.journal.run(&driver.run).plan.steps[index].name.clone();
     let took = now.mono.since(driver.steps[index].started.unwrap_or(now.mono));
     driver.steps[index].state = ActivityState::Idle;
@@ -38,10 +40,9 @@ pub(crate) fn done(evidence: String, already: bool) -> StepEnd {
     StepEnd::Done { evidence, already, outputs: Outputs::new() }
 }
 
-/// Handles a failed step according to its plan's error policy. Always reports progress.
-pub(crate) fn fail_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, reason: String) -> bool {
+/// Handles a failed step according to its plan's error policy.
+pub(crate) fn fail_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, reason: String) {
     fail_or_stop(cx, now, driver, index, reason, None);
-    true
 }
 
 /// Fails or stops a step. `recheck` is the phase to repeat while it is stopped, so that it can resume
@@ -50,11 +51,11 @@ pub(crate) fn fail_or_stop(
     cx: &mut RunContext<'_>,
     now: Now,
     driver: &mut Driver,
-    index: usize,
+    index: StepIndex,
     reason: String,
     recheck: Option<Phase>,
 ) {
-    let is_optional = cx.journal.run(&driver.run).plan.steps[index].is_optional();
+    let is_optional = is_optional(&cx.journal.run(&driver.run).plan.steps[index]);
     if !is_optional && fail_drill(cx, now, driver, index, &reason) {
         return;
     }
@@ -72,7 +73,7 @@ pub(crate) fn fail_or_stop(
 }
 
 /// Stops the step and pages an operator.
-pub(crate) fn stop_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, reason: String) {
+pub(crate) fn stop_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, reason: String) {
     stop_and_page(cx, now, driver, index, reason, None);
 }
 
@@ -80,7 +81,7 @@ fn stop_and_page(
     cx: &mut RunContext<'_>,
     now: Now,
     driver: &mut Driver,
-    index: usize,
+    index: StepIndex,
     reason: String,
     recheck: Option<Phase>,
 ) {
@@ -112,17 +113,23 @@ pub(crate) fn time_out(
     cx: &mut RunContext<'_>,
     now: Now,
     driver: &mut Driver,
-    index: usize,
+    index: StepIndex,
     phase: Phase,
     reason: String,
 ) {
-    let recheck = Some(phase).filter(|phase| cx.journal.run(&driver.run).may_resume(index, *phase));
+    let recheck = Some(phase).filter(|phase| may_resume(cx.journal.run(&driver.run), index, *phase));
     fail_or_stop(cx, now, driver, index, reason, recheck);
 }
 
 /// Fails the drill, instead of waiting for an operator, because a rehearsed step cannot be done. Returns `false` if
 /// the step is not a rehearsed step of a drill.
-pub(crate) fn fail_drill(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, reason: &str) -> bool {
+pub(crate) fn fail_drill(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    driver: &mut Driver,
+    index: StepIndex,
+    reason: &str,
+) -> bool {
     let run = cx.journal.run(&driver.run);
     if !run.is_drill() || run.judged.is_some() {
         return false;
@@ -136,7 +143,13 @@ pub(crate) fn fail_drill(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver,
 const DAEMON_ACTOR: &str = "failoverd";
 
 /// Resumes a stopped step automatically. Returns false if that could not be recorded.
-pub(crate) fn resume_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, reason: &str) -> bool {
+pub(crate) fn resume_step(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    driver: &mut Driver,
+    index: StepIndex,
+    reason: &str,
+) -> bool {
     let run = driver.run.clone();
     let step = cx.journal.run(&run).plan.steps[index].name.clone();
     let subject = format!("run {run} goes on at step {step}: {reason}");

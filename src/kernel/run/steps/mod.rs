@@ -2,6 +2,7 @@
 
 pub(crate) mod begin;
 pub(crate) mod call;
+pub(crate) mod conditions;
 pub(crate) mod end;
 pub(crate) mod outcome;
 pub(crate) mod retry;

@@ -6,6 +6,7 @@ use crate::event::Effect;
 use crate::journal::queries::is_suspended;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::StepState;
+use crate::model::indexes::StepIndex;
 use crate::model::{Applied, CallId, CallOutcome, Entry, Now, Observed, Phase, Repeat, StepEnd, Verified};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -13,10 +14,10 @@ use crate::run::state::activity::{ActivityState, CALL_GRACE, ObservedChange};
 use crate::run::state::driver::Driver;
 use crate::run::steps::call::dispatch_call;
 use crate::run::steps::end::{done, end_step, fail_step, resume_step, stop_step, time_out};
-use crate::run::steps::retry::backoff;
+use crate::run::steps::retry::{backoff, is_out_of_attempts, response_deadline};
 
 /// Treats a call for which the executor never responded as having an unknown outcome.
-pub(crate) fn on_call_lost(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, call: CallId) {
+pub(crate) fn on_call_lost(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, call: CallId) {
     let ActivityState::Calling { phase, .. } = driver.steps[index].state else { return };
     // An apply is left to finish, because cancelling it would make its outcome even less certain.
     if phase != Phase::Apply {
@@ -35,7 +36,7 @@ pub(crate) fn on_step_outcome(
     cx: &mut RunContext<'_>,
     now: Now,
     driver: &mut Driver,
-    index: usize,
+    index: StepIndex,
     outcome: CallOutcome,
 ) {
     let ActivityState::Calling { phase, .. } = driver.steps[index].state else { return };
@@ -64,7 +65,7 @@ pub(crate) fn on_step_outcome(
     }
 }
 
-fn on_observed(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, observed: Observed) {
+fn on_observed(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, observed: Observed) {
     let run = cx.journal.run(&driver.run);
     if run.is_stopped(index) {
         return;
@@ -77,10 +78,8 @@ fn on_observed(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: us
             (driver.steps[index].observed, driver.steps[index].last_error) = (ObservedChange::Standing, None);
             dispatch_call(cx, now, driver, index, Phase::Verify);
         }
-        Observed::Impossible { reason } => {
-            fail_step(cx, now, driver, index, reason);
-        }
-        Observed::NotDone { evidence, .. } if run.is_out_of_attempts(index, false) => {
+        Observed::Impossible { reason } => fail_step(cx, now, driver, index, reason),
+        Observed::NotDone { evidence, .. } if is_out_of_attempts(run, index, false) => {
             let last = driver.steps[index].last_error.as_ref().unwrap_or(&evidence);
             let reason = format!("not done after {attempts} attempts: {last}");
             fail_step(cx, now, driver, index, reason);
@@ -88,7 +87,7 @@ fn on_observed(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: us
         Observed::NotDone { before, .. } => prepare_attempt(cx.journal.ledger(), now, driver, index, before),
         Observed::Unobservable => on_unobservable(cx, now, driver, index),
         Observed::Unknown { reason } => {
-            let deadline = run.response_deadline(index, &driver.steps[index]);
+            let deadline = response_deadline(run, index, &driver.steps[index]);
             if deadline.is_some_and(|deadline| now.mono >= deadline) && !is_suspended {
                 let reason = format!("it could not be seen in time: {reason}");
                 time_out(cx, now, driver, index, Phase::Observe, reason);
@@ -100,11 +99,11 @@ fn on_observed(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: us
     }
 }
 
-fn on_applied(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, outcome: Applied) {
+fn on_applied(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, outcome: Applied) {
     let run = cx.journal.run(&driver.run);
     let (step, attempt) = (&run.plan.steps[index], run.steps[index].attempts);
     let entry = Entry::StepApplied { run: run.id.clone(), step: step.name.clone(), attempt, outcome: outcome.clone() };
-    let is_exhausted = run.is_out_of_attempts(index, false);
+    let is_exhausted = is_out_of_attempts(run, index, false);
     let stopped = run.is_stopped(index);
     if !cx.commit(now, entry) || stopped {
         return;
@@ -114,19 +113,17 @@ fn on_applied(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usi
     match outcome {
         Applied::Accepted { .. } => dispatch_call(cx, now, driver, index, Phase::Verify),
         Applied::Refused { reason, again: true } if is_exhausted => {
-            fail_step(cx, now, driver, index, format!("refused {attempt} times: {reason}"));
+            fail_step(cx, now, driver, index, format!("refused {attempt} times: {reason}"))
         }
         Applied::Refused { again: true, .. } => back_off_before_retry(cx.journal.ledger(), now, driver, index),
-        Applied::Refused { reason, again: false } => {
-            fail_step(cx, now, driver, index, reason);
-        }
+        Applied::Refused { reason, again: false } => fail_step(cx, now, driver, index, reason),
         // Observe immediately, before anything else (S8): the change may have been applied.
         Applied::Unknown { .. } => dispatch_call(cx, now, driver, index, Phase::Observe),
     }
 }
 
 /// Decides from the journal alone, because the action cannot be observed.
-fn on_unobservable(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize) {
+fn on_unobservable(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex) {
     let run = cx.journal.run(&driver.run);
     let repeat = run.plan.steps[index].work.action().map(|spec| spec.repeat);
     match (&run.steps[index].state, repeat) {
@@ -139,7 +136,7 @@ fn on_unobservable(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index
             stop_step(cx, now, driver, index, reason);
         }
         (StepState::Applied(outcome), _)
-            if run.is_out_of_attempts(index, matches!(outcome, Applied::Unknown { .. })) =>
+            if is_out_of_attempts(run, index, matches!(outcome, Applied::Unknown { .. })) =>
         {
             let reason = format!("out of attempts: {}", reason_of(outcome));
             fail_step(cx, now, driver, index, reason);
@@ -149,7 +146,7 @@ fn on_unobservable(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index
 }
 
 /// Prepares to apply a change that is not in effect. After a failed attempt, it backs off first.
-fn prepare_attempt(ledger: &Ledger, now: Now, driver: &mut Driver, index: usize, before: serde_json::Value) {
+fn prepare_attempt(ledger: &Ledger, now: Now, driver: &mut Driver, index: StepIndex, before: serde_json::Value) {
     let has_failed = matches!(ledger.runs[&driver.run].steps[index].state, StepState::Applied(_));
     if has_failed && driver.steps[index].backed_off_attempt < ledger.runs[&driver.run].steps[index].attempts {
         back_off_before_retry(ledger, now, driver, index);
@@ -158,7 +155,7 @@ fn prepare_attempt(ledger: &Ledger, now: Now, driver: &mut Driver, index: usize,
     }
 }
 
-fn back_off_before_retry(ledger: &Ledger, now: Now, driver: &mut Driver, index: usize) {
+fn back_off_before_retry(ledger: &Ledger, now: Now, driver: &mut Driver, index: StepIndex) {
     let run = &ledger.runs[&driver.run];
     let (step, ledger, activity) = (&run.plan.steps[index], &run.steps[index], &mut driver.steps[index]);
     activity.backed_off_attempt = ledger.attempts;
@@ -166,7 +163,13 @@ fn back_off_before_retry(ledger: &Ledger, now: Now, driver: &mut Driver, index: 
     activity.back_off(now, wait, activity.deadline);
 }
 
-pub(crate) fn on_verified(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize, verified: Verified) {
+pub(crate) fn on_verified(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    driver: &mut Driver,
+    index: StepIndex,
+    verified: Verified,
+) {
     let run = cx.journal.run(&driver.run);
     if run.is_stopped(index) {
         return;
@@ -193,9 +196,7 @@ pub(crate) fn on_verified(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver
             driver.observe_again(now, index);
         }
         Verified::Lost { reason } => time_out(cx, now, driver, index, Phase::Observe, reason),
-        Verified::Failed { reason } => {
-            fail_step(cx, now, driver, index, reason);
-        }
+        Verified::Failed { reason } => fail_step(cx, now, driver, index, reason),
     }
 }
 
@@ -213,7 +214,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 const MAX_AUTO_RESUME_AGE: Duration = Duration::from_secs(12 * 3600);
 
 /// Checks the target of a stopped step, without changing it.
-pub(crate) fn recheck_target(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: usize) {
+pub(crate) fn recheck_target(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex) {
     let run = cx.journal.run(&driver.run);
     let is_due =
         !is_suspended(cx.journal.ledger(), cx.status, &run.id) && now.wall.since(run.started) < MAX_AUTO_RESUME_AGE;
@@ -235,7 +236,7 @@ pub(crate) fn on_recheck_outcome(
     cx: &mut RunContext<'_>,
     now: Now,
     driver: &mut Driver,
-    index: usize,
+    index: StepIndex,
     outcome: CallOutcome,
 ) {
     let is_responding = match &outcome {
@@ -266,10 +267,10 @@ pub(crate) fn drain_calls(
     cx: &mut RunContext<'_>,
     now: Now,
     driver: &mut Driver,
-    is_selected: impl Fn(usize) -> bool,
+    is_selected: impl Fn(StepIndex) -> bool,
 ) -> bool {
     let mut waiting = false;
-    for index in (0..driver.steps.len()).filter(|index| is_selected(*index)) {
+    for index in (0..driver.steps.len()).map(StepIndex).filter(|index| is_selected(*index)) {
         driver.steps[index].gate = None;
         match driver.steps[index].state {
             ActivityState::Calling { call, phase: Phase::Apply, until } => {

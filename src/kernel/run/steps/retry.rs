@@ -2,67 +2,54 @@
 
 use std::time::Duration;
 
+use crate::journal::hash::fnv1a;
 use crate::journal::state::run::{RunLedger, StepState};
-use crate::model::{Applied, EffectKind, MonoTime, OnError, Phase, Repeat, Retry, RunKind, Step};
+use crate::model::indexes::StepIndex;
+use crate::model::{Applied, EffectKind, MonoTime, OnError, Phase, Repeat, Retry, Step};
 use crate::run::state::activity::Activity;
 
 /// Minimum time that a step waits for a target that may be in the lost region.
 const MIN_WAIT: Duration = Duration::from_secs(5);
 
-impl Step {
-    /// True if the run continues when this step fails. Promotions and traffic changes are never optional, because later
-    /// steps rely on them.
-    pub(crate) fn is_optional(&self) -> bool {
-        match self.work.action().map(|spec| spec.effect) {
-            Some(EffectKind::Notify) => true,
-            Some(EffectKind::Promote | EffectKind::Route) => false,
-            _ => self.on_error == OnError::Continue,
-        }
+/// True if the run continues when this step fails. Promotions and traffic changes are never optional, because later
+/// steps rely on them.
+pub(crate) fn is_optional(step: &Step) -> bool {
+    match step.work.action().map(|spec| spec.effect) {
+        Some(EffectKind::Notify) => true,
+        Some(EffectKind::Promote | EffectKind::Route) => false,
+        _ => step.on_error == OnError::Continue,
     }
 }
 
-impl RunLedger {
-    /// True for a move between two healthy regions.
-    pub(crate) fn is_planned(&self) -> bool {
-        self.kind == RunKind::Graceful || self.is_failback()
-    }
+/// True if the step may not send its change again. A change that cannot be observed always has a small attempt
+/// limit.
+pub(crate) fn is_out_of_attempts(run: &RunLedger, index: StepIndex, is_unobservable: bool) -> bool {
+    let (step, ledger) = (&run.plan.steps[index], &run.steps[index]);
+    let is_bounded = step.retry.is_unlimited() && (is_unobservable || is_optional(step));
+    ledger.attempts - ledger.forgiven >= if is_bounded { Retry::FALLBACK_ATTEMPTS } else { step.retry.attempts }
+}
 
-    /// True once a fence, a promotion or a traffic change may have taken effect.
-    pub(crate) fn has_begun_move(&self) -> bool {
-        let effects = [EffectKind::Fence, EffectKind::Promote, EffectKind::Route];
-        effects.into_iter().flat_map(|effect| self.steps_with(effect)).any(|index| self.may_have_changed(index))
-    }
+/// Returns the time at which the step stops waiting for an unresponsive target. Fences and optional steps usually
+/// address the lost region, so they get only their estimate, which is what the recovery budget assumes.
+pub(crate) fn response_deadline(run: &RunLedger, index: StepIndex, activity: &Activity) -> Option<MonoTime> {
+    let step = &run.plan.steps[index];
+    let is_fence = step.work.action().is_some_and(|spec| spec.effect == EffectKind::Fence);
+    let is_brief = (is_fence || is_optional(step))
+        && step.retry.is_unlimited()
+        && !run.is_planned()
+        && run.steps[index].attempts == 0;
+    let shorter_by = step.timeout.get().saturating_sub(step.estimate.get().max(MIN_WAIT));
+    activity.deadline.map(|deadline| if is_brief { deadline.minus(shorter_by) } else { deadline })
+}
 
-    /// True if the step may not send its change again. A change that cannot be observed always has a small attempt
-    /// limit.
-    pub(crate) fn is_out_of_attempts(&self, index: usize, is_unobservable: bool) -> bool {
-        let (step, ledger) = (&self.plan.steps[index], &self.steps[index]);
-        let is_bounded = step.retry.is_unlimited() && (is_unobservable || step.is_optional());
-        ledger.attempts - ledger.forgiven >= if is_bounded { Retry::FALLBACK_ATTEMPTS } else { step.retry.attempts }
-    }
-
-    /// Returns the time at which the step stops waiting for an unresponsive target. Fences and optional steps usually
-    /// address the lost region, so they get only their estimate, which is what the recovery budget assumes.
-    pub(crate) fn response_deadline(&self, index: usize, activity: &Activity) -> Option<MonoTime> {
-        let step = &self.plan.steps[index];
-        let is_fence = step.work.action().is_some_and(|spec| spec.effect == EffectKind::Fence);
-        let is_brief = (is_fence || step.is_optional())
-            && step.retry.is_unlimited()
-            && !self.is_planned()
-            && self.steps[index].attempts == 0;
-        let shorter_by = step.timeout.get().saturating_sub(step.estimate.get().max(MIN_WAIT));
-        activity.deadline.map(|deadline| if is_brief { deadline.minus(shorter_by) } else { deadline })
-    }
-
-    /// True if the step may resume automatically after timing out in this phase.
-    pub(crate) fn may_resume(&self, index: usize, phase: Phase) -> bool {
-        let (step, ledger) = (&self.plan.steps[index], &self.steps[index]);
-        let is_once = step.work.action().is_some_and(|spec| spec.repeat == Repeat::Never);
-        let was_refused = matches!(ledger.state, StepState::Applied(Applied::Refused { .. }));
-        let may_send = ledger.attempts == 0 || (step.retry.is_unlimited() && (!is_once || was_refused));
-        // A planned move must not start unexpectedly hours later.
-        (phase == Phase::Verify || may_send) && (!self.is_planned() || self.has_begun_move()) && !self.is_drill()
-    }
+/// True if the step may resume automatically after timing out in this phase.
+pub(crate) fn may_resume(run: &RunLedger, index: StepIndex, phase: Phase) -> bool {
+    let (step, ledger) = (&run.plan.steps[index], &run.steps[index]);
+    let is_once = step.work.action().is_some_and(|spec| spec.repeat == Repeat::Never);
+    let was_refused = matches!(ledger.state, StepState::Applied(Applied::Refused { .. }));
+    let may_send = ledger.attempts == 0 || (step.retry.is_unlimited() && (!is_once || was_refused));
+    // A planned move must not start unexpectedly hours later.
+    (phase == Phase::Verify || may_send) && (!run.is_planned() || run.has_begun_move()) && !run.is_drill()
 }
 
 /// Returns an exponential, capped backoff with jitter between 50% and 100%, so that runs that were throttled together
@@ -70,9 +57,6 @@ impl RunLedger {
 pub(crate) fn backoff(retry: &Retry, attempt: u32, run: &str, step: &str) -> Duration {
     let doubled = retry.backoff.get().saturating_mul(1 << attempt.saturating_sub(1).min(16));
     let bounded = doubled.min(retry.max_backoff.get());
-    let mut hash = 0xcbf2_9ce4_8422_2325_u64;
-    for byte in run.bytes().chain(step.bytes()).chain(attempt.to_le_bytes()) {
-        hash = (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
-    }
+    let hash = fnv1a(run.bytes().chain(step.bytes()).chain(attempt.to_le_bytes()));
     bounded / 2 + bounded.mul_f64((hash >> 11) as f64 / (1u64 << 53) as f64 / 2.0)
 }

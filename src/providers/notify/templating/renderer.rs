@@ -9,8 +9,8 @@ use minijinja::Environment;
 use serde_json::{Value, json};
 
 use crate::notify::{AudienceTemplates, Templates};
+use kernel::model::template::render_template;
 use kernel::model::{Audience, HumanDuration, Notice, NoticeKind, Stage, WallTime};
-use kernel::run::values::render_template;
 
 /// The variables available to every template.
 const PUBLIC_VARIABLES: [&str; 8] =

@@ -1,0 +1,97 @@
+//! Resolves a step's action and messages from the run's parameters and the outputs of earlier steps.
+
+use serde_json::{Map, Value, json};
+
+use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::execution::reference::{Reference, format_for_target, resolve, resolve_at};
+use crate::model::indexes::StepIndex;
+use crate::model::template::{render_all, render_template, template_identifier};
+use crate::model::{ActionSpec, StepEnd, Terms};
+
+impl RunLedger {
+    /// Returns a step's action with all references and templates resolved.
+    ///
+    /// # Errors
+    /// Returns a one-line message if a value is missing or a template cannot be rendered.
+    pub(crate) fn resolved_action(&self, index: StepIndex) -> Result<Option<ActionSpec>, String> {
+        let step = &self.plan.steps[index];
+        let Some(spec) = step.work.action() else { return Ok(None) };
+        let mut spec = spec.clone();
+        for (_, unresolved) in Reference::find_all(&spec.params) {
+            let value = resolve(&unresolved.to_value(), &mut |reference| self.resolve_output(reference))?;
+            spec.target = spec.target.replace(&unresolved.to_string(), &format_for_target(&value));
+        }
+        spec.params =
+            resolve_at("", &spec.params, &|at| spec.syntax_at(at), &mut |reference| self.resolve_output(reference))?;
+        let values = self.template_context(&step.terms)?;
+        for pointer in &spec.messages {
+            if let Some(message) = spec.params.pointer_mut(pointer) {
+                render_all(message, &values)?;
+            }
+        }
+        Ok(Some(spec))
+    }
+
+    /// Renders a message template of the step.
+    pub(crate) fn render_message(&self, index: StepIndex, template: &str) -> Result<String, String> {
+        render_template(template, &self.template_context(&self.plan.steps[index].terms)?)
+    }
+
+    fn resolve_output(&self, reference: &Reference) -> Result<Option<Value>, String> {
+        let Reference::Output { steps, output } = reference else {
+            return Err(format!("{reference} was left open"));
+        };
+        let mut reasons = Vec::new();
+        for name in steps {
+            match self.step_index(name).map(|index| &self.steps[index].state) {
+                Some(StepState::Ended(StepEnd::Done { outputs, .. })) => match outputs.get(output) {
+                    Some(value) => return Ok(Some(Value::String(value.clone()))),
+                    None => reasons.push(format!("step {name} handed on no `{output}`")),
+                },
+                Some(StepState::Ended(StepEnd::Skipped { .. })) => reasons.push(format!("step {name} was left out")),
+                Some(StepState::Ended(StepEnd::Failed { .. })) => reasons.push(format!("step {name} failed")),
+                Some(_) => reasons.push(format!("step {name} has not ended")),
+                None => reasons.push(format!("there is no step {name}")),
+            }
+        }
+        Err(format!("the value `{output}` is not there: {}", reasons.join(", ")))
+    }
+
+    /// Returns the values that templates can refer to.
+    fn template_context(&self, terms: &Terms) -> Result<Value, String> {
+        let mut parameters: Map<String, Value> = self
+            .plan
+            .parameters
+            .iter()
+            .filter_map(|parameter| Some((template_identifier(&parameter.name), parameter.value.clone()?)))
+            .collect();
+        for (name, value) in &terms.values {
+            parameters
+                .insert(template_identifier(name), resolve(value, &mut |reference| self.resolve_output(reference))?);
+        }
+        let mut steps = Map::new();
+        for (step, ledger) in self.plan.steps.iter().zip(&self.steps) {
+            let (ended, outputs) = match &ledger.state {
+                StepState::Ended(StepEnd::Done { outputs, .. }) => ("done", json!(outputs)),
+                StepState::Ended(StepEnd::Failed { .. }) => ("failed", json!({})),
+                StepState::Ended(StepEnd::Skipped { .. }) => ("skipped", json!({})),
+                _ => continue,
+            };
+            let mut values = outputs;
+            values["ended"] = ended.into();
+            if let Some(short) = step.name.as_str().strip_prefix(&terms.scope).filter(|_| !terms.scope.is_empty()) {
+                steps.insert(template_identifier(short), values.clone());
+            }
+            steps.insert(template_identifier(step.name.as_str()), values);
+        }
+        Ok(json!({
+            "run": {
+                "id": self.id, "plan": self.plan.name, "scenario": self.scenario, "service": self.service,
+                "epoch": self.epoch, "kind": self.kind.to_string(), "trigger": self.trigger.to_string(),
+                "outage_start": self.outage_start.to_string(), "started": self.started.to_string(), "rto": self.rto,
+            },
+            "param": parameters,
+            "step": steps,
+        }))
+    }
+}

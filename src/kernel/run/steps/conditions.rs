@@ -1,0 +1,58 @@
+//! Evaluates the conditions that decide whether a step runs.
+
+use crate::detect::monitor::Monitor;
+use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::indexes::StepIndex;
+use crate::model::{DrillPart, MonoTime, StepEnd, StepEndKind, StepGuard, StepName, Trigger, Truth};
+
+/// The result of evaluating a step's conditions.
+pub(crate) enum StepDisposition {
+    /// The step runs.
+    Run,
+    /// The step is skipped, for the given reason.
+    Skip(String),
+    /// The conditions cannot be evaluated, for the given reason.
+    Unknown(String),
+}
+
+/// Evaluates the conditions of a step that has become ready.
+pub(crate) fn step_disposition(monitor: &Monitor, now: MonoTime, run: &RunLedger, index: StepIndex) -> StepDisposition {
+    let terms = &run.plan.steps[index].terms;
+    if terms.drill == DrillPart::LeftOut {
+        return StepDisposition::Skip("the drill: it is in `skip`".to_owned());
+    }
+    if let Some(only) = terms.only_in.filter(|only| *only != run.kind) {
+        return StepDisposition::Skip(format!("the plan: it is for {only} runs, and this one is {}", run.kind));
+    }
+    for guard in &terms.when {
+        let is_met = match guard {
+            StepGuard::Parameter { value, is, .. } => to_truth(is.contains(value)),
+            StepGuard::Step { step, ended } => to_truth(has_ended_as(run, step, *ended)),
+            // An approver who substitutes for the quorum knows that some vantages are missing.
+            StepGuard::Holds(condition) if matches!(run.trigger, Trigger::Approved { without_quorum: Some(_), .. }) => {
+                monitor.truth_without_quorum(condition, now)
+            }
+            StepGuard::Holds(condition) => monitor.truth(condition, now),
+        };
+        match is_met {
+            Truth::True => {}
+            Truth::False => return StepDisposition::Skip(format!("the plan: {guard} does not hold")),
+            Truth::Unknown => return StepDisposition::Unknown(format!("it cannot be told whether {guard}")),
+        }
+    }
+    StepDisposition::Run
+}
+
+fn to_truth(is_met: bool) -> Truth {
+    if is_met { Truth::True } else { Truth::False }
+}
+
+fn has_ended_as(run: &RunLedger, step: &StepName, ended: StepEndKind) -> bool {
+    let state = run.step_index(step).map(|index| &run.steps[index].state);
+    match state {
+        Some(StepState::Ended(StepEnd::Done { .. })) => ended == StepEndKind::Done,
+        Some(StepState::Ended(StepEnd::Failed { .. })) => ended == StepEndKind::Failed,
+        Some(StepState::Ended(StepEnd::Skipped { .. })) => ended == StepEndKind::Skipped,
+        _ => false,
+    }
+}
