@@ -14,6 +14,7 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `sync` | locking that ignores poisoning |
 //! | [`config`] | configuration parsing and validation |
 //! | [`store`] | the journal, on disk or in etcd |
 //! | [`permissions`] | the permissions that a configuration requires |
@@ -44,6 +45,7 @@ pub mod permissions;
 pub mod readiness;
 pub mod report;
 pub mod store;
+mod sync;
 pub mod vantage;
 
 mod compat;

@@ -7,7 +7,7 @@ use std::future::Future;
 use std::hash::Hash;
 use std::io;
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -23,6 +23,8 @@ use tokio_util::sync::CancellationToken;
 use tower_service::Service;
 
 use super::auth::peer::{Gate, Peer};
+
+use crate::sync::lock;
 
 /// Resource limits of a server.
 #[derive(Clone, Copy, Debug)]
@@ -206,7 +208,7 @@ struct Slot<K: Eq + Hash> {
 impl<K: Eq + Hash + Clone> Slots<K> {
     fn try_acquire(&self, key: Option<K>, limits: ConnectionLimits) -> Option<Slot<K>> {
         if let Some(key) = &key {
-            let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut counts = lock(&self.0);
             let (total, for_caller) = (counts.values().sum::<usize>(), counts.get(key).copied().unwrap_or(0));
             if total >= limits.connections || for_caller >= limits.per_caller {
                 return None;
@@ -220,7 +222,7 @@ impl<K: Eq + Hash + Clone> Slots<K> {
 impl<K: Eq + Hash> Drop for Slot<K> {
     fn drop(&mut self) {
         let Some(key) = &self.key else { return };
-        let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = lock(&self.counts);
         match counts.get_mut(key) {
             Some(count) if *count > 1 => *count -= 1,
             Some(_) => {
@@ -294,7 +296,7 @@ mod tests {
         drop(second);
         assert!(slots.try_acquire(Some(1), limits).is_some());
         drop((first, third));
-        assert!(slots.0.lock().unwrap_or_else(PoisonError::into_inner).is_empty());
+        assert!(lock(&slots.0).is_empty());
     }
 
     #[tokio::test]

@@ -2,7 +2,7 @@
 //! probes.
 
 use std::cell::RefCell;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -19,6 +19,7 @@ use crate::api::routes;
 use crate::config::{LoadOptions, load};
 use crate::console;
 use crate::metrics::Metrics;
+use crate::sync::lock;
 use kernel::engine::recording::codec;
 use kernel::model::{Ballot, BallotRequest, IncidentId, MonoTime, Now, ProbeName, Record, RunId, Settings, WallTime};
 use kernel::report::incident::{ChainedRecord, Report};
@@ -76,7 +77,7 @@ pub(crate) struct EngineHandle {
 
 impl EngineHandle {
     fn with_engine<T>(&self, action: impl FnOnce(&mut Engine) -> T) -> T {
-        action(&mut self.engine.lock().unwrap_or_else(PoisonError::into_inner))
+        action(&mut lock(&self.engine))
     }
 }
 

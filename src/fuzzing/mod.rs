@@ -2,7 +2,7 @@
 //! corpus. Compiled only for tests and with the feature `fuzzing`.
 //!
 //! The fuzzer itself is in `tests/fuzz`, and the entry points to private parsers are in their own modules
-//! (`services::fuzz`, `state::fuzz`). This module may import every other.
+//! (`providers::fuzz`, `store::fuzz`). This module may import every other.
 //!
 //! A target must not panic on any input and must return quickly. Arithmetic overflow counts as a panic, because a
 //! release build would wrap and be silently wrong.

@@ -5,13 +5,14 @@
 //! memory. Here a probe costs about 200 bytes, and the metric families are built at scrape time.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::{Bucket, Counter, Histogram, LabelPair, Metric, MetricFamily};
 
 use super::declarations::{AttemptMetrics, PROBE_BUCKETS};
+use crate::sync::lock;
 use kernel::model::{CauseKind, Health, Observation, ProbeName};
 
 /// Attempt statistics of all probes since startup. Cheap to clone.
@@ -53,7 +54,7 @@ impl AttemptCollector {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<ProbeName, ProbeStats>> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.table)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The registry of all metrics, and its rendering for a scrape.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use prometheus::{Encoder, Registry, TextEncoder};
 
@@ -8,6 +8,7 @@ use super::declarations::{EventMetrics, StatusGauges};
 use super::family::{Family, MetricDescription, describe};
 use super::probe_attempts::AttemptCollector;
 use super::{daemon, escalation, plans, probes, scenarios, services};
+use crate::sync::lock;
 use kernel::report::view::StatusView;
 
 /// All metrics of one daemon. Cheap to clone.
@@ -66,6 +67,6 @@ impl Metrics {
 
     /// Locks the status gauges. No scrape runs while the guard is held.
     pub(super) fn lock_status(&self) -> MutexGuard<'_, StatusGauges> {
-        self.0.status.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.status)
     }
 }

@@ -7,7 +7,7 @@ use kernel::model::{
 };
 use kernel::report::view::{ScenarioView, StatusView};
 
-use super::ReadinessConfig;
+use super::inputs::ReadinessConfig;
 
 /// The role of a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

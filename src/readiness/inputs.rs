@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use super::host_location;
 use crate::config::load::Loaded;
-use crate::config::raw as shape;
+use crate::config::raw;
 use crate::config::raw::{ANYWHERE, RegionRole};
 use kernel::model::{Dependency, DependencyKind, DependencyLocation, Plan, RegionName, ScenarioSettings};
 use providers::ProbeKind;
@@ -14,7 +13,7 @@ use providers::ProbeKind;
 #[derive(Clone, Debug)]
 pub struct ReadinessConfig {
     /// `[readiness]`.
-    pub table: shape::Readiness,
+    pub table: raw::Readiness,
     /// The plans to check.
     pub plans: Vec<Plan>,
     /// The scenarios that execute the plans.
@@ -55,7 +54,11 @@ impl ReadinessConfig {
             plans: loaded.settings.plans.clone(),
             scenarios: loaded.settings.scenarios.clone(),
             primaries: primaries.map(|(name, _)| name.as_str().into()).collect(),
-            here: host_location(file.daemon.failure_domain.as_deref()),
+            here: file
+                .daemon
+                .failure_domain
+                .as_deref()
+                .map_or(DependencyLocation::Unsaid, |domain| DependencyLocation::Region(domain.into())),
             own: vec![Dependency {
                 kind: DependencyKind::State,
                 name: file.daemon.state.clone(),
@@ -82,7 +85,7 @@ impl ReadinessConfig {
     }
 }
 
-fn certificate_files(file: &shape::File) -> Vec<(&'static str, PathBuf)> {
+fn certificate_files(file: &raw::File) -> Vec<(&'static str, PathBuf)> {
     let vantage = file.vantage_tls.iter();
     let vantage = vantage.flat_map(|tls| {
         let certificate = ("vantage_tls.certificate_file", tls.certificate_file.clone());

@@ -1,10 +1,11 @@
 //! The certificates that other vantages present.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use rustls::pki_types::CertificateDer;
 
+use crate::sync::lock;
 use kernel::model::VantageId;
 
 /// The certificate that each other vantage last presented. Its file is on that vantage's host, so the presented copy is
@@ -30,10 +31,10 @@ impl PeerCertificates {
 
     /// Returns the certificate of each vantage.
     pub(super) fn snapshot(&self) -> BTreeMap<VantageId, CertificateDer<'static>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.0).clone()
     }
 
     fn update(&self, apply: impl FnOnce(&mut BTreeMap<VantageId, CertificateDer<'static>>)) {
-        apply(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        apply(&mut lock(&self.0));
     }
 }

@@ -6,8 +6,8 @@ use kernel::model::{
 };
 use kernel::report::view::StatusView;
 
-use super::ReadinessConfig;
 use super::applicable::is_in_outage;
+use super::inputs::ReadinessConfig;
 
 /// A run that is checked before it starts.
 pub(crate) struct PlannedRun {

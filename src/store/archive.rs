@@ -16,7 +16,7 @@ use rusqlite::{Connection, OptionalExtension, params};
 use sha2::{Digest, Sha256};
 
 use super::chain::{self, Row, Tail};
-use super::schema;
+use super::schema::{self, to_sql_int};
 use kernel::journal::state::grants::Grants;
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::{Epoch, Record, WallTime};
@@ -237,13 +237,13 @@ fn read_file(
     let mut line = Vec::new();
     loop {
         line.clear();
-        let next = tail.seq.saturating_add(1);
+        let next = tail.next_seq();
         let bytes_read = Read::take(&mut lines, MAX_LINE_BYTES).read_until(b'\n', &mut line);
         if bytes_read.map_err(|error| corrupt(next, format!("the file cannot be read: {error}")))? == 0 {
             return Ok(tail);
         }
         let row = parse_row(&line).ok_or_else(|| corrupt(next, "its line is not whole".to_owned()))?;
-        let (record, next_tail) = chain::verify_row(&tail, &row).map_err(|(seq, reason)| corrupt(seq, reason))?;
+        let (record, next_tail) = chain::verify_row(&tail, &row).map_err(|error| corrupt(next, error.to_string()))?;
         visit(record, &row);
         tail = next_tail;
     }
@@ -266,7 +266,6 @@ pub(super) fn seal(path: &Path, until: WallTime, dir: &Path) -> Result<Option<Se
     let transaction = connection.unchecked_transaction().map_err(|error| read_error(&display_path, &error))?;
     let mut base = read_snapshot(&transaction, &display_path)?;
     let cutoff_sql = "SELECT min(coalesce((SELECT min(seq) FROM journal WHERE at >= ?1 AND seq > ?2), ?3), max(seq)) - 1 FROM journal";
-    let to_sql_int = |seq: u64| i64::try_from(seq).unwrap_or(i64::MAX);
     let last =
         transaction.query_row(cutoff_sql, params![until.0, to_sql_int(base.tail.seq), i64::MAX], |row| row.get(0));
     let last: Option<i64> = last.map_err(|error| read_error(&display_path, &error))?;
@@ -344,7 +343,6 @@ fn write_segment(
 /// Registers the files in the database. Their journal rows are obsolete from then on.
 pub(super) fn register(transaction: &Connection, sealed: &SealedArchive) -> rusqlite::Result<()> {
     transaction.execute_batch(TABLES)?;
-    let to_sql_int = |seq: u64| i64::try_from(seq).unwrap_or(i64::MAX);
     for Segment { first, last, checksum, location } in &sealed.segments {
         let insert = "INSERT INTO archived (last, first, checksum, place) VALUES (?1, ?2, ?3, ?4)";
         transaction.execute(insert, params![to_sql_int(*last), to_sql_int(*first), checksum, location])?;

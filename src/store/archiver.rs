@@ -7,7 +7,7 @@ use std::time::Duration;
 use rusqlite::TransactionBehavior;
 
 use super::archive::{self, SealedArchive};
-use super::sqlite::Shared;
+use super::shared::Shared;
 use kernel::model::WallTime;
 use providers::sdk::traits::JournalError;
 

@@ -113,7 +113,7 @@ impl HistoryFile {
         }
         let transaction = self.connection.transaction().map_err(to_error)?;
         for run in runs {
-            let id = self.id_offset.saturating_add(i64::try_from(run.number).unwrap_or(i64::MAX));
+            let id = self.id_offset.saturating_add(schema::to_sql_int(run.number));
             let mut insert = transaction
                 .prepare_cached("INSERT OR REPLACE INTO stretch VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)")
                 .map_err(to_error)?;

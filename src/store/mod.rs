@@ -2,12 +2,12 @@
 //!
 //! Contains the embedded store (SQLite, one daemon), its lock, the crash points that test its durability, and the
 //! cluster store (etcd). The probe history and the recording of engine inputs are kept in separate files that may be
-//! lost. This module does not interpret records. It imports `model`, `ports` and the lease from `core`.
+//! lost. This module does not interpret records.
 //!
 //! One process owns a store, through an OS lock. Every write is on disk before it is acknowledged. The first failed
-//! write is also the last: it returns [`ports::JournalError::Write`](providers::sdk::traits::JournalError) once, and every later
-//! append and [`permit`](providers::sdk::traits::Authority::permit) is refused until a new process has read the whole journal
-//! again (S2, S11, S12).
+//! write is also the last: it returns [`JournalError::Write`](providers::sdk::traits::JournalError) once, and every
+//! later append and [`permit`](providers::sdk::traits::Authority::permit) is refused until a new process has read the
+//! whole journal again (S2, S11, S12).
 
 mod archive;
 mod archiver;
@@ -23,6 +23,7 @@ mod outbox;
 mod read;
 mod replay;
 mod schema;
+mod shared;
 mod sqlite;
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rusqlite::{Connection, Transaction, TransactionBehavior, params};
 
 use super::schema;
-use super::sqlite::{Shared, Store};
+use super::shared::{Shared, Store};
 use kernel::model::{IncidentId, Notice};
 use providers::sdk::traits::{AddressedNotice, Delivery, JournalError, Outbox, OutboxItem, Undelivered};
 

@@ -1,13 +1,16 @@
-//! Read-only access to a store that another process may own: for reports, and for the CLI while the daemon is down.
+//! Reads the journal, including its archive. The public functions open a store that another process may own: for
+//! reports, and for the CLI while the daemon is down.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
+use rusqlite::Connection;
+
 use super::archive;
-use super::chain::{self, Tail};
+use super::chain::{self, Row, Tail};
 use super::replay::Replay;
-use super::schema;
+use super::schema::{self, to_sql_int};
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::{Entry, Record};
 use providers::sdk::traits::JournalError;
@@ -91,7 +94,7 @@ pub fn read_range(
     let path = schema::resolve_path(path)?;
     let connection = schema::open_read_only(&path)?;
     let mut records = Vec::new();
-    chain::walk_range(&connection, &path.display().to_string(), range, |record, checksum| {
+    walk_range(&connection, &path.display().to_string(), range, |record, checksum| {
         if filter(&record.entry) {
             records.push((record, checksum.to_owned()));
         }
@@ -119,7 +122,7 @@ pub fn audit(path: &Path) -> Result<Audit, JournalError> {
     let snapshot = archive::read_snapshot(&connection, &display_path)?;
     // The snapshot used at startup must equal a replay of the archived records.
     let mut replayed = Ledger::default();
-    let tail = chain::walk(&connection, &display_path, |record, _| {
+    let tail = walk(&connection, &display_path, |record, _| {
         if record.seq <= snapshot.tail.seq {
             // An illegal record is not applied, which the comparison below detects.
             let _illegal = replayed.apply(&record);
@@ -158,9 +161,55 @@ pub fn audit_against(path: &Path, seq: u64, checksum: &str) -> Result<Audit, Jou
 fn read_each(path: &Path, visit: impl FnMut(Record, &str)) -> Result<Tail, JournalError> {
     let path = schema::resolve_path(path)?;
     let connection = schema::open_read_only(&path)?;
-    chain::walk(&connection, &path.display().to_string(), visit)
+    walk(&connection, &path.display().to_string(), visit)
 }
 
 fn corrupt(path: &Path, seq: u64, reason: &str) -> JournalError {
     JournalError::Corrupt { path: path.display().to_string(), seq, reason: reason.to_owned() }
+}
+
+/// Reads and verifies all records in order, including archived ones, and calls `visit` with each record and its
+/// checksum.
+pub(super) fn walk(
+    connection: &Connection,
+    path: &str,
+    mut visit: impl FnMut(Record, &str),
+) -> Result<Tail, JournalError> {
+    let tail = archive::walk(connection, path, &(0..=u64::MAX), &mut |record, row| visit(record, &row.checksum))?;
+    chain::scan_rows(connection, path, (tail, u64::MAX), |record, row| visit(record, &row.checksum))
+}
+
+/// Like `walk`, for a range of records. The checksum of the row before the range is trusted.
+fn walk_range(
+    connection: &Connection,
+    path: &str,
+    range: RangeInclusive<u64>,
+    mut visit: impl FnMut(Record, &str),
+) -> Result<(), JournalError> {
+    walk_rows(connection, path, range, |record, row| visit(record, &row.checksum))
+}
+
+/// Like `walk_range`, but passes the stored rows.
+pub(super) fn walk_rows(
+    connection: &Connection,
+    path: &str,
+    range: RangeInclusive<u64>,
+    mut visit: impl FnMut(Record, &Row),
+) -> Result<(), JournalError> {
+    let (mut tail, _) = archive::read_tail(connection, path)?;
+    if *range.start() <= tail.seq {
+        archive::walk(connection, path, &range, &mut visit)?;
+    }
+    let previous_seq = range.start().saturating_sub(1);
+    if previous_seq > tail.seq {
+        let checksum =
+            connection
+                .query_row("SELECT checksum FROM journal WHERE seq = ?1", [to_sql_int(previous_seq)], |row| row.get(0));
+        tail = Tail {
+            seq: previous_seq,
+            checksum: checksum.map_err(|error| chain::read_error(path, previous_seq, &error))?,
+            ..tail
+        };
+    }
+    chain::scan_rows(connection, path, (tail, *range.end()), visit).map(drop)
 }

@@ -358,3 +358,8 @@ pub(super) fn describe(error: &rusqlite::Error) -> String {
         _ => error.to_string(),
     }
 }
+
+/// Converts a sequence number or an epoch to SQLite's integer type, saturating.
+pub(super) fn to_sql_int(number: u64) -> i64 {
+    i64::try_from(number).unwrap_or(i64::MAX)
+}

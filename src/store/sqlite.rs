@@ -2,10 +2,9 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
-use rusqlite::wal::CheckpointMode;
-use rusqlite::{Connection, ErrorCode, TransactionBehavior, params};
+use rusqlite::{Connection, TransactionBehavior, params};
 
 use super::archive;
 use super::archiver::Archiver;
@@ -13,14 +12,12 @@ use super::chain::{self, Row, Tail};
 use super::crash;
 use super::lock::{FileIdentity, Lock};
 use super::outbox::{self, SqliteOutbox};
-use super::schema;
-use kernel::journal::state::grants::Grants;
+use super::shared::{Shared, Store};
+use super::{read, schema};
+use crate::sync::lock;
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::{Epoch, Record, WallTime};
 use providers::sdk::traits::{AddressedNotice, Authority, Denied, Journal, JournalError, Outbox};
-
-/// Number of commits between WAL checkpoints. That is about a megabyte, which takes a few milliseconds to checkpoint.
-const COMMITS_PER_CHECKPOINT: u32 = 200;
 
 /// A SQLite store that this process owns.
 pub struct SqliteState {
@@ -123,106 +120,38 @@ impl SqliteState {
     }
 }
 
-/// State shared by the handles.
-pub(super) struct Shared {
-    /// Declared before `lock`, so that the database is closed before the lock is released.
-    store: Mutex<Store>,
-    /// The reason why writes and calls are refused. Set once, never cleared.
-    doubt: OnceLock<String>,
-    /// The highest durably granted epoch. Kept outside `store`, so that a permit never waits for disk I/O.
-    highest_epoch: AtomicU64,
-    /// The epochs that may make calls. Also kept outside `store`.
-    grants: Mutex<Grants>,
-    /// The database and its WAL. Their paths must keep referring to the files that we write.
-    files: Vec<FileIdentity>,
-    lock: Lock,
-    pub(super) path: PathBuf,
-    display_path: String,
+/// Returns the kind of a row's entry, for crash point names. Relies on serde writing the tag first.
+fn entry_kind(row: &Row) -> &str {
+    row.entry.strip_prefix("{\"kind\":\"").and_then(|rest| rest.split('"').next()).unwrap_or("unknown")
 }
 
-pub(super) struct Store {
-    pub(super) connection: Connection,
-    tail: Tail,
-    commits: u32,
-    appends: u64,
+/// The journal of an embedded store.
+pub struct SqliteJournal {
+    pub(super) shared: Arc<Shared>,
+}
+
+impl SqliteJournal {
+    /// Returns the end of the chain.
+    pub(super) fn tail(&self) -> Tail {
+        lock(&self.shared.store).tail.clone()
+    }
+
+    /// Returns a second handle to the same journal, for reading.
+    pub(super) fn reader(&self) -> Self {
+        Self { shared: Arc::clone(&self.shared) }
+    }
+
+    /// Reads the rows in `range`, including archived ones.
+    pub(super) fn read_rows(&self, range: std::ops::RangeInclusive<u64>) -> Result<Vec<Row>, JournalError> {
+        let mut rows = Vec::new();
+        self.shared.read(|store| {
+            read::walk_rows(&store.connection, &self.shared.display_path, range, |_, row| rows.push(row.clone()))
+        })?;
+        Ok(rows)
+    }
 }
 
 impl Shared {
-    /// Returns the reason if the store is in doubt, after checking that its files were not replaced.
-    fn in_doubt(&self) -> Option<String> {
-        if self.doubt.get().is_none()
-            && let Some(reason) = self.files.iter().chain([&self.lock.identity]).find_map(FileIdentity::detect_change)
-        {
-            self.mark_in_doubt(&reason);
-        }
-        self.doubt.get().cloned()
-    }
-
-    fn mark_in_doubt(&self, reason: &str) {
-        if self.doubt.set(reason.to_owned()).is_ok() {
-            tracing::error!(state = %self.display_path, why = reason, "the state store is in doubt: nothing more is written or started");
-        }
-    }
-
-    /// Runs `write` once. Any error puts the store in doubt permanently.
-    pub(super) fn write<T>(
-        &self,
-        write: impl FnOnce(&mut Store) -> Result<T, JournalError>,
-    ) -> Result<T, JournalError> {
-        if let Some(reason) = self.in_doubt() {
-            return Err(self.write_error(format!("nothing is written any more since: {reason}")));
-        }
-        let mut store = self.store.lock().unwrap_or_else(PoisonError::into_inner);
-        let output = write(&mut store).inspect_err(|error| self.mark_in_doubt(&error.to_string()))?;
-        store.commits += 1;
-        if store.commits >= COMMITS_PER_CHECKPOINT {
-            store.commits = 0;
-            // The write is durable regardless. A failed checkpoint only blocks later writes.
-            if let Err(error) = store.connection.wal_checkpoint_v2(Some(c"main"), CheckpointMode::PASSIVE)
-                && !is_concurrent_checkpoint(&error)
-            {
-                self.mark_in_doubt(&format!("a checkpoint failed: {}", schema::describe(&error)));
-            }
-        }
-        Ok(output)
-    }
-
-    /// Runs a write that can be retried later. A full disk or another process's lock does not put the store in doubt.
-    pub(super) fn write_retryable<T>(
-        &self,
-        write: impl FnOnce(&mut Connection) -> rusqlite::Result<T>,
-    ) -> Result<T, JournalError> {
-        if let Some(reason) = self.in_doubt() {
-            return Err(self.write_error(format!("nothing is written any more since: {reason}")));
-        }
-        let mut store = self.store.lock().unwrap_or_else(PoisonError::into_inner);
-        store.commits += 1;
-        write(&mut store.connection).map_err(|error| {
-            let message = schema::describe(&error);
-            let transient_codes = [ErrorCode::DiskFull, ErrorCode::DatabaseBusy, ErrorCode::DatabaseLocked];
-            if !error.sqlite_error_code().is_some_and(|code| transient_codes.contains(&code)) {
-                self.mark_in_doubt(&message);
-            }
-            self.write_error(message)
-        })
-    }
-
-    pub(super) fn read<T>(&self, read: impl FnOnce(&Store) -> Result<T, JournalError>) -> Result<T, JournalError> {
-        read(&self.store.lock().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    pub(super) fn write_error(&self, reason: impl Into<String>) -> JournalError {
-        JournalError::Write { path: self.display_path.clone(), reason: reason.into() }
-    }
-
-    pub(super) fn outbox_unreadable(&self, reason: &str) -> JournalError {
-        JournalError::Open { path: self.display_path.clone(), reason: format!("the outbox cannot be read: {reason}") }
-    }
-
-    pub(super) fn corrupt(&self, seq: u64, reason: impl Into<String>) -> JournalError {
-        JournalError::Corrupt { path: self.display_path.clone(), seq, reason: reason.into() }
-    }
-
     fn append(&self, store: &mut Store, records: &[Record], notices: &[AddressedNotice]) -> Result<(), JournalError> {
         store.appends += 1;
         let append_number = store.appends;
@@ -243,7 +172,7 @@ impl Shared {
                 insert.execute(params![row.seq, row.at, row.entry, row.checksum]).map_err(to_error)?;
             }
         }
-        let mut grants = self.grants.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut grants = lock(&self.grants).clone();
         let mut needs_new_schema = false;
         for record in records {
             needs_new_schema |= grants.needs_second_format(&record.entry);
@@ -255,7 +184,7 @@ impl Shared {
         outbox::insert(&transaction, &notices).map_err(to_error)?;
         transaction.commit().map_err(to_error)?;
         self.highest_epoch.store(tail.highest_epoch.0, Ordering::SeqCst);
-        *self.grants.lock().unwrap_or_else(PoisonError::into_inner) = grants;
+        *lock(&self.grants) = grants;
         store.tail = tail;
         rows.iter().for_each(|row| crash::point(format_args!("after:{}", entry_kind(row))));
         crash::point(format_args!("append:{append_number}:after"));
@@ -296,50 +225,13 @@ impl Shared {
     }
 }
 
-/// Returns true if a checkpoint failed because another process (a backup, a shell) is running one, which does our work.
-/// Any other failure is a disk error. See `SQLITE_BUSY` in <https://www.sqlite.org/c3ref/wal_checkpoint_v2.html>.
-pub(super) fn is_concurrent_checkpoint(error: &rusqlite::Error) -> bool {
-    error.sqlite_error_code() == Some(rusqlite::ErrorCode::DatabaseBusy)
-}
-
-/// Returns the kind of a row's entry, for crash point names. Relies on serde writing the tag first.
-fn entry_kind(row: &Row) -> &str {
-    row.entry.strip_prefix("{\"kind\":\"").and_then(|rest| rest.split('"').next()).unwrap_or("unknown")
-}
-
-/// The journal of an embedded store.
-pub struct SqliteJournal {
-    pub(super) shared: Arc<Shared>,
-}
-
-impl SqliteJournal {
-    /// Returns the end of the chain.
-    pub(super) fn tail(&self) -> Tail {
-        self.shared.store.lock().unwrap_or_else(PoisonError::into_inner).tail.clone()
-    }
-
-    /// Returns a second handle to the same journal, for reading.
-    pub(super) fn reader(&self) -> Self {
-        Self { shared: Arc::clone(&self.shared) }
-    }
-
-    /// Reads the rows in `range`, including archived ones.
-    pub(super) fn read_rows(&self, range: std::ops::RangeInclusive<u64>) -> Result<Vec<Row>, JournalError> {
-        let mut rows = Vec::new();
-        self.shared.read(|store| {
-            chain::walk_rows(&store.connection, &self.shared.display_path, range, |_, row| rows.push(row.clone()))
-        })?;
-        Ok(rows)
-    }
-}
-
 impl Journal for SqliteJournal {
     fn sound(&self) -> Result<(), JournalError> {
         self.shared.in_doubt().map_or(Ok(()), |reason| Err(self.shared.write_error(reason)))
     }
 
     fn newest(&self) -> Option<(u64, String)> {
-        let store = self.shared.store.lock().unwrap_or_else(PoisonError::into_inner);
+        let store = lock(&self.shared.store);
         (store.tail.seq > 0).then(|| (store.tail.seq, store.tail.checksum.clone()))
     }
 
@@ -366,7 +258,7 @@ impl Journal for SqliteJournal {
     fn replay(&mut self) -> Result<Vec<Record>, JournalError> {
         self.shared.read(|store| {
             let mut records = Vec::new();
-            let tail = chain::walk(&store.connection, &self.shared.display_path, |record, _| records.push(record))?;
+            let tail = read::walk(&store.connection, &self.shared.display_path, |record, _| records.push(record))?;
             if tail == store.tail {
                 Ok(records)
             } else {
@@ -405,10 +297,6 @@ impl Authority for SqliteAuthority {
             // S2: an epoch that is not in the journal was never granted.
             return Err(Denied::StoreInDoubt(format!("epoch {epoch} is not granted in the journal")));
         }
-        if self.shared.grants.lock().unwrap_or_else(PoisonError::into_inner).may_call(epoch) {
-            Ok(())
-        } else {
-            Err(Denied::Overtaken { ours: epoch, highest })
-        }
+        if lock(&self.shared.grants).may_call(epoch) { Ok(()) } else { Err(Denied::Overtaken { ours: epoch, highest }) }
     }
 }

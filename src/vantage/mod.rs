@@ -1,9 +1,8 @@
 //! The protocol between vantages.
 //!
-//! Contains their private CA and its certificates ([`run`]), a vantage's identity ([`identity`]), the wire format of
-//! ballots ([`wire`]), the ballot server ([`serve`]) and its client ([`poll`]). Ballot validation is in `core::ballot`,
-//! and the loops that probe and decide are in `daemon`. Imports `model`, `core`, `config`, `clients` (error formatting)
-//! and `control` (the accept loop).
+//! Contains their private CA and its certificates ([`certs`]), a vantage's identity ([`identity`]), the wire format of
+//! ballots ([`wire`]), the ballot server ([`serve`]) and its client ([`poll`]), and the exchange of status between
+//! cluster members ([`member`]). The kernel validates ballots, and `daemon` has the loops that probe and decide.
 //!
 //! A vote is trusted for three reasons: the connection uses mutual TLS with a CA that signs nothing else; the response
 //! is signed with the key of the certificate that names the vantage and its failure domain; and it repeats a nonce

@@ -1,10 +1,11 @@
 //! Identifies local callers by their peer credentials (`SO_PEERCRED`) and maps callers to roles.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use super::accounts::{Accounts, Stamp};
+use crate::sync::lock;
 use kernel::Command;
 use kernel::event::permissions::rule_for;
 use kernel::model::access::{is_listed, is_remote, is_same_name, remote_entry, user_name};
@@ -47,6 +48,15 @@ struct ResolvedLists {
     /// `oidc:GROUP` and `certificate:NAME`.
     remote: HashMap<String, Role>,
     accounts: Accounts,
+}
+
+/// An entry of an access list that names no account of this host.
+#[derive(Debug, thiserror::Error)]
+enum UnknownAccount<'a> {
+    #[error("user `{0}`")]
+    User(&'a str),
+    #[error("group `{0}`")]
+    Group(&'a str),
 }
 
 impl ResolvedLists {
@@ -103,13 +113,13 @@ impl ResolvedLists {
         names
     }
 
-    fn add(&mut self, role: Role, entry: &str) -> Result<(), String> {
+    fn add<'a>(&mut self, role: Role, entry: &'a str) -> Result<(), UnknownAccount<'a>> {
         if is_remote(entry) {
             grant_role(&mut self.remote, entry.to_owned(), role);
         } else if let Some(name) = entry.strip_prefix('@') {
             let group = self.accounts.group(name);
             let gid = group.map(|group| group.gid).or_else(|| name.parse().ok());
-            let gid = gid.ok_or_else(|| format!("group `{name}`"))?;
+            let gid = gid.ok_or(UnknownAccount::Group(name))?;
             let members: Vec<u32> = group
                 .map(|group| {
                     group.members.iter().filter_map(|member| self.accounts.user(member)).map(|user| user.uid).collect()
@@ -121,7 +131,7 @@ impl ResolvedLists {
             }
         } else {
             let uid = self.accounts.user(entry).map(|user| user.uid).or_else(|| entry.parse().ok());
-            grant_role(&mut self.users, uid.ok_or_else(|| format!("user `{entry}`"))?, role);
+            grant_role(&mut self.users, uid.ok_or(UnknownAccount::User(entry))?, role);
         }
         Ok(())
     }
@@ -289,7 +299,7 @@ impl Gate {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner)
     }
 }
 

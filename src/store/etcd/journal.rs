@@ -1,15 +1,16 @@
 //! A member's journal, written first to etcd and then to the local replica.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::client::EtcdError;
-use super::cluster::Shared;
+use super::client::wire::{Compare, Op, Txn, TxnResponse};
 use super::replication::{encode_row, encode_tail};
-use super::wire::{Compare, Op, Txn, TxnResponse};
+use super::shared::{Shared, term_revision};
 use crate::store::chain::{Row, Tail};
 use crate::store::crash;
 use crate::store::{SqliteAuthority, SqliteJournal};
+use crate::sync::lock;
 use kernel::journal::cluster::lease::LeaseError;
 use kernel::model::{Epoch, Record, Term};
 use providers::sdk::traits::{Authority, Denied, Journal, JournalError};
@@ -35,6 +36,17 @@ pub(super) fn txn_row_count(rows: &[Row]) -> usize {
     fitting_rows.count().max(1).min(rows.len())
 }
 
+/// The reason why an append to etcd was given up.
+#[derive(Debug, thiserror::Error)]
+enum AppendError {
+    #[error(transparent)]
+    Lease(#[from] LeaseError),
+    #[error(transparent)]
+    Etcd(#[from] EtcdError),
+    #[error("{0} leads, by the cluster")]
+    OtherLeader(String),
+}
+
 /// The journal of a cluster member.
 pub struct EtcdJournal {
     pub(super) shared: Arc<Shared>,
@@ -57,7 +69,7 @@ impl EtcdJournal {
         receiver
             .recv()
             .map_err(|_| self.write_error("the thread of the store has ended"))?
-            .map_err(|reason| self.write_error(reason))
+            .map_err(|error| self.write_error(error.to_string()))
     }
 }
 
@@ -112,10 +124,10 @@ impl Journal for EtcdJournal {
 
 /// Appends rows to the journal in etcd under this member's term. Resends the same transaction until its outcome is
 /// known or this member may no longer write.
-async fn append(shared: &Shared, rows: &[Row], tail: &Tail) -> Result<(), String> {
+async fn append(shared: &Shared, rows: &[Row], tail: &Tail) -> Result<(), AppendError> {
     let mut has_warned = false;
     loop {
-        let term = shared.may_act().map_err(|reason| format!("{reason}"))?;
+        let term = shared.may_act()?;
         let tail_revision = shared.tail_revision();
         let transaction = build_append_txn(shared, term, tail_revision, rows, tail);
         let result = shared.remote.txn(transaction).await;
@@ -127,7 +139,7 @@ async fn append(shared: &Shared, rows: &[Row], tail: &Tail) -> Result<(), String
             }
             Ok(response) => return resolve_failed_txn(shared, response, tail),
             // An earlier attempt may still have succeeded. In that case the records are read back from etcd later.
-            Err(reason @ EtcdError::Full(_)) => return Err(reason.to_string()),
+            Err(reason @ EtcdError::Full(_)) => return Err(reason.into()),
             Err(reason) => {
                 if !std::mem::replace(&mut has_warned, true) {
                     tracing::warn!(why = %reason, "the outcome of a write to the journal is not known: the same is sent again");
@@ -140,7 +152,7 @@ async fn append(shared: &Shared, rows: &[Row], tail: &Tail) -> Result<(), String
 
 /// Interprets a transaction whose conditions failed: either an earlier attempt succeeded, or this member is no longer
 /// the leader.
-fn resolve_failed_txn(shared: &Shared, outcome: TxnResponse, tail: &Tail) -> Result<(), String> {
+fn resolve_failed_txn(shared: &Shared, outcome: TxnResponse, tail: &Tail) -> Result<(), AppendError> {
     let ranges: Vec<_> = outcome.into_ranges().collect();
     let value = |index: usize| ranges.get(index)?.first();
     if let Some(stored_tail) = value(0)
@@ -150,12 +162,12 @@ fn resolve_failed_txn(shared: &Shared, outcome: TxnResponse, tail: &Tail) -> Res
         return Ok(());
     }
     let leader = value(1).map_or("nobody".to_owned(), |key| String::from_utf8_lossy(&key.value).into_owned());
-    Err(format!("{leader} leads, by the cluster"))
+    Err(AppendError::OtherLeader(leader))
 }
 
 fn build_append_txn(shared: &Shared, term: Term, tail_revision: i64, rows: &[Row], tail: &Tail) -> Txn {
     let keys = &shared.keys;
-    let leader = i64::try_from(term.0).unwrap_or(i64::MAX);
+    let leader = term_revision(term);
     let conditions = vec![Compare::created(keys.leader(), leader), Compare::modified(keys.tail(), tail_revision)];
     let seq = |row: &Row| u64::try_from(row.seq).unwrap_or(0);
     let mut writes: Vec<Op> = rows.iter().map(|row| Op::put(keys.record(seq(row)), encode_row(row))).collect();
@@ -190,23 +202,4 @@ impl Authority for EtcdAuthority {
         crash::point(format_args!("permitted"));
         Ok(())
     }
-}
-
-impl Shared {
-    /// Returns the term under which this member may act now.
-    pub(super) fn may_act(&self) -> Result<Term, LeaseError> {
-        self.lease.lock().unwrap_or_else(PoisonError::into_inner).may_act(super::cluster::now())
-    }
-
-    fn tail_revision(&self) -> i64 {
-        lock(&self.tail).1
-    }
-
-    pub(super) fn set_tail(&self, tail: Tail, revision: i64) {
-        *lock(&self.tail) = (tail, revision);
-    }
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

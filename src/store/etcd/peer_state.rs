@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::cluster::{Shared, now};
-use super::journal::lock;
+use super::shared::{Shared, now};
 use super::standalone_journal;
+use crate::sync::lock;
 use kernel::journal::cluster::peers::{PeerStatus, Peers};
 use kernel::model::{Now, Record, VantageId, WallTime};
 use providers::sdk::traits::JournalError;

@@ -5,11 +5,11 @@
 //! every record that was acted on, and its epochs are granted only once.
 
 use super::client::EtcdError;
-use super::cluster::Shared;
+use super::client::wire::{Compare, KeyValue, Op, Txn};
 use super::journal::{BATCH_SIZE, txn_row_count};
 use super::replication::{encode_row, encode_tail, parse_tail_seq};
+use super::shared::Shared;
 use super::snapshot::ClusterSnapshot;
-use super::wire::{Compare, KeyValue, Op, Txn};
 use crate::store::SqliteJournal;
 use crate::store::chain::{Row, Tail, verify_row};
 use kernel::journal::cluster::restore::Copies;

@@ -1,9 +1,9 @@
 //! Encodes and reads the journal in etcd: one key per record, with the same checksum chain as the embedded store.
 
+use super::client::keys::Keys;
+use super::client::wire::{KeyValue, Op, Txn};
 use super::client::{EtcdClient, EtcdError};
-use super::keys::Keys;
-use super::wire::{KeyValue, Op, Txn};
-use crate::store::chain::{Row, Tail, verify_row};
+use crate::store::chain::{Row, RowError, Tail, verify_row};
 use kernel::model::Record;
 
 /// Number of rows read per request.
@@ -47,7 +47,7 @@ pub fn encode_row(row: &Row) -> String {
     serde_json::json!({ "at": row.at, "entry": row.entry, "checksum": row.checksum }).to_string()
 }
 
-fn decode_row(seq: u64, value: &[u8]) -> Result<Row, String> {
+fn decode_row(seq: u64, value: &[u8]) -> Result<Row, RowError> {
     #[derive(serde::Deserialize)]
     #[serde(deny_unknown_fields)]
     struct Value {
@@ -55,8 +55,8 @@ fn decode_row(seq: u64, value: &[u8]) -> Result<Row, String> {
         entry: String,
         checksum: String,
     }
-    let value: Value = serde_json::from_slice(value).map_err(|error| format!("it is not a record: {error}"))?;
-    let seq = i64::try_from(seq).map_err(|_| "its number is too large".to_owned())?;
+    let value: Value = serde_json::from_slice(value).map_err(RowError::Malformed)?;
+    let seq = i64::try_from(seq).map_err(|_| RowError::SeqTooLarge)?;
     Ok(Row { seq, at: value.at, entry: value.entry, checksum: value.checksum })
 }
 
@@ -96,6 +96,6 @@ fn verify_next(keys: &Keys, tail: &Tail, stored: &KeyValue) -> Result<(Record, T
         let key = String::from_utf8_lossy(&stored.key).into_owned();
         return Err(diverged(format!("it is missing: {key} comes next")));
     }
-    let row = decode_row(seq, &stored.value).map_err(diverged)?;
-    verify_row(tail, &row).map_err(|(seq, reason)| ReplicationError::Diverged { seq, reason })
+    let verified = decode_row(seq, &stored.value).and_then(|row| verify_row(tail, &row));
+    verified.map_err(|error| diverged(error.to_string()))
 }

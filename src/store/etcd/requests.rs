@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::client::EtcdError;
-use super::cluster::Shared;
+use super::client::wire::{Compare, Op, Txn};
+use super::messages::{ForwardedRequest, MemberInfo, Reply};
+use super::shared::{Shared, term_revision};
 use super::snapshot::ClusterSnapshot;
-use super::wire::{Compare, Op, Txn};
-use super::{ForwardedRequest, MemberInfo, Reply};
 use kernel::Refusal;
 use kernel::model::{Term, VantageId};
 
@@ -22,10 +22,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 async fn transact(shared: &Shared, transaction: Txn) -> Result<bool, EtcdError> {
     let response = shared.remote.txn(transaction).await?;
     Ok(response.succeeded)
-}
-
-fn term_revision(term: Term) -> i64 {
-    i64::try_from(term.0).unwrap_or(i64::MAX)
 }
 
 /// Registers this member for as long as its lease lasts.

@@ -2,10 +2,10 @@
 //! ([`kernel::journal::cluster::restore`]).
 
 use super::client::EtcdError;
-use super::cluster::Shared;
+use super::client::wire::{Compare, Op, Txn};
 use super::replication::parse_tail_seq;
+use super::shared::Shared;
 use super::snapshot::ClusterSnapshot;
-use super::wire::{Compare, Op, Txn};
 use kernel::journal::cluster::restore::{Position, RESTORED, is_restored};
 
 /// Returns true if etcd was restored since the journal was last [confirmed complete](vouch).

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use super::client::keys::Keys;
+use super::client::wire::{KeyValue, Op, Txn};
 use super::client::{EtcdClient, EtcdError};
-use super::keys::Keys;
-use super::wire::{KeyValue, Op, Txn};
-use super::{ForwardedRequest, MemberInfo};
+use super::messages::{ForwardedRequest, MemberInfo};
 use kernel::model::VantageId;
 
 /// Maximum number of forwarded requests per snapshot.

@@ -5,18 +5,30 @@ use std::sync::Arc;
 
 use tokio::task::JoinHandle;
 
-use super::cluster::Shared;
+use super::client::EtcdError;
+use super::client::wire::{Compare, Op, Txn};
 use super::journal::{BATCH_SIZE, txn_row_count};
 use super::replication::encode_row;
+use super::shared::Shared;
 use super::snapshot::ClusterSnapshot;
-use super::wire::{Compare, Op, Txn};
 use crate::store::SqliteJournal;
 use crate::store::chain::Row;
+use providers::sdk::traits::JournalError;
+
+#[derive(Debug, thiserror::Error)]
+enum TrimError {
+    #[error(transparent)]
+    Etcd(#[from] EtcdError),
+    #[error(transparent)]
+    Replica(#[from] JournalError),
+    #[error(transparent)]
+    Task(#[from] tokio::task::JoinError),
+}
 
 /// Runs trimming and backfill in a background task, so that they never delay a lease renewal.
 #[derive(Default)]
 pub(super) struct Trimmer {
-    task: Option<JoinHandle<Result<(), String>>>,
+    task: Option<JoinHandle<Result<(), TrimError>>>,
     /// Length of the shortest replica when the last task was started.
     last_shortest: Option<u64>,
     last_error: Option<String>,
@@ -25,8 +37,9 @@ pub(super) struct Trimmer {
 impl Trimmer {
     pub(super) async fn maintain(&mut self, shared: &Arc<Shared>, replica: &SqliteJournal, snapshot: &ClusterSnapshot) {
         if let Some(task) = self.task.take_if(|task| task.is_finished())
-            && let Ok(Err(reason)) = task.await
+            && let Ok(Err(error)) = task.await
         {
+            let reason = error.to_string();
             self.last_shortest = None;
             if self.last_error.replace(reason.clone()) != self.last_error {
                 tracing::warn!("old records in etcd were not removed or handed on: {reason}");
@@ -66,9 +79,8 @@ impl Trimmer {
     }
 }
 
-async fn send_if(shared: &Shared, condition: &Compare, then: Vec<Op>) -> Result<bool, String> {
-    let outcome = shared.remote.txn(Txn::new(vec![condition.clone()], then)).await;
-    outcome.map(|outcome| outcome.succeeded).map_err(|reason| reason.to_string())
+async fn send_if(shared: &Shared, condition: &Compare, then: Vec<Op>) -> Result<bool, EtcdError> {
+    Ok(shared.remote.txn(Txn::new(vec![condition.clone()], then)).await?.succeeded)
 }
 
 async fn backfill(
@@ -76,12 +88,11 @@ async fn backfill(
     is_leader: &Compare,
     replica: SqliteJournal,
     (first, last): (u64, u64),
-) -> Result<(), String> {
+) -> Result<(), TrimError> {
     if send_if(shared, &Compare::exists(shared.keys.record(first)), Vec::new()).await? {
         return Ok(());
     }
-    let result = tokio::task::spawn_blocking(move || replica.read_rows(first..=last)).await;
-    let rows = result.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+    let rows = tokio::task::spawn_blocking(move || replica.read_rows(first..=last)).await??;
     let mut remaining = &rows[..];
     while !remaining.is_empty() {
         let rows;

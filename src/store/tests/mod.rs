@@ -353,7 +353,7 @@ fn wal_is_checkpointed_in_batches_and_bounded() {
 #[test]
 fn concurrent_checkpoint_is_not_a_disk_failure() {
     let sqlite_error = |code| rusqlite::Error::SqliteFailure(rusqlite::ffi::Error::new(code), None);
-    assert!(sqlite::is_concurrent_checkpoint(&sqlite_error(rusqlite::ffi::SQLITE_BUSY)));
-    assert!(!sqlite::is_concurrent_checkpoint(&sqlite_error(rusqlite::ffi::SQLITE_IOERR_FSYNC)));
-    assert!(!sqlite::is_concurrent_checkpoint(&rusqlite::Error::InvalidQuery));
+    assert!(shared::is_concurrent_checkpoint(&sqlite_error(rusqlite::ffi::SQLITE_BUSY)));
+    assert!(!shared::is_concurrent_checkpoint(&sqlite_error(rusqlite::ffi::SQLITE_IOERR_FSYNC)));
+    assert!(!shared::is_concurrent_checkpoint(&rusqlite::Error::InvalidQuery));
 }

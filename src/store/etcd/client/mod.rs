@@ -1,6 +1,9 @@
 //! The etcd client. Every call has a timeout and moves on to the next endpoint if one does not respond.
 
-use std::path::PathBuf;
+pub(super) mod keys;
+pub(super) mod settings;
+pub(super) mod wire;
+
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -9,26 +12,17 @@ use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tonic::metadata::AsciiMetadataValue;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Identity};
+use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-use super::EtcdSettings;
-use super::wire::{
+use self::settings::{EtcdSettings, EtcdTls};
+use self::wire::{
     AuthenticateRequest, AuthenticateResponse, LeaseRequest, LeaseResponse, Op, ServerStatus, Txn, TxnResponse,
 };
 use crate::config::raw::EtcdUser;
 use kernel::journal::cluster::restore::Position;
-use providers::sdk::config::text_file;
+use providers::sdk::config::values::secret::SecretError;
 use providers::sdk::failure::format_error_chain;
-
-/// TLS settings for etcd.
-#[derive(Clone, Debug)]
-pub struct EtcdTls {
-    /// PEM file with the CA of etcd's certificates. `None` uses the system roots.
-    pub ca_file: Option<PathBuf>,
-    /// PEM files with the client certificate and its key.
-    pub identity: Option<(PathBuf, PathBuf)>,
-}
 
 /// A call to etcd failed on every endpoint that was tried.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -47,6 +41,29 @@ pub enum EtcdError {
     /// The user lacks permission for the call, or the server does not implement it.
     #[error("{0}")]
     Refused(String),
+}
+
+/// The reason why no session with an endpoint could be opened.
+#[derive(Debug, thiserror::Error)]
+enum ConnectError {
+    #[error(transparent)]
+    Address(#[from] tonic::codegen::http::uri::InvalidUri),
+    #[error("etcd.tls: {0}")]
+    TlsFiles(#[from] std::io::Error),
+    #[error("etcd.tls: {}", format_error_chain(.0))]
+    Tls(tonic::transport::Error),
+    #[error("etcd.user.password: {0}")]
+    Password(#[from] SecretError),
+    #[error("{}", format_error_chain(.0))]
+    Transport(tonic::transport::Error),
+    #[error("{}", describe(.0))]
+    Login(#[from] Status),
+    #[error("no connection within {:?}", CONNECT_TIMEOUT)]
+    Timeout,
+    #[error(transparent)]
+    Task(#[from] tokio::task::JoinError),
+    #[error("it is closed")]
+    Closed,
 }
 
 /// A client for the etcd cluster.
@@ -71,7 +88,7 @@ enum ConnectionState {
     Closed,
     /// Connecting continues after a call times out. A busy cluster takes longer than that to check a password, and
     /// would otherwise check it repeatedly.
-    Opening(JoinHandle<Result<Session, String>>),
+    Opening(JoinHandle<Result<Session, ConnectError>>),
     Open(Box<Session>),
 }
 
@@ -212,7 +229,7 @@ impl EtcdClient {
         };
         let session = match timeout(self.call_timeout, self.ensure_connected(endpoint)).await.map_err(timeout_error)? {
             Ok(session) => session,
-            Err(reason) => return Err(unknown_outcome(self.with_tls_hint(reason))),
+            Err(error) => return Err(unknown_outcome(self.with_tls_hint(error.to_string()))),
         };
         match timeout(self.call_timeout, session.call(path, message)).await {
             Ok(Ok(response)) => Ok(response),
@@ -263,54 +280,46 @@ impl EtcdClient {
         format!("{reason} ({hint})")
     }
 
-    async fn ensure_connected(&self, endpoint: &Endpoint) -> Result<Session, String> {
+    async fn ensure_connected(&self, endpoint: &Endpoint) -> Result<Session, ConnectError> {
         let mut connection = endpoint.connection.lock().await;
         if let ConnectionState::Closed = *connection {
             *connection = ConnectionState::Opening(self.spawn_connect(endpoint.address.clone())?);
         }
         let opened = match &mut *connection {
             ConnectionState::Open(session) => return Ok(Session::clone(session)),
-            ConnectionState::Opening(task) => task.await.unwrap_or_else(|error| Err(error.to_string())),
-            ConnectionState::Closed => Err("it is closed".to_owned()),
+            ConnectionState::Opening(task) => task.await.unwrap_or_else(|error| Err(error.into())),
+            ConnectionState::Closed => Err(ConnectError::Closed),
         };
         *connection =
             opened.as_ref().map_or(ConnectionState::Closed, |session| ConnectionState::Open(Box::new(session.clone())));
         opened
     }
 
-    fn spawn_connect(&self, address: String) -> Result<JoinHandle<Result<Session, String>>, String> {
-        let mut endpoint = Channel::from_shared(address)
-            .map_err(|error| error.to_string())?
+    fn spawn_connect(&self, address: String) -> Result<JoinHandle<Result<Session, ConnectError>>, ConnectError> {
+        let mut endpoint = Channel::from_shared(address)?
             .connect_timeout(2 * self.call_timeout)
             .http2_keep_alive_interval(Duration::from_secs(5))
             .keep_alive_timeout(self.call_timeout)
             .keep_alive_while_idle(true);
         if let Some(tls) = &self.tls {
-            let options = tls.to_client_config().map_err(|error| format!("etcd.tls: {error}"))?;
-            endpoint =
-                endpoint.tls_config(options).map_err(|error| format!("etcd.tls: {}", format_error_chain(&error)))?;
+            endpoint = endpoint.tls_config(tls.to_client_config()?).map_err(ConnectError::Tls)?;
         }
         // Read the password each time, to pick up a rotation.
         let login = self
             .user
             .as_ref()
             .map(|user| user.password.read().map(|password| AuthenticateRequest { name: user.name.clone(), password }));
-        let login = login.transpose().map_err(|error| format!("etcd.user.password: {error}"))?;
+        let login = login.transpose()?;
         let connect = async move {
             let mut session =
-                Session { channel: endpoint.connect().await.map_err(|error| format_error_chain(&error))?, token: None };
+                Session { channel: endpoint.connect().await.map_err(ConnectError::Transport)?, token: None };
             if let Some(login) = login {
-                let response: AuthenticateResponse =
-                    session.call("/etcdserverpb.Auth/Authenticate", login).await.map_err(|error| describe(&error))?;
+                let response: AuthenticateResponse = session.call("/etcdserverpb.Auth/Authenticate", login).await?;
                 session.token = response.token.parse().ok();
             }
             Ok(session)
         };
-        Ok(tokio::spawn(async move {
-            timeout(CONNECT_TIMEOUT, connect)
-                .await
-                .unwrap_or_else(|_| Err(format!("no connection within {CONNECT_TIMEOUT:?}")))
-        }))
+        Ok(tokio::spawn(async move { timeout(CONNECT_TIMEOUT, connect).await.unwrap_or(Err(ConnectError::Timeout)) }))
     }
 }
 
@@ -329,7 +338,7 @@ pub struct EndpointState {
 pub async fn inspect(settings: &EtcdSettings) -> Vec<Result<EndpointState, EtcdError>> {
     // Use a long timeout, to measure latencies that are too high for the daemon.
     let remote = EtcdClient { call_timeout: CONNECT_TIMEOUT, ..EtcdClient::new(settings) };
-    let read = Txn::new(Vec::new(), vec![Op::get(super::keys::Keys::new(&settings.prefix).tail())]);
+    let read = Txn::new(Vec::new(), vec![Op::get(keys::Keys::new(&settings.prefix).tail())]);
     let inspect_endpoint = async |endpoint| {
         let read_tail = || remote.call_endpoint::<TxnResponse>(endpoint, "/etcdserverpb.KV/Txn", read.clone());
         // The first request opens the connection.
@@ -348,21 +357,6 @@ pub async fn inspect(settings: &EtcdSettings) -> Vec<Result<EndpointState, EtcdE
         results.push(inspect_endpoint(endpoint).await);
     }
     results
-}
-
-impl EtcdTls {
-    /// Builds the TLS configuration from the files.
-    fn to_client_config(&self) -> std::io::Result<ClientTlsConfig> {
-        let mut options = ClientTlsConfig::new();
-        options = match &self.ca_file {
-            Some(file) => options.ca_certificate(Certificate::from_pem(text_file::read(file)?)),
-            None => options.with_native_roots(),
-        };
-        if let Some((certificate, key)) = &self.identity {
-            options = options.identity(Identity::from_pem(text_file::read(certificate)?, text_file::read(key)?));
-        }
-        Ok(options)
-    }
 }
 
 /// Matches on the message, because "too many requests" has the same code.

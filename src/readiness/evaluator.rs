@@ -1,0 +1,340 @@
+//! Checks the steps of a plan against their targets, within limits on concurrency and time.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::{FutureExt, StreamExt};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+
+use super::applicable::{PlanRole, is_in_outage};
+use super::dependencies;
+use super::inputs::ReadinessConfig;
+use super::peer_certificates::PeerCertificates;
+use super::precheck::PlannedRun;
+use super::status_checks::{check_probe, status_findings};
+use kernel::model::{
+    ActionSpec, Arguments, Aspect, Epoch, Finding, HumanDuration, Plan, PlanName, PlanReadiness, ProbeName, Readiness,
+    Reference, RunKind, Step, StepCheck, StepGuard, StepReadiness, WallTime, Work,
+};
+use kernel::plan::ancestors;
+use kernel::report::readiness::{
+    LagHistory, PlanDependency, combine, defer_created_resources, drift, is_dispensable, lost_regions,
+    prove_independence,
+};
+use kernel::report::view::StatusView;
+use kernel::run::parameters::bind_parameters;
+use providers::aws::iam::simulate;
+use providers::kubernetes::{KubernetesAction, access_review};
+use providers::registry::actions::is_regional;
+use providers::registry::touches;
+use providers::sdk::action::autoscaler::would_change_limits;
+use providers::sdk::clients::Clients;
+use providers::sdk::readiness::reachability::check_certificate_expiry;
+use providers::sdk::traits::{ActionContext, Authority, Denied, ReadyContext, ReadyLimits};
+use providers::{ActionConfig, Requirements};
+
+/// Number of steps checked concurrently in the background.
+const BACKGROUND_CONCURRENCY: usize = 2;
+/// Number of steps checked concurrently while a caller waits.
+const PRECHECK_CONCURRENCY: usize = 16;
+
+/// Denies every permit, as a second barrier in case an action tries to change something during a check.
+struct DenyAll;
+
+impl Authority for DenyAll {
+    fn permit(&self, _: Epoch) -> Result<(), Denied> {
+        Err(Denied::StoreInDoubt("this is a look, which changes nothing".into()))
+    }
+}
+
+/// Checks the readiness of plans.
+pub struct Evaluator {
+    clients: Arc<Clients>,
+    presented: PeerCertificates,
+}
+
+impl Evaluator {
+    /// Creates an evaluator that uses these clients and the certificates that other vantages have presented.
+    pub fn new(clients: Arc<Clients>, presented: PeerCertificates) -> Self {
+        Self { clients, presented }
+    }
+
+    /// Checks a plan. `status` and `lags` carry the results of the daemon's probes. Without them, the checks that
+    /// depend on probes are skipped.
+    pub async fn evaluate(
+        &self,
+        config: &ReadinessConfig,
+        plan: &Plan,
+        at: WallTime,
+        status: Option<&StatusView>,
+        lags: &BTreeMap<ProbeName, LagHistory>,
+        last_good: Option<&PlanReadiness>,
+    ) -> PlanReadiness {
+        let started = Instant::now();
+        let checks: Vec<_> = plan.steps.iter().map(|step| self.check_step(config, step, status).boxed()).collect();
+        let mut steps: Vec<StepReadiness> =
+            futures::stream::iter(checks).buffered(BACKGROUND_CONCURRENCY).collect().await;
+        defer_created_resources(plan, &mut steps);
+        excuse_suspended_controllers(plan, &mut steps);
+        let mut scenarios = config.scenarios.iter().filter(|scenario| scenario.plan.as_ref() == Some(&plan.name));
+        if status.is_some_and(|status| scenarios.any(|scenario| is_in_outage(status, scenario))) {
+            kernel::report::readiness::discount_outage_findings(plan, &mut steps);
+        }
+        let purpose = PlanRole::for_plan(config, plan, status);
+        let was_checked = steps.iter().any(|step| !step.looked.findings().is_empty());
+        purpose.defer(plan, &mut steps);
+        let is_deferred = was_checked && steps.iter().all(|step| step.looked.findings().is_empty());
+        let mut lost_regions = lost_regions(plan, &config.primaries, is_regional);
+        lost_regions.retain(|_| purpose.must_survive_region());
+        let proof = prove_independence(
+            &self.collect_dependencies(config, plan).await,
+            &lost_regions,
+            &config.here,
+            &config.table.accepts,
+        );
+        let mut readiness = PlanReadiness {
+            plan: plan.name.clone(),
+            hash: plan.hash(),
+            at,
+            took: HumanDuration::ZERO,
+            verdict: Readiness::Ready,
+            steps,
+            general: self.check_certificates(config).await,
+            lost: lost_regions,
+            proof,
+            last_good: last_good.map(|last_good| last_good.at),
+            drift: Vec::new(),
+        };
+        readiness.general.extend(status.map(|status| status_findings(config, plan, status, lags)).unwrap_or_default());
+        if is_deferred {
+            readiness.general.push(Finding::ready("its steps, which are checked when it is needed", Aspect::Exists));
+        }
+        readiness.verdict = combine(readiness.findings());
+        readiness.drift = last_good.map(|last_good| drift(&readiness, last_good)).unwrap_or_default();
+        readiness.took = HumanDuration(started.elapsed());
+        readiness
+    }
+
+    /// Returns the obstacles that would stop a run started now, as far as they show before its first change. Checks
+    /// that miss the deadline pass, and the engine validates the parameters.
+    pub async fn precheck(
+        &self,
+        config: &ReadinessConfig,
+        (plan, parameters): (&PlanName, &Arguments),
+        kind: RunKind,
+        deadline: Instant,
+    ) -> Vec<String> {
+        self.obstacles(config, &PlannedRun::new(plan, parameters, kind), deadline).await
+    }
+
+    /// Returns the obstacles for the run that a command would start.
+    pub(crate) async fn obstacles(&self, config: &ReadinessConfig, run: &PlannedRun, deadline: Instant) -> Vec<String> {
+        let (parameters, kind) = (&run.parameters, run.kind);
+        let configured = config.plans.iter().find(|configured| configured.name == run.plan);
+        let Some(plan) = &configured
+            .and_then(|plan| bind_parameters(plan, parameters, &providers::registry::action_facts(&self.clients)).ok())
+        else {
+            return Vec::new();
+        };
+        let is_in_run = |step: &&Step| step.terms.only_in.is_none_or(|only| only == kind) && !is_dispensable(step);
+        let checks = plan.steps.iter().filter(is_in_run).map(|step| async move {
+            tokio::time::timeout_at(deadline.into(), self.check_step(config, step, None)).await.ok()
+        });
+        let checks: Vec<_> = checks.map(FutureExt::boxed).collect();
+        let results = futures::stream::iter(checks).buffered(PRECHECK_CONCURRENCY);
+        let mut results: Vec<StepReadiness> = results.filter_map(std::future::ready).collect().await;
+        defer_created_resources(plan, &mut results);
+        let touched = |step: &Step| {
+            let spec = step.work.action();
+            spec.map(|spec| touches(spec, &plan.parameters)).unwrap_or_default()
+        };
+        // The current state says nothing about a step if an earlier step changes the same resource.
+        let is_changed_before = |step: &Step| {
+            let (earlier, resources) = (ancestors(plan, &step.name), touched(step));
+            let mut earlier = plan.steps.iter().filter(|other| earlier.contains(&other.name));
+            earlier.any(|other| touched(other).iter().any(|theirs| resources.iter().any(|ours| ours.overlaps(theirs))))
+        };
+        // The same holds for a step that an earlier one may cause to be skipped.
+        let is_certain = |step: &Step| step.terms.when.iter().all(|guard| guard.decided_by().is_none());
+        let is_relevant = |result: &&StepReadiness| {
+            let step = plan.step(&result.step);
+            step.is_some_and(|step| is_certain(step) && !is_changed_before(step))
+        };
+        let messages = results.iter().filter(is_relevant).flat_map(|result| {
+            let step = plan.step(&result.step);
+            let findings = result.looked.findings().iter();
+            let findings = findings.filter(move |finding| !step.is_some_and(|step| run.tolerates(step, finding)));
+            let findings = findings.filter(|finding| matches!(finding.verdict, Readiness::NotReady { .. }));
+            findings.map(|finding| format!("{}: {}", result.step, finding.verdict.reason()))
+        });
+        messages.collect()
+    }
+
+    /// Returns findings for the certificates of the daemon and other vantages that expire soon. Valid certificates are
+    /// omitted, because they say nothing about the plan.
+    async fn check_certificates(&self, config: &ReadinessConfig) -> Vec<Finding> {
+        let mut findings = check_own_certificates(config).await;
+        let min_validity = ready_limits(config).certificate_left;
+        let presented = self.presented.snapshot().into_iter();
+        findings.extend(presented.map(|(name, presented)| {
+            check_certificate_expiry(format!("certificate of vantage {name}"), &presented, min_validity)
+        }));
+        findings.retain(|finding| finding.verdict != Readiness::Ready);
+        findings
+    }
+
+    async fn check_step(&self, config: &ReadinessConfig, step: &Step, status: Option<&StatusView>) -> StepReadiness {
+        let result = match &step.work {
+            Work::VerifyProbe { probe, .. } => check_probe(probe, status),
+            Work::Action(spec) => match deferral_reason(step, spec) {
+                Some(result) => result,
+                None => self.check_action(config, step, spec).await,
+            },
+            Work::Wait { .. } | Work::Approval { .. } | Work::Gather { .. } | Work::Task { .. } => StepCheck::Own,
+        };
+        StepReadiness { step: step.name.clone(), kind: step.work.kind(), looked: result }
+    }
+
+    async fn check_action(&self, config: &ReadinessConfig, step: &Step, spec: &ActionSpec) -> StepCheck {
+        let action = match providers::registry::build(spec, &self.clients) {
+            Ok(action) => action,
+            Err(error) => {
+                return StepCheck::Found(vec![Finding::not_ready(&spec.target, Aspect::Matches, error.to_string())]);
+            }
+        };
+        let timeout = config.table.step_timeout.get();
+        let deadline = Instant::now() + timeout;
+        let ready_context = ReadyContext {
+            context: ActionContext {
+                run: None,
+                step: step.name.clone(),
+                epoch: Epoch(0),
+                attempt: 1,
+                deadline,
+                authority: Arc::new(DenyAll),
+            },
+            subject: spec.target.clone(),
+            limits: ready_limits(config),
+        };
+        let permission_deadline = deadline.checked_sub(timeout / 20).unwrap_or(deadline);
+        let needs = ActionConfig::from_spec(spec).map(|action| action.needs()).unwrap_or_default();
+        let checks = async {
+            let (mut findings, permitted) = tokio::join!(
+                action.ready(&ready_context),
+                self.check_permissions(config, spec, &needs, permission_deadline)
+            );
+            findings.extend(permitted);
+            if findings.iter().any(would_change_limits) {
+                // Also check the permissions that are optional as long as the limits fit.
+                let mut optional = needs.clone();
+                optional.aws.iter_mut().for_each(|need| need.dispensable = !need.dispensable);
+                // A Kubernetes step checks its own permission for the autoscaler that it found.
+                optional.kubernetes.clear();
+                findings.extend(self.check_permissions(config, spec, &optional, permission_deadline).await);
+            }
+            findings
+        };
+        let Ok(findings) = tokio::time::timeout_at(deadline.into(), checks).await else {
+            let reason = format!("no answer within {}", config.table.step_timeout);
+            return StepCheck::Found(vec![Finding::unknown(&spec.target, Aspect::Exists, reason)]);
+        };
+
+        if findings.is_empty() {
+            return StepCheck::Later { why: "nothing tells beforehand whether it can be done".into() };
+        }
+        StepCheck::Found(findings)
+    }
+
+    async fn check_permissions(
+        &self,
+        config: &ReadinessConfig,
+        spec: &ActionSpec,
+        needs: &Requirements,
+        deadline: Instant,
+    ) -> Vec<Finding> {
+        let aws_needs = if config.table.iam_simulation { needs.aws.clone() } else { Vec::new() };
+        let (iam_findings, kubernetes_findings) = tokio::join!(
+            simulate::check_permissions(spec, aws_needs, &self.clients, deadline),
+            access_review::check_permissions(&needs.kubernetes, &self.clients, deadline)
+        );
+        [iam_findings, kubernetes_findings].concat()
+    }
+
+    /// Returns the dependencies of the plan and of the daemon.
+    async fn collect_dependencies(&self, config: &ReadinessConfig, plan: &Plan) -> Vec<PlanDependency> {
+        let mut needs: Vec<PlanDependency> = config
+            .own
+            .iter()
+            .map(|dependency| PlanDependency { step: None, dependency: dependency.clone(), dispensable: false })
+            .collect();
+        for step in &plan.steps {
+            let Some(spec) = step.work.action() else { continue };
+            let timeout = config.table.step_timeout.get();
+            let step_dependencies = tokio::time::timeout(timeout, dependencies::step_dependencies(spec, &self.clients))
+                .await
+                .unwrap_or_default();
+            needs.extend(step_dependencies.into_iter().map(|dependency| PlanDependency {
+                step: Some(step.name.clone()),
+                dependency: config.with_location(dependency),
+                dispensable: is_dispensable(step),
+            }));
+        }
+        needs
+    }
+}
+
+/// Drops findings about Argo CD and Flux, which revert nothing once an earlier step has suspended them.
+fn excuse_suspended_controllers(plan: &Plan, steps: &mut [StepReadiness]) {
+    for earlier in &plan.steps {
+        let action = earlier.work.action().map(ActionConfig::from_spec);
+        let Some(Ok(ActionConfig::Kubernetes(KubernetesAction::Suspend(suspended)))) = action else { continue };
+        for step in steps.iter_mut().filter(|step| ancestors(plan, &step.step).contains(&earlier.name)) {
+            if let StepCheck::Found(findings) = &mut step.looked {
+                findings.retain(|finding| finding.aspect != Aspect::Serves || !suspended.is_subject(&finding.subject));
+            }
+        }
+    }
+}
+
+fn ready_limits(config: &ReadinessConfig) -> ReadyLimits {
+    ReadyLimits {
+        certificate_left: Duration::from_secs(u64::from(config.table.certificate_days) * 86_400),
+        backup_age: config.table.backup_age.get(),
+        ports: config.table.ports.clone(),
+    }
+}
+
+/// Returns the reason if a step cannot be checked before the run.
+fn deferral_reason(step: &Step, spec: &ActionSpec) -> Option<StepCheck> {
+    let is_skipped = |guard: &&StepGuard| match guard {
+        StepGuard::Parameter { value, is: allowed, .. } => {
+            Reference::from_value(value).is_none() && !allowed.contains(value)
+        }
+        StepGuard::Step { .. } | StepGuard::Holds(_) => false,
+    };
+    if let Some(guard) = step.terms.when.iter().find(is_skipped) {
+        return Some(StepCheck::LeftOut { why: format!("{guard} does not hold") });
+    }
+    let unresolved: Vec<String> =
+        Reference::find_all(&spec.params).iter().map(|(_, unresolved)| unresolved.to_string()).collect();
+    (!unresolved.is_empty()).then(|| StepCheck::Later { why: format!("works on {}", unresolved.join(", ")) })
+}
+
+/// Checks the daemon's own certificates. Without them no other vantage is reachable and no decision is made.
+async fn check_own_certificates(config: &ReadinessConfig) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (setting, path) in &config.certificates {
+        let name = format!("certificate of {setting} ({})", path.display());
+        let finding = match providers::sdk::config::text_file::read(path)
+            .map(|pem| CertificateDer::from_pem_slice(pem.as_bytes()))
+        {
+            Ok(Ok(certificate)) => check_certificate_expiry(name, &certificate, ready_limits(config).certificate_left),
+            Ok(Err(_)) => Finding::not_ready(name, Aspect::Exists, "it holds no certificate in PEM"),
+            Err(error) => Finding::not_ready(name, Aspect::Exists, error.to_string()),
+        };
+        findings.push(finding);
+    }
+    findings
+}
