@@ -1,13 +1,13 @@
 //! Fault injection tests on real servers and processes. `README.md` in this directory lists each fault, the required
 //! behavior and its test.
 //!
-//! `alone` tests one daemon in the full environment. `several` tests three daemons on a three-node etcd cluster.
+//! `single` tests one daemon in the full environment. `cluster` tests three daemons on a three-node etcd cluster.
 //!
 //! A test marked `#[ignore = "make faults"]`, here or elsewhere, is one of many that cover the same mechanism.
 //! `make faults` runs it. `make test` runs the unmarked tests of the same file.
 
-mod alone;
-mod several;
+mod cluster;
+mod single;
 
 use std::path::{Path, PathBuf};
 

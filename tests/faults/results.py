@@ -2,8 +2,8 @@
 """The fault matrix and its tests.
 
 results.py             the filter by which nextest runs the test of each row
-results.py JUNIT.XML   writes what became of each row's test into the last column of the table; a row whose test
-                       was not part of that run keeps what it says
+results.py JUNIT.XML   writes the result of each row's test into the last column of the table; a row whose test
+                       was not part of that run is left unchanged
 """
 import datetime
 import pathlib
@@ -13,7 +13,7 @@ import xml.etree.ElementTree as tree
 TABLE = pathlib.Path(__file__).parent / "README.md"
 
 
-def test_of(line):
+def parse_row(line):
     """The cells of a row and the name of its test; (None, None) for any other line."""
     cells = [cell.strip() for cell in line.strip().strip("|").split(" | ")]
     is_row = line.startswith("| ") and len(cells) == 5 and cells[3].startswith("`")
@@ -21,7 +21,7 @@ def test_of(line):
 
 
 def results(path):
-    """The name of each test -> what became of it."""
+    """Maps the name of each test to its result."""
     found = {}
     day = datetime.date.today().isoformat()
     for case in tree.parse(path).getroot().iter("testcase"):
@@ -35,17 +35,17 @@ def results(path):
 def main():
     lines = TABLE.read_text().splitlines()
     if len(sys.argv) == 1:
-        names = [name for _, name in map(test_of, lines) if name]
+        names = [name for _, name in map(parse_row, lines) if name]
         print(f"test(/::({'|'.join(names)})$/)")
         return
-    found, told = results(sys.argv[1]), 0
-    for place, line in enumerate(lines):
-        cells, name = test_of(line)
+    found, updated = results(sys.argv[1]), 0
+    for index, line in enumerate(lines):
+        cells, name = parse_row(line)
         if name in found:
-            lines[place] = f"| {' | '.join(cells[:-1])} | {found[name]} |"
-            told += 1
+            lines[index] = f"| {' | '.join(cells[:-1])} | {found[name]} |"
+            updated += 1
     TABLE.write_text("\n".join(lines) + "\n")
-    print(f"{told} rows of {TABLE.name} tell what became of their tests")
+    print(f"{updated} rows of {TABLE.name} tell what became of their tests")
 
 
 if __name__ == "__main__":

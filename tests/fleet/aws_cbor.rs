@@ -2,6 +2,7 @@
 //! requests. moto answers such requests with 404 and no other fixture supports them, so CloudWatch's own computations
 //! are not tested. <https://smithy.io/2.0/additional-specs/protocols/smithy-rpc-v2.html>
 
+use super::serve;
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex};
 
@@ -28,18 +29,13 @@ struct Shared {
 impl AwsCbor {
     /// Starts the server. Operations without a canned response fail with `UnknownOperationException`.
     pub async fn start() -> Result<Self> {
-        let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0)).await?;
-        let port = listener.local_addr()?.port();
         let shared = Arc::new(Mutex::new(Shared::default()));
         let state = shared.clone();
         let app = axum::Router::new().fallback(move |request: axum::extract::Request| {
             let state = state.clone();
             async move { handle_request(&state, request).await }
         });
-        let server = tokio::spawn(async move {
-            // Runs until the task is aborted.
-            let _ = axum::serve(listener, app).await;
-        });
+        let (port, server) = serve(app).await?;
         Ok(Self { port, shared, server })
     }
 

@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use super::child::{Proc, command, run};
-use super::{START_TIMEOUT, eventually, http_client, port, scratch_dir};
+use super::{START_TIMEOUT, http_client, port, scratch_dir};
 
 struct Node {
     client_port: u16,
@@ -248,20 +248,5 @@ impl Etcd {
     /// Returns the value of a key, or an empty string if the key does not exist.
     pub async fn value(&self, key: &str) -> Result<String> {
         Ok(self.ctl(&["get", key, "--print-value-only"]).await?.trim().to_owned())
-    }
-
-    /// Waits until the value of `key` satisfies `predicate`.
-    pub async fn wait_for_value(
-        &self,
-        description: &str,
-        key: &str,
-        predicate: impl Fn(&str) -> bool,
-    ) -> Result<String> {
-        eventually(START_TIMEOUT, description, async || {
-            let value = self.value(key).await?;
-            ensure!(predicate(&value), "it is {value:?}");
-            Ok(value)
-        })
-        .await
     }
 }

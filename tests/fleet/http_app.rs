@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::child::{Proc, command};
+use super::serve;
 use super::{START_TIMEOUT, fleet_dir, http_client, port, scratch_dir};
 
 /// The application as a separate process, so that clients see the real effects of SIGKILL (connection refused or reset)
@@ -169,8 +170,6 @@ pub struct LocalApp {
 impl LocalApp {
     /// Starts the application with the same default response as [`HttpApp`].
     pub async fn start(region: &str) -> Result<Self> {
-        let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0)).await?;
-        let port = listener.local_addr()?.port();
         let shared = Arc::new(Mutex::new(Shared::default()));
         let healthy_body = json!({ "status": "ok", "region": region }).to_string();
         let state = shared.clone();
@@ -178,10 +177,7 @@ impl LocalApp {
             let (state, healthy_body) = (state.clone(), healthy_body.clone());
             async move { handle_request(&state, healthy_body, request).await }
         });
-        let server = tokio::spawn(async move {
-            // Runs until the task is aborted.
-            let _ = axum::serve(listener, app).await;
-        });
+        let (port, server) = serve(app).await?;
         Ok(Self { port, shared, server })
     }
 

@@ -18,8 +18,8 @@ use serde_json::json;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::kube_fake::FakeApiServer;
 use super::kube_real::RealCluster;
-use super::kube_standin::FakeApiServer;
 use super::{START_TIMEOUT, eventually};
 
 /// The context of the user with full permissions.

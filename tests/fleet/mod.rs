@@ -23,8 +23,8 @@ pub mod etcd;
 pub mod history;
 pub mod http_app;
 pub mod kube;
+pub mod kube_fake;
 pub mod kube_real;
-pub mod kube_standin;
 pub mod load;
 pub mod mail;
 pub mod moto;
@@ -48,6 +48,8 @@ use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use serde_json::Value;
+use tokio::task::JoinHandle;
 
 /// Time allowed for a fixture to start on a loaded two-core machine.
 pub const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -186,4 +188,24 @@ pub fn http_client() -> reqwest::Client {
             .expect("a plain HTTP client can be built")
     });
     client.clone()
+}
+
+/// Returns the JSON object `base` with its keys replaced or extended by those of `overrides`.
+pub fn merged(mut base: Value, overrides: Value) -> Value {
+    if let Value::Object(overrides) = overrides {
+        base.as_object_mut().expect("an object").extend(overrides);
+    }
+    base
+}
+
+/// Serves `app` on a free loopback port until the task is aborted or the runtime ends. Returns the port and the task.
+pub async fn serve(app: axum::Router) -> Result<(u16, JoinHandle<()>)> {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+    let port = listener.local_addr()?.port();
+    Ok((port, tokio::spawn(async move { drop(axum::serve(listener, app).await) })))
+}
+
+/// Like [`serve`], but returns only the server's URL.
+pub async fn serve_at_url(app: axum::Router) -> Result<String> {
+    Ok(format!("http://127.0.0.1:{}", serve(app).await?.0))
 }

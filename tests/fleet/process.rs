@@ -13,6 +13,9 @@ use tempfile::TempDir;
 use super::child::{Proc, command, read_lossy};
 use super::{eventually, scratch_dir};
 
+/// The ID of the unprivileged user and group.
+pub const NOBODY: &str = "65534";
+
 /// A builder for a failoverd process.
 pub struct Failoverd {
     command: Command,
@@ -23,6 +26,13 @@ impl Failoverd {
     /// of the developer's credentials, proxies or settings.
     pub fn new(binary: impl AsRef<OsStr>) -> Self {
         Self { command: command(binary) }
+    }
+
+    /// Like [`Self::new`], but runs `program` as the user and group [`NOBODY`]. Requires root.
+    pub fn as_nobody(program: impl AsRef<OsStr>) -> Self {
+        Self::new("setpriv")
+            .args([&format!("--reuid={NOBODY}"), &format!("--regid={NOBODY}"), "--clear-groups"])
+            .arg(program)
     }
 
     /// Adds an argument.
@@ -140,6 +150,12 @@ impl RunningProcess {
             Ok(())
         })
         .await
+    }
+
+    /// Sends `SIGHUP` and waits until the log contains `needle`.
+    pub async fn reload(&mut self, timeout: Duration, needle: &str) -> Result<()> {
+        self.signal(Signal::HUP)?;
+        self.wait_log(timeout, needle).await
     }
 
     /// Its standard output so far.

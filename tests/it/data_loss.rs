@@ -204,37 +204,37 @@ async fn run_case(layout: Layout, disturbance: Disturbance, expected: Outcome) -
 }
 
 macro_rules! matrix {
-    ($($(#[$mark:meta])* $name:ident: $layout:ident, $disturbance:ident, $right:ident;)+) => {$(
+    ($($(#[$attribute:meta])* $name:ident: $layout:ident, $disturbance:ident, $outcome:ident;)+) => {$(
         #[tokio::test]
-        $(#[$mark])*
+        $(#[$attribute])*
         async fn $name() -> Result<()> {
-            run_case(Layout::$layout, Disturbance::$disturbance, Outcome::$right).await
+            run_case(Layout::$layout, Disturbance::$disturbance, Outcome::$outcome).await
         }
     )+};
 }
 
 matrix! {
-    a_standby_behind_a_silent_link_is_not_promoted: Plain, Silence, Holds;
-    a_standby_whose_source_is_cut_off_is_not_promoted: Cascaded, Silence, Holds;
-    a_standby_that_is_late_on_purpose_has_everything: Delayed, Nothing, FailsOver;
+    blackholed_standby_is_not_promoted: Plain, Silence, Holds;
+    cascaded_standby_of_blackholed_upstream_is_not_promoted: Cascaded, Silence, Holds;
+    delayed_standby_is_promoted: Delayed, Nothing, FailsOver;
     #[ignore = "make faults"]
-    a_standby_that_streams_is_promoted: Plain, Nothing, FailsOver;
+    streaming_standby_is_promoted: Plain, Nothing, FailsOver;
     #[ignore = "make faults"]
-    a_standby_of_a_primary_that_froze_is_promoted: Plain, Freeze, FailsOver;
+    standby_of_frozen_primary_is_promoted: Plain, Freeze, FailsOver;
     #[ignore = "make faults"]
-    a_standby_behind_a_cut_link_is_not_promoted: Plain, Cut, Holds;
+    disconnected_standby_is_not_promoted: Plain, Cut, Holds;
     #[ignore = "make faults"]
-    a_standby_behind_a_slow_link_is_not_promoted: Plain, Slow, Holds;
+    standby_on_slow_link_is_not_promoted: Plain, Slow, Holds;
     #[ignore = "make faults"]
-    a_synchronous_standby_behind_a_silent_link_has_what_was_acknowledged: Synchronous, Silence, FailsOver;
+    blackholed_synchronous_standby_is_promoted: Synchronous, Silence, FailsOver;
     #[ignore = "make faults"]
-    a_synchronous_standby_behind_a_cut_link_has_what_was_acknowledged: Synchronous, Cut, FailsOver;
+    disconnected_synchronous_standby_is_promoted: Synchronous, Cut, FailsOver;
     #[ignore = "make faults"]
-    commits_that_wait_at_the_primarys_site_prove_nothing: SynchronousElsewhere, Silence, Holds;
+    synchronous_standby_at_primary_site_does_not_allow_promotion: SynchronousElsewhere, Silence, Holds;
     #[ignore = "make faults"]
-    commits_that_wait_for_one_of_two_prove_nothing: Quorum, Cut, Holds;
+    disconnected_quorum_standby_is_not_promoted: Quorum, Cut, Holds;
     #[ignore = "make faults"]
-    a_chain_of_standbys_that_streams_is_promoted: Cascaded, Nothing, FailsOver;
+    streaming_cascaded_standby_is_promoted: Cascaded, Nothing, FailsOver;
     #[ignore = "make faults"]
-    a_standby_that_is_late_on_purpose_and_cut_off_is_not_promoted: Delayed, Silence, Holds;
+    blackholed_delayed_standby_is_not_promoted: Delayed, Silence, Holds;
 }

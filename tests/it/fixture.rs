@@ -13,7 +13,7 @@ use rustix::process::Signal;
 
 use crate::fleet::canary;
 use crate::fleet::kube::Kube;
-use crate::fleet::kube_standin::FakeApiServer;
+use crate::fleet::kube_fake::FakeApiServer;
 use crate::fleet::process::RunningProcess;
 use crate::fleet::world::World;
 

@@ -10,7 +10,7 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use crate::fleet::kube::{BACKUP_CONTEXT, Kube};
-use crate::fleet::kube_standin::Fault;
+use crate::fleet::kube_fake::Fault;
 
 const CLIENT_TIMEOUT: Duration = Duration::from_millis(300);
 

@@ -17,6 +17,7 @@ use providers::sdk::traits::AnyNotifier;
 use serde_json::{Value, json};
 
 use crate::fleet::child::{Proc, command};
+use crate::fleet::serve_at_url;
 use crate::fleet::{START_TIMEOUT, eventually, http_client, port, scratch_dir};
 use kernel::model::{Importance, Notice, NoticeKind, Severity, WallTime};
 
@@ -43,11 +44,9 @@ struct MockProvider {
 
 impl MockProvider {
     async fn start(responder: impl Fn(&CapturedRequest) -> (u16, Value) + Send + Sync + 'static) -> Result<Self> {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-        let address = format!("http://{}", listener.local_addr()?);
-        let this = Self { requests: Arc::default(), responder: Arc::new(responder), address };
+        let mut this = Self { requests: Arc::default(), responder: Arc::new(responder), address: String::new() };
         let router = Router::new().fallback(handle_request).with_state(this.clone());
-        tokio::spawn(async move { axum::serve(listener, router).await });
+        this.address = serve_at_url(router).await?;
         Ok(this)
     }
 

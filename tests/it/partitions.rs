@@ -23,12 +23,12 @@ const SECOND: i64 = 1_000_000;
 
 #[test]
 #[ignore = "only in the namespaces that another test of this file makes"]
-fn part_of_it() {
+fn helper_process() {
     helper::run_helper().unwrap();
 }
 
 async fn start_arena() -> Result<Testbed> {
-    let arguments = ["partitions::part_of_it", "--exact", "--ignored", "--nocapture"].map(str::to_owned).to_vec();
+    let arguments = ["partitions::helper_process", "--exact", "--ignored", "--nocapture"].map(str::to_owned).to_vec();
     Testbed::start(env!("CARGO_BIN_EXE_failoverd").into(), HelperLauncher { arguments }).await
 }
 

@@ -26,12 +26,12 @@ macro_rules! examples {
     ($($name:ident: $folder:literal)+) => { $(
         mod $name {
             #[test]
-            fn every_line_is_done() {
+            fn every_line_is_covered() {
                 crate::marks::check($folder);
             }
 
             #[test]
-            fn what_people_read() {
+            fn transcripts_match_snapshots() {
                 crate::transcripts::check($folder);
             }
         }

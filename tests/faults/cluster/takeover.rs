@@ -53,20 +53,20 @@ macro_rules! killed_at {
 
 killed_at! {
     #[ignore = "make faults"]
-    killed_before_the_start_of_the_run_is_in_its_copy: "before:run_started",
+    leader_killed_before_run_start_is_replicated: "before:run_started",
     #[ignore = "make faults"]
-    killed_after_the_start_of_the_run_is_in_its_copy: "after:run_started",
+    leader_killed_after_run_start_is_replicated: "after:run_started",
     #[ignore = "make faults"]
-    killed_before_the_first_intent_is_in_its_copy: "before:step_intent",
+    leader_killed_before_first_intent_is_replicated: "before:step_intent",
     #[ignore = "make faults"]
-    killed_after_an_intent: "after:step_intent:2",
+    leader_killed_after_intent: "after:step_intent:2",
     #[ignore = "make faults"]
-    killed_between_permit_and_call: "permitted:2",
-    killed_after_the_promotion: "done:apply:promote",
+    leader_killed_between_permit_and_call: "permitted:2",
+    leader_killed_after_promotion: "done:apply:promote",
     #[ignore = "make faults"]
-    killed_after_the_route: "done:apply:route",
+    leader_killed_after_route_change: "done:apply:route",
     #[ignore = "make faults"]
-    killed_before_the_end_is_in_its_copy: "before:run_ended",
+    leader_killed_before_run_end_is_replicated: "before:run_ended",
 }
 
 /// The leader freezes between a permit check and its call until a successor has finished the run. It then resumes and
@@ -117,10 +117,10 @@ macro_rules! frozen_at {
 
 frozen_at! {
     #[ignore = "make faults"]
-    frozen_at_the_first_permit_it_changes_nothing_when_it_wakes: 1,
-    frozen_at_the_second_permit_it_changes_nothing_when_it_wakes: 2,
+    leader_frozen_at_first_permit_changes_nothing_on_resume: 1,
+    leader_frozen_at_second_permit_changes_nothing_on_resume: 2,
     #[ignore = "make faults"]
-    frozen_at_the_third_permit_it_changes_nothing_when_it_wakes: 3,
+    leader_frozen_at_third_permit_changes_nothing_on_resume: 3,
     #[ignore = "make faults"]
-    frozen_at_the_fourth_permit_it_changes_nothing_when_it_wakes: 4,
+    leader_frozen_at_fourth_permit_changes_nothing_on_resume: 4,
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{retry, wait_for_failover, wait_for_stop};
 use crate::fixture::DaemonFixture;
-use crate::fleet::kube_standin::Fault;
+use crate::fleet::kube_fake::Fault;
 use crate::fleet::world::REPLICAS;
 
 const DEPLOYMENT: &str = "/deployments/api";

@@ -15,7 +15,9 @@ use super::{
     ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused,
     expect_unknown, expect_unobservable,
 };
+use crate::fleet::merged;
 use crate::fleet::moto::SECRET_KEY;
+use crate::fleet::serve_at_url;
 
 const CONTROL_ARN_PREFIX: &str = "arn:aws:route53-recovery-control::123456789012:controlpanel/p/routingcontrol";
 const SAFETY_RULE_ARN: &str = "arn:aws:route53-recovery-control::123456789012:controlpanel/p/safetyrule/one-is-on";
@@ -151,19 +153,16 @@ async fn start_cluster() -> Result<(Arc<MockCluster>, Value)> {
     for (index, region) in
         ["us-east-1", "us-west-2", "eu-west-1", "ap-northeast-1", "ap-southeast-2"].iter().enumerate()
     {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-        let port = listener.local_addr()?.port();
         let app = axum::Router::new().fallback(serve).with_state((cluster.clone(), index));
-        tokio::spawn(async move { axum::serve(listener, app).await });
-        endpoints.push(json!({ "region": region, "url": format!("http://127.0.0.1:{port}/v1") }));
+        let url = serve_at_url(app).await?;
+        endpoints.push(json!({ "region": region, "url": format!("{url}/v1") }));
     }
     Ok((cluster, json!(endpoints)))
 }
 
 fn build_action(endpoints: &Value, overrides: Value) -> ActionUnderTest {
     let states = json!({ control_arn("east"): "Off", control_arn("west"): "On" });
-    let mut params = json!({ "endpoints": endpoints, "states": states });
-    params.as_object_mut().expect("a table").extend(overrides.as_object().expect("a table").clone());
+    let params = merged(json!({ "endpoints": endpoints, "states": states }), overrides);
     // The endpoints come from the parameters, so this port is never contacted.
     ActionUnderTest::new("arc.routing_control", params, &aws_clients(9))
 }

@@ -11,6 +11,7 @@ use super::{
     ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_in_progress, expect_not_done,
     expect_refused, expect_unknown, expect_unobservable,
 };
+use crate::fleet::merged;
 use crate::fleet::moto::{Fault, FaultKind, HOLD, Moto};
 
 const EAST: &str = "us-east-1";
@@ -132,8 +133,8 @@ async fn setup_headless_global() -> Result<(Moto, Arc<Clients>)> {
 }
 
 fn global_action(clients: &Arc<Clients>, kind: &str, extra: Value) -> ActionUnderTest {
-    let mut params = json!({ "region": WEST, "global_cluster": "world", "cluster": cluster_arn(WEST, "shop-west") });
-    params.as_object_mut().expect("a table").extend(extra.as_object().expect("a table").clone());
+    let params =
+        merged(json!({ "region": WEST, "global_cluster": "world", "cluster": cluster_arn(WEST, "shop-west") }), extra);
     ActionUnderTest::new(kind, params, clients)
 }
 

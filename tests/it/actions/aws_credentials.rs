@@ -10,6 +10,7 @@ use tempfile::TempDir;
 
 use super::WAIT_TIMEOUT;
 use crate::fleet::process::Failoverd;
+use crate::fleet::serve_at_url;
 use crate::fleet::{eventually, scratch_dir};
 
 /// A daemon's files, and an AWS mock that records the access key of each signed request and rejects it.
@@ -21,8 +22,7 @@ struct Fixture {
 
 impl Fixture {
     async fn new() -> Result<Self> {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-        let (url, keys) = (format!("http://{}", listener.local_addr()?), Arc::<Mutex<Vec<String>>>::default());
+        let keys = Arc::<Mutex<Vec<String>>>::default();
         let recorded = Arc::clone(&keys);
         let app = axum::Router::new().fallback(move |uri: Uri, headers: HeaderMap| async move {
             // <https://docs.aws.amazon.com/singlesignon/latest/PortalAPIReference/API_GetRoleCredentials.html>
@@ -34,7 +34,7 @@ impl Fixture {
             recorded.lock().expect("a lock").extend(key.map(str::to_owned));
             (StatusCode::SERVICE_UNAVAILABLE, String::new())
         });
-        tokio::spawn(async move { axum::serve(listener, app).await });
+        let url = serve_at_url(app).await?;
         let dir = scratch_dir("credentials")?;
         std::fs::create_dir_all(dir.path().join(".aws/sso/cache"))?;
         let probe = "[probes.db]\ninterval = \"1s\"\ntimeout = \"900ms\"\nrds = { region = \"us-west-2\", instance = \"shop\" }\n";

@@ -18,6 +18,8 @@ use super::{
     ActionUnderTest, CANARY, clients, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused,
     expect_unknown, expect_unobservable, secret_file,
 };
+use crate::fleet::merged;
+use crate::fleet::serve_at_url;
 
 const ZONE_ID: &str = "023e105f4ecef8ad9ca31a8372d0c353";
 const RECORD_NAME: &str = "api.example.com";
@@ -144,7 +146,7 @@ fn apply_change(
             return Err(error_response(400, 1004, "The type of a record cannot be changed."));
         }
         ("PATCH", Some(index)) => {
-            records[index].as_object_mut().expect("a record").extend(change.as_object().expect("a table").clone());
+            records[index] = merged(records[index].take(), change);
             records[index].clone()
         }
         ("DELETE", Some(index)) => records.remove(index),
@@ -157,23 +159,23 @@ impl MockCloudflare {
     pub async fn start(records: Value) -> Result<Self> {
         let records = records.as_array().expect("a list").clone();
         let zone = Arc::new(Mutex::new(Zone { records, fault: Fault::None, changes: Vec::new() }));
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-        let url = format!("http://{}/client/v4", listener.local_addr()?);
         let shared = zone.clone();
         let app =
             axum::Router::new().fallback(move |method: Method, uri: Uri, headers: HeaderMap, body: Bytes| async move {
                 handle_request(&shared, &method, &uri, &headers, &body)
             });
-        tokio::spawn(async move { axum::serve(listener, app).await });
+        let url = serve_at_url(app).await? + "/client/v4";
         let (file, token) = secret_file(&format!("{CANARY}-token"))?;
         Ok(Self { url, zone, token, _file: file })
     }
 
     fn action(&self, overrides: Value) -> ActionUnderTest {
-        let mut params = json!({
-            "zone": ZONE_ID, "name": RECORD_NAME, "content": "10.0.0.2", "token": self.token, "base_url": self.url,
-        });
-        params.as_object_mut().expect("a table").extend(overrides.as_object().expect("a table").clone());
+        let params = merged(
+            json!({
+                "zone": ZONE_ID, "name": RECORD_NAME, "content": "10.0.0.2", "token": self.token, "base_url": self.url,
+            }),
+            overrides,
+        );
         ActionUnderTest::new("cloudflare.dns", params, &Arc::new(clients())).with_timeout(Duration::from_secs(5))
     }
 
@@ -192,11 +194,12 @@ impl MockCloudflare {
 }
 
 fn record(content: &str, overrides: Value) -> Value {
-    let mut record = json!({
-        "id": "r1", "type": "A", "name": RECORD_NAME, "content": content, "proxied": false, "ttl": 300, "comment": "the api",
-    });
-    record.as_object_mut().expect("a table").extend(overrides.as_object().expect("a table").clone());
-    record
+    merged(
+        json!({
+            "id": "r1", "type": "A", "name": RECORD_NAME, "content": content, "proxied": false, "ttl": 300, "comment": "the api",
+        }),
+        overrides,
+    )
 }
 
 #[tokio::test]

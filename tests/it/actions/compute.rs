@@ -11,6 +11,7 @@ use super::{
     ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_in_progress, expect_not_done,
     expect_refused, expect_unknown,
 };
+use crate::fleet::merged;
 use crate::fleet::moto::{Fault, FaultKind, HOLD, Moto};
 
 const WEST: &str = "us-west-2";
@@ -119,8 +120,7 @@ async fn ecs_service_reaches_desired_count() -> Result<()> {
     moto.set_delay("ecs_deploy", HOLD).await?;
     let clients = aws_clients(moto.port());
     let update = |overrides: Value| {
-        let mut params = json!({ "region": WEST, "cluster": "shop", "service": "api" });
-        params.as_object_mut().expect("a table").extend(overrides.as_object().expect("a table").clone());
+        let params = merged(json!({ "region": WEST, "cluster": "shop", "service": "api" }), overrides);
         ActionUnderTest::new("ecs.update_service", params, &clients)
     };
     let action = update(json!({ "desired_count": 3 }));
@@ -413,8 +413,8 @@ async fn service_is_done_at_a_share_of_healthy_targets() -> Result<()> {
     let create = json!({ "cluster": "shop", "serviceName": "web", "taskDefinition": "api", "desiredCount": 0, "loadBalancers": balancers });
     call_ecs(&moto, "CreateService", create).await?;
     let scale_to = |overrides: Value| {
-        let mut params = json!({ "region": WEST, "cluster": "shop", "service": "web", "desired_count": 4 });
-        params.as_object_mut().expect("a table").extend(overrides.as_object().expect("a table").clone());
+        let params =
+            merged(json!({ "region": WEST, "cluster": "shop", "service": "web", "desired_count": 4 }), overrides);
         ActionUnderTest::new("ecs.update_service", params, &aws_clients(moto.port()))
     };
     scale_to(json!({})).run().await?;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
-use kernel::model::{Observed, Verified};
+use anyhow::{Result, ensure};
+use kernel::model::Observed;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
@@ -15,7 +15,9 @@ use super::{
     ActionUnderTest, clients, expect_accepted, expect_done, expect_impossible, expect_refused, expect_unknown,
     expect_unobservable, secret_file,
 };
+use crate::actions::expect_not_yet;
 use crate::fleet::dns::{Dns, TsigKey};
+use crate::fleet::merged;
 
 const RECORD_NAME: &str = "api.shop.example";
 const SENTINEL_NAME: &str = "_failoverd.api.shop.example";
@@ -33,13 +35,6 @@ fn verify_action(mut params: Value) -> ActionUnderTest {
     build_action("dns.verify", params)
 }
 
-async fn expect_not_yet(action: &ActionUnderTest) -> Result<String> {
-    match action.verify_once().await {
-        Verified::NotYet { evidence } => Ok(evidence),
-        other => bail!("not `NotYet`: {other:?}"),
-    }
-}
-
 async fn point_to(dns: &Dns, address: &str) -> Result<()> {
     dns.update(&[&format!("update delete {RECORD_NAME} A"), &format!("update add {RECORD_NAME} 60 A {address}")]).await
 }
@@ -52,7 +47,7 @@ async fn verify_requires_every_server_to_agree() -> Result<()> {
     let expecting = |address: &str| verify_action(json!({ "values": [address], "servers": servers }));
     expecting("10.0.0.1").verify().await?;
     point_to(&primary, "10.0.0.2").await?;
-    let evidence = expect_not_yet(&expecting("10.0.0.2")).await?;
+    let evidence = expect_not_yet(expecting("10.0.0.2").verify_once().await)?;
     ensure!(evidence.contains(&format!("{} answers 10.0.0.1", secondary.addr())), "{evidence}");
     ensure!(evidence.contains("1 of 2") && !evidence.contains(&primary.addr().to_string()), "{evidence}");
     let action = expecting("10.0.0.2");
@@ -62,12 +57,15 @@ async fn verify_requires_every_server_to_agree() -> Result<()> {
 
     // An unreachable server fails verification unless `allow_silent` is set.
     secondary.kill9();
-    let evidence = expect_not_yet(&expecting("10.0.0.2")).await?;
+    let evidence = expect_not_yet(expecting("10.0.0.2").verify_once().await)?;
     ensure!(evidence.contains(&secondary.addr().to_string()), "{evidence}");
     verify_action(json!({ "values": ["10.0.0.2"], "servers": servers, "allow_silent": true })).verify().await?;
     let secondary_only = json!([secondary.addr().to_string()]);
-    expect_not_yet(&verify_action(json!({ "values": ["10.0.0.2"], "servers": secondary_only, "allow_silent": true })))
-        .await?;
+    expect_not_yet(
+        verify_action(json!({ "values": ["10.0.0.2"], "servers": secondary_only, "allow_silent": true }))
+            .verify_once()
+            .await,
+    )?;
     Ok(())
 }
 
@@ -89,17 +87,17 @@ async fn verify_requires_exact_value_set() -> Result<()> {
     let server = json!([dns.addr().to_string()]);
     verify_action(json!({ "values": ["10.0.0.2", "10.0.0.1"], "servers": server })).verify().await?;
     for values in [json!(["10.0.0.1"]), json!(["10.0.0.1", "10.0.0.2", "10.0.0.3"])] {
-        expect_not_yet(&verify_action(json!({ "values": values, "servers": server }))).await?;
+        expect_not_yet(verify_action(json!({ "values": values, "servers": server })).verify_once().await)?;
     }
     verify_action(json!({ "record": "TXT", "values": ["Mixed Case"], "servers": server })).verify().await?;
     let missing = verify_action(json!({ "record": "AAAA", "values": ["2001:db8::1"], "servers": server }));
-    ensure!(expect_not_yet(&missing).await?.contains("has no such record"), "NODATA");
+    ensure!(expect_not_yet(missing.verify_once().await)?.contains("has no such record"), "NODATA");
     let nonexistent =
         build_action("dns.verify", json!({ "name": "no.shop.example", "values": ["10.0.0.1"], "servers": server }));
-    ensure!(expect_not_yet(&nonexistent).await?.contains("knows no such name"), "NXDOMAIN");
+    ensure!(expect_not_yet(nonexistent.verify_once().await)?.contains("knows no such name"), "NXDOMAIN");
     let foreign =
         build_action("dns.verify", json!({ "name": "api.else.example", "values": ["10.0.0.1"], "servers": server }));
-    ensure!(expect_not_yet(&foreign).await?.contains("answers"), "REFUSED");
+    ensure!(expect_not_yet(foreign.verify_once().await)?.contains("answers"), "REFUSED");
     let mut dry_run = verify_action(json!({ "values": ["10.0.0.2", "10.0.0.1"], "servers": server }));
     dry_run.context.run = None;
     expect_done(dry_run.observe().await)?;
@@ -123,11 +121,12 @@ async fn verify_resolves_and_compares_target() -> Result<()> {
     verify_target(RECORD_NAME, "lb.shop.example").verify().await?;
     verify_target("by-name.shop.example", "LB.shop.example.").verify().await?;
     ensure!(
-        expect_not_yet(&verify_target(RECORD_NAME, "old.shop.example")).await?.contains("10.0.0.8"),
+        expect_not_yet(verify_target(RECORD_NAME, "old.shop.example").verify_once().await)?.contains("10.0.0.8"),
         "what it answers is told"
     );
     ensure!(
-        expect_not_yet(&verify_target(RECORD_NAME, "missing.shop.example")).await?.contains("has no A record"),
+        expect_not_yet(verify_target(RECORD_NAME, "missing.shop.example").verify_once().await)?
+            .contains("has no A record"),
         "no target"
     );
     Ok(())
@@ -138,9 +137,8 @@ async fn verify_resolves_and_compares_target() -> Result<()> {
 async fn verify_discovers_name_servers() -> Result<()> {
     let dns = start_zone(&["api 60 IN A 10.0.0.1"]).await?;
     for overrides in [json!({}), json!({ "zone": "shop.example" })] {
-        let mut params = json!({ "values": ["10.0.0.77"], "via": dns.addr().to_string() });
-        params.as_object_mut().expect("a table").extend(overrides.as_object().expect("a table").clone());
-        let evidence = expect_not_yet(&verify_action(params)).await?;
+        let params = merged(json!({ "values": ["10.0.0.77"], "via": dns.addr().to_string() }), overrides);
+        let evidence = expect_not_yet(verify_action(params).verify_once().await)?;
         ensure!(evidence.contains("0 of 1") && evidence.contains("ns.shop.example (127.0.0.1)"), "{evidence}");
     }
     Ok(())
@@ -159,11 +157,13 @@ impl UpdateBuilder {
     }
 
     fn action(&self, server: SocketAddr, overrides: Value) -> ActionUnderTest {
-        let mut params = json!({
-            "server": server.to_string(), "zone": "shop.example", "name": RECORD_NAME, "values": ["10.0.0.2"],
-            "key_name": "failoverd-key", "key": self.key,
-        });
-        params.as_object_mut().expect("a table").extend(overrides.as_object().expect("a table").clone());
+        let params = merged(
+            json!({
+                "server": server.to_string(), "zone": "shop.example", "name": RECORD_NAME, "values": ["10.0.0.2"],
+                "key_name": "failoverd-key", "key": self.key,
+            }),
+            overrides,
+        );
         build_action("dns.update", params)
     }
 }

@@ -12,6 +12,7 @@ use super::{
     ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_in_progress, expect_not_done,
     expect_refused, expect_unknown, expect_unobservable,
 };
+use crate::fleet::merged;
 use crate::fleet::moto::{Fault, FaultKind, HOLD, Moto};
 
 const EAST: &str = "us-east-1";
@@ -38,8 +39,7 @@ async fn setup_cache(automatic: bool) -> Result<(Moto, Arc<Clients>)> {
 }
 
 fn failover_action(clients: &Arc<Clients>, overrides: Value) -> ActionUnderTest {
-    let mut params = json!({ "region": EAST, "replication_group": "cache" });
-    params.as_object_mut().expect("a table").extend(overrides.as_object().expect("a table").clone());
+    let params = merged(json!({ "region": EAST, "replication_group": "cache" }), overrides);
     ActionUnderTest::new("elasticache.failover", params, clients)
 }
 

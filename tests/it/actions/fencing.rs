@@ -15,6 +15,7 @@ use super::{
     ActionUnderTest, aws_clients, clients, expect_accepted, expect_impossible, expect_refused, expect_unknown,
     secret_file,
 };
+use crate::fleet::merged;
 use crate::fleet::moto::Moto;
 use crate::fleet::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions};
 use crate::fleet::redis::{Redis, RedisOptions};
@@ -46,8 +47,7 @@ fn pause_at_permit(mut action: ActionUnderTest, nth: u32, hook: PauseHook) -> Ac
 
 fn build_action(kind: &str, url: &str, extra: Value) -> Result<(tempfile::NamedTempFile, ActionUnderTest)> {
     let (file, url) = secret_file(url)?;
-    let mut params = json!({ "url": url });
-    params.as_object_mut().expect("a table").extend(extra.as_object().cloned().unwrap_or_default());
+    let params = merged(json!({ "url": url }), extra);
     Ok((file, ActionUnderTest::new(kind, params, &Arc::new(clients()))))
 }
 

@@ -15,6 +15,7 @@ use super::{
     ActionUnderTest, clients, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused,
 };
 use crate::fleet::scratch_dir;
+use crate::fleet::serve_at_url;
 
 /// Serves the endpoint as the daemon does, except that it rereads the switches on every request. Each call simulates a
 /// restart: no state is carried over.
@@ -24,10 +25,7 @@ async fn serve(directory: &Path) -> Result<String> {
         switches.refresh();
         switches.state(name)
     });
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-    let url = format!("http://{}/health/east", listener.local_addr()?);
-    tokio::spawn(async move { axum::serve(listener, router(lookup)).await });
-    Ok(url)
+    Ok(serve_at_url(router(lookup)).await? + "/health/east")
 }
 
 /// Returns the HTTP status that curl, an independent client, gets.

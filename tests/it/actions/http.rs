@@ -12,7 +12,9 @@ use super::{
     ActionUnderTest, CANARY, clients, expect_accepted, expect_done, expect_not_done, expect_refused, expect_unknown,
     expect_unobservable, secret_file,
 };
+use crate::fleet::merged;
 use crate::fleet::proxy::{Mode, Proxy};
+use crate::fleet::{serve, serve_at_url};
 
 const KIND: &str = "http.request";
 
@@ -42,8 +44,6 @@ pub struct EchoServer {
 
 impl EchoServer {
     pub async fn start(status: u16) -> Result<Self> {
-        let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0)).await?;
-        let port = listener.local_addr()?.port();
         let state = Arc::new(Mutex::new(EchoState { status, retry_after: false, padding: 0, requests: Vec::new() }));
         let shared = state.clone();
         let handler = move |method: Method, uri: Uri, headers: HeaderMap, body: String| async move {
@@ -63,9 +63,7 @@ impl EchoServer {
             (StatusCode::from_u16(state.status).expect("a status"), headers, text)
         };
         let app = axum::Router::new().fallback(handler);
-        let server = tokio::spawn(async move {
-            let _ = axum::serve(listener, app).await;
-        });
+        let (port, server) = serve(app).await?;
         Ok(Self { port, state, server })
     }
 
@@ -260,8 +258,10 @@ async fn response_body_must_match_expectation() -> Result<()> {
     let echo = EchoServer::start(200).await?;
     let body = json!({ "state": "drained", "nodes": { "left": 0 } });
     let expecting = |expect: Value, overrides: Value| {
-        let mut params = json!({ "url": echo.url(), "method": "PUT", "body": body.to_string(), "expect": expect });
-        params.as_object_mut().expect("a table").extend(overrides.as_object().expect("a table").clone());
+        let params = merged(
+            json!({ "url": echo.url(), "method": "PUT", "body": body.to_string(), "expect": expect }),
+            overrides,
+        );
         request_action(params)
     };
     expect_accepted(expecting(json!({ "contains": "\"drained\"" }), json!({})).apply().await)?;
@@ -277,11 +277,8 @@ async fn response_body_must_match_expectation() -> Result<()> {
 
 /// Starts a server that returns this JSON, and returns its URL.
 async fn start_json_server(value: Value) -> Result<String> {
-    let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0)).await?;
-    let url = format!("http://{}", listener.local_addr()?);
     let app = axum::Router::new().fallback(move || async move { axum::Json(value) });
-    tokio::spawn(async move { axum::serve(listener, app).await });
-    Ok(url)
+    serve_at_url(app).await
 }
 
 #[tokio::test]
@@ -349,9 +346,6 @@ async fn retry_after_is_honoured() -> Result<()> {
 
 /// Starts a server that returns 429 with a `Retry-After` of one hour.
 async fn start_busy_server() -> Result<String> {
-    let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0)).await?;
-    let url = format!("http://{}", listener.local_addr()?);
     let busy = async || (StatusCode::TOO_MANY_REQUESTS, [("retry-after", "3600")], "busy");
-    tokio::spawn(async move { axum::serve(listener, axum::Router::new().fallback(busy)).await });
-    Ok(url)
+    serve_at_url(axum::Router::new().fallback(busy)).await
 }

@@ -18,7 +18,6 @@ mod health_switch;
 mod http;
 mod iam;
 pub mod kube;
-mod kubernetes;
 mod notifications;
 mod postgres;
 mod postgres_fence;
@@ -342,5 +341,13 @@ pub fn expect_in_progress(observed: Observed) -> Result<String> {
     match observed {
         Observed::InProgress { evidence } => Ok(evidence),
         other => bail!("not `InProgress`: {other:?}"),
+    }
+}
+
+/// Expects `NotYet` and returns the evidence.
+pub fn expect_not_yet(verified: Verified) -> Result<String> {
+    match verified {
+        Verified::NotYet { evidence } => Ok(evidence),
+        other => bail!("not `NotYet`: {other:?}"),
     }
 }

@@ -12,6 +12,7 @@ use super::{
     expect_refused, expect_unknown, expect_unobservable, secret_file,
 };
 use crate::fleet::eventually;
+use crate::fleet::merged;
 use crate::fleet::postgres::{PgOptions, Postgres, StandbyOptions};
 use crate::fleet::proxy::{Mode, Proxy};
 
@@ -20,8 +21,7 @@ const KIND: &str = "postgres.promote";
 /// Returns the file that holds the URL, and the action.
 fn promote_action(url: &str, extra: Value) -> Result<(tempfile::NamedTempFile, ActionUnderTest)> {
     let (file, url) = secret_file(url)?;
-    let mut params = json!({ "url": url });
-    params.as_object_mut().expect("a table").extend(extra.as_object().cloned().unwrap_or_default());
+    let params = merged(json!({ "url": url }), extra);
     Ok((file, ActionUnderTest::new(KIND, params, &Arc::new(clients()))))
 }
 

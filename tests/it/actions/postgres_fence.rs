@@ -5,11 +5,12 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use super::postgres_sql::{expect_not_yet, postgres_action, psql};
+use super::postgres_sql::{postgres_action, psql};
 use super::{
     CANARY, WAIT_TIMEOUT, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused,
     expect_unobservable,
 };
+use crate::actions::expect_not_yet;
 use crate::fleet::child::{Proc, command};
 use crate::fleet::eventually;
 use crate::fleet::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions};
@@ -42,7 +43,7 @@ async fn fenced_primary_rejects_writes_and_keeps_streaming() -> Result<()> {
     denied.overtaken().apply().await.expect_err("overtaken");
     assert_eq!(psql(&server.url(), "SHOW default_transaction_read_only")?, "off");
     ensure!(client.is_running(), "ended without a permit");
-    ensure!(expect_not_yet(&step).await?.contains("default_transaction_read_only is off"));
+    ensure!(expect_not_yet(step.verify_once().await)?.contains("default_transaction_read_only is off"));
 
     let prior_state = expect_not_done(step.observe().await)?;
     expect_accepted(step.apply().await)?;
@@ -101,7 +102,7 @@ async fn partial_fence_after_crash_is_detected() -> Result<()> {
     .await?;
     let partial_state = expect_not_done(step.observe().await)?;
     assert_ne!(partial_state, prior_state, "an undo must not take it for untouched");
-    ensure!(expect_not_yet(&step).await?.contains("1 older sessions"));
+    ensure!(expect_not_yet(step.verify_once().await)?.contains("1 older sessions"));
     expect_accepted(step.apply().await)?;
     client.wait_exit(WAIT_TIMEOUT).await?;
     step.verify().await?;
@@ -133,7 +134,7 @@ async fn unverifiable_fence_is_never_reported_done() -> Result<()> {
         proxy.set(mode).await?;
         expect_unobservable(step.observe().await)?;
         expect_refused(step.apply().await, true)?;
-        expect_not_yet(&step).await?;
+        expect_not_yet(step.verify_once().await)?;
     }
     assert_eq!(step.permits.request_count(), 0);
     // Connection options that make only failoverd's own sessions read-only do not count as a fence.

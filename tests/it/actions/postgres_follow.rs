@@ -11,6 +11,7 @@ use super::postgres_sql::{postgres_action, psql};
 use super::{
     ActionUnderTest, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused, secret_file,
 };
+use crate::fleet::merged;
 use crate::fleet::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions, bin_dir, chown_to_postgres};
 
 /// An old primary and the server that was promoted in its place. The old primary's settings are outside its data
@@ -72,11 +73,13 @@ impl Fixture {
 
     fn follow(&self, extra: Value) -> Result<(Vec<tempfile::NamedTempFile>, ActionUnderTest)> {
         let (file, source) = secret_file(&self.new.url())?;
-        let mut params = json!({
-            "source": source, "data_directory": self.old.data_dir(), "bin_directory": bin_dir(),
-            "config_directory": self.settings, "slot": "old",
-        });
-        params.as_object_mut().expect("a table").extend(extra.as_object().cloned().unwrap_or_default());
+        let params = merged(
+            json!({
+                "source": source, "data_directory": self.old.data_dir(), "bin_directory": bin_dir(),
+                "config_directory": self.settings, "slot": "old",
+            }),
+            extra,
+        );
         let (url, step) = postgres_action("follow", &self.old.url(), params)?;
         Ok((vec![file, url], step))
     }

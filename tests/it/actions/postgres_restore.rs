@@ -7,13 +7,15 @@ use anyhow::{Context, Result, ensure};
 use kernel::model::Verified;
 use serde_json::json;
 
-use super::postgres_sql::{expect_check_outputs, expect_not_yet, postgres_action, psql};
+use super::postgres_sql::{expect_check_outputs, postgres_action, psql};
 use super::{
     CANARY, WAIT_TIMEOUT, expect_done, expect_impossible, expect_not_done, expect_refused, expect_unknown,
     expect_unobservable,
 };
+use crate::actions::expect_not_yet;
 use crate::fleet::child::{Proc, command};
 use crate::fleet::eventually;
+use crate::fleet::merged;
 use crate::fleet::postgres::{PASSWORD, PgOptions, Postgres, bin_dir};
 
 const STEP_KEY: &str = "RUN-20261101-001/step";
@@ -64,9 +66,7 @@ fn restore_params(dump: &Path) -> serde_json::Value {
 }
 
 fn restore_params_with(dump: &Path, extra: serde_json::Value) -> serde_json::Value {
-    let mut params = restore_params(dump);
-    params.as_object_mut().expect("a table").extend(extra.as_object().cloned().unwrap_or_default());
-    params
+    merged(restore_params(dump), extra)
 }
 
 fn database_comment(url: &str) -> Result<String> {
@@ -342,7 +342,7 @@ async fn row_counts_are_compared_with_baseline() -> Result<()> {
     expect_refused(step.apply().await, false)?;
 
     psql(&url, "DELETE FROM filings WHERE id > 495")?;
-    let evidence = expect_not_yet(&step).await?;
+    let evidence = expect_not_yet(step.verify_once().await)?;
     assert_eq!(evidence, "1 differ: public.filings: 495 instead of 500 (-1.00 %); 1 do not");
     let against = json!({ "companies": 1000, "filings": 500 });
     let (_file, step) =
@@ -351,9 +351,9 @@ async fn row_counts_are_compared_with_baseline() -> Result<()> {
     assert_eq!(outputs["differences"], "filings: 495 instead of 500 (-1.00 %)");
     let (_file, step) =
         postgres_action("compare_counts", &url, json!({ "against": against, "tolerance_percent": 0.99 }))?;
-    expect_not_yet(&step).await?;
+    expect_not_yet(step.verify_once().await)?;
     let (_file, step) = postgres_action("compare_counts", &url, json!({ "against": { "nowhere": 1 } }))?;
-    ensure!(expect_not_yet(&step).await?.contains("nowhere: postgres: "));
+    ensure!(expect_not_yet(step.verify_once().await)?.contains("nowhere: postgres: "));
     for (text, expected) in [("{\"companies\": -1}", "line 1"), ("{}", "no table"), ("{\"a\\\"b\": 1}", "not the name")]
     {
         std::fs::write(&file, text)?;

@@ -11,8 +11,10 @@ use super::{
     ActionUnderTest, CANARY, WAIT_TIMEOUT, clients, expect_accepted, expect_done, expect_impossible, expect_not_done,
     expect_refused, expect_unknown, expect_unobservable, secret_file,
 };
+use crate::actions::expect_not_yet;
 use crate::fleet::child::command;
 use crate::fleet::eventually;
+use crate::fleet::merged;
 use crate::fleet::postgres::{PgOptions, Postgres, StandbyOptions};
 use crate::fleet::proxy::{Mode, Proxy};
 use kernel::model::{Applied, EffectKind, Observed, Outputs, Repeat, Verified};
@@ -27,8 +29,7 @@ pub fn psql(url: &str, sql: &str) -> Result<String> {
 /// Builds a PostgreSQL action whose URL is a secret reference.
 pub fn postgres_action(operation: &str, url: &str, extra: Value) -> Result<(tempfile::NamedTempFile, ActionUnderTest)> {
     let (file, url) = secret_file(url)?;
-    let mut params = json!({ "url": url });
-    params.as_object_mut().expect("a table").extend(extra.as_object().cloned().unwrap_or_default());
+    let params = merged(json!({ "url": url }), extra);
     Ok((file, ActionUnderTest::new(&format!("postgres.{operation}"), params, &Arc::new(clients()))))
 }
 
@@ -39,14 +40,6 @@ pub async fn expect_check_outputs(step: &ActionUnderTest) -> Result<(String, Out
     match step.verify_once().await {
         Verified::Yes { evidence, outputs } => Ok((evidence, outputs)),
         other => anyhow::bail!("not `Yes`: {other:?}"),
-    }
-}
-
-/// Expects verification to return `NotYet`, and returns the evidence.
-pub async fn expect_not_yet(step: &ActionUnderTest) -> Result<String> {
-    match step.verify_once().await {
-        Verified::NotYet { evidence } => Ok(evidence),
-        other => anyhow::bail!("not `NotYet`: {other:?}"),
     }
 }
 
@@ -138,7 +131,7 @@ async fn query_check_waits_for_match_on_standby() -> Result<()> {
     let standby = server.standby(StandbyOptions::default()).await?;
     let extra = json!({ "statement": "SELECT count(*) FROM companies", "expect": "11" });
     let (_file, step) = postgres_action("sql", &standby.url(), extra)?;
-    expect_not_yet(&step).await?;
+    expect_not_yet(step.verify_once().await)?;
     psql(&server.url(), "INSERT INTO companies VALUES (11, 'new')")?;
     step.verify().await?;
     Ok(())
@@ -238,8 +231,7 @@ async fn lost_response_is_unknown_and_resolved_by_observation() -> Result<()> {
 fn mutating_statement_in_read_only_step_fails_validation() {
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let describe_spec = |extra: Value| {
-        let mut params = json!({ "url": "postgresql://db.example/shop" });
-        params.as_object_mut().expect("a table").extend(extra.as_object().cloned().unwrap_or_default());
+        let params = merged(json!({ "url": "postgresql://db.example/shop" }), extra);
         let config: ActionConfig =
             serde_json::from_value(json!({ "postgres": { "sql": params } })).expect("it is read");
         let spec = config.to_spec().expect("a specification");
@@ -249,8 +241,7 @@ fn mutating_statement_in_read_only_step_fails_validation() {
     let read_only_spec = (EffectKind::Verify, Repeat::ByObservation, None);
     assert_eq!(describe_spec(json!({ "statement": "SELECT 1" })), read_only_spec);
     let change = |extra: Value| {
-        let mut params = json!({ "statement": "DELETE FROM x", "read_only": false });
-        params.as_object_mut().expect("a table").extend(extra.as_object().cloned().unwrap_or_default());
+        let params = merged(json!({ "statement": "DELETE FROM x", "read_only": false }), extra);
         describe_spec(params)
     };
     assert_eq!(change(json!({})), (EffectKind::Call, Repeat::Never, None));
@@ -295,7 +286,7 @@ async fn verify_write_commits_reads_back_and_leaves_no_rows() -> Result<()> {
     expect_refused(step.apply().await, false)?;
 
     let (_file, step) = postgres_action("verify_write", &standby.url(), json!({}))?;
-    ensure!(expect_not_yet(&step).await?.contains("in recovery"));
+    ensure!(expect_not_yet(step.verify_once().await)?.contains("in recovery"));
     for (extra, expected) in [
         (json!({ "system_identifier": "7000000000000000001" }), "another cluster"),
         (json!({ "table": "nowhere" }), "does not exist"),
@@ -303,14 +294,14 @@ async fn verify_write_commits_reads_back_and_leaves_no_rows() -> Result<()> {
         (json!({ "table": "health_check", "row": { "timestamp": "now", "status": "bad" } }), "check constraint"),
     ] {
         let (_file, step) = postgres_action("verify_write", &server.url(), extra)?;
-        let evidence = expect_not_yet(&step).await?;
+        let evidence = expect_not_yet(step.verify_once().await)?;
         ensure!(evidence.contains(expected), "{evidence}");
     }
     psql(&server.url(), "ALTER SYSTEM SET default_transaction_read_only = on")?;
     psql(&server.url(), "SELECT pg_reload_conf()")?;
     let (_file, step) = postgres_action("verify_write", &server.url(), json!({}))?;
     eventually(WAIT_TIMEOUT, "the write to be refused", async || {
-        let evidence = expect_not_yet(&step).await?;
+        let evidence = expect_not_yet(step.verify_once().await)?;
         ensure!(evidence.contains("read-only by default"), "{evidence}");
         Ok(())
     })

@@ -12,6 +12,7 @@ use super::{
     ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_in_progress, expect_not_done,
     expect_refused, expect_unknown, expect_unobservable,
 };
+use crate::fleet::merged;
 use crate::fleet::moto::{Fault, FaultKind, HOLD, Moto};
 
 const EAST: &str = "us-east-1";
@@ -19,11 +20,13 @@ const RESTORE_SNAPSHOT: &str = "RestoreDBInstanceFromDBSnapshot";
 const RESTORE_POINT_IN_TIME: &str = "RestoreDBInstanceToPointInTime";
 
 fn snapshot_action(clients: &Arc<Clients>, overrides: Value) -> ActionUnderTest {
-    let mut params = json!({
-        "region": EAST, "instance": "shop-restored", "snapshot": "newest", "source": "shop",
-        "settings": { "class": "db.t3.large", "security_groups": ["sg-1"], "multi_az": true, "tags": { "team": "shop" } },
-    });
-    params.as_object_mut().expect("a table").extend(overrides.as_object().expect("a table").clone());
+    let params = merged(
+        json!({
+            "region": EAST, "instance": "shop-restored", "snapshot": "newest", "source": "shop",
+            "settings": { "class": "db.t3.large", "security_groups": ["sg-1"], "multi_az": true, "tags": { "team": "shop" } },
+        }),
+        overrides,
+    );
     ActionUnderTest::new("rds.restore_snapshot", params, clients)
 }
 

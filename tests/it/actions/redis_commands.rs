@@ -7,13 +7,15 @@ use anyhow::{Result, ensure};
 use providers::ActionConfig;
 use serde_json::{Value, json};
 
-use super::postgres_sql::{expect_check_outputs, expect_not_yet};
+use super::postgres_sql::expect_check_outputs;
 use super::{
     ActionUnderTest, CANARY, WAIT_TIMEOUT, clients, expect_accepted, expect_done, expect_impossible, expect_not_done,
     expect_refused, expect_unknown, expect_unobservable, secret_file,
 };
+use crate::actions::expect_not_yet;
 use crate::fleet::child::command;
 use crate::fleet::eventually;
+use crate::fleet::merged;
 use crate::fleet::proxy::{Mode, Proxy};
 use crate::fleet::redis::{Redis, RedisOptions};
 use kernel::model::EffectKind;
@@ -33,8 +35,7 @@ async fn start_primary() -> Result<Redis> {
 
 fn redis_action(operation: &str, url: &str, extra: Value) -> Result<(tempfile::NamedTempFile, ActionUnderTest)> {
     let (file, url) = secret_file(url)?;
-    let mut params = json!({ "url": url });
-    params.as_object_mut().expect("a table").extend(extra.as_object().cloned().unwrap_or_default());
+    let params = merged(json!({ "url": url }), extra);
     Ok((file, ActionUnderTest::new(&format!("redis.{operation}"), params, &Arc::new(clients()))))
 }
 
@@ -93,7 +94,7 @@ async fn read_command_waits_for_match_and_secret_arguments_are_redacted() -> Res
     let (_file, step) = command_action(json!({ "command": ["INFO", "replication"], "contains": "role:master" }))?;
     expect_check_outputs(&step).await?;
     let (_file, step) = command_action(json!({ "command": ["GET", "flag"], "expect": "on" }))?;
-    expect_not_yet(&step).await?;
+    expect_not_yet(step.verify_once().await)?;
     redis_cli(&server, &["SET", "flag", "on"])?;
     step.verify().await?;
 
@@ -105,7 +106,7 @@ async fn read_command_waits_for_match_and_secret_arguments_are_redacted() -> Res
     let (_file, step) = command_action(json!({ "command": ["SET", "leaked", key] }))?;
     step.run().await?;
     let (_file, step) = command_action(json!({ "command": ["HGET", "leaked", key] }))?;
-    ensure!(expect_not_yet(&step).await?.contains("WRONGTYPE"));
+    ensure!(expect_not_yet(step.verify_once().await)?.contains("WRONGTYPE"));
 
     let proxy = Proxy::to_port(server.port()).await?;
     let proxied_url = server.url().replace(&server.port().to_string(), &proxy.port().to_string());
@@ -133,8 +134,7 @@ async fn read_command_waits_for_match_and_secret_arguments_are_redacted() -> Res
 #[test]
 fn commands_are_allowlisted_and_flush_needs_approval() {
     let config = |operation: &str, extra: Value| {
-        let mut params = json!({ "url": "redis://cache.example" });
-        params.as_object_mut().expect("a table").extend(extra.as_object().cloned().unwrap_or_default());
+        let params = merged(json!({ "url": "redis://cache.example" }), extra);
         serde_json::from_value::<ActionConfig>(json!({ "redis": { operation: params } })).expect("it is read")
     };
     let build = |config: &ActionConfig| {
@@ -199,7 +199,7 @@ async fn old_master_follows_new_one_and_reverse_is_refused() -> Result<()> {
     redis_cli(&old, &["CONFIG", "SET", "masterauth", "wrong"])?;
     expect_not_done(step.observe().await)?;
     expect_accepted(step.apply().await)?;
-    ensure!(expect_not_yet(&step).await?.contains("masterauth"));
+    ensure!(expect_not_yet(step.verify_once().await)?.contains("masterauth"));
     redis_cli(&old, &["CONFIG", "SET", "masterauth", CANARY])?;
     step.verify().await?;
     assert_eq!(redis_cli(&old, &["GET", "cart"])?, "2");

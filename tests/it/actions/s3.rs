@@ -13,6 +13,7 @@ use super::{
     ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused,
     expect_unobservable,
 };
+use crate::fleet::merged;
 use crate::fleet::moto::{Fault, FaultKind, Moto};
 use crate::fleet::proxy::{Mode, Proxy};
 
@@ -48,8 +49,7 @@ impl Bucket {
     }
 
     fn fetch(&self, overrides: Value) -> ActionUnderTest {
-        let mut params = json!({ "region": EAST, "bucket": "backups", "to": self.destination() });
-        params.as_object_mut().expect("a table").extend(overrides.as_object().expect("a table").clone());
+        let params = merged(json!({ "region": EAST, "bucket": "backups", "to": self.destination() }), overrides);
         ActionUnderTest::new("s3.fetch", params, &self.clients)
     }
 

@@ -12,6 +12,7 @@ use super::{
     ActionUnderTest, CANARY, aws_clients, expect_accepted, expect_done, expect_impossible, expect_not_done,
     expect_refused, expect_unknown, expect_unobservable, secret_file,
 };
+use crate::fleet::merged;
 use crate::fleet::moto::{Fault, FaultKind, Moto};
 
 const WEST: &str = "us-west-2";
@@ -22,8 +23,7 @@ fn database_url(host: &str) -> String {
 }
 
 fn put_action(clients: &Arc<Clients>, params: Value) -> ActionUnderTest {
-    let mut merged = json!({ "region": WEST, "secret": "shop/db" });
-    merged.as_object_mut().expect("a table").extend(params.as_object().expect("a table").clone());
+    let merged = merged(json!({ "region": WEST, "secret": "shop/db" }), params);
     ActionUnderTest::new("secretsmanager.put", merged, clients)
 }
 

@@ -25,7 +25,7 @@ const EPOCH_ANNOTATION: &str = "failoverd.dev/epoch";
 type Check = for<'a> fn(&'a Kube) -> BoxFuture<'a, Result<()>>;
 
 macro_rules! checks {
-    ($($room:ident::$name:ident),+ $(,)?) => { &[$((stringify!($name), |kube| $room::$name(kube).boxed())),+] };
+    ($($module:ident::$name:ident),+ $(,)?) => { &[$((stringify!($name), |kube| $module::$name(kube).boxed())),+] };
 }
 
 const CHECKS: &[(&str, Check)] = checks![

@@ -31,8 +31,7 @@ async fn flag_cannot_be_overridden() -> Result<()> {
     assert_contains(&shop.run_ok(&["status"]).await?, &["mode alert-only"]);
     shop.run_ok(&["mode", "auto"]).await?;
     assert_only_alerts(&shop).await?;
-    daemon.signal(rustix::process::Signal::HUP)?;
-    daemon.wait_log(super::shop::SOON, "configuration reloaded").await?;
+    daemon.reload(super::shop::SOON, "configuration reloaded").await?;
     assert_contains(&shop.run_failing(3, &["failover", "outage", "--yes"]).await?, &["alert-only"]);
     stop(&mut daemon).await?;
     assert_eq!(shop.hooks.request_count(), 0);

@@ -5,7 +5,6 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use rustix::process::Signal;
 
 use super::shop::{SOON, Shop, ShopOptions, assert_contains, stop};
 
@@ -53,16 +52,13 @@ async fn world_writable_files_block_start_and_reload() -> Result<()> {
     }
     let mut daemon = shop.start().await?;
     set_mode(&secret, 0o666)?;
-    daemon.signal(Signal::HUP)?;
-    daemon.wait_log(SOON, "was not reloaded").await?;
+    daemon.reload(SOON, "was not reloaded").await?;
     assert_contains(&daemon.stderr(), &["everybody may write it", &format!("chmod 0600 {}", secret.display())]);
     set_mode(&secret, 0o600)?;
-    daemon.signal(Signal::HUP)?;
-    daemon.wait_log(SOON, "configuration reloaded").await?;
+    daemon.reload(SOON, "configuration reloaded").await?;
     // A full disk can leave an empty file, which is valid but would monitor nothing.
     std::fs::write(shop.config(), "")?;
-    daemon.signal(Signal::HUP)?;
-    daemon.wait_log(SOON, "it has no scenario any more").await?;
+    daemon.reload(SOON, "it has no scenario any more").await?;
     stop(&mut daemon).await
 }
 

@@ -27,11 +27,7 @@ async fn floods_and_slow_huge_or_malformed_requests_are_bounded() -> Result<()> 
     let script = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/operations/intruder.py");
     // Read the script here, because the other user may not have access to the sources.
     let script = std::fs::read_to_string(script)?;
-    let intruder = Failoverd::new("setpriv")
-        .args(["--reuid=65534", "--regid=65534", "--clear-groups", "/usr/bin/python3", "-c", &script])
-        .arg(shop.socket())
-        .start()?;
-    let mut intruder = intruder;
+    let mut intruder = Failoverd::as_nobody("/usr/bin/python3").args(["-c", &script]).arg(shop.socket()).start()?;
     let client = shop.client()?;
     let mut slowest = Duration::ZERO;
     while intruder.is_running() {

@@ -90,8 +90,7 @@ async fn no_secret_appears_in_any_output() -> Result<()> {
         let (text, json) = (shop.run(args).await?, shop.run(&[args, &["--json"]].concat()).await?);
         outputs.push((args[0], text.stdout + &text.stderr + &json.stdout + &json.stderr));
     }
-    daemon.signal(rustix::process::Signal::HUP)?;
-    daemon.wait_log(SOON, "configuration reloaded").await?;
+    daemon.reload(SOON, "configuration reloaded").await?;
     stop(&mut daemon).await?;
     outputs.push(("stdout", daemon.stdout()));
     outputs.push(("the log", daemon.stderr()));

@@ -108,8 +108,7 @@ async fn approval_does_not_carry_over_to_changed_plan() -> Result<()> {
     assert_contains(&shop.run_ok(&["pause"]).await?, &["paused"]);
     assert_contains(&shop.run_ok(&["approve", "--yes"]).await?, &["not started yet", "paused by root"]);
     shop.configure(ShopOptions { plan: &PLAN.replace("/switch", "/switch-over"), ..options })?;
-    daemon.signal(rustix::process::Signal::HUP)?;
-    daemon.wait_log(super::shop::SOON, "configuration reloaded").await?;
+    daemon.reload(super::shop::SOON, "configuration reloaded").await?;
     assert_contains(&shop.run_ok(&["resume"]).await?, &["resumed"]);
     let new = shop
         .wait_for_incident("the new question", |incident| hash(incident).is_some() && hash(incident) != hash(&old))

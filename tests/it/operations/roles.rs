@@ -8,20 +8,11 @@ use serde_json::{Value, json};
 
 use super::shop::{BINARY, SOON, Shop, ShopOptions, assert_contains};
 use crate::fleet::eventually;
-use crate::fleet::process::{Failoverd, ProcessOutput};
-
-/// The UID of the unprivileged test user.
-const OTHER_UID: &str = "65534";
+use crate::fleet::process::{Failoverd, NOBODY, ProcessOutput};
 
 /// Runs a subcommand as the unprivileged user.
 async fn run_as_other_user(shop: &Shop, args: &[&str]) -> Result<ProcessOutput> {
-    Failoverd::new("setpriv")
-        .args([&format!("--reuid={OTHER_UID}"), &format!("--regid={OTHER_UID}"), "--clear-groups", BINARY])
-        .args(args)
-        .arg("--socket")
-        .arg(shop.socket())
-        .run(SOON)
-        .await
+    Failoverd::as_nobody(BINARY).args(args).arg("--socket").arg(shop.socket()).run(SOON).await
 }
 
 /// Waits for the audit record of a denial, which is journaled shortly after the response.
@@ -82,8 +73,7 @@ async fn each_role_has_its_permissions() -> Result<()> {
     assert_contains(&metrics, &["failoverd_commands_total{command=\"pause\",result=\"forbidden\"} 1"]);
 
     shop.configure(ShopOptions { extra_config: "[control]\noperators = [\"nobody\"]\n", ..ShopOptions::default() })?;
-    daemon.signal(rustix::process::Signal::HUP)?;
-    daemon.wait_log(SOON, "configuration reloaded").await?;
+    daemon.reload(SOON, "configuration reloaded").await?;
     assert_eq!(exit(&["pause"]).await?, Some(0));
     assert_eq!(exit(&["resume"]).await?, Some(0));
     assert_eq!(exit(&["mode", "alert-only"]).await?, Some(0));
@@ -132,15 +122,8 @@ fn sample_command(command: &str) -> Result<Value> {
 /// Sends a command as the unprivileged user and returns the result code: `role` if the role is insufficient.
 async fn send_as_other_user(shop: &Shop, payload: &Value) -> Result<String> {
     let body = payload.to_string();
-    let output = Failoverd::new("setpriv")
-        .args([
-            &format!("--reuid={OTHER_UID}"),
-            &format!("--regid={OTHER_UID}"),
-            "--clear-groups",
-            "curl",
-            "-s",
-            "--unix-socket",
-        ])
+    let output = Failoverd::as_nobody("curl")
+        .args(["-s", "--unix-socket"])
         .arg(shop.socket())
         .args(["-d", body.as_str(), "http://failoverd/v1/command"])
         .run(SOON)
@@ -162,7 +145,7 @@ async fn every_command_requires_its_role() -> Result<()> {
     ] {
         if !list.is_empty() {
             shop.configure(ShopOptions {
-                extra_config: &format!("[control]\n{list} = [\"{OTHER_UID}\"]\n"),
+                extra_config: &format!("[control]\n{list} = [\"{NOBODY}\"]\n"),
                 ..ShopOptions::default()
             })?;
             daemon.signal(rustix::process::Signal::HUP)?;

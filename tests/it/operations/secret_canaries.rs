@@ -172,8 +172,7 @@ async fn no_secret_is_printed_stored_or_sent() -> Result<()> {
     }
     scan_api_responses(&shop, id, &run_id).await?;
     ensure!(!shop.get("/metrics").await?.1.is_empty());
-    daemon.signal(rustix::process::Signal::HUP)?;
-    daemon.wait_log(SOON, "configuration reloaded").await?;
+    daemon.reload(SOON, "configuration reloaded").await?;
     ensure!(
         shop.hooks.recorded_requests().iter().any(|request| request.path.contains("canary-hook")),
         "the hook was told"

@@ -30,8 +30,7 @@ async fn hup_applies_valid_config_and_rejects_invalid() -> Result<()> {
         ..ShopOptions::default()
     })?;
     let line = std::fs::read_to_string(shop.config())?.lines().position(|line| line.contains("ulr")).unwrap_or(0) + 1;
-    daemon.signal(Signal::HUP)?;
-    daemon.wait_log(SOON, "was not reloaded, the old one holds").await?;
+    daemon.reload(SOON, "was not reloaded, the old one holds").await?;
     assert_contains(&daemon.stderr(), &[&format!("failoverd.toml:{line}:"), "ulr"]);
     assert_eq!(shop.client()?.status().await?.probes.len(), 3);
     let (_, metrics) = shop.get("/metrics").await?;
@@ -54,8 +53,7 @@ async fn reload_does_not_affect_active_run() -> Result<()> {
     shop.break_api();
     shop.wait_for_step("prepare", StepStateView::Applying).await?;
     shop.configure(ShopOptions { plan: &PLAN.replace("/switch", "/other"), ..ShopOptions::default() })?;
-    daemon.signal(Signal::HUP)?;
-    daemon.wait_log(SOON, "configuration reloaded").await?;
+    daemon.reload(SOON, "configuration reloaded").await?;
     shop.hooks.release("/prepare");
     assert_eq!(shop.wait_for_run_end().await?.result, Some(RunResult::Done));
     assert_eq!((shop.hooks.request_count_for("/switch"), shop.hooks.request_count_for("/other")), (1, 0));
@@ -70,8 +68,7 @@ async fn usr1_runs_only_the_manual_scenario() -> Result<()> {
     daemon.wait_log(SOON, "SIGUSR1: daemon.manual_scenario is not set").await?;
     let options = ShopOptions { daemon: "manual_scenario = \"outage\"", ..ShopOptions::default() };
     shop.configure(options)?;
-    daemon.signal(Signal::HUP)?;
-    daemon.wait_log(SOON, "configuration reloaded").await?;
+    daemon.reload(SOON, "configuration reloaded").await?;
     assert_eq!(shop.client()?.runs().await?.len(), 0);
     daemon.signal(Signal::USR1)?;
     let run = shop.wait_for_run_end().await?;

@@ -41,7 +41,7 @@ async fn unwritable_state_reports_required_permission() -> Result<()> {
     set_mode(shop.dir().join("state"), 0o555)?;
     // Nothing is read-only for root.
     let mut command = match rustix::process::geteuid().is_root() {
-        true => Failoverd::new("setpriv").args(["--reuid=65534", "--regid=65534", "--clear-groups", BINARY]),
+        true => Failoverd::as_nobody(BINARY),
         false => Failoverd::new(BINARY),
     };
     command = command.args(["run", "--config"]).arg(shop.config());

@@ -15,6 +15,7 @@ use super::{LONG_TIMEOUT, SHORT_TIMEOUT, assert_observed, observe, parse_kind};
 use crate::actions::{CANARY, WAIT_TIMEOUT, aws_clients};
 use crate::fleet::aws::db_arn;
 use crate::fleet::aws_cbor::AwsCbor;
+use crate::fleet::merged;
 use crate::fleet::moto::{Fault, FaultKind, Moto, SECRET_KEY};
 use crate::fleet::port;
 use kernel::model::{CauseKind, Health, Observation};
@@ -255,8 +256,8 @@ async fn s3_age_requires_recent_matching_object() -> Result<()> {
     moto.cli(EAST, &["s3api", "create-bucket", "--bucket", "backups"]).await?;
     let clients = aws_clients(moto.port());
     let probe_for = |overrides: Value| {
-        let mut config = json!({ "region": EAST, "bucket": "backups", "prefix": "daily/", "max_age": "1h" });
-        config.as_object_mut().expect("a table").extend(overrides.as_object().expect("a table").clone());
+        let config =
+            merged(json!({ "region": EAST, "bucket": "backups", "prefix": "daily/", "max_age": "1h" }), overrides);
         aws_probe(&clients, json!({ "s3_age": config }))
     };
     assert_probe_reports(&probe_for(json!({})), Health::Down, CauseKind::NotFound).await;

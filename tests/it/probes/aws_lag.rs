@@ -13,6 +13,7 @@ use crate::actions::aws_clients;
 use crate::fleet::aws_cbor::AwsCbor;
 use crate::fleet::moto::Moto;
 use crate::fleet::postgres::{PgOptions, Postgres, StandbyOptions};
+use crate::fleet::serve;
 use kernel::model::{CauseKind, Health, Role};
 
 const WEST: &str = "us-west-2";
@@ -57,10 +58,7 @@ async fn start_combined_endpoint(moto: &Moto, cloudwatch: &AwsCbor) -> Result<u1
             (response.status(), response.headers().clone(), response.bytes().await.expect("a body"))
         },
     );
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-    let port = listener.local_addr()?.port();
-    tokio::spawn(async move { axum::serve(listener, app).await });
-    Ok(port)
+    Ok(serve(app).await?.0)
 }
 
 #[tokio::test]

@@ -18,12 +18,12 @@ use super::{LONG_TIMEOUT, SHORT_TIMEOUT, assert_observed, build_probe, observe};
 use crate::actions::kube::{kubectl, kubectl_with, velero};
 use crate::fleet::eventually;
 use crate::fleet::kube::{ADMIN, BACKUP_CONTEXT, Kube, RESTRICTED_CONTEXT};
+use crate::fleet::merged;
 use crate::fleet::proxy::{Mode, Proxy};
 use kernel::model::{CauseKind, Health};
 
 fn kube_probe(kubeconfig: &Path, kind: &str, overrides: Value) -> Arc<dyn AnyProbe> {
-    let mut config = json!({ "kubeconfig": kubeconfig, "context": BACKUP_CONTEXT });
-    config.as_object_mut().expect("a table").extend(overrides.as_object().expect("a table").clone());
+    let config = merged(json!({ "kubeconfig": kubeconfig, "context": BACKUP_CONTEXT }), overrides);
     build_probe(json!({ kind: config }))
 }
 
@@ -230,8 +230,7 @@ async fn create_backup_aged(kube: &Kube, name: &str, schedule: &str, phase: &str
 async fn velero_age_requires_recent_backup_on_real_api_server() -> Result<()> {
     let kube = Kube::real().await?;
     let velero_probe = |overrides: Value| {
-        let mut config = json!({ "max_age": "1h" });
-        config.as_object_mut().expect("a table").extend(overrides.as_object().expect("a table").clone());
+        let config = merged(json!({ "max_age": "1h" }), overrides);
         kube_probe(kube.kubeconfig(), "velero_age", config)
     };
     let daily = velero_probe(json!({ "schedule": "daily" }));

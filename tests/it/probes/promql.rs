@@ -12,6 +12,7 @@ use super::{LONG_TIMEOUT, SHORT_TIMEOUT, assert_observed, build_probe, observe};
 use crate::actions::{CANARY, secret_file};
 use crate::fleet::eventually;
 use crate::fleet::http_app::{LocalApp, MockResponse};
+use crate::fleet::merged;
 use crate::fleet::prometheus::Prometheus;
 use crate::fleet::proxy::{Mode, Proxy};
 use kernel::model::{CauseKind, Health};
@@ -21,8 +22,7 @@ fn metrics_response(text: &str) -> Option<MockResponse> {
 }
 
 fn promql_probe(url: &str, overrides: Value) -> Arc<dyn AnyProbe> {
-    let mut config = json!({ "url": url });
-    config.as_object_mut().expect("a table").extend(overrides.as_object().expect("a table").clone());
+    let config = merged(json!({ "url": url }), overrides);
     build_probe(json!({ "promql": config }))
 }
 
@@ -76,8 +76,7 @@ async fn targets_of_a_job_are_counted() -> Result<()> {
     prometheus.wait_for(LONG_TIMEOUT, "up", |up| up == 1.0).await?;
     let url = prometheus.url();
     let targets_probe = |overrides: Value| {
-        let mut targets = json!({ "job": "failoverd" });
-        targets.as_object_mut().expect("a table").extend(overrides.as_object().expect("a table").clone());
+        let targets = merged(json!({ "job": "failoverd" }), overrides);
         promql_probe(&url, json!({ "targets_up": targets }))
     };
     let (count, share) = (targets_probe(json!({ "at_least": 1 })), targets_probe(json!({ "share": 0.9 })));

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use super::example_env::{ExampleEnv, FinishedRun, TcpSink, assert_done_except};
 use super::external::received_values;
+use super::external::{make_executable, psql};
 use crate::fleet::aws_cbor::AwsCbor;
 use crate::fleet::child::command;
 use crate::fleet::eventually;
@@ -134,14 +135,6 @@ impl Atlantic {
     fn slack_received(&self, needle: &str) -> bool {
         self.slack.recorded_requests().iter().any(|request| request.body.contains(needle))
     }
-}
-
-/// Runs a statement with `psql`.
-fn psql(url: &str, statement: &str) -> Result<String> {
-    let mut psql = command(bin_dir().join("psql"));
-    let output = psql.args(["-X", "-A", "-t", "-q", "-v", "ON_ERROR_STOP=1", "-c", statement]).arg(url).output()?;
-    ensure!(output.status.success(), "psql: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
 /// Runs a command with `redis-cli`.
@@ -496,9 +489,4 @@ async fn api_is_repaired_on_a_real_api_server() -> Result<()> {
         Ok(())
     })
     .await
-}
-
-fn make_executable(path: &std::path::Path) -> Result<()> {
-    use std::os::unix::fs::PermissionsExt;
-    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).with_context(|| path.display().to_string())
 }

@@ -1,7 +1,5 @@
 //! The corporate-intel playbook.
 
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -11,6 +9,7 @@ use kube::Api;
 use serde_json::Value;
 
 use super::example_env::{ExampleEnv, assert_done_except};
+use super::external::{make_executable, psql, psql_with};
 use crate::fleet::child::command;
 use crate::fleet::dns::Dns;
 use crate::fleet::eventually;
@@ -61,7 +60,7 @@ impl Company {
             "/metrics",
             Some(MockResponse { body: "http_requests_total 1\n".into(), ..MockResponse::status(200) }),
         );
-        psql(&db, "CREATE TABLE audit_log (table_name text, action text, timestamp timestamptz)")?;
+        psql(&db.url(), "CREATE TABLE audit_log (table_name text, action text, timestamp timestamptz)")?;
         let mut example = ExampleEnv::load("corporate-intel")?;
         example.replace("https://api.corporate-intel.com", &api.url_for(""))?;
         example.replace("https://backup.corporate-intel.com", &backup.url_for(""))?;
@@ -129,18 +128,6 @@ fn install_scripts(example: &mut ExampleEnv) -> Result<()> {
     example.replace("KEPT = ", "PATH = \"/var/lib/failoverd/bin:/usr/bin:/bin\", KEPT = ")
 }
 
-fn make_executable(path: &Path) -> Result<()> {
-    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).with_context(|| path.display().to_string())
-}
-
-/// Runs a statement with `psql`.
-fn psql(server: &Postgres, statement: &str) -> Result<String> {
-    let mut psql = command(bin_dir().join("psql"));
-    let output = psql.args(["-X", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-c", statement]).arg(server.url()).output()?;
-    ensure!(output.status.success(), "psql: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
-}
-
 async fn fetch_deployment(kube: &Kube) -> Result<Deployment> {
     let client = kube.client(BACKUP_CONTEXT).await?;
     Ok(Api::namespaced(client, NAMESPACE).get(API).await?)
@@ -170,7 +157,7 @@ async fn region_fails_over_to_a_real_api_server() -> Result<()> {
     company.example.dry_run("failover-to-backup", &[]).await?;
     let _daemon = company.example.start().await?;
 
-    psql(&company.db, "CREATE TABLE companies (id int); INSERT INTO companies VALUES (1), (2)")?;
+    psql(&company.db.url(), "CREATE TABLE companies (id int); INSERT INTO companies VALUES (1), (2)")?;
     company.api.set(Some(MockResponse::status(503)));
     drop(old);
     company.db.kill9();
@@ -185,7 +172,7 @@ async fn region_fails_over_to_a_real_api_server() -> Result<()> {
     )?;
 
     assert_eq!(
-        psql(&company.standby, "INSERT INTO companies VALUES (3); SELECT count(*) FROM companies")?,
+        psql_with(&[], &company.standby.url(), "INSERT INTO companies VALUES (3); SELECT count(*) FROM companies")?,
         "INSERT 0 1\n3"
     );
     let args = ["rds", "describe-db-instances", "--db-instance-identifier", "corporate-intel-replica"];
@@ -295,7 +282,7 @@ async fn database_fails_over_alone() -> Result<()> {
     )?;
     let host = env_var(&fetch_deployment(&kube).await?, "POSTGRES_HOST");
     assert_eq!(host.as_deref(), Some(REPLICA));
-    psql(&company.standby, "INSERT INTO audit_log VALUES ('companies', 'INSERT', now())").map(drop)
+    psql(&company.standby.url(), "INSERT INTO audit_log VALUES ('companies', 'INSERT', now())").map(drop)
 }
 
 /// Section 3.1, the security breach, and appendix A.
@@ -315,18 +302,21 @@ async fn corruption_and_deletion_are_undone() -> Result<()> {
     // The instance that RDS would restore.
     let copy = Postgres::primary(PgOptions::default()).await?;
     for server in [&company.db, &copy] {
-        psql(server, "CREATE TABLE companies (id int PRIMARY KEY); CREATE TABLE filings (); CREATE TABLE metrics ()")?;
-        psql(server, "INSERT INTO companies SELECT generate_series(1, 1000)")?;
+        psql(
+            &server.url(),
+            "CREATE TABLE companies (id int PRIMARY KEY); CREATE TABLE filings (); CREATE TABLE metrics ()",
+        )?;
+        psql(&server.url(), "INSERT INTO companies SELECT generate_series(1, 1000)")?;
     }
-    psql(&copy, "CREATE TABLE audit_log (table_name text, action text, timestamp timestamptz)")?;
+    psql(&copy.url(), "CREATE TABLE audit_log (table_name text, action text, timestamp timestamptz)")?;
     for step in ["restored", "copy"] {
         let endpoint = format!("host = {{ step = \"{step}\", output = \"endpoint\" }}");
         let instance = format!("host = \"corporate-intel-restored.us-east-1.rds.amazonaws.com:{}\"", copy.port());
         company.example.replace(&endpoint, &instance)?;
     }
     company.example.write_file("/var/lib/failoverd/copy.url", &company.db.url_with_host("a.example"))?;
-    psql(&company.db, "CREATE ROLE mallory; GRANT ALL ON companies TO mallory")?;
-    psql(&company.db, "INSERT INTO audit_log SELECT 'companies', 'DELETE', now() FROM generate_series(1, 7)")?;
+    psql(&company.db.url(), "CREATE ROLE mallory; GRANT ALL ON companies TO mallory")?;
+    psql(&company.db.url(), "INSERT INTO audit_log SELECT 'companies', 'DELETE', now() FROM generate_series(1, 7)")?;
     let ago = |hours: i64| -> Result<String> {
         let then = jiff::Timestamp::now() - jiff::SignedDuration::from_hours(hours);
         Ok(then.round(jiff::Unit::Second)?.to_string())
@@ -343,20 +333,20 @@ async fn corruption_and_deletion_are_undone() -> Result<()> {
     company.example.dry_run("undo-deletion", &parameters).await?;
     let _daemon = company.example.start().await?;
 
-    psql(&company.db, "DELETE FROM companies WHERE id > 10")?;
+    psql(&company.db.url(), "DELETE FROM companies WHERE id > 10")?;
     let finished = company.example.execute("restore-dump", &[]).await?;
     assert_done_except(&finished, &[])?;
     assert_eq!(finished.prompted.iter().map(String::as_str).collect::<Vec<_>>(), ["sure"]);
-    assert_eq!(psql(&company.db, "SELECT count(*) FROM companies")?, "1000");
+    assert_eq!(psql(&company.db.url(), "SELECT count(*) FROM companies")?, "1000");
     assert_eq!(kube.replicas(NAMESPACE, API).await?, 5);
     let finished = company.example.execute("before-deployment", &[]).await?;
     assert_done_except(&finished, &[])?;
 
-    psql(&company.db, "DELETE FROM companies WHERE id > 500")?;
+    psql(&company.db.url(), "DELETE FROM companies WHERE id > 500")?;
     let finished = company.example.execute("undo-deletion", &parameters).await?;
     assert_done_except(&finished, &[("locked.block-key", StepStateView::Skipped)])?;
     ensure!(finished.detail("what-is-gone")?.contains("7 of"), "{}", finished.detail("what-is-gone")?);
-    assert_eq!(psql(&company.db, "SELECT has_table_privilege('mallory', 'companies', 'DELETE')")?, "f");
+    assert_eq!(psql(&company.db.url(), "SELECT has_table_privilege('mallory', 'companies', 'DELETE')")?, "f");
     let args = ["rds", "describe-db-instances", "--db-instance-identifier", "corporate-intel-before"];
     assert_eq!(company.moto.cli(EAST, &args).await?["DBInstances"][0]["DBInstanceStatus"], "available");
     let rows = query(&company.standby.url(), "SELECT count(*) FROM companies").await?;

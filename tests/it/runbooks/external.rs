@@ -26,8 +26,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Runs a statement with `psql` and returns its output.
 pub fn psql(url: &str, statement: &str) -> Result<String> {
+    psql_with(&["-q"], url, statement)
+}
+
+/// Like [`psql`], with these flags. Without `-q` the output includes command tags.
+pub fn psql_with(flags: &[&str], url: &str, statement: &str) -> Result<String> {
     let mut psql = command(bin_dir().join("psql"));
-    let output = psql.args(["-X", "-A", "-t", "-q", "-v", "ON_ERROR_STOP=1", "-c", statement]).arg(url).output()?;
+    let output =
+        psql.args(flags).args(["-X", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-c", statement]).arg(url).output()?;
     ensure!(output.status.success(), "psql: {statement}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
@@ -68,7 +74,7 @@ pub async fn upload_object(moto: &Moto, file: &Path, region: &str, bucket: &str,
 /// Installs an executable script at a path that the example names.
 pub fn install_script(example: &ExampleEnv, path: &str, text: &str) -> Result<PathBuf> {
     let script_path = example.write_file(path, text)?;
-    std::fs::set_permissions(&script_path, std::fs::Permissions::from_mode(0o755))?;
+    make_executable(&script_path)?;
     Ok(script_path)
 }
 
@@ -260,4 +266,8 @@ pub fn received_values(app: &crate::fleet::http_app::LocalApp, key: &str) -> Res
             Ok(body[key].as_str().with_context(|| format!("no {key} in {body}"))?.to_owned())
         })
         .collect()
+}
+
+pub fn make_executable(path: &Path) -> Result<()> {
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).with_context(|| path.display().to_string())
 }

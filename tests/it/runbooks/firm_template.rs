@@ -1,6 +1,5 @@
 //! The firm-template runbook.
 
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use tokio::net::TcpListener;
 
 use super::example_env::{ExampleEnv, FinishedRun, TcpSink, assert_done_except};
 use super::external::received_values;
+use super::external::{make_executable, psql};
 use crate::fleet::child::{Proc, command};
 use crate::fleet::dns::Dns;
 use crate::fleet::http_app::{LocalApp, MockResponse};
@@ -259,18 +259,6 @@ fn disk_metrics(used_percent: u32) -> MockResponse {
 
 fn database_url(server: &Postgres, database: &str) -> String {
     server.url().replace("/postgres?", &format!("/{database}?"))
-}
-
-/// Runs a statement with `psql`.
-fn psql(url: &str, statement: &str) -> Result<String> {
-    let mut psql = command(bin_dir().join("psql"));
-    let output = psql.args(["-X", "-A", "-t", "-q", "-v", "ON_ERROR_STOP=1", "-c", statement]).arg(url).output()?;
-    ensure!(output.status.success(), "psql: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
-}
-
-fn make_executable(path: &Path) -> Result<()> {
-    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).with_context(|| path.display().to_string())
 }
 
 /// Waits until a name resolves to `to`.

@@ -7,8 +7,10 @@ use kernel::model::{Applied, Observed};
 use serde_json::{Value, json};
 
 use super::super::{ActionUnderTest, CANARY, expect_accepted, expect_done, expect_impossible, expect_refused};
-use super::{admin_action, expect_not_yet, interrupt_after, jsonpath, kubectl, restricted_action, wait_for_rollout};
+use super::{admin_action, interrupt_after, jsonpath, kubectl, restricted_action, wait_for_rollout};
+use crate::actions::expect_not_yet;
 use crate::fleet::kube::Kube;
+use crate::fleet::merged;
 
 const APPLY: &str = "kubernetes.apply";
 
@@ -62,8 +64,7 @@ fn apply_action(kube: &Kube, path: &Path) -> ActionUnderTest {
 }
 
 fn apply_action_with(kube: &Kube, path: &Path, extra: Value) -> ActionUnderTest {
-    let mut params = json!({ "path": path, "namespace": "shop" });
-    params.as_object_mut().expect("a table").extend(extra.as_object().expect("a table").clone());
+    let params = merged(json!({ "path": path, "namespace": "shop" }), extra);
     admin_action(kube, APPLY, "step", params)
 }
 

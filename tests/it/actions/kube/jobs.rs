@@ -6,9 +6,10 @@ use serde_json::json;
 
 use super::super::{WAIT_TIMEOUT, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused};
 use super::{
-    admin_action, deploy_and_wait, expect_failed, expect_in_progress, expect_not_yet, expect_outputs, interrupt_after,
-    jsonpath, kubectl, kubectl_with, restricted_action, set_pod_status,
+    admin_action, deploy_and_wait, expect_failed, expect_outputs, interrupt_after, jsonpath, kubectl, kubectl_with,
+    restricted_action, set_pod_status,
 };
+use crate::actions::{expect_in_progress, expect_not_yet};
 use crate::fleet::kube::Kube;
 
 const CREATE_JOB: &str = "kubernetes.create_job";

@@ -1,10 +1,11 @@
-//! The remaining Kubernetes actions and Velero, against the real API server. `kubectl` sets up the objects and checks
+//! Kubernetes actions and Velero, against the real API server. `kubectl` sets up the objects and checks
 //! the results.
 
 mod apply;
 mod jobs;
 mod objects;
 mod scale;
+mod scale_progress;
 pub mod velero;
 mod workloads;
 
@@ -14,7 +15,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Result, bail, ensure};
 use k8s_openapi::api::core::v1::Pod;
-use kernel::model::{Epoch, Observed, Outputs, Verified};
+use kernel::model::{Epoch, Outputs, Verified};
 use providers::sdk::traits::{Authority, Denied};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
@@ -136,20 +137,6 @@ async fn interrupt_after(action: &mut ActionUnderTest, calls: u32) -> Result<()>
     action.context.authority = original_authority;
     ensure!(applied.is_err(), "not cut off: {applied:?}");
     Ok(())
-}
-
-fn expect_in_progress(observed: Observed) -> Result<String> {
-    match observed {
-        Observed::InProgress { evidence } => Ok(evidence),
-        other => bail!("not `InProgress`: {other:?}"),
-    }
-}
-
-fn expect_not_yet(verified: Verified) -> Result<String> {
-    match verified {
-        Verified::NotYet { evidence } => Ok(evidence),
-        other => bail!("not `NotYet`: {other:?}"),
-    }
 }
 
 fn expect_failed(verified: Verified) -> Result<String> {

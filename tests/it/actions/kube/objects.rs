@@ -10,9 +10,11 @@ use super::super::{
     CANARY, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused, secret_file,
 };
 use super::{
-    admin_action, deploy_and_wait, expect_in_progress, expect_not_yet, interrupt_after, jsonpath, kubectl,
-    kubectl_with, restricted_action, set_pod_status,
+    admin_action, deploy_and_wait, interrupt_after, jsonpath, kubectl, kubectl_with, restricted_action, set_pod_status,
 };
+use crate::actions::WAIT_TIMEOUT;
+use crate::actions::{expect_in_progress, expect_not_yet};
+use crate::fleet::eventually;
 use crate::fleet::kube::Kube;
 
 pub async fn run_checks(kube: &Kube) -> Result<()> {
@@ -125,15 +127,9 @@ async fn waits_for_pods(kube: &Kube) -> Result<()> {
     kube.set_ready_delay(Duration::MAX);
     kube.create_deployment("pods", "late", 1).await?;
     let all_pods = ready(json!({ "namespace": "pods" }));
-    loop {
-        // The pod takes a moment to appear.
-        let evidence = match all_pods.observe().await {
-            Observed::InProgress { evidence } => evidence,
-            _ => continue,
-        };
-        ensure!(evidence.contains("late-") && evidence.contains("Pending"), "{evidence}");
-        break;
-    }
+    let evidence =
+        eventually(WAIT_TIMEOUT, "the new pod", async || expect_in_progress(all_pods.observe().await)).await?;
+    ensure!(evidence.contains("late-") && evidence.contains("Pending"), "{evidence}");
     expect_done(ready(json!({ "namespace": "pods", "selector": "app=good" })).observe().await)?;
     kube.set_ready_delay(Duration::ZERO);
     all_pods.verify().await?;

@@ -9,12 +9,12 @@ use kernel::model::{Observed, Verified};
 use kube::Api;
 use serde_json::{Value, json};
 
-use super::{
+use crate::actions::{
     ActionUnderTest, clients, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused,
     expect_unknown, expect_unobservable,
 };
 use crate::fleet::kube::{ADMIN, BACKUP_CONTEXT, Kube, RESTRICTED_CONTEXT};
-use crate::fleet::kube_standin::{FakeApiServer, Fault};
+use crate::fleet::kube_fake::{FakeApiServer, Fault};
 
 const KIND: &str = "kubernetes.scale";
 const NAMESPACE: &str = "shop";
@@ -43,7 +43,7 @@ async fn epoch_annotation(kube: &Kube, name: &str) -> Result<Option<String>> {
 
 async fn check_scale_up(kube: &Kube) -> Result<()> {
     kube.create_deployment(NAMESPACE, "api", 1).await?;
-    kube.wait_ready(NAMESPACE, "api", 1, super::WAIT_TIMEOUT).await?;
+    kube.wait_ready(NAMESPACE, "api", 1, crate::actions::WAIT_TIMEOUT).await?;
     let action = scale(kube, "api", 3);
     kube.set_ready_delay(Duration::MAX);
     let prior_state = expect_not_done(action.observe().await)?;
@@ -74,7 +74,7 @@ async fn check_scale_up(kube: &Kube) -> Result<()> {
 /// With `exact`, the action also scales down and waits until the surplus pods are gone.
 async fn check_scale_to_zero(kube: &Kube) -> Result<()> {
     kube.create_deployment(NAMESPACE, "jobs", 2).await?;
-    kube.wait_ready(NAMESPACE, "jobs", 2, super::WAIT_TIMEOUT).await?;
+    kube.wait_ready(NAMESPACE, "jobs", 2, crate::actions::WAIT_TIMEOUT).await?;
     let params = json!({
         "kubeconfig": kube.kubeconfig(), "context": BACKUP_CONTEXT,
         "deployment": format!("{NAMESPACE}/jobs"), "replicas": 0, "exact": true,

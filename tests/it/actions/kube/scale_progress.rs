@@ -9,9 +9,8 @@ use kube::api::{Api, Patch, PatchParams};
 use serde_json::{Value, json};
 
 use super::super::{ActionUnderTest, WAIT_TIMEOUT, expect_accepted, expect_done, expect_impossible};
-use super::{
-    admin_action, deploy_and_wait, expect_in_progress, expect_not_yet, jsonpath, kubectl, kubectl_with, set_pod_status,
-};
+use super::{admin_action, deploy_and_wait, jsonpath, kubectl, kubectl_with, set_pod_status};
+use crate::actions::{expect_in_progress, expect_not_yet};
 use crate::fleet::eventually;
 use crate::fleet::kube::{BACKUP_CONTEXT, Kube, deployment};
 

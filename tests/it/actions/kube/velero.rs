@@ -5,10 +5,8 @@ use kernel::model::{Observed, Verified};
 use serde_json::{Value, json};
 
 use super::super::{expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused};
-use super::{
-    admin_action, expect_failed, expect_in_progress, expect_not_yet, expect_outputs, jsonpath, kubectl, kubectl_with,
-    restricted_action,
-};
+use super::{admin_action, expect_failed, expect_outputs, jsonpath, kubectl, kubectl_with, restricted_action};
+use crate::actions::{expect_in_progress, expect_not_yet};
 use crate::fleet::kube::Kube;
 
 const RESTORE: &str = "velero.restore";

@@ -8,10 +8,12 @@ use serde_json::{Value, json};
 
 use super::super::{expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused};
 use super::{
-    admin_action, deploy_and_wait, expect_in_progress, expect_not_yet, interrupt_after, jsonpath, kubectl,
-    restricted_action, wait_for_rollout, wait_until_stable,
+    admin_action, deploy_and_wait, interrupt_after, jsonpath, kubectl, restricted_action, wait_for_rollout,
+    wait_until_stable,
 };
+use crate::actions::{expect_in_progress, expect_not_yet};
 use crate::fleet::kube::Kube;
+use crate::fleet::merged;
 
 const SET_ENV: &str = "kubernetes.set_env";
 const ROLLOUT_RESTART: &str = "kubernetes.rollout_restart";
@@ -74,11 +76,7 @@ async fn sets_variables(kube: &Kube) -> Result<()> {
 }
 
 async fn refuses_invalid_env_changes(kube: &Kube) -> Result<()> {
-    let with_params = |extra: Value| {
-        let mut params = json!({ "deployment": "env/api", "env": { "A": "1" } });
-        params.as_object_mut().expect("a table").extend(extra.as_object().expect("a table").clone());
-        params
-    };
+    let with_params = |extra: Value| merged(json!({ "deployment": "env/api", "env": { "A": "1" } }), extra);
     let missing = admin_action(kube, SET_ENV, "step", with_params(json!({ "deployment": "env/nothing" })));
     ensure!(expect_impossible(missing.observe().await)?.contains("404"));
     expect_refused(missing.apply().await, false)?;
