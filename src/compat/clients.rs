@@ -5,9 +5,10 @@ pub use providers::sdk::failure::{Failure, FailureKind};
 pub use providers::sdk::sanitize::redactor::Redactor;
 pub mod aws {
     pub use providers::aws::client::{
-        ConfigHook as Adjust, NO_CREDENTIALS, Region, call, classify, classify_response as answer,
-        is_throttling as throttled,
+        ConfigHook as Adjust, NO_CREDENTIALS, Region, classify, classify_response as answer, is_throttling as throttled,
     };
+    #[allow(deprecated)]
+    pub use providers::compat::aws::call;
 }
 pub mod aws_signed {
     pub use providers::aws::client::signed::{

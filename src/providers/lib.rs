@@ -44,7 +44,8 @@ pub use sdk::action::requirements::{AwsPermission, Endpoint, KubernetesPermissio
 pub use sdk::probe::ProbeParameters;
 pub use sdk::probe::causes::CauseRow;
 
-mod compat;
+#[doc(hidden)]
+pub mod compat;
 
 /// Invokes a macro with the given tokens, followed by the list of services that have actions, each with its key in a
 /// step.

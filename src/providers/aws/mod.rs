@@ -17,3 +17,5 @@ pub mod route53;
 pub mod s3;
 pub mod secretsmanager;
 pub mod sns;
+
+pub(crate) use client::call::{ReadOutput, deliver_without_permit, read, warm, write};

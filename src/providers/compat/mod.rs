@@ -3,6 +3,7 @@
 
 #![allow(missing_docs, clippy::all, reason = "each item is documented and linted under its present name")]
 
+pub mod aws;
 mod methods;
 
 /// Declares the former `build` function of a family of actions, which returned its error as a string.

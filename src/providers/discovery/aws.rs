@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use super::MAX_RESOURCES;
 use super::draft::{Draft, ProbeTarget, quoted};
-use crate::aws::client as aws;
+use crate::aws;
 use crate::sdk::clients::{Api, Clients, Failure};
 
 /// Adds the RDS read replicas of the regions to the draft.
@@ -16,7 +16,7 @@ pub async fn discover_replicas(
 ) -> Result<String, Failure> {
     let rds = clients.aws(backup, deadline).await?.api(aws_sdk_rds::Client::new);
     let request = rds.describe_db_instances().into_paginator().items().send().try_collect();
-    let instances = aws::call("rds DescribeDBInstances", deadline, request).await?;
+    let instances = aws::read("rds DescribeDBInstances", deadline, request).await?;
     // A source in another region is identified by its ARN.
     let pairs: Vec<(&str, &str)> = instances
         .iter()
@@ -62,7 +62,7 @@ pub async fn discover_topics(
 ) -> Result<String, Failure> {
     let sns = clients.aws(region, deadline).await?.api(aws_sdk_sns::Client::new);
     let topics =
-        aws::call("sns ListTopics", deadline, sns.list_topics().into_paginator().items().send().try_collect()).await?;
+        aws::read("sns ListTopics", deadline, sns.list_topics().into_paginator().items().send().try_collect()).await?;
     for arn in topics.iter().filter_map(|topic| topic.topic_arn()).take(MAX_RESOURCES) {
         let name = arn.rsplit(':').next().unwrap_or_default();
         draft.suggest("notify", name, "If this topic pages you:", &format!("sns = {{ topic = {} }}", quoted(arn)));
@@ -78,7 +78,7 @@ pub async fn discover_aliases(
     deadline: Instant,
 ) -> Result<String, Failure> {
     let dns = clients.aws(backup, deadline).await?.api(aws_sdk_route53::Client::new);
-    let zones = aws::call(
+    let zones = aws::read(
         "route53 ListHostedZones",
         deadline,
         dns.list_hosted_zones().into_paginator().items().send().try_collect(),
@@ -89,7 +89,7 @@ pub async fn discover_aliases(
         let mut request = dns.list_resource_record_sets().hosted_zone_id(zone);
         loop {
             clients.pace(Api::Route53, deadline).await?;
-            let page = aws::call("route53 ListResourceRecordSets", deadline, request.clone().send()).await?;
+            let page = aws::read("route53 ListResourceRecordSets", deadline, request.clone().send()).await?;
             for set in page.resource_record_sets().iter().filter(|set| set.set_identifier().is_none()) {
                 let Some(alias) = set.alias_target().filter(|alias| alias.dns_name().contains(primary)) else {
                     continue;

@@ -8,10 +8,11 @@ use serde_json::{Value, json};
 use super::AwsCall;
 use super::pattern::{unmatched_keys, visit_placeholders};
 use super::request::{AwsRequest, apply_edits};
+use crate::aws::client::read_request::ReadRequest;
 use crate::aws::client::signed::{Request, SignedRequest};
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, as_verified, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 pub(super) struct Call {
@@ -20,27 +21,29 @@ pub(super) struct Call {
 }
 
 impl Call {
-    async fn sign(&self, request: Request, deadline: Instant) -> Result<SignedRequest, Failure> {
-        let region = self.clients.paced_aws(&self.params.region, deadline).await?;
-        Request { host: self.params.host.clone(), ..request }.sign(&self.clients, &region, deadline).await
+    fn encode(&self, spec: &AwsRequest) -> Result<Request, Failure> {
+        Ok(Request { host: self.params.host.clone(), ..spec.encode(&self.params.api).map_err(Failure::refused)? })
     }
 
     async fn prepare(&self, spec: &AwsRequest, deadline: Instant) -> Result<SignedRequest, Failure> {
-        let mut request = spec.encode(&self.params.api).map_err(Failure::refused)?;
+        let mut request = self.encode(spec)?;
         if !spec.edit.is_empty() {
             let get = Request { method: reqwest::Method::GET, operation: "GET".into(), ..request.clone() };
-            let current = self.sign(get, deadline).await?.read(deadline).await?;
-            request.body = apply_edits(current.text.trim(), &spec.edit).map_err(Failure::refused)?;
+            let current =
+                ReadRequest::from_configured(get)?.fetch(&self.clients, &self.params.region, deadline).await?;
+            request.body = apply_edits(current.text.trim(), &spec.edit)?;
             request.headers.push(("content-type", "application/xml".into()));
             request.headers.extend(current.etag.map(|etag| ("if-match", etag)));
         }
-        self.sign(request, deadline).await
+        let region = self.clients.paced_aws(&self.params.region, deadline).await?;
+        request.sign(&self.clients, &region, deadline).await
     }
 
     async fn observe_state(&self, context: &ActionContext) -> Result<Observed, Failure> {
         let (AwsCall { look, done_when, busy_when, undo, .. }, deadline) =
             (&self.params, call_deadline(context, READ_TIMEOUT));
-        let document = match self.prepare(look, deadline).await?.read(deadline).await {
+        let request = ReadRequest::from_configured(self.encode(look)?)?;
+        let document = match request.fetch(&self.clients, &self.params.region, deadline).await {
             Err(failure) if failure.kind == FailureKind::Missing && self.params.creates => {
                 return Ok(Observed::NotDone { evidence: failure.reason, before: json!({}) });
             }
@@ -64,59 +67,51 @@ impl Call {
         })
     }
 
-    async fn send(&self, context: &ActionContext, request: &AwsRequest) -> Result<Applied, Denied> {
+    async fn send(&self, context: &ActionContext, request: &AwsRequest) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let signed = match self.prepare(request, deadline).await {
-            Ok(signed) => signed,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
-        let evidence = format!("{} took {}", self.params.api, request.operation());
-        context.permit()?;
-        Ok(signed.write(deadline).await.map_or_else(Failure::into_applied, |()| Applied::Accepted { evidence }))
+        let signed = self.prepare(request, deadline).await?;
+        let permit = context.acquire_permit()?;
+        signed.send(permit, deadline).await?;
+        Ok(Applied::Accepted { evidence: format!("{} took {}", self.params.api, request.operation()) })
     }
 
-    fn undo_request(&self, before: &Value) -> Result<AwsRequest, String> {
-        let (mut undo, mut missing) = (json!(self.params.undo.as_ref().ok_or("this step has no `undo`")?), None);
+    fn undo_request(&self, before: &Value) -> Result<AwsRequest, Failure> {
+        let undo = self.params.undo.as_ref().ok_or_else(|| Failure::refused("this step has no `undo`"))?;
+        let (mut undo, mut missing) = (json!(undo), None);
         visit_placeholders(&mut undo, &mut |value, pointer| match &before[pointer] {
-            Value::Null => missing = Some(format!("it is not known what stood at {pointer} before")),
+            Value::Null => missing = Some(Failure::refused(format!("it is not known what stood at {pointer} before"))),
             previous => *value = previous.clone(),
         });
-        missing.map_or_else(|| serde_json::from_value(undo).map_err(|error| error.to_string()), Err)
+        missing.map_or_else(|| serde_json::from_value(undo).map_err(|error| Failure::refused(error.to_string())), Err)
     }
 }
 
-impl Action for Call {
+impl TryAction for Call {
     async fn warm(&self) {
         let _errors_reported_on_use =
             (self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await, self.clients.http(None));
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        self.observe_state(context).await.unwrap_or_else(Failure::into_observed)
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        Ok(self.observe_state(context).await?)
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         self.send(context, &self.params.request).await
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        self.observe_state(context).await.map_or_else(Failure::into_verified, crate::sdk::action::phases::as_verified)
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        Ok(as_verified(self.observe_state(context).await?))
     }
 
-    async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
-        let undo = match self.undo_request(before) {
-            Ok(undo) => undo,
-            Err(reason) => return Ok(Failure::refused(reason).into_not_sent()),
-        };
-        match self.observe_state(context).await {
-            Err(failure) => Ok(failure.into_not_sent()),
-            Ok(Observed::NotDone { before: current, evidence }) if current == *before => {
+    async fn try_compensate(&self, context: &ActionContext, before: &Value) -> ActionResult<Applied> {
+        let undo = self.undo_request(before)?;
+        match self.observe_state(context).await? {
+            Observed::NotDone { before: current, evidence } if current == *before => {
                 Ok(Applied::Accepted { evidence: format!("nothing to undo: {evidence}") })
             }
-            Ok(Observed::NotDone { .. }) => {
-                Ok(Failure::refused("somebody else has changed it; it is left alone").into_not_sent())
-            }
-            Ok(_) => self.send(context, &undo).await,
+            Observed::NotDone { .. } => Err(Failure::refused("somebody else has changed it; it is left alone").into()),
+            _ => self.send(context, &undo).await,
         }
     }
 

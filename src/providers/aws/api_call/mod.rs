@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
-use crate::sdk::traits::AnyAction;
+use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use settings::AwsCall;
 
@@ -25,9 +25,12 @@ actions! {
 ///
 /// # Errors
 /// Fails if the parameters are inconsistent.
-pub fn build(AwsAction::Call(params): AwsAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+pub(crate) fn build(
+    AwsAction::Call(params): AwsAction,
+    clients: Arc<Clients>,
+) -> Result<Box<dyn AnyAction>, ParameterError> {
     match params.validation_errors().into_iter().next() {
-        Some((key, problem, fix)) => Err(format!("`{key}`: {problem}; {fix}")),
+        Some(error) => Err(ParameterError::provider(error)),
         None => Ok(Box::new(call::Call { params, clients })),
     }
 }

@@ -6,7 +6,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::pattern::scalar_string;
+use crate::aws::client::read_request::is_read_operation;
 use crate::aws::client::signed::{Request, encode_form, parse_xml};
+use crate::sdk::failure::Failure;
 
 /// A request. The API reference of the operation shows which form it has.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -75,8 +77,7 @@ impl AwsRequest {
     }
 
     pub(super) fn is_read_only(&self) -> bool {
-        ["GET", "Describe", "Get", "List"].iter().any(|verb| self.operation().starts_with(verb))
-            && !self.input.contains_key("Action")
+        is_read_operation(self.operation()) && !self.input.contains_key("Action")
     }
 
     /// Encodes the request for sending, without applying `edit`.
@@ -127,19 +128,22 @@ fn flatten(name: String, value: &Value, list_infix: &str, pairs: &mut Vec<(Strin
 }
 
 /// Returns the document with new values in the given elements. Everything else is preserved byte for byte.
-pub(super) fn apply_edits(xml: &str, edit: &Map<String, Value>) -> Result<String, String> {
-    let document = parse_xml(xml).ok_or("`edit` is for XML, and the answer is none")?;
+pub(super) fn apply_edits(xml: &str, edit: &Map<String, Value>) -> Result<String, Failure> {
+    let document = parse_xml(xml).ok_or_else(|| Failure::refused("`edit` is for XML, and the answer is none"))?;
     let (mut pending, mut changes) = (vec![(document.root_element(), edit)], Vec::new());
     while let Some((parent, edit)) = pending.pop() {
         for (name, value) in edit {
             let matching: Vec<_> = parent.children().filter(|child| child.tag_name().name() == name).collect();
             let [child] = matching[..] else {
-                return Err(format!("`edit` needs exactly one element {name}, and there are {}", matching.len()));
+                return Err(Failure::refused(format!(
+                    "`edit` needs exactly one element {name}, and there are {}",
+                    matching.len()
+                )));
             };
             match value {
                 Value::Object(nested) => pending.push((child, nested)),
                 _ if value.is_array() || child.first_element_child().is_some() => {
-                    return Err(format!("`edit` sets single values, and {name} is none"));
+                    return Err(Failure::refused(format!("`edit` sets single values, and {name} is none")));
                 }
                 _ => {
                     let value = scalar_string(value).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");

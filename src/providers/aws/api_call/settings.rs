@@ -1,4 +1,4 @@
-//! The parameters of `aws.call`.
+//! Parameters of `aws.call`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -81,13 +81,22 @@ pub enum AwsEffect {
     Scale,
 }
 
+/// An invalid parameter. It is reported by validation, and again when the action is built.
+#[derive(Debug, thiserror::Error)]
+#[error("`{key}`: {problem}; {fix}")]
+pub(super) struct InvalidParameter {
+    key: &'static str,
+    problem: &'static str,
+    fix: &'static str,
+}
+
 impl AwsCall {
     fn arns(&self) -> Vec<Arn> {
         self.touches.iter().map(|name| Arn::new(&self.api, &self.region, "", name)).collect()
     }
 
-    /// Returns the validation errors as (key, problem, fix).
-    pub(super) fn validation_errors(&self) -> Vec<(&'static str, &'static str, &'static str)> {
+    /// Returns the invalid parameters.
+    pub(super) fn validation_errors(&self) -> Vec<InvalidParameter> {
         let is_word = |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
         let is_permission =
             |text: &String| text.split_once(':').is_some_and(|(api, verb)| is_word(api) && is_word(verb));
@@ -126,6 +135,7 @@ impl AwsCall {
             .filter_map(|(key, request)| Some((key, "this is not a request", request?.protocol().err()?)));
         request_errors
             .chain(rules.into_iter().filter(|rule| !rule.0).map(|(_, key, problem, fix)| (key, problem, fix)))
+            .map(|(key, problem, fix)| InvalidParameter { key, problem, fix })
             .collect()
     }
 }
@@ -183,7 +193,7 @@ impl Parameters for AwsCall {
     fn check(&self, at: &Path, report: &mut Report<'_>) {
         validate_aws_region(report, &at.key("region"), &self.region);
         validate_service(report, at, self.service.as_deref());
-        for (key, problem, fix) in self.validation_errors() {
+        for InvalidParameter { key, problem, fix } in self.validation_errors() {
             report.error("bad_call", &at.key(key), problem, fix);
         }
         for (index, name) in self.touches.iter().enumerate().filter(|(_, name)| Arn::parse(name).is_none()) {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
-use crate::sdk::traits::AnyAction;
+use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use settings::{ArcEndpoint, ArcRoutingControl, ArcState, control_name};
 
@@ -20,9 +20,9 @@ actions! {
 }
 
 /// Builds an `arc.*` action.
-pub fn build(
+pub(crate) fn build(
     ArcAction::RoutingControl(params): ArcAction,
     clients: Arc<Clients>,
-) -> Result<Box<dyn AnyAction>, String> {
+) -> Result<Box<dyn AnyAction>, ParameterError> {
     routing_control::SetRoutingControls::new(params, clients).map(|action| Box::new(action) as _)
 }

@@ -9,10 +9,11 @@ use aws_sdk_route53recoverycluster::types::{RoutingControlState, UpdateRoutingCo
 use serde_json::Value;
 
 use super::{ArcRoutingControl, ArcState, control_name};
-use crate::aws::client as aws;
+use crate::aws;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Api, Clients, Failure, FailureKind};
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::failure::WriteFailure;
+use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// Timeout for one endpoint, so that an unreachable endpoint does not use up the time of the other four.
@@ -41,12 +42,12 @@ impl SetRoutingControls {
     ///
     /// # Errors
     /// Fails if there is no endpoint, or if there are too few or too many controls.
-    pub fn new(params: ArcRoutingControl, clients: Arc<Clients>) -> Result<Self, String> {
+    pub fn new(params: ArcRoutingControl, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         if params.endpoints.is_empty() {
-            return Err("no endpoint is named".into());
+            return Err(ParameterError::Constraint("no endpoint is named"));
         }
         if params.states.is_empty() || params.states.len() > 10 {
-            return Err("one to ten routing controls can be set at once".into());
+            return Err(ParameterError::Constraint("one to ten routing controls can be set at once"));
         }
         Ok(Self { params, clients })
     }
@@ -103,7 +104,7 @@ impl SetRoutingControls {
         for arn in self.params.states.keys() {
             self.clients.pace(Api::Aws, deadline).await?;
             let request = client.get_routing_control_state().routing_control_arn(arn);
-            let response = aws::call("arc GetRoutingControlState", deadline, request.send()).await?;
+            let response = aws::read("arc GetRoutingControlState", deadline, request.send()).await?;
             let state = match response.routing_control_state() {
                 RoutingControlState::On => ArcState::On,
                 RoutingControlState::Off => ArcState::Off,
@@ -120,7 +121,7 @@ impl SetRoutingControls {
         states: &States,
         endpoint: &Endpoint,
         deadline: Instant,
-    ) -> Result<Applied, Denied> {
+    ) -> ActionResult<Applied> {
         let entries = states.iter().map(|(arn, state)| {
             let state = match state {
                 ArcState::On => RoutingControlState::On,
@@ -128,13 +129,9 @@ impl SetRoutingControls {
             };
             UpdateRoutingControlStateEntry::builder().routing_control_arn(arn).routing_control_state(state).build()
         });
-        let entries: Vec<_> = match entries.collect() {
-            Ok(entries) => entries,
-            Err(error) => return Ok(Failure::refused(format!("not sent: {error}")).into_not_sent()),
-        };
-        if let Err(failure) = self.clients.pace(Api::Aws, deadline).await {
-            return Ok(failure.into_not_sent());
-        }
+        let entries: Result<Vec<_>, _> = entries.collect();
+        let entries = entries.map_err(|error| Failure::refused(format!("not sent: {error}")))?;
+        self.clients.pace(Api::Aws, deadline).await?;
         let overrides = &self.params.overrides;
         let deadline = deadline.min(Instant::now() + ENDPOINT_TIMEOUT * 2);
         let request = endpoint
@@ -142,16 +139,13 @@ impl SetRoutingControls {
             .update_routing_control_states()
             .set_update_routing_control_state_entries(Some(entries))
             .set_safety_rules_to_override((!overrides.is_empty()).then(|| overrides.clone()));
-        context.permit()?;
-        Ok(match aws::call("arc UpdateRoutingControlStates", deadline, request.send()).await {
-            Ok(_) => Applied::Accepted { evidence: format!("ARC took it: {}", describe_states(states)) },
-            Err(failure) => {
-                if matches!(failure.kind, FailureKind::Again | FailureKind::Unknown) {
-                    self.prefer(endpoint.index + 1);
-                }
-                failure.into_applied()
-            }
-        })
+        let permit = context.acquire_permit()?;
+        let result = aws::write(permit, "arc UpdateRoutingControlStates", deadline, request.send()).await;
+        if let Err(WriteFailure(Failure { kind: FailureKind::Again | FailureKind::Unknown, .. })) = result {
+            self.prefer(endpoint.index + 1);
+        }
+        result?;
+        Ok(Applied::Accepted { evidence: format!("ARC took it: {}", describe_states(states)) })
     }
 }
 
@@ -161,7 +155,7 @@ fn describe_states(states: &States) -> String {
     descriptions.collect::<Vec<_>>().join(", ")
 }
 
-impl Action for SetRoutingControls {
+impl TryAction for SetRoutingControls {
     async fn warm(&self) {
         for endpoint in &self.params.endpoints {
             if let Ok(region) = self.clients.aws(&endpoint.region, Instant::now() + READ_TIMEOUT).await {
@@ -170,50 +164,43 @@ impl Action for SetRoutingControls {
         }
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        match self.read(call_deadline(context, WRITE_TIMEOUT)).await {
-            Ok((states, _)) if states == self.params.states => Observed::Done { evidence: describe_states(&states) },
-            Ok((states, _)) => Observed::NotDone {
-                evidence: describe_states(&states),
-                before: serde_json::json!({ "states": states }),
-            },
-            Err(failure) => failure.into_observed(),
-        }
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let (states, _) = self.read(call_deadline(context, WRITE_TIMEOUT)).await?;
+        let evidence = describe_states(&states);
+        Ok(if states == self.params.states {
+            Observed::Done { evidence }
+        } else {
+            Observed::NotDone { evidence, before: serde_json::json!({ "states": states }) }
+        })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        match self.read(deadline).await {
-            Ok((_, endpoint)) => self.set(context, &self.params.states, &endpoint, deadline).await,
-            Err(failure) => Ok(failure.into_not_sent()),
-        }
+        let (_, endpoint) = self.read(deadline).await?;
+        self.set(context, &self.params.states, &endpoint, deadline).await
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.read(call_deadline(context, WRITE_TIMEOUT)).await {
-            Ok((states, _)) if states == self.params.states => Verified::yes(describe_states(&states)),
-            Ok((states, _)) => Verified::NotYet { evidence: describe_states(&states) },
-            Err(failure) => failure.into_verified(),
-        }
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        let (states, _) = self.read(call_deadline(context, WRITE_TIMEOUT)).await?;
+        let evidence = describe_states(&states);
+        Ok(if states == self.params.states { Verified::yes(evidence) } else { Verified::NotYet { evidence } })
     }
 
-    async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
+    async fn try_compensate(&self, context: &ActionContext, before: &Value) -> ActionResult<Applied> {
         let states = before.get("states").and_then(|states| serde_json::from_value::<States>(states.clone()).ok());
         let Some(states) = states.filter(|states| !states.is_empty()) else {
-            return Ok(Failure::refused("it is not known what the routing controls were before").into_not_sent());
+            return Err(Failure::refused("it is not known what the routing controls were before").into());
         };
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        match self.read(deadline).await {
-            Ok((current, _)) if current == states => {
-                Ok(Applied::Accepted { evidence: format!("{}, as before", describe_states(&current)) })
-            }
-            Ok((current, _)) if current != self.params.states => {
-                let reason = format!("somebody else has set them: {}; they are left alone", describe_states(&current));
-                Ok(Failure::refused(reason).into_not_sent())
-            }
-            Ok((_, endpoint)) => self.set(context, &states, &endpoint, deadline).await,
-            Err(failure) => Ok(failure.into_not_sent()),
+        let (current, endpoint) = self.read(deadline).await?;
+        if current == states {
+            return Ok(Applied::Accepted { evidence: format!("{}, as before", describe_states(&current)) });
         }
+        if current != self.params.states {
+            let reason = format!("somebody else has set them: {}; they are left alone", describe_states(&current));
+            return Err(Failure::refused(reason).into());
+        }
+        self.set(context, &states, &endpoint, deadline).await
     }
 
     fn verify_interval(&self) -> Duration {

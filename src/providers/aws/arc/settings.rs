@@ -1,4 +1,4 @@
-//! Amazon Application Recovery Controller (ARC).
+//! Parameters of `arc.routing_control`.
 
 use std::collections::BTreeMap;
 

@@ -9,11 +9,12 @@ use futures::future::BoxFuture;
 
 use super::AutoscalingSetDesired;
 use super::set_desired::SetDesired;
-use crate::aws::client as aws;
+use crate::aws;
 use crate::sdk::action::autoscaler::{Autoscaler, AutoscalerState, Bounds, LIMITS_TAG, WithAutoscalerLimits};
 use crate::sdk::action::capacity_mirror::Scaling;
 use crate::sdk::action::count::Like;
 use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::failure::WriteFailure;
 use crate::sdk::traits::{ActionContext, AnyAction, Denied};
 
 impl Scaling for AutoscalingSetDesired {
@@ -65,7 +66,7 @@ impl Autoscaler for Group {
         let (name, group) = (&self.0.params.group, self.0.fetch_group(deadline).await?);
         let bounds = Bounds { min: group.min_size().unwrap_or(0), max: group.max_size().unwrap_or(i32::MAX) };
         let request = self.client(deadline).await?.describe_policies().auto_scaling_group_name(name);
-        let scales_in = match aws::call("autoscaling DescribePolicies", deadline, request.send()).await {
+        let scales_in = match aws::read("autoscaling DescribePolicies", deadline, request.send()).await {
             Ok(response) => response.scaling_policies().iter().any(|policy| policy.enabled() != Some(false)),
             // The limits must change whether or not there is a policy.
             Err(_) if !(bounds.min..=bounds.max).contains(&self.0.desired) => false,
@@ -96,15 +97,19 @@ impl Autoscaler for Group {
             .value(note)
             .propagate_at_launch(false)
             .build();
-        context.permit()?;
-        if let Err(failure) =
-            aws::call("autoscaling CreateOrUpdateTags", deadline, client.create_or_update_tags().tags(tag).send()).await
+        let request = client.create_or_update_tags().tags(tag);
+        let permit = context.acquire_permit()?;
+        if let Err(WriteFailure(failure)) =
+            aws::write(permit, "autoscaling CreateOrUpdateTags", deadline, request.send()).await
         {
             return Ok(Err(failure));
         }
         let request =
             client.update_auto_scaling_group().auto_scaling_group_name(name).min_size(to.min).max_size(to.max);
-        context.permit()?;
-        Ok(aws::call("autoscaling UpdateAutoScalingGroup", deadline, request.send()).await.map(drop))
+        let permit = context.acquire_permit()?;
+        Ok(aws::write(permit, "autoscaling UpdateAutoScalingGroup", deadline, request.send())
+            .await
+            .map(drop)
+            .map_err(|WriteFailure(failure)| failure))
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::sdk::action::capacity_mirror::build_scaling_action;
 use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
-use crate::sdk::traits::AnyAction;
+use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use settings::AutoscalingSetDesired;
 
@@ -22,9 +22,9 @@ actions! {
 }
 
 /// Builds an `autoscaling.*` action.
-pub fn build(
+pub(crate) fn build(
     AutoscalingAction::SetDesired(params): AutoscalingAction,
     clients: Arc<Clients>,
-) -> Result<Box<dyn AnyAction>, String> {
-    build_scaling_action(params.desired.clone(), params, clients).map_err(|error| error.to_string())
+) -> Result<Box<dyn AnyAction>, ParameterError> {
+    build_scaling_action(params.desired.clone(), params, clients)
 }

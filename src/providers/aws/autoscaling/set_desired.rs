@@ -8,11 +8,11 @@ use aws_sdk_autoscaling::types::{AutoScalingGroup, Instance, LifecycleState};
 use serde_json::Value;
 
 use super::AutoscalingSetDesired;
-use crate::aws::client as aws;
+use crate::aws;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, is_enough};
 use crate::sdk::action::serving::{healthy_targets, required_count};
 use crate::sdk::clients::{Clients, Failure};
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// Sets the desired capacity of an Auto Scaling group.
@@ -35,7 +35,7 @@ impl SetDesired {
         let client = self.clients.paced_aws(region, deadline).await?;
         let request =
             client.api(aws_sdk_autoscaling::Client::new).describe_auto_scaling_groups().auto_scaling_group_names(group);
-        let response = aws::call("autoscaling DescribeAutoScalingGroups", deadline, request.send()).await?;
+        let response = aws::read("autoscaling DescribeAutoScalingGroups", deadline, request.send()).await?;
         let asg = response.auto_scaling_groups.unwrap_or_default().into_iter().next();
         // An unknown name yields an empty list, not an error.
         let asg = asg.ok_or_else(|| Failure::refused(format!("there is no Auto Scaling group {group} in {region}")))?;
@@ -89,22 +89,17 @@ impl SetDesired {
     }
 
     /// Sets the desired capacity, which must be within the group's limits.
-    async fn set_capacity(&self, context: &ActionContext, desired: i32, deadline: Instant) -> Result<Applied, Denied> {
-        let client = match self.clients.paced_aws(&self.params.region, deadline).await {
-            Ok(client) => client,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
+    async fn set_capacity(&self, context: &ActionContext, desired: i32, deadline: Instant) -> ActionResult<Applied> {
+        let client = self.clients.paced_aws(&self.params.region, deadline).await?;
         let request = client
             .api(aws_sdk_autoscaling::Client::new)
             .set_desired_capacity()
             .auto_scaling_group_name(&self.params.group)
             .desired_capacity(desired)
             .honor_cooldown(false);
-        context.permit()?;
-        Ok(match aws::call("autoscaling SetDesiredCapacity", deadline, request.send()).await {
-            Ok(_) => Applied::Accepted { evidence: format!("{} shall have {desired} instances", self.params.group) },
-            Err(failure) => failure.into_applied(),
-        })
+        let permit = context.acquire_permit()?;
+        aws::write(permit, "autoscaling SetDesiredCapacity", deadline, request.send()).await?;
+        Ok(Applied::Accepted { evidence: format!("{} shall have {desired} instances", self.params.group) })
     }
 }
 
@@ -128,90 +123,74 @@ fn total(weights: &[i32]) -> i32 {
     weights.iter().copied().fold(0, i32::saturating_add)
 }
 
-impl Action for SetDesired {
+impl TryAction for SetDesired {
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await {
-            region.api(aws_sdk_autoscaling::Client::new);
-        }
+        aws::warm(&self.clients, &self.params.region, aws_sdk_autoscaling::Client::new).await;
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        let asg = match self.fetch_group(call_deadline(context, READ_TIMEOUT)).await {
-            Ok(asg) => asg,
-            Err(failure) => return failure.into_observed(),
-        };
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let asg = self.fetch_group(call_deadline(context, READ_TIMEOUT)).await?;
         let (group, current) = (&self.params.group, asg.desired_capacity().unwrap_or(-1));
         let (min, max) = (asg.min_size().unwrap_or(0), asg.max_size().unwrap_or(i32::MAX));
         if let Some(reason) = self.find_blocker(&asg) {
-            return Observed::Impossible { reason };
+            return Ok(Observed::Impossible { reason });
         }
         if self.is_met(current) {
-            return Observed::Done { evidence: format!("{group} wants {current} instances") };
+            return Ok(Observed::Done { evidence: format!("{group} wants {current} instances") });
         }
         if self.params.keep_limits && !(min..=max).contains(&self.desired) {
-            return Observed::Impossible {
+            return Ok(Observed::Impossible {
                 reason: format!(
                     "{group} may have {min} to {max} instances, and not {}: change its limits",
                     self.desired
                 ),
-            };
+            });
         }
-        Observed::NotDone {
+        Ok(Observed::NotDone {
             evidence: format!("{group} wants {current} instances"),
             before: serde_json::json!({ "desired": current }),
-        }
+        })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         // A scaling policy or a new minimum may have grown the group since it was observed.
-        match self.fetch_group(deadline).await.map(|asg| asg.desired_capacity().unwrap_or(-1)) {
-            Ok(current) if self.is_met(current) => {
-                Ok(Applied::Accepted { evidence: format!("{} wants {current} instances", self.params.group) })
-            }
-            Ok(_) => self.set_capacity(context, self.desired, deadline).await,
-            Err(failure) => Ok(failure.into_not_sent()),
+        let current = self.fetch_group(deadline).await?.desired_capacity().unwrap_or(-1);
+        if self.is_met(current) {
+            return Ok(Applied::Accepted { evidence: format!("{} wants {current} instances", self.params.group) });
         }
+        self.set_capacity(context, self.desired, deadline).await
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        let read = async {
-            let asg = self.fetch_group(deadline).await?;
-            Ok::<_, Failure>((asg.desired_capacity().unwrap_or(-1), self.serving_weights(&asg, deadline).await?))
-        };
-        let (capacity, weights) = match read.await {
-            Ok(read) => read,
-            Err(failure) => return failure.into_verified(),
-        };
+        let asg = self.fetch_group(deadline).await?;
+        let (capacity, weights) = (asg.desired_capacity().unwrap_or(-1), self.serving_weights(&asg, deadline).await?);
         let healthy = if self.params.healthy_targets { " and healthy targets" } else { "" };
         let evidence = format!(
             "{} wants {capacity} instances, and {} are in service{healthy}",
             self.params.group,
             total(&weights)
         );
-        if self.is_met(capacity) && self.is_reached(&weights) {
+        Ok(if self.is_met(capacity) && self.is_reached(&weights) {
             Verified::yes(evidence)
         } else {
             Verified::NotYet { evidence }
-        }
+        })
     }
 
-    async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
+    async fn try_compensate(&self, context: &ActionContext, before: &Value) -> ActionResult<Applied> {
         let Some(desired) = before.get("desired").and_then(Value::as_i64).and_then(|n| i32::try_from(n).ok()) else {
-            return Ok(Failure::refused("it is not known how many instances were wanted before").into_not_sent());
+            return Err(Failure::refused("it is not known how many instances were wanted before").into());
         };
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let current = match self.fetch_group(deadline).await {
-            Ok(asg) => asg.desired_capacity().unwrap_or(-1),
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
+        let current = self.fetch_group(deadline).await?.desired_capacity().unwrap_or(-1);
         if current == desired {
             return Ok(Applied::Accepted { evidence: format!("{desired} instances, as before") });
         }
         if current != self.desired {
             let reason = format!("somebody else has set it to {current} instances; it is left alone");
-            return Ok(Failure::refused(reason).into_not_sent());
+            return Err(Failure::refused(reason).into());
         }
         self.set_capacity(context, desired, deadline).await
     }

@@ -1,4 +1,4 @@
-//! Amazon EC2 Auto Scaling.
+//! Parameters of `autoscaling.set_desired`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -8,8 +8,8 @@ use crate::sdk::action::count::Count;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::action::serving::validate_percent;
 use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
-use crate::sdk::config::validators::{validate_aws_region, validate_not_empty};
 use crate::sdk::config::values::arn::Arn;
 use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
 
@@ -95,8 +95,7 @@ impl Parameters for AutoscalingSetDesired {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        validate_aws_region(report, &at.key("region"), &self.region);
-        validate_not_empty(report, &at.key("group"), &self.group);
+        Fields::new(report, at).aws_region("region", &self.region).not_empty("group", &self.group);
         validate_percent(report, at, self.done_at_percent);
         self.desired.validate(&at.key("desired"), report);
     }

@@ -12,10 +12,13 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Method;
 use serde_json::{Map, Value};
 
+use super::classify::classify_response;
 use super::endpoint::{Variant, host};
-use super::{Region, classify_response};
+use super::region::Region;
 use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::failure::WriteFailure;
 use crate::sdk::net::http;
+use crate::sdk::traits::Permit;
 
 /// Maximum size of a response.
 const MAX_RESPONSE_BYTES: usize = 4 << 20;
@@ -195,11 +198,18 @@ pub struct Reply {
 }
 
 impl SignedRequest {
-    /// Sends a request that needs no permit.
-    ///
-    /// # Errors
-    /// Returns [`Failure`], classified as for SDK calls.
-    pub async fn read(self, deadline: Instant) -> Result<Reply, Failure> {
+    /// Sends a request that changes something. Acquire the permit after signing.
+    pub(crate) fn send(self, permit: Permit, deadline: Instant) -> impl Future<Output = Result<Reply, WriteFailure>> {
+        permit.send(self.exchange(deadline))
+    }
+
+    /// Delivers a notification, which is not a step of a run.
+    pub(crate) async fn deliver_without_permit(self, deadline: Instant) -> Result<Reply, Failure> {
+        self.exchange(deadline).await
+    }
+
+    /// Sends the request, and classifies a failure as for SDK calls.
+    pub(super) async fn exchange(self, deadline: Instant) -> Result<Reply, Failure> {
         let (response, headers) =
             http::send_with_limit(&self.operation, deadline, self.request, MAX_RESPONSE_BYTES).await?;
         let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
@@ -223,14 +233,6 @@ impl SignedRequest {
             Failure::unknown(format!("{}: the answer is not JSON or XML of at most 4 MiB", self.operation))
         })?;
         Ok(Reply { text: response.body, value, etag: header("etag").map(str::to_owned) })
-    }
-
-    /// Sends a mutating request. The caller must obtain a permit immediately before.
-    ///
-    /// # Errors
-    /// See [`Self::read`].
-    pub async fn write(self, deadline: Instant) -> Result<(), Failure> {
-        self.read(deadline).await.map(drop)
     }
 }
 

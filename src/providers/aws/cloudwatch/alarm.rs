@@ -4,25 +4,50 @@ use std::time::Instant;
 
 use aws_sdk_cloudwatch::types::{AlarmType, StateValue};
 
-use crate::ProbeParameters;
+use super::CloudwatchAlarmProbe;
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, down, unknown};
+use crate::sdk::prober::{ProbeBuildError, ProbeContext, to_observation};
+use crate::sdk::traits::{AnyProbe, Probe};
+use crate::{CauseRow, ProbeParameters, Requirements};
+use kernel::model::{CauseKind, HumanDuration, Observation};
+
 use crate::sdk::clients::Api;
 use crate::sdk::failure::one_line;
 use crate::sdk::prober::aws_client::AwsProbeClient;
 use crate::sdk::prober::classify::ProbeError;
-use crate::sdk::prober::{ProbeContext, to_observation};
-use crate::sdk::traits::Probe;
-use kernel::model::{CauseKind, Observation};
 
-pub(super) struct Alarm {
+const CAUSES: &[CauseRow] = &[
+    down(CauseKind::ThresholdCrossed, "the alarm is in the state `ALARM`"),
+    unknown(CauseKind::NoData, "the alarm is in the state `INSUFFICIENT_DATA`"),
+    unknown(CauseKind::QueryFailed, "there is no such alarm, or CloudWatch refused the request"),
+];
+
+impl ProbeParameters for CloudwatchAlarmProbe {
+    const ABOUT: &'static str = "Checks the state of an existing Amazon CloudWatch alarm.";
+    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
+    const CLOUD: Option<(&'static str, u32)> = Some(("aws", 10));
+
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(self, None)
+    }
+
+    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        self.validate(at, report);
+    }
+
+    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        Ok(Box::new(Alarm { account: AwsProbeClient::new(context, &self.region, Api::Aws), name: self.alarm.clone() }))
+    }
+}
+
+struct Alarm {
     account: AwsProbeClient,
     name: String,
 }
 
 impl Alarm {
-    pub(super) fn new(region: &str, name: &str, context: &ProbeContext) -> Self {
-        Self { account: AwsProbeClient::new(context, region, Api::Aws), name: name.to_owned() }
-    }
-
     async fn check(&self) -> Result<(), ProbeError> {
         let (name, deadline) = (&self.name, self.account.deadline());
         let client = self.account.clients(deadline).await?.api(aws_sdk_cloudwatch::Client::new);
@@ -31,7 +56,7 @@ impl Alarm {
             .alarm_names(name)
             .alarm_types(AlarmType::MetricAlarm)
             .alarm_types(AlarmType::CompositeAlarm);
-        let response = self.account.call("cloudwatch DescribeAlarms", deadline, request.send()).await?;
+        let response = self.account.fetch("cloudwatch DescribeAlarms", deadline, request.send()).await?;
         let metric = response.metric_alarms().iter().map(|alarm| (alarm.state_value(), alarm.state_reason()));
         let composite = response.composite_alarms().iter().map(|alarm| (alarm.state_value(), alarm.state_reason()));
         let Some((state, reason)) = metric.chain(composite).next() else {

@@ -9,14 +9,45 @@ use super::series::read_series;
 use super::settings::RESULT_ID;
 use super::{CloudwatchMetric, CloudwatchProbe};
 use crate::sdk::clients::Api;
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, down, unknown};
 use crate::sdk::prober::aws_client::AwsProbeClient;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, read_server_name, to_observation, with_facts};
-use crate::sdk::traits::Probe;
-use kernel::model::{CauseKind, Facts, Observation};
+use crate::sdk::traits::{AnyProbe, Probe};
+use crate::{CauseRow, ProbeParameters, Requirements};
+use kernel::model::{CauseKind, Facts, HumanDuration, Observation};
 
 /// Maximum number of the newest periods that may be missing. CloudWatch publishes datapoints a minute or two late.
 const MAX_LATE_PERIODS: u32 = 2;
+
+/// The causes that this probe can report.
+const CAUSES: &[CauseRow] = &[
+    down(
+        CauseKind::ThresholdCrossed,
+        "at least `datapoints_to_alarm` of the newest `of` datapoints cross the threshold",
+    ),
+    unknown(CauseKind::NoData, "datapoints are missing that could change the result"),
+];
+
+impl ProbeParameters for CloudwatchProbe {
+    const ABOUT: &'static str = "Compares an Amazon CloudWatch metric with a threshold.";
+    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
+    const CLOUD: Option<(&'static str, u32)> = Some(("aws", 10));
+
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(self, None)
+    }
+
+    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        self.validate(at, report);
+    }
+
+    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        Ok(Box::new(Cloudwatch::new(self, context)?))
+    }
+}
 
 /// See [`CloudwatchProbe`].
 pub struct Cloudwatch {

@@ -25,7 +25,7 @@ pub(super) async fn read_series(
 ) -> Result<Vec<Datapoint>, ProbeError> {
     let client = account.clients(deadline).await?.api(aws_sdk_cloudwatch::Client::new);
     let request = client.get_metric_data().set_metric_data_queries(Some(queries)).start_time(start).end_time(end);
-    let response = account.call("cloudwatch GetMetricData", deadline, request.send()).await?;
+    let response = account.fetch("cloudwatch GetMetricData", deadline, request.send()).await?;
     let [result] = response.metric_data_results() else {
         let count = response.metric_data_results().len();
         let message = format!("CloudWatch gives {count} series: write an `expression` that gives one");

@@ -13,11 +13,7 @@ use crate::sdk::config::validators::{
     validate_at_least_one, validate_aws_region, validate_not_empty, validate_thresholds,
 };
 use crate::sdk::config::values::server_name::ServerName;
-use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, down, unknown};
-use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::AnyProbe;
-use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{CauseKind, HumanDuration};
+use kernel::model::HumanDuration;
 
 /// Maximum number of datapoints that are evaluated.
 const MAX_DATAPOINTS: u32 = 100;
@@ -111,16 +107,33 @@ fn minute() -> HumanDuration {
     HumanDuration::secs(60)
 }
 
-/// The causes that this probe can report.
-const CAUSES: &[CauseRow] = &[
-    down(
-        CauseKind::ThresholdCrossed,
-        "at least `datapoints_to_alarm` of the newest `of` datapoints cross the threshold",
-    ),
-    unknown(CauseKind::NoData, "datapoints are missing that could change the result"),
-];
-
 impl CloudwatchProbe {
+    pub(super) fn validate(&self, at: &Path, report: &mut Report<'_>) {
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_thresholds(report, at, &[("above", self.above), ("below", self.below)]);
+        self.validate_metrics(&at.key("metrics"), report);
+        match &self.expression {
+            Some(expression) => validate_not_empty(report, &at.key("expression"), expression),
+            None if self.metrics.len() > 1 => report.error(
+                "no_expression",
+                &at.key("metrics"),
+                "there are several metrics, and nothing says what is computed of them",
+                "add `expression`, for example \"m2/m1*100\", or make a probe for each metric",
+            ),
+            None => {}
+        }
+        validate_at_least_one(report, &at.key("datapoints_to_alarm"), Some(self.datapoints_to_alarm));
+        let window_size = self.of.unwrap_or(self.datapoints_to_alarm);
+        if window_size < self.datapoints_to_alarm || window_size > MAX_DATAPOINTS {
+            report.error(
+                "bad_window",
+                &at.key(if self.of.is_some() { "of" } else { "datapoints_to_alarm" }),
+                format!("{} of {window_size} datapoints cannot be", self.datapoints_to_alarm),
+                format!("write `datapoints_to_alarm` at most as large as `of`, and `of` at most {MAX_DATAPOINTS}"),
+            );
+        }
+    }
+
     /// Returns the number of newest datapoints that are evaluated.
     pub fn window_size(&self) -> u32 {
         self.of.unwrap_or(self.datapoints_to_alarm).clamp(1, MAX_DATAPOINTS)
@@ -139,7 +152,7 @@ impl CloudwatchProbe {
         self.metrics.first()?.dimensions.get(self.lag_metric()?.dimension())?.as_literal()
     }
 
-    fn check_metrics(&self, at: &Path, report: &mut Report<'_>) {
+    fn validate_metrics(&self, at: &Path, report: &mut Report<'_>) {
         if self.metrics.is_empty() {
             report.error("empty", at, "there is no metric", "add at least one");
         }
@@ -188,46 +201,6 @@ impl CloudwatchProbe {
 
 impl RequiredPermissions for CloudwatchProbe {
     const NEEDS: &'static [Requirement<Self>] = &[Requirement::aws_everywhere(&["cloudwatch:GetMetricData"])];
-}
-
-impl ProbeParameters for CloudwatchProbe {
-    const ABOUT: &'static str = "Compares an Amazon CloudWatch metric with a threshold.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
-    const CLOUD: Option<(&'static str, u32)> = Some(("aws", 10));
-
-    fn needs(&self) -> Requirements {
-        Requirements::for_parameters(self, None)
-    }
-
-    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        validate_aws_region(report, &at.key("region"), &self.region);
-        validate_thresholds(report, at, &[("above", self.above), ("below", self.below)]);
-        self.check_metrics(&at.key("metrics"), report);
-        match &self.expression {
-            Some(expression) => validate_not_empty(report, &at.key("expression"), expression),
-            None if self.metrics.len() > 1 => report.error(
-                "no_expression",
-                &at.key("metrics"),
-                "there are several metrics, and nothing says what is computed of them",
-                "add `expression`, for example \"m2/m1*100\", or make a probe for each metric",
-            ),
-            None => {}
-        }
-        validate_at_least_one(report, &at.key("datapoints_to_alarm"), Some(self.datapoints_to_alarm));
-        let window_size = self.of.unwrap_or(self.datapoints_to_alarm);
-        if window_size < self.datapoints_to_alarm || window_size > MAX_DATAPOINTS {
-            report.error(
-                "bad_window",
-                &at.key(if self.of.is_some() { "of" } else { "datapoints_to_alarm" }),
-                format!("{} of {window_size} datapoints cannot be", self.datapoints_to_alarm),
-                format!("write `datapoints_to_alarm` at most as large as `of`, and `of` at most {MAX_DATAPOINTS}"),
-            );
-        }
-    }
-
-    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
-        Ok(Box::new(super::probe::Cloudwatch::new(self, context)?))
-    }
 }
 
 /// The query ID of the expression's result.

@@ -2,17 +2,45 @@
 
 use std::time::Instant;
 
-use serde_json::json;
-
 use super::DynamodbProbe;
-use crate::aws::client::signed::Request;
+use crate::aws::client::read_request::ReadRequest;
 use crate::sdk::clients::Api;
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
 use crate::sdk::failure::one_line;
+use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, degraded, down, unknown};
 use crate::sdk::prober::aws_client::AwsProbeClient;
 use crate::sdk::prober::classify::ProbeError;
-use crate::sdk::prober::{ProbeContext, to_observation};
-use crate::sdk::traits::Probe;
-use kernel::model::{Cause, CauseKind, Observation};
+use crate::sdk::prober::{ProbeBuildError, ProbeContext, to_observation};
+use crate::sdk::traits::{AnyProbe, Probe};
+use crate::{CauseRow, ProbeParameters, Requirements};
+use kernel::model::{Cause, CauseKind, HumanDuration, Observation};
+
+/// The causes that this probe can report.
+const CAUSES: &[CauseRow] = &[
+    down(CauseKind::Unhealthy, "the status means that the table or replica cannot be used"),
+    degraded(CauseKind::Unhealthy, "it is being changed"),
+    unknown(CauseKind::Protocol, "the status is not documented by DynamoDB"),
+    down(CauseKind::NotFound, "the table or replica does not exist"),
+];
+
+impl ProbeParameters for DynamodbProbe {
+    const ABOUT: &'static str = "Checks the status of a DynamoDB table, or of a replica of a global table.";
+    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
+    const CLOUD: Option<(&'static str, u32)> = Some(("aws", 10));
+
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(self, None)
+    }
+
+    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        self.validate(at, report);
+    }
+
+    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        Ok(Box::new(Dynamodb::new(self, context)))
+    }
+}
 
 pub(super) struct Dynamodb {
     account: AwsProbeClient,
@@ -26,9 +54,7 @@ impl Dynamodb {
 
     async fn check(&self) -> Result<Option<Cause>, ProbeError> {
         let DynamodbProbe { region, table, replica } = &self.config;
-        let request =
-            Request::json("dynamodb", "1.0", "DynamoDB_20120810.DescribeTable", &json!({ "TableName": table }));
-        let response = self.account.read(request).await?;
+        let response = self.account.read_signed(ReadRequest::describe_table(table)).await?;
         let description = response
             .get("Table")
             .ok_or_else(|| ProbeError::local(CauseKind::ControlPlane, "the answer describes no table"))?;

@@ -5,14 +5,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
-use crate::sdk::config::validators::{validate_aws_region, validate_not_empty};
+use crate::sdk::config::validators::validate_aws_region;
 use crate::sdk::config::values::arn::Arn;
-use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, degraded, down, unknown};
-use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::AnyProbe;
-use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{CauseKind, HumanDuration};
 
 /// Checks the status that DynamoDB reports for a table, or for a replica of a global table.
 ///
@@ -34,38 +30,17 @@ pub struct DynamodbProbe {
     pub replica: Option<String>,
 }
 
-/// The causes that this probe can report.
-const CAUSES: &[CauseRow] = &[
-    down(CauseKind::Unhealthy, "the status means that the table or replica cannot be used"),
-    degraded(CauseKind::Unhealthy, "it is being changed"),
-    unknown(CauseKind::Protocol, "the status is not documented by DynamoDB"),
-    down(CauseKind::NotFound, "the table or replica does not exist"),
-];
+impl DynamodbProbe {
+    pub(super) fn validate(&self, at: &Path, report: &mut Report<'_>) {
+        Fields::new(report, at).aws_region("region", &self.region).not_empty("table", &self.table);
+        if let Some(replica) = &self.replica {
+            validate_aws_region(report, &at.key("replica"), replica);
+        }
+    }
+}
 
 impl RequiredPermissions for DynamodbProbe {
     const NEEDS: &'static [Requirement<Self>] = &[Requirement::aws(&["dynamodb:DescribeTable"], |probe| {
         vec![Arn::new("dynamodb", &probe.region, "table/", &probe.table)]
     })];
-}
-
-impl ProbeParameters for DynamodbProbe {
-    const ABOUT: &'static str = "Checks the status of a DynamoDB table, or of a replica of a global table.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
-    const CLOUD: Option<(&'static str, u32)> = Some(("aws", 10));
-
-    fn needs(&self) -> Requirements {
-        Requirements::for_parameters(self, None)
-    }
-
-    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        validate_aws_region(report, &at.key("region"), &self.region);
-        validate_not_empty(report, &at.key("table"), &self.table);
-        if let Some(replica) = &self.replica {
-            validate_aws_region(report, &at.key("replica"), replica);
-        }
-    }
-
-    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
-        Ok(Box::new(super::probe::Dynamodb::new(self, context)))
-    }
 }

@@ -11,12 +11,14 @@ use serde_json::{Value, json};
 
 use super::EcsUpdateService;
 use super::update_service::UpdateService;
-use crate::aws::client as aws;
+use crate::aws;
+use crate::aws::client::read_request::ReadRequest;
 use crate::aws::client::signed::{Request, SignedRequest};
 use crate::sdk::action::autoscaler::{Autoscaler, AutoscalerState, Bounds, LIMITS_TAG, WithAutoscalerLimits};
 use crate::sdk::action::capacity_mirror::Scaling;
 use crate::sdk::action::count::Like;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
+use crate::sdk::failure::WriteFailure;
 use crate::sdk::traits::{ActionContext, AnyAction, Denied};
 
 impl Scaling for EcsUpdateService {
@@ -61,19 +63,21 @@ impl ScalableTarget {
         Ok(self.0.clients.paced_aws(&self.0.params.region, deadline).await?.api(Client::new))
     }
 
-    async fn signed_request(
-        &self,
-        operation: &str,
-        mut input: Value,
-        deadline: Instant,
-    ) -> Result<SignedRequest, Failure> {
-        input["ServiceNamespace"] = json!("ecs");
-        input["ScalableDimension"] = json!("ecs:service:DesiredCount");
+    /// Signs the request that sets the limits.
+    async fn sign_registration(&self, to: Bounds, deadline: Instant) -> Result<SignedRequest, Failure> {
+        let input = for_task_count(json!({ "ResourceId": self.id(), "MinCapacity": to.min, "MaxCapacity": to.max }));
         let region = self.0.clients.paced_aws(&self.0.params.region, deadline).await?;
         let request =
-            Request::json("application-autoscaling", "1.1", &format!("AnyScaleFrontendService.{operation}"), &input);
+            Request::json("application-autoscaling", "1.1", "AnyScaleFrontendService.RegisterScalableTarget", &input);
         request.sign(&self.0.clients, &region, deadline).await
     }
+}
+
+/// Adds the parameters that select the task count of an ECS service.
+fn for_task_count(mut input: Value) -> Value {
+    input["ServiceNamespace"] = json!("ecs");
+    input["ScalableDimension"] = json!("ecs:service:DesiredCount");
+    input
 }
 
 /// Maps a refusal to `None`: a service with an old-format ARN has no tags, and so no saved limits.
@@ -89,14 +93,13 @@ impl Autoscaler for ScalableTarget {
     type Handle = String;
 
     async fn find(&self, deadline: Instant) -> Result<Option<AutoscalerState<String>>, Failure> {
-        let request =
-            self.signed_request("DescribeScalableTargets", json!({ "ResourceIds": [self.id()] }), deadline).await?;
-        let response = request.read(deadline).await?.value;
+        let request = ReadRequest::describe_scalable_targets(&for_task_count(json!({ "ResourceIds": [self.id()] })));
+        let response = request.fetch(&self.0.clients, &self.0.params.region, deadline).await?.value;
         let number = |key: &str| i32::try_from(response["ScalableTargets"][0][key].as_i64()?).ok();
         let (Some(min), Some(max)) = (number("MinCapacity"), number("MaxCapacity")) else { return Ok(None) };
         let arn = self.0.fetch_service(deadline).await?.service_arn.unwrap_or_default();
         let request = self.ecs_client(deadline).await?.list_tags_for_resource().resource_arn(&arn);
-        let tags = ignore_untaggable(aws::call("ecs ListTagsForResource", deadline, request.send()).await)?;
+        let tags = ignore_untaggable(aws::read("ecs ListTagsForResource", deadline, request.send()).await)?;
         let note =
             tags.and_then(|response| response.tags?.into_iter().find(|tag| tag.key() == Some(LIMITS_TAG))?.value);
         Ok(Some(AutoscalerState {
@@ -116,20 +119,17 @@ impl Autoscaler for ScalableTarget {
         note: &str,
         deadline: Instant,
     ) -> Result<Result<(), Failure>, Denied> {
-        let input = json!({ "ResourceId": self.id(), "MinCapacity": to.min, "MaxCapacity": to.max });
-        let (ecs, signed) = match tokio::try_join!(
-            self.ecs_client(deadline),
-            self.signed_request("RegisterScalableTarget", input, deadline)
-        ) {
+        let (ecs, signed) = match tokio::try_join!(self.ecs_client(deadline), self.sign_registration(to, deadline)) {
             Ok(prepared) => prepared,
             Err(failure) => return Ok(Err(failure)),
         };
         let request = ecs.tag_resource().resource_arn(arn).tags(Tag::builder().key(LIMITS_TAG).value(note).build());
-        context.permit()?;
-        if let Err(failure) = ignore_untaggable(aws::call("ecs TagResource", deadline, request.send()).await) {
+        let permit = context.acquire_permit()?;
+        let tagged = aws::write(permit, "ecs TagResource", deadline, request.send()).await;
+        if let Err(failure) = ignore_untaggable(tagged.map_err(WriteFailure::preparatory)) {
             return Ok(Err(failure));
         }
-        context.permit()?;
-        Ok(signed.write(deadline).await)
+        let permit = context.acquire_permit()?;
+        Ok(signed.send(permit, deadline).await.map(drop).map_err(|WriteFailure(failure)| failure))
     }
 }

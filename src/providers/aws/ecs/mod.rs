@@ -10,7 +10,7 @@ use std::sync::Arc;
 use crate::sdk::action::capacity_mirror::build_scaling_action;
 use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
-use crate::sdk::traits::AnyAction;
+use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use settings::EcsUpdateService;
 
@@ -23,12 +23,17 @@ actions! {
 }
 
 /// Builds an `ecs.*` action.
-pub fn build(EcsAction::UpdateService(params): EcsAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+pub(crate) fn build(
+    EcsAction::UpdateService(params): EcsAction,
+    clients: Arc<Clients>,
+) -> Result<Box<dyn AnyAction>, ParameterError> {
     match params.desired_count.clone() {
-        Some(count) => build_scaling_action(count, params, clients).map_err(|error| error.to_string()),
+        Some(count) => build_scaling_action(count, params, clients),
         None if params.force_new_deployment => {
             Ok(Box::new(update_service::UpdateService { params, desired: None, clients }))
         }
-        None => Err("this changes nothing: write `desired_count` or `force_new_deployment = true`".into()),
+        None => Err(ParameterError::Constraint(
+            "this changes nothing: write `desired_count` or `force_new_deployment = true`",
+        )),
     }
 }

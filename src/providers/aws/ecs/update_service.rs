@@ -9,11 +9,11 @@ use serde_json::Value;
 
 use super::EcsUpdateService;
 use super::deployment::{Rollout, StartedDeployment, primary_deployment, rollout_status};
-use crate::aws::client as aws;
+use crate::aws;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, is_enough};
 use crate::sdk::action::serving::{healthy_targets, required_count};
 use crate::sdk::clients::{Clients, Failure};
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// Sets the task count of an ECS service, or redeploys it.
@@ -35,7 +35,7 @@ impl UpdateService {
         let EcsUpdateService { region, cluster, service, .. } = &self.params;
         let client = self.clients.paced_aws(region, deadline).await?;
         let request = client.api(aws_sdk_ecs::Client::new).describe_services().cluster(cluster).services(service);
-        let response = aws::call("ecs DescribeServices", deadline, request.send()).await?;
+        let response = aws::read("ecs DescribeServices", deadline, request.send()).await?;
         let failure_reason = response.failures().first().and_then(|failure| failure.reason().map(str::to_owned));
         let Some(ecs_service) = response.services.unwrap_or_default().into_iter().next() else {
             let reason = failure_reason.unwrap_or_else(|| "an empty list".to_owned());
@@ -92,12 +92,9 @@ impl UpdateService {
         desired: Option<i32>,
         force: bool,
         deadline: Instant,
-    ) -> Result<Applied, Denied> {
+    ) -> ActionResult<Applied> {
         let EcsUpdateService { region, cluster, service, .. } = &self.params;
-        let client = match self.clients.paced_aws(region, deadline).await {
-            Ok(client) => client,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
+        let client = self.clients.paced_aws(region, deadline).await?;
         let request = client
             .api(aws_sdk_ecs::Client::new)
             .update_service()
@@ -105,22 +102,14 @@ impl UpdateService {
             .service(service)
             .set_desired_count(desired)
             .set_force_new_deployment(force.then_some(true));
-        context.permit()?;
-        Ok(match aws::call("ecs UpdateService", deadline, request.send()).await {
-            Ok(response) => {
-                if let Some(id) = response
-                    .service()
-                    .and_then(primary_deployment)
-                    .and_then(|deployment| deployment.id.clone())
-                    .filter(|_| force)
-                {
-                    let started = StartedDeployment { owner: owner(context), id, at: Timestamp::now() };
-                    self.clients.remember_change(&self.deployment_key(), &serde_json::json!(started).to_string());
-                }
-                Applied::Accepted { evidence: format!("ECS took the change of {service}") }
-            }
-            Err(failure) => failure.into_applied(),
-        })
+        let permit = context.acquire_permit()?;
+        let response = aws::write(permit, "ecs UpdateService", deadline, request.send()).await?;
+        let deployment = response.service().and_then(primary_deployment).filter(|_| force);
+        if let Some(id) = deployment.and_then(|deployment| deployment.id.clone()) {
+            let started = StartedDeployment { owner: owner(context), id, at: Timestamp::now() };
+            self.clients.remember_change(&self.deployment_key(), &serde_json::json!(started).to_string());
+        }
+        Ok(Applied::Accepted { evidence: format!("ECS took the change of {service}") })
     }
 }
 
@@ -137,50 +126,39 @@ fn describe_tasks(ecs_service: &Service) -> String {
     format!("{} tasks wanted, {} running", ecs_service.desired_count(), ecs_service.running_count())
 }
 
-impl Action for UpdateService {
+impl TryAction for UpdateService {
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await {
-            region.api(aws_sdk_ecs::Client::new);
-        }
+        aws::warm(&self.clients, &self.params.region, aws_sdk_ecs::Client::new).await;
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        let ecs_service = match self.fetch_service(call_deadline(context, READ_TIMEOUT)).await {
-            Ok(ecs_service) => ecs_service,
-            Err(failure) => return failure.into_observed(),
-        };
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let ecs_service = self.fetch_service(call_deadline(context, READ_TIMEOUT)).await?;
         if let Some(reason) = self.find_blocker(&ecs_service) {
-            return Observed::Impossible { reason };
+            return Ok(Observed::Impossible { reason });
         }
         let evidence = format!("{}: {}", self.params.service, describe_tasks(&ecs_service));
         let before =
             self.desired.map_or(Value::Null, |_| serde_json::json!({ "desired": ecs_service.desired_count() }));
-        match (self.params.force_new_deployment, self.started_deployment(context)) {
+        Ok(match (self.params.force_new_deployment, self.started_deployment(context)) {
             (true, Some(_)) => Observed::InProgress { evidence },
             (false, _) if self.is_met(ecs_service.desired_count()) => Observed::Done { evidence },
             // After a restart, an earlier deployment may have been rolled back unnoticed, so start another one.
             _ => Observed::NotDone { evidence, before },
-        }
+        })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let ecs_service = match self.fetch_service(deadline).await {
-            Ok(ecs_service) => ecs_service,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
+        let ecs_service = self.fetch_service(deadline).await?;
         match (self.desired.filter(|_| !self.is_met(ecs_service.desired_count())), self.params.force_new_deployment) {
             (None, false) => Ok(Applied::Accepted { evidence: describe_tasks(&ecs_service) }),
             (desired, force) => self.update(context, desired, force, deadline).await,
         }
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        let ecs_service = match self.fetch_service(deadline).await {
-            Ok(ecs_service) => ecs_service,
-            Err(failure) => return failure.into_verified(),
-        };
+        let ecs_service = self.fetch_service(deadline).await?;
         let deployments = ecs_service.deployments().len();
         let mut evidence =
             format!("{}: {}, {deployments} deployments", self.params.service, describe_tasks(&ecs_service));
@@ -188,12 +166,9 @@ impl Action for UpdateService {
         if let Rollout::Failed(reason) = rollout {
             // A retry of the step starts a new deployment.
             self.clients.forget_change(&self.deployment_key());
-            return Verified::Failed { reason: Failure::refused(format!("{evidence}: {reason}")).reason };
+            return Ok(Verified::Failed { reason: Failure::refused(format!("{evidence}: {reason}")).reason });
         }
-        let serving = match self.serving_tasks(&ecs_service, deadline).await {
-            Ok(serving) => serving,
-            Err(failure) => return failure.into_verified(),
-        };
+        let serving = self.serving_tasks(&ecs_service, deadline).await?;
         if self.params.healthy_targets {
             evidence = format!("{evidence}, {serving} healthy targets");
         }
@@ -203,28 +178,25 @@ impl Action for UpdateService {
             && !is_enough(ecs_service.running_count(), desired, self.params.exact);
         let is_serving = serving >= required_count(desired, self.params.done_at_percent) && !has_surplus;
         let is_deployed = deployments <= 1 && (rollout == Rollout::Completed || !self.params.force_new_deployment);
-        if self.is_met(ecs_service.desired_count()) && is_serving && is_deployed {
+        Ok(if self.is_met(ecs_service.desired_count()) && is_serving && is_deployed {
             Verified::yes(evidence)
         } else {
             Verified::NotYet { evidence }
-        }
+        })
     }
 
-    async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
+    async fn try_compensate(&self, context: &ActionContext, before: &Value) -> ActionResult<Applied> {
         let Some(desired) = before.get("desired").and_then(Value::as_i64).and_then(|n| i32::try_from(n).ok()) else {
-            return Ok(Failure::refused("it is not known how many tasks were wanted before").into_not_sent());
+            return Err(Failure::refused("it is not known how many tasks were wanted before").into());
         };
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let current = match self.fetch_service(deadline).await {
-            Ok(ecs_service) => ecs_service.desired_count(),
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
+        let current = self.fetch_service(deadline).await?.desired_count();
         if current == desired {
             return Ok(Applied::Accepted { evidence: format!("{desired} tasks, as before") });
         }
         if Some(current) != self.desired {
             let reason = format!("somebody else has set it to {current} tasks; it is left alone");
-            return Ok(Failure::refused(reason).into_not_sent());
+            return Err(Failure::refused(reason).into());
         }
         self.update(context, Some(desired), false, deadline).await
     }

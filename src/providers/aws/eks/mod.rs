@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
-use crate::sdk::traits::AnyAction;
+use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use settings::EksWaitCluster;
 
@@ -20,6 +20,9 @@ actions! {
 }
 
 /// Builds an `eks.*` action.
-pub fn build(EksAction::WaitCluster(params): EksAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+pub(crate) fn build(
+    EksAction::WaitCluster(params): EksAction,
+    clients: Arc<Clients>,
+) -> Result<Box<dyn AnyAction>, ParameterError> {
     Ok(Box::new(wait_cluster::WaitCluster::new(params, clients)))
 }

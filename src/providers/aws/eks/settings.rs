@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
-use crate::sdk::config::validators::{validate_aws_region, validate_not_empty};
 use crate::sdk::config::values::arn::Arn;
 use crate::{Output, Parameters};
 use kernel::model::{EffectKind, HumanDuration, Touch};
@@ -63,7 +63,6 @@ impl Parameters for EksWaitCluster {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        validate_aws_region(report, &at.key("region"), &self.region);
-        validate_not_empty(report, &at.key("cluster"), &self.cluster);
+        Fields::new(report, at).aws_region("region", &self.region).not_empty("cluster", &self.cluster);
     }
 }

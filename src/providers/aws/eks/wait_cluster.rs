@@ -1,16 +1,16 @@
 //! `eks.wait_cluster`.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use aws_sdk_eks::types::{Cluster, ClusterStatus};
 use serde_json::Value;
 
 use super::EksWaitCluster;
-use crate::aws::client as aws;
+use crate::aws;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Outputs, Verified};
 
 /// Waits until an EKS cluster is active. Changes nothing.
@@ -30,7 +30,7 @@ impl WaitCluster {
         let deadline = call_deadline(context, READ_TIMEOUT);
         let client = self.clients.paced_aws(&self.params.region, deadline).await?;
         let request = client.api(aws_sdk_eks::Client::new).describe_cluster().name(&self.params.cluster);
-        let response = aws::call("eks DescribeCluster", deadline, request.send()).await?;
+        let response = aws::read("eks DescribeCluster", deadline, request.send()).await?;
         response.cluster.ok_or_else(|| Failure::unknown("eks DescribeCluster: an answer without a cluster"))
     }
 
@@ -50,38 +50,34 @@ fn is_unrecoverable(cluster: &Cluster) -> bool {
     matches!(cluster.status(), Some(ClusterStatus::Failed | ClusterStatus::Deleting))
 }
 
-impl Action for WaitCluster {
+impl TryAction for WaitCluster {
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await {
-            region.api(aws_sdk_eks::Client::new);
-        }
+        aws::warm(&self.clients, &self.params.region, aws_sdk_eks::Client::new).await;
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        match self.fetch_cluster(context).await {
-            Ok(cluster) if is_unrecoverable(&cluster) => Observed::Impossible { reason: self.describe(&cluster) },
-            Ok(cluster) if is_serving(&cluster) => Observed::Done { evidence: self.describe(&cluster) },
-            Ok(cluster) => Observed::InProgress { evidence: self.describe(&cluster) },
-            Err(failure) => failure.into_observed(),
-        }
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        Ok(match self.fetch_cluster(context).await? {
+            cluster if is_unrecoverable(&cluster) => Observed::Impossible { reason: self.describe(&cluster) },
+            cluster if is_serving(&cluster) => Observed::Done { evidence: self.describe(&cluster) },
+            cluster => Observed::InProgress { evidence: self.describe(&cluster) },
+        })
     }
 
     /// Unreachable: `observe` never reports pending work.
-    async fn apply(&self, _context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, _context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         Ok(Applied::Refused { reason: "this only looks".into(), again: false })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.fetch_cluster(context).await {
-            Ok(cluster) if is_unrecoverable(&cluster) => Verified::Failed { reason: self.describe(&cluster) },
-            Ok(cluster) if is_serving(&cluster) => {
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        Ok(match self.fetch_cluster(context).await? {
+            cluster if is_unrecoverable(&cluster) => Verified::Failed { reason: self.describe(&cluster) },
+            cluster if is_serving(&cluster) => {
                 let endpoint = cluster.endpoint().unwrap_or_default().to_owned();
                 let outputs = Outputs::from([("endpoint".to_owned(), endpoint)]);
                 Verified::Yes { evidence: self.describe(&cluster), outputs }
             }
-            Ok(cluster) => Verified::NotYet { evidence: self.describe(&cluster) },
-            Err(failure) => failure.into_verified(),
-        }
+            cluster => Verified::NotYet { evidence: self.describe(&cluster) },
+        })
     }
 
     fn verify_interval(&self) -> Duration {

@@ -8,10 +8,10 @@ use serde_json::Value;
 
 use super::ElasticacheFailover;
 use super::status::is_serving;
-use crate::aws::client as aws;
+use crate::aws;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// Makes another node the primary of a replication group.
@@ -47,11 +47,13 @@ impl Failover {
     ///
     /// # Errors
     /// Fails unless exactly one of `from` and `to` is set.
-    pub fn new(params: ElasticacheFailover, clients: Arc<Clients>) -> Result<Self, String> {
+    pub(crate) fn try_new(params: ElasticacheFailover, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         let direction = match (&params.from, &params.to) {
             (Some(from), None) => Direction::From(from.clone()),
             (None, Some(to)) => Direction::To(to.clone()),
-            _ => return Err("one of `from` and `to` says which node is primary afterwards".into()),
+            _ => {
+                return Err(ParameterError::Constraint("one of `from` and `to` says which node is primary afterwards"));
+            }
         };
         Ok(Self { params, direction, clients })
     }
@@ -61,26 +63,26 @@ impl Failover {
         let client = self.clients.paced_aws(&self.params.region, deadline).await?;
         let request =
             client.api(aws_sdk_elasticache::Client::new).describe_replication_groups().replication_group_id(name);
-        let response = aws::call("elasticache DescribeReplicationGroups", deadline, request.send()).await?;
+        let response = aws::read("elasticache DescribeReplicationGroups", deadline, request.send()).await?;
         let Some(group) = response.replication_groups().first() else {
             return Err(Failure::unknown(format!("elasticache DescribeReplicationGroups: an empty list for {name}")));
         };
-        self.group_state(group).map_err(Failure::refused)
+        self.group_state(group)
     }
 
-    fn group_state(&self, group: &ReplicationGroup) -> Result<GroupState, String> {
+    fn group_state(&self, group: &ReplicationGroup) -> Result<GroupState, Failure> {
         let name = &self.params.replication_group;
         if group.cluster_enabled() == Some(true) {
-            return Err(format!(
+            return Err(Failure::refused(format!(
                 "{name} has cluster mode enabled: AWS does not tell which of its nodes are primary, so that it could \
                  not be seen whether a failover happened"
-            ));
+            )));
         }
-        let shard = group.node_groups().first().ok_or_else(|| format!("{name} has no nodes"))?;
+        let shard = group.node_groups().first().ok_or_else(|| Failure::refused(format!("{name} has no nodes")))?;
         let members = shard.node_group_members();
         let (Direction::From(node) | Direction::To(node)) = &self.direction;
         if !members.iter().any(|member| member.cache_cluster_id() == Some(node)) {
-            return Err(format!("{node} is not a node of {name}"));
+            return Err(Failure::refused(format!("{node} is not a node of {name}")));
         }
         let primary = members.iter().find(|member| member.current_role() == Some("primary"));
         Ok(GroupState {
@@ -101,112 +103,89 @@ impl Failover {
         }
     }
 
-    /// Returns the reason why AWS would refuse the failover.
-    fn find_blocker(&self, group: &GroupState) -> Option<Failure> {
+    /// Fails if AWS would refuse the failover.
+    fn check_preconditions(&self, group: &GroupState) -> Result<(), Failure> {
         let name = &self.params.replication_group;
         match (&self.direction, group.automatic_failover) {
-            (Direction::To(_), true) => Some(Failure::refused(format!(
+            (Direction::To(_), true) => Err(Failure::refused(format!(
                 "automatic failover of {name} is enabled, and AWS then promotes no node of our choice: write `from = \
                  \"{}\"` instead of `to`",
                 group.primary
             ))),
-            (Direction::From(_), false) => Some(Failure::refused(format!(
+            (Direction::From(_), false) => Err(Failure::refused(format!(
                 "automatic failover of {name} is disabled, and AWS then chooses no node to promote: write `to = \"…\"` \
                  instead of `from`"
             ))),
             _ if matches!(group.status.as_str(), "deleting" | "create-failed") => {
-                Some(Failure::refused(format!("{name} is {}", group.status)))
+                Err(Failure::refused(format!("{name} is {}", group.status)))
             }
             _ if group.status != "available" => {
-                Some(Failure::retryable(format!("{name} is {}; it has to be available first", group.status)))
+                Err(Failure::retryable(format!("{name} is {}; it has to be available first", group.status)))
             }
-            _ => None,
+            _ => Ok(()),
         }
     }
 }
 
-impl Action for Failover {
+impl TryAction for Failover {
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await {
-            region.api(aws_sdk_elasticache::Client::new);
-        }
+        aws::warm(&self.clients, &self.params.region, aws_sdk_elasticache::Client::new).await;
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        let group = match self.fetch_group(call_deadline(context, READ_TIMEOUT)).await {
-            Ok(group) => group,
-            Err(failure) => return failure.into_observed(),
-        };
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let group = self.fetch_group(call_deadline(context, READ_TIMEOUT)).await?;
         let evidence =
             format!("{} is {}, and its primary is {}", self.params.replication_group, group.status, group.primary);
-        match self.find_blocker(&group) {
-            _ if self.has_failed_over(&group) && is_serving(&group.status) => Observed::Done { evidence },
-            _ if self.has_failed_over(&group) => Observed::InProgress { evidence },
-            // The operation in progress may be this step's. Its outcome is observed once it finishes.
-            Some(failure) => failure.into_observed(),
-            None => Observed::NotDone { evidence, before: serde_json::json!({ "primary": group.primary }) },
+        if self.has_failed_over(&group) {
+            return Ok(if is_serving(&group.status) {
+                Observed::Done { evidence }
+            } else {
+                Observed::InProgress { evidence }
+            });
         }
+        // An operation in progress may be this step's. Its outcome is observed once it finishes.
+        self.check_preconditions(&group)?;
+        Ok(Observed::NotDone { evidence, before: serde_json::json!({ "primary": group.primary }) })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         let name = &self.params.replication_group;
-        let prepared = async {
-            let group = self.fetch_group(deadline).await?;
-            if self.has_failed_over(&group) {
-                return Err(Failure::retryable(format!("the primary of {name} is {} by now", group.primary)));
-            }
-            match self.find_blocker(&group) {
-                Some(failure) => Err(failure),
-                None => Ok((group, self.clients.paced_aws(&self.params.region, deadline).await?)),
-            }
-        };
-        let (group, client) = match prepared.await {
-            Ok(prepared) => prepared,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
-        let result = match &self.direction {
+
+        let group = self.fetch_group(deadline).await?;
+        if self.has_failed_over(&group) {
+            return Err(Failure::retryable(format!("the primary of {name} is {} by now", group.primary)).into());
+        }
+        self.check_preconditions(&group)?;
+        let client = self.clients.paced_aws(&self.params.region, deadline).await?.api(aws_sdk_elasticache::Client::new);
+        match &self.direction {
             Direction::From(_) => {
-                let request = client
-                    .api(aws_sdk_elasticache::Client::new)
-                    .test_failover()
-                    .replication_group_id(name)
-                    .node_group_id(group.shard_id);
-                context.permit()?;
-                aws::call("elasticache TestFailover", deadline, request.send()).await.map(drop)
+                let request = client.test_failover().replication_group_id(name).node_group_id(group.shard_id);
+                let permit = context.acquire_permit()?;
+                aws::write(permit, "elasticache TestFailover", deadline, request.send()).await?;
             }
             Direction::To(to) => {
                 let request = client
-                    .api(aws_sdk_elasticache::Client::new)
                     .modify_replication_group()
                     .replication_group_id(name)
                     .primary_cluster_id(to)
                     .apply_immediately(true);
-                context.permit()?;
-                aws::call("elasticache ModifyReplicationGroup", deadline, request.send()).await.map(drop)
-            }
-        };
-        Ok(match result {
-            Ok(()) => Applied::Accepted { evidence: format!("ElastiCache took the failover of {name}") },
-            Err(failure) => failure.into_applied(),
-        })
-    }
-
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.fetch_group(call_deadline(context, READ_TIMEOUT)).await {
-            Err(failure) => failure.into_verified(),
-            Ok(group) => {
-                let evidence = format!(
-                    "{} is {}, and its primary is {}",
-                    self.params.replication_group, group.status, group.primary
-                );
-                if self.has_failed_over(&group) && is_serving(&group.status) {
-                    Verified::yes(evidence)
-                } else {
-                    Verified::NotYet { evidence }
-                }
+                let permit = context.acquire_permit()?;
+                aws::write(permit, "elasticache ModifyReplicationGroup", deadline, request.send()).await?;
             }
         }
+        Ok(Applied::Accepted { evidence: format!("ElastiCache took the failover of {name}") })
+    }
+
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        let group = self.fetch_group(call_deadline(context, READ_TIMEOUT)).await?;
+        let evidence =
+            format!("{} is {}, and its primary is {}", self.params.replication_group, group.status, group.primary);
+        Ok(if self.has_failed_over(&group) && is_serving(&group.status) {
+            Verified::yes(evidence)
+        } else {
+            Verified::NotYet { evidence }
+        })
     }
 
     fn verify_interval(&self) -> Duration {

@@ -8,10 +8,10 @@ use serde_json::Value;
 
 use super::ElasticacheFailoverGlobal;
 use super::status::is_settled;
-use crate::aws::client as aws;
+use crate::aws;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// Makes a secondary replication group of a global datastore its primary.
@@ -42,15 +42,15 @@ impl FailoverGlobal {
             .describe_global_replication_groups()
             .global_replication_group_id(name)
             .show_member_info(true);
-        let response = aws::call("elasticache DescribeGlobalReplicationGroups", deadline, request.send()).await?;
+        let response = aws::read("elasticache DescribeGlobalReplicationGroups", deadline, request.send()).await?;
         let Some(datastore) = response.global_replication_groups().first() else {
             let reason = format!("elasticache DescribeGlobalReplicationGroups: an empty list for {name}");
             return Err(Failure::unknown(reason));
         };
-        self.global_state(datastore).map_err(Failure::refused)
+        self.global_state(datastore)
     }
 
-    fn global_state(&self, datastore: &GlobalReplicationGroup) -> Result<GlobalState, String> {
+    fn global_state(&self, datastore: &GlobalReplicationGroup) -> Result<GlobalState, Failure> {
         let ElasticacheFailoverGlobal { region, global_replication_group, replication_group, .. } = &self.params;
         let members = datastore.members();
         let target = members.iter().find(|member| {
@@ -58,7 +58,9 @@ impl FailoverGlobal {
                 && member.replication_group_region() == Some(region)
         });
         let Some(target) = target else {
-            return Err(format!("{replication_group} in {region} is not a member of {global_replication_group}"));
+            return Err(Failure::refused(format!(
+                "{replication_group} in {region} is not a member of {global_replication_group}"
+            )));
         };
         let primary =
             members.iter().find(|member| member.role().is_some_and(|role| role.eq_ignore_ascii_case("primary")));
@@ -80,67 +82,51 @@ impl FailoverGlobal {
     }
 }
 
-impl Action for FailoverGlobal {
+impl TryAction for FailoverGlobal {
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await {
-            region.api(aws_sdk_elasticache::Client::new);
-        }
+        aws::warm(&self.clients, &self.params.region, aws_sdk_elasticache::Client::new).await;
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let GlobalState { status, primary, is_promoted } =
-            match self.fetch_global(call_deadline(context, READ_TIMEOUT)).await {
-                Ok(state) => state,
-                Err(failure) => return failure.into_observed(),
-            };
+            self.fetch_global(call_deadline(context, READ_TIMEOUT)).await?;
         let evidence = format!("{} is {status}, and its primary is {primary}", self.params.global_replication_group);
-        match status.as_str() {
+        Ok(match status.as_str() {
             _ if is_promoted && is_settled(&status) => Observed::Done { evidence },
             _ if is_promoted => Observed::InProgress { evidence },
             "deleting" | "deleted" => Observed::Impossible { reason: evidence },
             // AWS refuses a failover while the status is `modifying`: this or another one is in progress.
             "modifying" | "creating" => Observed::Unknown { reason: format!("{evidence}; that has to end first") },
             _ => Observed::NotDone { evidence, before: serde_json::json!({ "primary": primary }) },
-        }
+        })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         let ElasticacheFailoverGlobal { region, global_replication_group, replication_group, .. } = &self.params;
-        let prepared = async {
-            if self.fetch_global(deadline).await?.is_promoted {
-                return Err(Failure::retryable(format!("{replication_group} is the primary by now")));
-            }
-            self.clients.paced_aws(region, deadline).await
-        };
-        let client = match prepared.await {
-            Ok(client) => client,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
+
+        if self.fetch_global(deadline).await?.is_promoted {
+            return Err(Failure::retryable(format!("{replication_group} is the primary by now")).into());
+        }
+        let client = self.clients.paced_aws(region, deadline).await?;
         let request = client
             .api(aws_sdk_elasticache::Client::new)
             .failover_global_replication_group()
             .global_replication_group_id(global_replication_group)
             .primary_region(region)
             .primary_replication_group_id(replication_group);
-        context.permit()?;
-        Ok(match aws::call("elasticache FailoverGlobalReplicationGroup", deadline, request.send()).await {
-            Ok(_) => Applied::Accepted {
-                evidence: format!("ElastiCache took the failover of {global_replication_group} to {replication_group}"),
-            },
-            Err(failure) => failure.into_applied(),
+        let permit = context.acquire_permit()?;
+        aws::write(permit, "elasticache FailoverGlobalReplicationGroup", deadline, request.send()).await?;
+        Ok(Applied::Accepted {
+            evidence: format!("ElastiCache took the failover of {global_replication_group} to {replication_group}"),
         })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.fetch_global(call_deadline(context, READ_TIMEOUT)).await {
-            Err(failure) => failure.into_verified(),
-            Ok(GlobalState { status, primary, is_promoted }) => {
-                let evidence =
-                    format!("{} is {status}, and its primary is {primary}", self.params.global_replication_group);
-                if is_promoted && is_settled(&status) { Verified::yes(evidence) } else { Verified::NotYet { evidence } }
-            }
-        }
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        let GlobalState { status, primary, is_promoted } =
+            self.fetch_global(call_deadline(context, READ_TIMEOUT)).await?;
+        let evidence = format!("{} is {status}, and its primary is {primary}", self.params.global_replication_group);
+        Ok(if is_promoted && is_settled(&status) { Verified::yes(evidence) } else { Verified::NotYet { evidence } })
     }
 
     fn verify_interval(&self) -> Duration {

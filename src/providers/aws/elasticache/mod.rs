@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
-use crate::sdk::traits::AnyAction;
+use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use probe_settings::ElasticacheProbe;
 pub use settings::{ElasticacheFailover, ElasticacheFailoverGlobal, ElasticacheReboot};
@@ -30,10 +30,10 @@ actions! {
 }
 
 /// Builds an `elasticache.*` action.
-pub fn build(action: ElasticacheAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+pub(crate) fn build(action: ElasticacheAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, ParameterError> {
     Ok(match action {
         ElasticacheAction::Reboot(params) => Box::new(reboot::Reboot::new(params, clients)),
-        ElasticacheAction::Failover(params) => Box::new(failover::Failover::new(params, clients)?),
+        ElasticacheAction::Failover(params) => Box::new(failover::Failover::try_new(params, clients)?),
         ElasticacheAction::FailoverGlobal(params) => Box::new(failover_global::FailoverGlobal::new(params, clients)),
     })
 }

@@ -6,12 +6,42 @@ use aws_sdk_elasticache::types::{NodeGroup, ReplicationGroup};
 
 use super::ElasticacheProbe;
 use crate::sdk::clients::Api;
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
 use crate::sdk::failure::one_line;
+use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, degraded, down, unknown};
 use crate::sdk::prober::aws_client::AwsProbeClient;
 use crate::sdk::prober::classify::ProbeError;
-use crate::sdk::prober::{ProbeContext, to_observation};
-use crate::sdk::traits::Probe;
-use kernel::model::{Cause, CauseKind, Observation};
+use crate::sdk::prober::{ProbeBuildError, ProbeContext, to_observation};
+use crate::sdk::traits::{AnyProbe, Probe};
+use crate::{CauseRow, ProbeParameters, Requirements};
+use kernel::model::{Cause, CauseKind, HumanDuration, Observation};
+
+/// The causes that this probe can report.
+const CAUSES: &[CauseRow] = &[
+    down(CauseKind::Unhealthy, "the status means that the cache is not available, or a node group has no primary"),
+    degraded(CauseKind::Unhealthy, "the replication group, or one of its node groups, is being changed"),
+    unknown(CauseKind::Protocol, "the status is not documented by ElastiCache"),
+    down(CauseKind::NotFound, "the replication group does not exist"),
+];
+
+impl ProbeParameters for ElasticacheProbe {
+    const ABOUT: &'static str = "Checks the status that Amazon ElastiCache reports for a replication group.";
+    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
+    const CLOUD: Option<(&'static str, u32)> = Some(("aws", 10));
+
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(self, None)
+    }
+
+    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        self.validate(at, report);
+    }
+
+    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        Ok(Box::new(Elasticache::new(self, context)))
+    }
+}
 
 /// See [`ElasticacheProbe`].
 pub struct Elasticache {
@@ -36,7 +66,7 @@ impl Elasticache {
             .describe_replication_groups()
             .replication_group_id(&self.group)
             .send();
-        let response = self.account.call("elasticache DescribeReplicationGroups", deadline, request).await?;
+        let response = self.account.fetch("elasticache DescribeReplicationGroups", deadline, request).await?;
         let group = response.replication_groups().first().ok_or_else(|| {
             ProbeError::local(CauseKind::ControlPlane, "elasticache DescribeReplicationGroups: an empty answer")
         })?;

@@ -8,11 +8,6 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_aws_region, validate_not_empty};
 use crate::sdk::config::values::arn::Arn;
-use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, degraded, down, unknown};
-use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::AnyProbe;
-use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{CauseKind, HumanDuration};
 
 /// Checks the status that ElastiCache reports for a replication group and its node groups (shards).
 ///
@@ -33,36 +28,16 @@ pub struct ElasticacheProbe {
     pub replication_group: String,
 }
 
-/// The causes that this probe can report.
-const CAUSES: &[CauseRow] = &[
-    down(CauseKind::Unhealthy, "the status means that the cache is not available, or a node group has no primary"),
-    degraded(CauseKind::Unhealthy, "the replication group, or one of its node groups, is being changed"),
-    unknown(CauseKind::Protocol, "the status is not documented by ElastiCache"),
-    down(CauseKind::NotFound, "the replication group does not exist"),
-];
+impl ElasticacheProbe {
+    pub(super) fn validate(&self, at: &Path, report: &mut Report<'_>) {
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_not_empty(report, &at.key("replication_group"), &self.replication_group);
+    }
+}
 
 impl RequiredPermissions for ElasticacheProbe {
     const NEEDS: &'static [Requirement<Self>] =
         &[Requirement::aws(&["elasticache:DescribeReplicationGroups"], |probe| {
             vec![Arn::new("elasticache", &probe.region, "replicationgroup:", &probe.replication_group)]
         })];
-}
-
-impl ProbeParameters for ElasticacheProbe {
-    const ABOUT: &'static str = "Checks the status that Amazon ElastiCache reports for a replication group.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
-    const CLOUD: Option<(&'static str, u32)> = Some(("aws", 10));
-
-    fn needs(&self) -> Requirements {
-        Requirements::for_parameters(self, None)
-    }
-
-    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        validate_aws_region(report, &at.key("region"), &self.region);
-        validate_not_empty(report, &at.key("replication_group"), &self.replication_group);
-    }
-
-    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
-        Ok(Box::new(super::probe::Elasticache::new(self, context)))
-    }
 }

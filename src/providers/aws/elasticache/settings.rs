@@ -7,6 +7,7 @@ use crate::Parameters;
 use crate::sdk::action::parameters::validate_service;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_aws_region, validate_not_empty};
 use crate::sdk::config::values::arn::Arn;
@@ -69,8 +70,7 @@ impl Parameters for ElasticacheReboot {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        validate_aws_region(report, &at.key("region"), &self.region);
-        validate_not_empty(report, &at.key("cluster"), &self.cluster);
+        Fields::new(report, at).aws_region("region", &self.region).not_empty("cluster", &self.cluster);
     }
 }
 

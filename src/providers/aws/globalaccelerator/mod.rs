@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
-use crate::sdk::traits::AnyAction;
+use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use settings::GlobalacceleratorSetDial;
 
@@ -23,7 +23,10 @@ actions! {
 ///
 /// # Errors
 /// Fails if the parameters are inconsistent.
-pub fn build(action: GlobalacceleratorAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+pub(crate) fn build(
+    action: GlobalacceleratorAction,
+    clients: Arc<Clients>,
+) -> Result<Box<dyn AnyAction>, ParameterError> {
     match action {
         GlobalacceleratorAction::SetDial(params) => Ok(Box::new(set_dial::SetDial::new(params, clients)?)),
     }

@@ -7,13 +7,39 @@ use aws_sdk_health::types::{EventFilter, EventStatusCode, EventTypeCategory};
 
 use super::AwsHealthProbe;
 use crate::sdk::clients::Api;
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
 use crate::sdk::failure::one_line;
+use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, degraded};
 use crate::sdk::prober::aws_client::AwsProbeClient;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::stage::{Stage, in_stage};
-use crate::sdk::prober::{ProbeContext, to_observation};
-use crate::sdk::traits::Probe;
-use kernel::model::{Cause, CauseKind, Observation};
+use crate::sdk::prober::{ProbeBuildError, ProbeContext, to_observation};
+use crate::sdk::traits::{AnyProbe, Probe};
+use crate::{CauseRow, ProbeParameters, Requirements};
+use kernel::model::{Cause, CauseKind, HumanDuration, Observation};
+
+/// The causes that this probe can report.
+const CAUSES: &[CauseRow] =
+    &[degraded(CauseKind::ProviderEvent, "AWS reports an open issue of one of the services in the region")];
+
+impl ProbeParameters for AwsHealthProbe {
+    const ABOUT: &'static str = "Checks AWS Health for open issues in a region.";
+    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
+    const CLOUD: Option<(&'static str, u32)> = Some(("aws", 10));
+
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(self, None)
+    }
+
+    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        self.validate(at, report);
+    }
+
+    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        Ok(Box::new(AwsHealth::new(self, context)))
+    }
+}
 
 /// See [`AwsHealthProbe`].
 pub struct AwsHealth {
@@ -66,7 +92,7 @@ impl AwsHealth {
         let clients = account.clients(deadline).await?;
         let request =
             clients.api(aws_sdk_health::Client::new).describe_events().filter(self.filter.clone()).max_results(10);
-        let response = account.call("health DescribeEvents", deadline, request.send()).await?;
+        let response = account.fetch("health DescribeEvents", deadline, request.send()).await?;
         self.failed_attempts.store(attempt, Ordering::Relaxed);
         let open_events: Vec<String> = response
             .events()

@@ -7,11 +7,6 @@ use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_aws_region;
-use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, degraded};
-use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::AnyProbe;
-use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{CauseKind, HumanDuration};
 
 /// Asks AWS Health for open events of the category `issue` in a region. The region is degraded while there is one
 /// (cause `provider_event`), else up.
@@ -36,24 +31,8 @@ pub struct AwsHealthProbe {
     pub services: Vec<String>,
 }
 
-/// The causes that this probe can report.
-const CAUSES: &[CauseRow] =
-    &[degraded(CauseKind::ProviderEvent, "AWS reports an open issue of one of the services in the region")];
-
-impl RequiredPermissions for AwsHealthProbe {
-    const NEEDS: &'static [Requirement<Self>] = &[Requirement::aws_everywhere(&["health:DescribeEvents"])];
-}
-
-impl ProbeParameters for AwsHealthProbe {
-    const ABOUT: &'static str = "Checks AWS Health for open issues in a region.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
-    const CLOUD: Option<(&'static str, u32)> = Some(("aws", 10));
-
-    fn needs(&self) -> Requirements {
-        Requirements::for_parameters(self, None)
-    }
-
-    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+impl AwsHealthProbe {
+    pub(super) fn validate(&self, at: &Path, report: &mut Report<'_>) {
         validate_aws_region(report, &at.key("region"), &self.region);
         let services = at.key("services");
         // The API imposes these limits on a filter.
@@ -77,8 +56,8 @@ impl ProbeParameters for AwsHealthProbe {
             }
         }
     }
+}
 
-    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
-        Ok(Box::new(super::probe::AwsHealth::new(self, context)))
-    }
+impl RequiredPermissions for AwsHealthProbe {
+    const NEEDS: &'static [Requirement<Self>] = &[Requirement::aws_everywhere(&["health:DescribeEvents"])];
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
-use crate::sdk::traits::AnyAction;
+use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use settings::IamDeactivateAccessKey;
 
@@ -21,9 +21,9 @@ actions! {
 }
 
 /// Builds an `iam.*` action.
-pub fn build(
+pub(crate) fn build(
     IamAction::DeactivateAccessKey(params): IamAction,
     clients: Arc<Clients>,
-) -> Result<Box<dyn AnyAction>, String> {
+) -> Result<Box<dyn AnyAction>, ParameterError> {
     Ok(Box::new(deactivate::DeactivateAccessKey::new(params, clients)))
 }

@@ -11,10 +11,10 @@ use std::time::Instant;
 use aws_sdk_iam::types::PolicyEvaluationDecisionType;
 
 use super::settings::CONTROL_PLANE_REGION;
-use crate::AwsPermission;
-use crate::aws::client as aws;
+use crate::aws::client::Region;
 use crate::sdk::clients::{Api, Clients, Failure, FailureKind};
 use crate::sdk::config::values::arn::Arn;
+use crate::{AwsPermission, aws};
 use kernel::model::{ActionSpec, Aspect, Finding};
 
 /// The daemon's IAM identity.
@@ -25,13 +25,13 @@ struct Principal {
 
 async fn fetch_principal(
     clients: &Clients,
-    region: &aws::Region,
+    region: &Region,
     region_name: &str,
     deadline: Instant,
 ) -> Result<Principal, Failure> {
     clients.pace(Api::Aws, deadline).await?;
     let identity =
-        aws::call("sts GetCallerIdentity", deadline, region.api(aws_sdk_sts::Client::new).get_caller_identity().send())
+        aws::read("sts GetCallerIdentity", deadline, region.api(aws_sdk_sts::Client::new).get_caller_identity().send())
             .await?;
     let (arn, account) = (identity.arn.unwrap_or_default(), identity.account.unwrap_or_default());
     let Some(session) = arn.split(":assumed-role/").nth(1) else { return Ok(Principal { arn, account }) };
@@ -39,7 +39,7 @@ async fn fetch_principal(
     // The session ARN omits the role's path.
     clients.pace(Api::Aws, deadline).await?;
     let response =
-        aws::call("iam GetRole", deadline, region.api(aws_sdk_iam::Client::new).get_role().role_name(role).send())
+        aws::read("iam GetRole", deadline, region.api(aws_sdk_iam::Client::new).get_role().role_name(role).send())
             .await;
     let arn = response.ok().and_then(|response| response.role).map(|role| role.arn);
     let arn = arn.unwrap_or_else(|| Arn::global("iam", region_name, "role/", role).to_policy_string(&account));
@@ -98,7 +98,7 @@ async fn simulate(
                 .policy_source_arn(&principal.arn)
                 .action_names(need.action.as_str())
                 .resource_arns(&resource.name);
-            let response = aws::call("iam SimulatePrincipalPolicy", deadline, request.send()).await?;
+            let response = aws::read("iam SimulatePrincipalPolicy", deadline, request.send()).await?;
             let evaluation = response.evaluation_results().first();
             let decision = evaluation.map(|evaluation| evaluation.eval_decision());
             let missing =

@@ -1,24 +1,20 @@
 //! RDS reads shared by all actions, and the outputs that they produce for later steps.
 
-use std::sync::Arc;
 use std::time::Instant;
 
+use aws_sdk_rds::Client;
 use aws_sdk_rds::types::{DbCluster, DbInstance};
 
 use super::status::{cluster_status, is_serving};
-use crate::aws::client as aws;
+use crate::aws;
 use crate::sdk::clients::{Api, Clients, Failure, FailureKind};
 use kernel::model::{Outputs, Verified};
 
-/// Returns a region's clients once the RDS rate limit allows a call.
-pub(crate) async fn paced_region(
-    clients: &Clients,
-    region: &str,
-    deadline: Instant,
-) -> Result<Arc<aws::Region>, Failure> {
+/// Returns a region's client once the RDS rate limit allows a call.
+pub(crate) async fn paced_client(clients: &Clients, region: &str, deadline: Instant) -> Result<Client, Failure> {
     let regional = clients.aws(region, deadline).await?;
     clients.pace(Api::Rds, deadline).await?;
-    Ok(regional)
+    Ok(regional.api(Client::new))
 }
 
 /// Fetches an instance. Fails with [`FailureKind::Missing`] if it does not exist.
@@ -28,9 +24,9 @@ pub(crate) async fn fetch_instance(
     name: &str,
     deadline: Instant,
 ) -> Result<DbInstance, Failure> {
-    let client = paced_region(clients, region, deadline).await?;
-    let request = client.api(aws_sdk_rds::Client::new).describe_db_instances().db_instance_identifier(name);
-    let response = aws::call("rds DescribeDBInstances", deadline, request.send()).await?;
+    let client = paced_client(clients, region, deadline).await?;
+    let request = client.describe_db_instances().db_instance_identifier(name);
+    let response = aws::read("rds DescribeDBInstances", deadline, request.send()).await?;
     let db_instance = response.db_instances.unwrap_or_default().into_iter().next();
     db_instance.ok_or_else(|| Failure::unknown(format!("rds DescribeDBInstances: an empty list for {name}")))
 }
@@ -56,9 +52,9 @@ pub(crate) async fn fetch_cluster(
     name: &str,
     deadline: Instant,
 ) -> Result<DbCluster, Failure> {
-    let client = paced_region(clients, region, deadline).await?;
-    let request = client.api(aws_sdk_rds::Client::new).describe_db_clusters().db_cluster_identifier(name);
-    let response = aws::call("rds DescribeDBClusters", deadline, request.send()).await?;
+    let client = paced_client(clients, region, deadline).await?;
+    let request = client.describe_db_clusters().db_cluster_identifier(name);
+    let response = aws::read("rds DescribeDBClusters", deadline, request.send()).await?;
     let db_cluster = response.db_clusters.unwrap_or_default().into_iter().next();
     db_cluster.ok_or_else(|| Failure::unknown(format!("rds DescribeDBClusters: an empty list for {name}")))
 }

@@ -1,6 +1,7 @@
 //! Helpers for selecting a backup: snapshot types, restore times, and the time of the data in a snapshot. For a copy,
 //! `SnapshotCreateTime` is only the time of copying.
 
+use crate::sdk::failure::Failure;
 use aws_sdk_rds::types::{DbClusterSnapshot, DbSnapshot};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
@@ -21,13 +22,24 @@ pub(crate) fn snapshot_types(snapshot: &str, is_newest: bool) -> Vec<Option<&'st
     }
 }
 
+/// A `restore_time` that is neither a timestamp nor `latest`.
+#[derive(Debug, thiserror::Error)]
+#[error("{value:?} is not a point in time like 2026-11-01T03:30:00Z")]
+pub(crate) struct InvalidRestoreTime {
+    value: String,
+}
+
+impl From<InvalidRestoreTime> for Failure {
+    fn from(error: InvalidRestoreTime) -> Self {
+        Self::refused(error.to_string())
+    }
+}
+
 /// Parses a restore time. `latest` yields `None`.
-pub(crate) fn parse_restore_time(text: &str) -> Result<Option<Timestamp>, String> {
+pub(crate) fn parse_restore_time(text: &str) -> Result<Option<Timestamp>, InvalidRestoreTime> {
     match text {
         "latest" => Ok(None),
-        text => {
-            text.parse().map(Some).map_err(|_| format!("{text:?} is not a point in time like 2026-11-01T03:30:00Z"))
-        }
+        text => text.parse().map(Some).map_err(|_| InvalidRestoreTime { value: text.to_owned() }),
     }
 }
 

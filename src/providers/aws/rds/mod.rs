@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
-use crate::sdk::traits::AnyAction;
+use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use probe_settings::RdsProbe;
 pub use settings::cluster::{RdsPromoteCluster, RdsRestoreCluster};
@@ -61,25 +61,25 @@ actions! {
 }
 
 /// Builds an `rds.*` action.
-pub fn build(action: RdsAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+pub(crate) fn build(action: RdsAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, ParameterError> {
     Ok(match action {
         RdsAction::PromoteReadReplica(params) => Box::new(instance::promote::PromoteReadReplica::new(params, clients)),
         RdsAction::SwitchoverReadReplica(params) => {
             Box::new(instance::promote::PromoteReadReplica::switchover(params, clients))
         }
         RdsAction::Fence(params) => Box::new(instance::fence::Fence { params, clients }),
-        RdsAction::ScaleCluster(params) => match params.validation_error() {
-            Some((_, problem, fix)) => return Err(format!("{problem}: {fix}")),
-            None => Box::new(cluster::scale::ScaleCluster { params, clients }),
-        },
+        RdsAction::ScaleCluster(params) => {
+            params.validate_change().map_err(ParameterError::provider)?;
+            Box::new(cluster::scale::ScaleCluster { params, clients })
+        }
         RdsAction::Failover(params) => Box::new(instance::failover::Failover::new(params, clients)),
         RdsAction::RestoreSnapshot(params) => Box::new(instance::restore::Restore::snapshot(params, clients)?),
         RdsAction::RestorePointInTime(params) => Box::new(instance::restore::Restore::point_in_time(params, clients)?),
         RdsAction::PromoteCluster(params) => Box::new(cluster::promote::PromoteCluster { params, clients }),
-        RdsAction::RestoreCluster(params) => match params.capacity_error() {
-            Some((_, _, problem, fix)) => return Err(format!("{problem}: {fix}")),
-            None => Box::new(cluster::restore::RestoreCluster { params, clients }),
-        },
+        RdsAction::RestoreCluster(params) => {
+            params.validate_capacity().map_err(ParameterError::provider)?;
+            Box::new(cluster::restore::RestoreCluster { params, clients })
+        }
         RdsAction::Stop(params) => Box::new(instance::stop::Stop::new(params, clients)),
         RdsAction::CreateReadReplica(params) => {
             Box::new(instance::create_replica::CreateReadReplica::new(params, clients))

@@ -11,12 +11,43 @@ use super::status::{Availability, Replication, availability, parent_cluster, rep
 use crate::aws::cloudwatch::replica_lag::LagMetric;
 use crate::sdk::clients::Api;
 use crate::sdk::config::ServerName;
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
 use crate::sdk::failure::one_line;
+use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, degraded, down, unknown};
 use crate::sdk::prober::aws_client::AwsProbeClient;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, read_server_name};
-use crate::sdk::traits::Probe;
-use kernel::model::{Cause, CauseKind, Facts, Lag, Observation, Role};
+use crate::sdk::traits::{AnyProbe, Probe};
+use crate::{CauseRow, ProbeParameters, Requirements};
+use kernel::model::{Cause, CauseKind, Facts, HumanDuration, Lag, Observation, Role};
+
+/// The causes that this probe can report.
+const CAUSES: &[CauseRow] = &[
+    down(CauseKind::Unhealthy, "the status means that the database does not work, or the cluster has no instances"),
+    degraded(CauseKind::Unhealthy, "the database works but may be interrupted, or a replica does not replicate"),
+    unknown(CauseKind::Protocol, "the status does not show whether the database works"),
+    degraded(CauseKind::MaintenancePending, "with `pending_maintenance`: maintenance is scheduled"),
+    down(CauseKind::NotFound, "the instance or cluster does not exist"),
+];
+
+impl ProbeParameters for RdsProbe {
+    const ABOUT: &'static str = "Checks the status that Amazon RDS reports for a database.";
+    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
+    const CLOUD: Option<(&'static str, u32)> = Some(("rds", 10));
+
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(self, None)
+    }
+
+    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        self.validate(at, report);
+    }
+
+    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        Ok(Box::new(Rds::new(self, context)?))
+    }
+}
 
 /// See [`RdsProbe`].
 pub struct Rds {
@@ -136,14 +167,14 @@ impl Rds {
                 let name = read_server_name(name).await?;
                 let request =
                     clients.api(aws_sdk_rds::Client::new).describe_db_instances().db_instance_identifier(&name).send();
-                let response = self.account.call("rds DescribeDBInstances", deadline, request).await?;
+                let response = self.account.fetch("rds DescribeDBInstances", deadline, request).await?;
                 let description = response.db_instances().first().ok_or_else(|| unreadable("DescribeDBInstances"))?;
                 Ok(DatabaseState::from_instance(&name, description))
             }
             Target::Cluster(name) => {
                 let request =
                     clients.api(aws_sdk_rds::Client::new).describe_db_clusters().db_cluster_identifier(name).send();
-                let response = self.account.call("rds DescribeDBClusters", deadline, request).await?;
+                let response = self.account.fetch("rds DescribeDBClusters", deadline, request).await?;
                 let description = response.db_clusters().first().ok_or_else(|| unreadable("DescribeDBClusters"))?;
                 Ok(DatabaseState::from_cluster(name, description))
             }
@@ -158,7 +189,7 @@ impl Rds {
             .describe_pending_maintenance_actions()
             .resource_identifier(arn)
             .send();
-        let response = self.account.call("rds DescribePendingMaintenanceActions", deadline, request).await?;
+        let response = self.account.fetch("rds DescribePendingMaintenanceActions", deadline, request).await?;
         let resources = response.pending_maintenance_actions().iter();
         let matching = resources.filter(|resource| resource.resource_identifier() == Some(arn));
         let scheduled: Vec<String> = matching

@@ -3,18 +3,13 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::settings::common::check_identifier;
+use super::settings::common::validate_identifier;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_aws_region, validate_exactly_one};
 use crate::sdk::config::values::arn::Arn;
 use crate::sdk::config::values::server_name::ServerName;
-use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, degraded, down, unknown};
-use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::AnyProbe;
-use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{CauseKind, HumanDuration};
 
 /// Checks the status that RDS reports for a DB instance or a DB cluster.
 ///
@@ -51,16 +46,21 @@ pub struct RdsProbe {
     pub pending_maintenance: bool,
 }
 
-/// The causes that this probe can report.
-const CAUSES: &[CauseRow] = &[
-    down(CauseKind::Unhealthy, "the status means that the database does not work, or the cluster has no instances"),
-    degraded(CauseKind::Unhealthy, "the database works but may be interrupted, or a replica does not replicate"),
-    unknown(CauseKind::Protocol, "the status does not show whether the database works"),
-    degraded(CauseKind::MaintenancePending, "with `pending_maintenance`: maintenance is scheduled"),
-    down(CauseKind::NotFound, "the instance or cluster does not exist"),
-];
-
 impl RdsProbe {
+    pub(super) fn validate(&self, at: &Path, report: &mut Report<'_>) {
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_exactly_one(report, at, &[("instance", self.instance.is_some()), ("cluster", self.cluster.is_some())]);
+        if let Some(instance) = &self.instance {
+            instance.validate(&at.key("instance"), report);
+        }
+        let literal = self.instance.as_ref().and_then(ServerName::as_literal);
+        for (key, text) in [("instance", literal), ("cluster", self.cluster.as_deref())] {
+            if let Some(text) = text {
+                validate_identifier(report, &at.key(key), text);
+            }
+        }
+    }
+
     fn instance_arns(&self) -> Vec<Arn> {
         // A name that is derived from an address can change, so allow any instance.
         let instance = self.instance.as_ref().map(|name| name.as_literal().unwrap_or("*"));
@@ -83,32 +83,4 @@ impl RequiredPermissions for RdsProbe {
         Requirement::aws(&["rds:DescribePendingMaintenanceActions"], Self::maintenance_arns),
         Requirement::aws_everywhere(&["cloudwatch:GetMetricData"]).optional("for the lag of a replica"),
     ];
-}
-
-impl ProbeParameters for RdsProbe {
-    const ABOUT: &'static str = "Checks the status that Amazon RDS reports for a database.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
-    const CLOUD: Option<(&'static str, u32)> = Some(("rds", 10));
-
-    fn needs(&self) -> Requirements {
-        Requirements::for_parameters(self, None)
-    }
-
-    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        validate_aws_region(report, &at.key("region"), &self.region);
-        validate_exactly_one(report, at, &[("instance", self.instance.is_some()), ("cluster", self.cluster.is_some())]);
-        if let Some(instance) = &self.instance {
-            instance.validate(&at.key("instance"), report);
-        }
-        let literal = self.instance.as_ref().and_then(ServerName::as_literal);
-        for (key, text) in [("instance", literal), ("cluster", self.cluster.as_deref())] {
-            if let Some(text) = text {
-                check_identifier(report, &at.key(key), text);
-            }
-        }
-    }
-
-    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
-        Ok(Box::new(super::probe::Rds::new(self, context)?))
-    }
 }

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use aws_sdk_rds::Client;
 use aws_sdk_rds::types::{DbInstance, Tag};
+use futures::TryFutureExt;
 
-use crate::aws::client as aws;
-use crate::sdk::action::phases::fenced_message;
+use crate::aws;
 use crate::sdk::clients::Failure;
-use crate::sdk::traits::{ActionContext, Denied};
+use crate::sdk::failure::WriteFailure;
+use crate::sdk::traits::{ActionContext, Denied, Permit};
 
 /// The tag for the run that created a resource.
 pub(crate) const RUN_TAG: &str = "failoverd:run";
@@ -59,7 +61,7 @@ pub(crate) fn creation_tags(context: &ActionContext, source: &str, configured: &
         (SOURCE_TAG, sanitize_tag(source)),
     ];
     let configured = configured.iter().map(|(key, value)| (key.as_str(), value.clone()));
-    builtin.into_iter().chain(configured).map(|(key, value)| Tag::builder().key(key).value(value).build()).collect()
+    builtin.into_iter().chain(configured).map(|(key, value)| new_tag(key, value)).collect()
 }
 
 /// Returns the epoch in the tags of an instance or cluster, or 0 if there is no valid one.
@@ -70,12 +72,29 @@ pub(crate) fn tagged_epoch(tags: &[Tag]) -> u64 {
 
 /// Fails if a higher epoch than this run's has changed the resource.
 pub(crate) fn check_epoch(context: &ActionContext, subject: &str, tags: &[Tag]) -> Result<(), Failure> {
-    let resource_epoch = tagged_epoch(tags);
-    // A dry run has no epoch of its own yet.
-    if context.run.is_some() && resource_epoch > context.epoch.0 {
-        return Err(Failure::refused(fenced_message(subject, resource_epoch, context.epoch.0)));
-    }
-    Ok(())
+    context.check_epoch(subject, tagged_epoch(tags)).map_err(|fenced| Failure::refused(fenced.to_string()))
+}
+
+/// Builds a tag.
+pub(crate) fn new_tag(key: &str, value: impl Into<String>) -> Tag {
+    Tag::builder().key(key).value(value).build()
+}
+
+/// Builds the tag with this run's epoch.
+pub(crate) fn epoch_tag(context: &ActionContext) -> Tag {
+    new_tag(EPOCH_TAG, context.epoch.to_string())
+}
+
+/// Adds tags to an instance or cluster.
+pub(crate) fn add_tags(
+    permit: Permit,
+    client: &Client,
+    arn: Option<&str>,
+    tags: Vec<Tag>,
+    deadline: Instant,
+) -> impl Future<Output = Result<(), WriteFailure>> {
+    let request = client.add_tags_to_resource().set_resource_name(arn.map(str::to_owned)).set_tags(Some(tags));
+    aws::write(permit, "rds AddTagsToResource", deadline, request.send()).map_ok(drop)
 }
 
 /// Tags an instance or cluster with this run's epoch before it is changed. The tags must have been checked with
@@ -83,7 +102,7 @@ pub(crate) fn check_epoch(context: &ActionContext, subject: &str, tags: &[Tag]) 
 /// delayed after its permit. A failure therefore does not block the change, and is returned as a note for the evidence.
 pub(crate) async fn tag_epoch(
     context: &ActionContext,
-    region: &aws::Region,
+    client: &Client,
     arn: Option<&str>,
     tags: &[Tag],
     deadline: Instant,
@@ -91,12 +110,9 @@ pub(crate) async fn tag_epoch(
     if tagged_epoch(tags) == context.epoch.0 {
         return Ok(String::new());
     }
-    let tag = Tag::builder().key(EPOCH_TAG).value(context.epoch.to_string()).build();
-    let request =
-        region.api(aws_sdk_rds::Client::new).add_tags_to_resource().set_resource_name(arn.map(str::to_owned)).tags(tag);
-    context.permit()?;
-    let result =
-        aws::call("rds AddTagsToResource", deadline.min(Instant::now() + TAG_EPOCH_TIMEOUT), request.send()).await;
+    let deadline = deadline.min(Instant::now() + TAG_EPOCH_TIMEOUT);
+    let permit = context.acquire_permit()?;
+    let result = add_tags(permit, client, arn, vec![epoch_tag(context)], deadline).await;
     Ok(result.map_or_else(|failure| format!("; the epoch could not be written down: {failure}"), |_| String::new()))
 }
 

@@ -8,12 +8,14 @@ use std::time::Instant;
 
 use aws_sdk_route53::Client;
 use aws_sdk_route53::types::{Change, ChangeAction, ChangeBatch, ChangeStatus, ResourceRecordSet};
+use tokio::sync::oneshot;
 
 use super::batch_queue::{BatchQueue, Group};
 use super::records::{bare_zone_id, is_in_domain, normalize_name};
-use crate::aws::client as aws;
+use crate::aws;
 use crate::sdk::clients::{Api, Clients, Failure, FailureKind};
-use crate::sdk::traits::{ActionContext, Denied};
+use crate::sdk::failure::WriteFailure;
+use crate::sdk::traits::{ActionContext, ActionResult, Denied, Permit};
 
 /// Page sizes of a listing for one step and of a shared listing. The latter is the maximum that Route 53 returns.
 const PAGE_SIZE: i32 = 100;
@@ -46,7 +48,7 @@ struct ChangeRequest {
 
 enum ChangeResponse {
     /// The change ID, or the failure.
-    Sent(Result<String, Failure>),
+    Sent(Result<String, WriteFailure>),
     Denied(Denied),
     /// A shared batch was rejected as a whole, possibly because of another step.
     Retry {
@@ -118,7 +120,7 @@ impl<'a> HostedZone<'a> {
         let size = if group.len() == 1 { PAGE_SIZE } else { SHARED_PAGE_SIZE };
         let request =
             self.client.list_resource_record_sets().hosted_zone_id(self.id).start_record_name(&start).max_items(size);
-        let page = aws::call("route53 ListResourceRecordSets", self.deadline, request.send()).await;
+        let page = aws::read("route53 ListResourceRecordSets", self.deadline, request.send()).await;
         for (ListRequest { name, .. }, reply) in group {
             let _ = reply.send(match &page {
                 Ok(page) => listing_for(page.resource_record_sets(), page.is_truncated(), &start, &name).map(Ok),
@@ -128,48 +130,29 @@ impl<'a> HostedZone<'a> {
     }
 
     /// Sends the changes atomically, and returns the ID of their batch.
-    pub(super) async fn change(
-        &self,
-        context: &ActionContext,
-        changes: Vec<Change>,
-    ) -> Result<Result<String, Failure>, Denied> {
+    pub(super) async fn change(&self, context: &ActionContext, changes: Vec<Change>) -> ActionResult<String> {
         let mut group_limit = usize::MAX;
         loop {
             let request = ChangeRequest { changes: changes.clone(), context: context.clone(), group_limit };
             let mut batch = BatchSize::new(group_limit);
             let (admit, call) = (|request: &ChangeRequest| batch.admit(request), |group| self.send_batch(group));
-            match self.queues.changes.submit(request, self.wait_for_slot(), admit, call, self.deadline).await {
-                Ok(ChangeResponse::Sent(result)) => return Ok(result),
-                Ok(ChangeResponse::Denied(denied)) => return Err(denied),
-                Ok(ChangeResponse::Retry { group_limit: smaller }) => group_limit = smaller,
-                Err(failure) => return Ok(Err(failure)),
+            let response = self.queues.changes.submit(request, self.wait_for_slot(), admit, call, self.deadline).await;
+            // Another step may have sent the batch, so a missing response is the outcome of a write.
+            match response.map_err(WriteFailure)? {
+                ChangeResponse::Sent(result) => return Ok(result?),
+                ChangeResponse::Denied(denied) => return Err(denied.into()),
+                ChangeResponse::Retry { group_limit: smaller } => group_limit = smaller,
             }
         }
     }
 
     async fn send_batch(&self, group: Group<ChangeRequest, ChangeResponse>) {
-        let (mut changes, mut replies, mut comment) = (Vec::new(), Vec::new(), String::new());
-        for (request, reply) in group {
-            if let Err(denied) = request.context.permit() {
-                let _ = reply.send(ChangeResponse::Denied(denied));
-                continue;
-            }
-            changes.extend(request.changes);
-            replies.push(reply);
-            comment = match replies.len() {
-                1 => format!("failoverd epoch {}", request.context.epoch),
-                steps => format!("failoverd, {steps} steps"),
-            };
-        }
-        if replies.is_empty() {
-            return;
-        }
-        let batch = ChangeBatch::builder().comment(comment).set_changes(Some(changes)).build().ok();
+        let Some((permit, batch, replies)) = authorize_batch(group) else { return };
         let request = self.client.change_resource_record_sets().hosted_zone_id(self.id).set_change_batch(batch);
-        let result = aws::call("route53 ChangeResourceRecordSets", self.deadline, request.send()).await;
+        let result = aws::write(permit, "route53 ChangeResourceRecordSets", self.deadline, request.send()).await;
         let result =
             result.map(|response| response.change_info().map_or("unknown", |info| bare_zone_id(info.id())).to_owned());
-        let group_limit = match result.as_ref().map_err(|failure| failure.kind) {
+        let group_limit = match result.as_ref().map_err(|WriteFailure(failure)| failure.kind) {
             _ if replies.len() == 1 => None,
             // An IAM policy with one statement per name does not allow a batch of several names.
             Err(FailureKind::Denied) => Some(1),
@@ -189,7 +172,7 @@ impl<'a> HostedZone<'a> {
     pub(super) async fn is_in_sync(&self, change: &str) -> Result<bool, Failure> {
         let call = |group: Group<String, Result<bool, Failure>>| async move {
             let response =
-                aws::call("route53 GetChange", self.deadline, self.client.get_change().id(change).send()).await;
+                aws::read("route53 GetChange", self.deadline, self.client.get_change().id(change).send()).await;
             let in_sync = response
                 .map(|response| response.change_info().is_some_and(|info| info.status() == &ChangeStatus::Insync));
             for (_, reply) in group {
@@ -201,6 +184,30 @@ impl<'a> HostedZone<'a> {
             .submit(change.to_owned(), self.wait_for_slot(), |other| other == change, call, self.deadline)
             .await?
     }
+}
+
+/// Acquires a permit for each step, and returns the batch of the permitted steps with their reply channels. The other
+/// steps receive their denial. The batch is one call, so it spends the last permit.
+fn authorize_batch(
+    group: Group<ChangeRequest, ChangeResponse>,
+) -> Option<(Permit, Option<ChangeBatch>, Vec<oneshot::Sender<ChangeResponse>>)> {
+    let (mut permit, mut changes, mut replies, mut comment) = (None, Vec::new(), Vec::new(), String::new());
+    for (request, reply) in group {
+        match request.context.acquire_permit() {
+            Ok(acquired) => permit = Some(acquired),
+            Err(denied) => {
+                let _ = reply.send(ChangeResponse::Denied(denied));
+                continue;
+            }
+        }
+        changes.extend(request.changes);
+        replies.push(reply);
+        comment = match replies.len() {
+            1 => format!("failoverd epoch {}", request.context.epoch),
+            steps => format!("failoverd, {steps} steps"),
+        };
+    }
+    Some((permit?, ChangeBatch::builder().comment(comment).set_changes(Some(changes)).build().ok(), replies))
 }
 
 /// Extracts the listing for `name` from a page that starts at `start`. Only `start` itself can be proven absent, so

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
-use crate::sdk::traits::AnyAction;
+use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use settings::{ROUTE53_REGION, Route53UpsertAlias};
 pub use shift_settings::Route53Shift;
@@ -33,7 +33,7 @@ actions! {
 ///
 /// # Errors
 /// Fails if the parameters are inconsistent.
-pub fn build(action: Route53Action, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+pub(crate) fn build(action: Route53Action, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, ParameterError> {
     Ok(Box::new(match action {
         Route53Action::UpsertAlias(params) => {
             record_action::RecordAction::new(&params.scope(), upsert_alias::Upsert::new(&params)?, clients)

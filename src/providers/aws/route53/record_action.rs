@@ -10,10 +10,12 @@ use serde_json::Value;
 use super::api::{HostedZone, Listing};
 use super::records::{Sentinel, build_change, is_in_domain, normalize_name, sentinel_value, swap_sentinel};
 use super::settings::RecordScope;
-use crate::sdk::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, fenced_message};
+use crate::aws;
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
+use crate::sdk::failure::WriteFailure;
 use crate::sdk::readiness::{check_targets, finding_from_failure};
-use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// The changes of one batch.
@@ -25,10 +27,10 @@ pub(super) trait DesiredRecords: Send + Sync + 'static {
     fn label(&self) -> String;
 
     /// Compares the existing records with the desired state, or explains why it cannot be reached.
-    fn compare(&self, existing: &[ResourceRecordSet]) -> Result<RecordDiff, String>;
+    fn compare(&self, existing: &[ResourceRecordSet]) -> Result<RecordDiff, Failure>;
 
     /// Returns the changes that undo the step, or the reason why it must not be undone.
-    fn undo_changes(&self, existing: &[ResourceRecordSet], before: &Value) -> Result<Changes, String>;
+    fn undo_changes(&self, existing: &[ResourceRecordSet], before: &Value) -> Result<Changes, Failure>;
 }
 
 /// The difference between the existing and the desired records.
@@ -126,44 +128,33 @@ impl RecordAction {
         // Names are sorted by their rightmost labels first, so the sentinel is listed with the record. That saves one
         // of the five calls per second that an account may make.
         let api = self.open_zone(deadline).await?;
-        let Listing { sets: listed, is_complete: is_whole } = api.list(&self.name).await?;
+        let Listing { sets: listed, is_complete } = api.list(&self.name).await?;
         let existing = with_name(&listed, &self.name);
         let sentinel_sets = match &self.sentinel {
             None => Vec::new(),
             Some(name) => match with_name(&listed, name) {
-                matching if !matching.is_empty() || (is_whole && is_in_domain(name, &self.name)) => matching,
+                matching if !matching.is_empty() || (is_complete && is_in_domain(name, &self.name)) => matching,
                 _ => with_name(&api.list(name).await?.sets, name),
             },
         };
-        if !is_whole && existing.len() == listed.len() {
+        if !is_complete && existing.len() == listed.len() {
             return Err(Failure::refused(format!(
                 "{} has 100 or more records, which is more than a step changes",
                 self.name
             )));
         }
-        let diff = self.desired.compare(&existing).map_err(Failure::refused)?;
-        let sentinel = with_type(&sentinel_sets, &RrType::Txt)
-            .map(|set| Sentinel::parse(&set))
-            .transpose()
-            .map_err(Failure::refused)?;
+        let diff = self.desired.compare(&existing)?;
+        let sentinel = with_type(&sentinel_sets, &RrType::Txt).map(|set| Sentinel::parse(&set)).transpose()?;
         Ok(ZoneState { sets: existing, diff, sentinel })
     }
 
     /// Reads the records, and fails if they were written under a higher epoch than this run's.
-    async fn fetch_unless_fenced(
-        &self,
-        context: &ActionContext,
-        deadline: Instant,
-    ) -> Result<ZoneState, FencedReadError> {
+    async fn fetch_unless_fenced(&self, context: &ActionContext, deadline: Instant) -> ActionResult<ZoneState> {
         let zone = self.fetch_state(deadline).await?;
-        let newer = zone.sentinel.as_ref().filter(|sentinel| sentinel.epoch > context.epoch.0);
-        match newer {
-            // A dry run has no epoch of its own yet.
-            Some(newer) if context.run.is_some() => {
-                Err(FencedReadError::Overtaken(fenced_message(&self.name, newer.epoch, context.epoch.0)))
-            }
-            _ => Ok(zone),
+        if let Some(sentinel) = &zone.sentinel {
+            context.check_epoch(&self.name, sentinel.epoch)?;
         }
+        Ok(zone)
     }
 
     /// True if the sentinel already excludes older epochs. Always true in a dry run, or if the sentinel is disabled.
@@ -179,26 +170,20 @@ impl RecordAction {
         zone: &ZoneState,
         (changes, description): (&Changes, &str),
         deadline: Instant,
-    ) -> Result<Applied, Denied> {
-        let api = match self.open_zone(deadline).await {
-            Ok(api) => api,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
-        let changes = match self.with_sentinel(context, zone, changes) {
-            Ok(changes) => changes,
-            Err(error) => return Ok(Failure::refused(format!("route53: {error}")).into_not_sent()),
-        };
+    ) -> ActionResult<Applied> {
+        let api = self.open_zone(deadline).await?;
+        let changes = self
+            .with_sentinel(context, zone, changes)
+            .map_err(|error| Failure::refused(format!("route53: {error}")))?;
         self.clients.forget_change(&self.change_key());
-        Ok(match api.change(context, changes).await? {
-            Ok(id) => {
-                self.clients.remember_change(&self.change_key(), &id);
-                Applied::Accepted { evidence: format!("Route 53 took {description} as change {id}") }
+        let id = match api.change(context, changes).await {
+            Err(ActionError::Write(WriteFailure(failure))) if self.is_conflict(&failure, zone, deadline).await => {
+                return Err(WriteFailure(Failure { kind: FailureKind::Again, ..failure }).into());
             }
-            Err(failure) if self.is_conflict(&failure, zone, deadline).await => {
-                Failure { kind: FailureKind::Again, ..failure }.into_applied()
-            }
-            Err(failure) => failure.into_applied(),
-        })
+            result => result?,
+        };
+        self.clients.remember_change(&self.change_key(), &id);
+        Ok(Applied::Accepted { evidence: format!("Route 53 took {description} as change {id}") })
     }
 
     /// True if a batch was rejected because the records have changed since they were `read`. Route 53 uses the same
@@ -247,22 +232,18 @@ impl RecordAction {
     }
 }
 
-impl Action for RecordAction {
+impl TryAction for RecordAction {
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(&self.region, Instant::now() + READ_TIMEOUT).await {
-            region.api(aws_sdk_route53::Client::new);
-        }
+        aws::warm(&self.clients, &self.region, aws_sdk_route53::Client::new).await;
     }
 
-    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
+    async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let record = format!("record {} {}", self.name, self.desired.label());
-        let diff = match self.fetch_state(call_deadline(&context.context, READ_TIMEOUT)).await {
-            Ok(zone) => zone.diff,
-            Err(failure) if failure.kind == FailureKind::Missing => {
-                return vec![Finding::not_ready(format!("zone {}", self.zone), Aspect::Exists, failure.reason)];
-            }
-            Err(failure) => return vec![finding_from_failure(&record, failure)],
-        };
+        let zone = self.fetch_state(call_deadline(&context.context, READ_TIMEOUT)).await;
+        let ZoneState { diff, .. } = zone.map_err(|failure| match failure.kind {
+            FailureKind::Missing => Finding::not_ready(format!("zone {}", self.zone), Aspect::Exists, failure.reason),
+            _ => finding_from_failure(&record, failure),
+        })?;
         let finding = Finding::ready(&record, Aspect::Exists).with("zone", &self.zone).with("leads to", &diff.current);
         let mut findings = vec![match diff.other_family {
             // The record to be moved must exist. A new name is most likely a typo.
@@ -273,80 +254,64 @@ impl Action for RecordAction {
             None => finding,
         }];
         findings.extend(check_targets(&diff.targets, &self.name, context).await);
-        findings
+        Ok(findings)
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        let zone = match self.fetch_unless_fenced(context, deadline).await {
-            Ok(zone) => zone,
-            Err(halt) => return halt.into_observed(),
-        };
+        let zone = self.fetch_unless_fenced(context, deadline).await?;
         let (diff, before) = (&zone.diff, zone.diff.before.clone());
         if !diff.is_met {
-            return Observed::NotDone { evidence: diff.describe(""), before };
+            return Ok(Observed::NotDone { evidence: diff.describe(""), before });
         }
         if !self.is_epoch_marked(context, &zone) {
-            return Observed::NotDone {
+            return Ok(Observed::NotDone {
                 evidence: format!("{} already; the mark of epoch {} is to be set", diff.current, context.epoch),
                 before,
-            };
+            });
         }
-        match self.sync_status(deadline).await {
-            Some(Ok(false)) => Observed::InProgress { evidence: format!("{}; the change is pending", diff.current) },
-            Some(Err(failure)) => failure.into_observed(),
-            Some(Ok(true)) | None => Observed::Done { evidence: diff.describe("") },
-        }
+        Ok(match self.sync_status(deadline).await.transpose()? {
+            Some(false) => Observed::InProgress { evidence: format!("{}; the change is pending", diff.current) },
+            Some(true) | None => Observed::Done { evidence: diff.describe("") },
+        })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let zone = match self.fetch_unless_fenced(context, deadline).await {
-            Ok(zone) => zone,
-            Err(halt) => return Ok(halt.into_not_sent()),
-        };
+        let zone = self.fetch_unless_fenced(context, deadline).await?;
         self.send_change(context, &zone, (&zone.diff.changes, &zone.diff.desired), deadline).await
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let deadline = call_deadline(context, READ_TIMEOUT);
         // Check the sync status first and on its own, because an account may make only five calls per second. The
         // records are read only once the change has reached all servers.
-        let in_sync = match self.sync_status(deadline).await {
-            Some(Ok(false)) => return Verified::NotYet { evidence: format!("{}; the change is pending", self.name) },
-            Some(Err(failure)) => return failure.into_verified(),
-            Some(Ok(true)) => true,
+        let in_sync = match self.sync_status(deadline).await.transpose()? {
+            Some(false) => return Ok(Verified::NotYet { evidence: format!("{}; the change is pending", self.name) }),
+            Some(true) => true,
             None => false,
         };
-        let zone = match self.fetch_unless_fenced(context, deadline).await {
-            Ok(zone) => zone,
-            Err(halt) => return halt.into_verified(),
-        };
+        let zone = self.fetch_unless_fenced(context, deadline).await?;
         if !zone.diff.is_met {
             let evidence = format!("{} does not lead there", self.name);
-            return if in_sync {
+            return Ok(if in_sync {
                 Verified::NotYet { evidence }
             } else {
                 Verified::Lost { reason: format!("{evidence}, and Route 53 knows no change that is pending") }
-            };
+            });
         }
         let unconfirmed = ", as the API lists it; the change's id is not known, so that INSYNC was not asked";
-        Verified::yes(zone.diff.describe(if in_sync { "; INSYNC" } else { unconfirmed }))
+        Ok(Verified::yes(zone.diff.describe(if in_sync { "; INSYNC" } else { unconfirmed })))
     }
 
-    async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
+    async fn try_compensate(&self, context: &ActionContext, before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let zone = match self.fetch_unless_fenced(context, deadline).await {
-            Ok(zone) => zone,
-            Err(halt) => return Ok(halt.into_not_sent()),
-        };
-        match self.desired.undo_changes(&zone.sets, before) {
-            Err(reason) => Ok(Failure::refused(reason).into_not_sent()),
-            Ok(changes) if changes.is_empty() => Ok(Applied::Accepted { evidence: "it stands as before".into() }),
-            Ok(changes) => {
-                self.send_change(context, &zone, (&changes, &format!("the undo of {}", self.name)), deadline).await
-            }
+        let zone = self.fetch_unless_fenced(context, deadline).await?;
+        let changes = self.desired.undo_changes(&zone.sets, before)?;
+        if changes.is_empty() {
+            return Ok(Applied::Accepted { evidence: "it stands as before".into() });
         }
+        self.send_change(context, &zone, (&changes, &format!("the undo of {}", self.name)), deadline).await
     }
 
     fn is_paced(&self) -> bool {

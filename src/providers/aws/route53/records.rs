@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Route53UpsertAlias, target_zones};
 use crate::dns::RouteRecordType;
+use crate::sdk::failure::Failure;
+use crate::sdk::traits::ParameterError;
 use kernel::model::{Epoch, RunId};
 
 /// The default TTL of a new plain record, in seconds.
@@ -72,7 +74,7 @@ impl Route {
     ///
     /// # Errors
     /// Fails if they give no target, two targets, or a target that is invalid for the record type.
-    pub fn from_params(params: &Route53UpsertAlias) -> Result<Self, String> {
+    pub fn from_params(params: &Route53UpsertAlias) -> Result<Self, ParameterError> {
         let record = params.record.as_str();
         let non_blank = |text: &Option<String>| text.clone().filter(|text| !text.trim().is_empty());
         let configured_zone = non_blank(&params.target_zone);
@@ -90,15 +92,21 @@ impl Route {
                 Target::Values { ttl: ttl_secs(params)?, values: validate_values(params.record, &params.values)? }
             }
             (Some(_), None, true) => {
-                return Err("an alias needs `target_zone`, the hosted zone id of its target".into());
+                return Err(ParameterError::Constraint(
+                    "an alias needs `target_zone`, the hosted zone id of its target",
+                ));
             }
-            (None, Some(_), true) => return Err("`target_zone` needs `target`".into()),
-            (None, None, true) => return Err("it leads nowhere: give `target` and `target_zone`, or `values`".into()),
-            (_, _, false) => return Err("`target` and `values` exclude each other".into()),
+            (None, Some(_), true) => return Err(ParameterError::Constraint("`target_zone` needs `target`")),
+            (None, None, true) => {
+                return Err(ParameterError::Constraint(
+                    "it leads nowhere: give `target` and `target_zone`, or `values`",
+                ));
+            }
+            (_, _, false) => return Err(ParameterError::Constraint("`target` and `values` exclude each other")),
         };
         let name = normalize_name(&params.name);
         if name.is_empty() {
-            return Err("`name` is empty".into());
+            return Err(ParameterError::Constraint("`name` is empty"));
         }
         Ok(Self { name, record: record.into(), to, health_check: params.health_check.clone() })
     }
@@ -182,24 +190,35 @@ impl std::fmt::Display for Route {
     }
 }
 
-fn ttl_secs(params: &Route53UpsertAlias) -> Result<i64, String> {
+fn ttl_secs(params: &Route53UpsertAlias) -> Result<i64, ParameterError> {
     let Some(ttl) = params.ttl else { return Ok(DEFAULT_TTL_SECS) };
     let seconds = i64::try_from(ttl.0.as_secs()).unwrap_or(i64::MAX);
     // These are the API's limits.
-    if (0..=2_147_483_647).contains(&seconds) { Ok(seconds) } else { Err("`ttl` is too long".into()) }
+    if (0..=2_147_483_647).contains(&seconds) {
+        Ok(seconds)
+    } else {
+        Err(ParameterError::Constraint("`ttl` is too long"))
+    }
 }
 
-fn validate_values(record: RouteRecordType, values: &[String]) -> Result<Vec<String>, String> {
+/// A value that does not fit the type of its record.
+#[derive(Debug, thiserror::Error)]
+#[error("`{value}` cannot be the value of such a record")]
+struct InvalidRecordValue {
+    value: String,
+}
+
+fn validate_values(record: RouteRecordType, values: &[String]) -> Result<Vec<String>, ParameterError> {
     let is_valid = |value: &str| match record {
         RouteRecordType::A => value.parse::<std::net::Ipv4Addr>().is_ok(),
         RouteRecordType::Aaaa => value.parse::<std::net::Ipv6Addr>().is_ok(),
         RouteRecordType::Cname => !value.trim().is_empty(),
     };
     if let Some(value) = values.iter().find(|value| !is_valid(value)) {
-        return Err(format!("`{value}` cannot be the value of such a record"));
+        return Err(ParameterError::provider(InvalidRecordValue { value: value.clone() }));
     }
     if matches!(record, RouteRecordType::Cname) && values.len() > 1 {
-        return Err("a CNAME has exactly one value".into());
+        return Err(ParameterError::Constraint("a CNAME has exactly one value"));
     }
     let mut values = values.to_vec();
     values.sort();
@@ -221,15 +240,15 @@ impl Sentinel {
     ///
     /// # Errors
     /// Fails if failoverd did not write the record.
-    pub fn parse(set: &ResourceRecordSet) -> Result<Self, String> {
+    pub fn parse(set: &ResourceRecordSet) -> Result<Self, Failure> {
         let epoch = match set.resource_records() {
             [entry] => parse_epoch(entry.value()),
             _ => None,
         };
         let name = normalize_name(set.name());
-        epoch
-            .map(|epoch| Self { set: set.clone(), epoch })
-            .ok_or_else(|| format!("the TXT record {name} is not failoverd's; choose another name with `sentinel`"))
+        epoch.map(|epoch| Self { set: set.clone(), epoch }).ok_or_else(|| {
+            Failure::refused(format!("the TXT record {name} is not failoverd's; choose another name with `sentinel`"))
+        })
     }
 }
 

@@ -197,12 +197,12 @@ impl Parameters for Route53UpsertAlias {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        check_upsert(report, at, self);
+        validate_upsert(report, at, self);
     }
 }
 
-fn check_upsert(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) {
-    check_name(report, at, &alias.scope());
+fn validate_upsert(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) {
+    validate_name(report, at, &alias.scope());
     let lacks_address_family =
         !alias.values.is_empty() && alias.per_record().iter().any(|record| record.values.is_empty());
     if alias.dual_stack && (alias.record != RouteRecordType::A || lacks_address_family) {
@@ -226,12 +226,12 @@ fn check_upsert(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) 
             "this leads nowhere",
             "add `target` and `target_zone` for an alias, or `values` for a plain record",
         ),
-        (Some(_), true) => check_alias_record(report, at, alias),
-        (None, false) => check_plain_record(report, at, alias),
+        (Some(_), true) => validate_alias_record(report, at, alias),
+        (None, false) => validate_plain_record(report, at, alias),
     }
 }
 
-pub(super) fn check_name(report: &mut Report<'_>, at: &Path, alias: &RecordScope<'_>) {
+pub(super) fn validate_name(report: &mut Report<'_>, at: &Path, alias: &RecordScope<'_>) {
     let zone = alias.zone.trim_start_matches("/hostedzone/");
     if zone.is_empty() || !zone.chars().all(|c| c.is_ascii_alphanumeric()) {
         report.error(
@@ -262,7 +262,7 @@ pub(super) fn check_name(report: &mut Report<'_>, at: &Path, alias: &RecordScope
     }
 }
 
-fn check_alias_record(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) {
+fn validate_alias_record(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) {
     let target = alias.target.as_deref().unwrap_or_default();
     let known_zone = target_zones::infer(target);
     if let Some((known_zone, configured)) =
@@ -299,7 +299,7 @@ fn check_alias_record(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertA
     }
 }
 
-fn check_plain_record(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) {
+fn validate_plain_record(report: &mut Report<'_>, at: &Path, alias: &Route53UpsertAlias) {
     for (key, is_set) in
         [("target_zone", alias.target_zone.is_some()), ("evaluate_target_health", alias.evaluate_target_health)]
     {

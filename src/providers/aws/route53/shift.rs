@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use super::Route53Shift;
 use super::record_action::{Changes, DesiredRecords, RecordDiff};
 use super::records::Route;
+use crate::sdk::failure::Failure;
 
 /// Returns the type and set identifier of a record set, such as `A east`.
 fn set_key(set: &ResourceRecordSet) -> String {
@@ -34,7 +35,7 @@ impl Route53Shift {
     fn desired_shares<'s>(
         &self,
         existing: &'s [ResourceRecordSet],
-    ) -> Result<Vec<(&'s ResourceRecordSet, Value)>, String> {
+    ) -> Result<Vec<(&'s ResourceRecordSet, Value)>, Failure> {
         let (name, mut entries) = (&self.name, Vec::new());
         for record_type in self.scope().types {
             let sets: Vec<&ResourceRecordSet> =
@@ -48,23 +49,27 @@ impl Route53Shift {
             let exists =
                 |id: &String| sets.iter().any(|set| set.set_identifier.as_ref() == Some(id) && has_policy(set));
             if let Some(id) = self.weights.keys().chain(&self.primary).find(|id| !exists(id)) {
-                return Err(format!(
+                return Err(Failure::refused(format!(
                     "{name} {record_type} has no {} record with the set identifier {id}",
                     self.label()
-                ));
+                )));
             }
             let desired = |set: &ResourceRecordSet| match self.primary {
                 Some(_) => Some(json!(if set.set_identifier == self.primary { "PRIMARY" } else { "SECONDARY" })),
                 None => self.weights.get(set.set_identifier()?).map(|weight| json!(weight)),
             };
             if sets.iter().all(|set| desired(set).unwrap_or_else(|| share(set)) == 0) {
-                return Err(format!(
+                return Err(Failure::refused(format!(
                     "all weights of {name} {record_type} would be 0, and Route 53 then answers with each of them"
-                ));
+                )));
             }
             entries.extend(sets.iter().filter_map(|set| Some((*set, desired(set)?))));
         }
-        if entries.is_empty() { Err(format!("{name} has no {} records", self.label())) } else { Ok(entries) }
+        if entries.is_empty() {
+            Err(Failure::refused(format!("{name} has no {} records", self.label())))
+        } else {
+            Ok(entries)
+        }
     }
 }
 
@@ -73,7 +78,7 @@ impl DesiredRecords for Route53Shift {
         if self.primary.is_some() { "failover" } else { "weighted" }.to_owned()
     }
 
-    fn compare(&self, existing: &[ResourceRecordSet]) -> Result<RecordDiff, String> {
+    fn compare(&self, existing: &[ResourceRecordSet]) -> Result<RecordDiff, Failure> {
         let desired = self.desired_shares(existing)?;
         let current: Vec<_> = desired.iter().map(|(set, _)| (*set, share(set))).collect();
         let describe = |entries: &[(&ResourceRecordSet, Value)]| {
@@ -99,15 +104,19 @@ impl DesiredRecords for Route53Shift {
         })
     }
 
-    fn undo_changes(&self, existing: &[ResourceRecordSet], before: &Value) -> Result<Changes, String> {
+    fn undo_changes(&self, existing: &[ResourceRecordSet], before: &Value) -> Result<Changes, Failure> {
         let mut reverts = Vec::new();
         for (set, desired) in self.desired_shares(existing)? {
-            let previous = before.get(set_key(set)).ok_or("it is not known what stood before")?;
+            let previous =
+                before.get(set_key(set)).ok_or_else(|| Failure::refused("it is not known what stood before"))?;
             match share(set) {
                 current if current == *previous => {}
                 current if current == desired => reverts.push((set, previous.clone())),
                 current => {
-                    return Err(format!("somebody else has set {} to {current}; it is left alone", set_key(set)));
+                    return Err(Failure::refused(format!(
+                        "somebody else has set {} to {current}; it is left alone",
+                        set_key(set)
+                    )));
                 }
             }
         }

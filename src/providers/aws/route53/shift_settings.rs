@@ -1,11 +1,11 @@
-//! The parameters of `route53.shift`.
+//! Parameters of `route53.shift`.
 
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::settings::{RecordScope, check_name};
+use super::settings::{RecordScope, validate_name};
 use crate::Parameters;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
@@ -102,7 +102,7 @@ impl Parameters for Route53Shift {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        check_name(report, at, &self.scope());
+        validate_name(report, at, &self.scope());
         validate_exactly_one(report, at, &[("weights", !self.weights.is_empty()), ("primary", self.primary.is_some())]);
         for (id, _) in self.weights.iter().filter(|(_, weight)| **weight > 255) {
             report.error("bad_record", &at.key("weights").key(id), "a weight is from 0 to 255", "write a smaller one");

@@ -8,6 +8,8 @@ use super::Route53UpsertAlias;
 use super::record_action::{Changes, DesiredRecords, RecordDiff};
 use super::records::{Route, Target};
 use super::target_zones::CLOUDFRONT;
+use crate::sdk::failure::Failure;
+use crate::sdk::traits::ParameterError;
 
 /// The keys under which the journal stores the previous records.
 const BEFORE_KEYS: [&str; 2] = ["record", "aaaa"];
@@ -21,7 +23,7 @@ pub(super) struct Upsert {
 
 impl Upsert {
     /// Fails if a record has no target (S6) or two conflicting ones.
-    pub(super) fn new(params: &Route53UpsertAlias) -> Result<Self, String> {
+    pub(super) fn new(params: &Route53UpsertAlias) -> Result<Self, ParameterError> {
         Ok(Self {
             desired: params.per_record().iter().map(Route::from_params).collect::<Result<_, _>>()?,
             set_identifier: params.set_identifier.clone(),
@@ -34,25 +36,27 @@ impl Upsert {
         &self,
         sets: &'s [ResourceRecordSet],
         desired: &Route,
-    ) -> Result<(Option<&'s ResourceRecordSet>, Route), String> {
+    ) -> Result<(Option<&'s ResourceRecordSet>, Route), Failure> {
         let Route { name, record, .. } = desired;
         let has_type = |kind: &&str| sets.iter().any(|set| set.r#type().as_str() == *kind);
         if record != "CNAME" && has_type(&"CNAME") {
-            return Err(format!("{name} is a CNAME, beside which no other record can stand"));
+            return Err(Failure::refused(format!("{name} is a CNAME, beside which no other record can stand")));
         }
         if let Some(kind) = ["A", "AAAA"].into_iter().find(has_type).filter(|_| record == "CNAME") {
             let fix = "an alias (`target`) can take its place, or delete it first";
-            return Err(format!("{name} has an {kind} record, beside which no CNAME can stand: {fix}"));
+            return Err(Failure::refused(format!(
+                "{name} has an {kind} record, beside which no CNAME can stand: {fix}"
+            )));
         }
         let of_type = || sets.iter().filter(|set| set.r#type().as_str() == record);
         let identifiers = of_type().filter_map(ResourceRecordSet::set_identifier).collect::<Vec<_>>().join(", ");
         match (of_type().find(|set| set.set_identifier == self.set_identifier), &self.set_identifier) {
-            (None, Some(id)) => {
-                Err(format!("{name} {record} has no record with the set identifier {id}; it has [{identifiers}]"))
-            }
-            (None, None) if !identifiers.is_empty() => Err(format!(
+            (None, Some(id)) => Err(Failure::refused(format!(
+                "{name} {record} has no record with the set identifier {id}; it has [{identifiers}]"
+            ))),
+            (None, None) if !identifiers.is_empty() => Err(Failure::refused(format!(
                 "{name} {record} has a routing policy: write one of [{identifiers}] as `set_identifier`, or use `route53.shift`"
-            )),
+            ))),
             (Some(set), _) => {
                 let siblings =
                     of_type().filter(|other| other.weight.is_some() && other.set_identifier != set.set_identifier);
@@ -71,7 +75,7 @@ impl Upsert {
         desired: &Route,
         existing: &ResourceRecordSet,
         shared_ttl: Option<i64>,
-    ) -> Result<Route, String> {
+    ) -> Result<Route, Failure> {
         let mut route = desired.clone();
         route.health_check = route.health_check.or_else(|| existing.health_check_id.clone());
         match &mut route.to {
@@ -82,10 +86,10 @@ impl Upsert {
             Target::Values { ttl, .. } if !self.has_explicit_ttl => *ttl = shared_ttl.or(existing.ttl).unwrap_or(*ttl),
             Target::Values { ttl, .. } => {
                 if let Some(shared) = shared_ttl.filter(|shared| shared != ttl) {
-                    return Err(format!(
+                    return Err(Failure::refused(format!(
                         "the other weighted records of {} have a TTL of {shared} s, and Route 53 refuses {ttl} s beside them: leave `ttl` out",
                         desired.name
-                    ));
+                    )));
                 }
             }
         }
@@ -97,8 +101,8 @@ impl Upsert {
 fn upsert_change(
     current: Option<&ResourceRecordSet>,
     route: &Route,
-) -> Result<(ChangeAction, ResourceRecordSet), String> {
-    let new = route.to_record_set().map_err(|error| error.to_string())?;
+) -> Result<(ChangeAction, ResourceRecordSet), Failure> {
+    let new = route.to_record_set().map_err(|error| Failure::refused(error.to_string()))?;
     let mut set = current.unwrap_or(&new).clone();
     (set.alias_target, set.ttl, set.resource_records, set.health_check_id) =
         (new.alias_target, new.ttl, new.resource_records, new.health_check_id);
@@ -115,7 +119,7 @@ impl DesiredRecords for Upsert {
             .join(" ")
     }
 
-    fn compare(&self, sets: &[ResourceRecordSet]) -> Result<RecordDiff, String> {
+    fn compare(&self, sets: &[ResourceRecordSet]) -> Result<RecordDiff, Failure> {
         let (mut diff, mut descriptions) = (RecordDiff { is_met: true, ..RecordDiff::default() }, Vec::new());
         for (desired, key) in self.desired.iter().zip(BEFORE_KEYS) {
             let (set, desired) = self.match_existing(sets, desired)?;
@@ -142,21 +146,23 @@ impl DesiredRecords for Upsert {
         Ok(RecordDiff { current: descriptions.join("; "), desired: desired_text, other_family, ..diff })
     }
 
-    fn undo_changes(&self, sets: &[ResourceRecordSet], before: &Value) -> Result<Changes, String> {
+    fn undo_changes(&self, sets: &[ResourceRecordSet], before: &Value) -> Result<Changes, Failure> {
         let mut changes = Changes::new();
         for (desired, key) in self.desired.iter().zip(BEFORE_KEYS) {
             let before = before
                 .get(key)
                 .and_then(|previous| Option::<Route>::deserialize(previous).ok())
-                .ok_or("it is not known what stood before")?;
+                .ok_or_else(|| Failure::refused("it is not known what stood before"))?;
             let (set, desired) = self.match_existing(sets, desired)?;
             match (set.map(|set| (set, Route::from_record_set(set))), before) {
                 (None, None) => {}
                 (Some((_, current)), Some(before)) if current.is_equivalent(&before) => {}
                 (Some((_, current)), _) if !current.is_equivalent(&desired) => {
-                    return Err(format!("somebody else has changed it to {current}; it is left alone"));
+                    return Err(Failure::refused(format!(
+                        "somebody else has changed it to {current}; it is left alone"
+                    )));
                 }
-                (None, Some(_)) => return Err("somebody else has deleted it; it is left alone".into()),
+                (None, Some(_)) => return Err(Failure::refused("somebody else has deleted it; it is left alone")),
                 (Some(_), Some(before)) => changes.push(upsert_change(set, &before)?),
                 (Some((set, _)), None) => changes.push((ChangeAction::Delete, set.clone())),
             }

@@ -7,7 +7,7 @@ use aws_sdk_s3::operation::list_objects_v2::ListObjectsV2Output;
 use aws_sdk_s3::primitives::{ByteStream, DateTime};
 use jiff::Timestamp;
 
-use crate::aws::client as aws;
+use crate::aws;
 use crate::sdk::clients::Clients;
 
 /// An object in an S3 listing.
@@ -50,7 +50,7 @@ pub async fn put_file(
     let upload = async {
         let client = clients.aws(region, deadline).await?;
         let request = client.api(aws_sdk_s3::Client::new).put_object().bucket(bucket).key(key).body(body);
-        aws::call("s3 PutObject", deadline, request.send()).await
+        aws::deliver_without_permit("s3 PutObject", deadline, request.send()).await
     };
     upload.await.map(drop).map_err(|failure| failure.reason)
 }

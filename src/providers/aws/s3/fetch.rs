@@ -10,12 +10,13 @@ use serde_json::Value;
 use tokio::io::AsyncWriteExt;
 
 use super::{Holds, S3Fetch};
-use crate::aws::client as aws;
+use crate::aws;
 use crate::aws::s3::client::{Object, page_objects, timestamp};
 use crate::postgres::client::dump::{Dump, DumpFormat, HEAD_BYTES};
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, check_backup_age};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::failure::WriteFailure;
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ParameterError, Permit, TryAction};
 use kernel::model::{Applied, Observed, Outputs, Verified};
 
 /// The default of `max_bytes`.
@@ -42,12 +43,12 @@ impl Fetch {
     ///
     /// # Errors
     /// Fails unless exactly one of `key` and `prefix` is set and `to` is an absolute file path.
-    pub fn new(params: S3Fetch, clients: Arc<Clients>) -> Result<Self, String> {
+    pub fn new(params: S3Fetch, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         if params.key.is_some() == params.prefix.is_some() {
-            return Err("one of `key` and `prefix` says which object is meant".into());
+            return Err(ParameterError::Constraint("one of `key` and `prefix` says which object is meant"));
         }
         if !params.to.is_absolute() || params.to.file_name().is_none() {
-            return Err("`to` is not an absolute path of a file".into());
+            return Err(ParameterError::Constraint("`to` is not an absolute path of a file"));
         }
         Ok(Self { params, clients })
     }
@@ -57,7 +58,7 @@ impl Fetch {
         let S3Fetch { bucket, key, prefix, .. } = &self.params;
         if let Some(key) = key {
             let client = self.clients.paced_aws(&self.params.region, deadline).await?;
-            let response = aws::call(
+            let response = aws::read(
                 "s3 HeadObject",
                 deadline,
                 client.api(aws_sdk_s3::Client::new).head_object().bucket(bucket).key(key).send(),
@@ -79,7 +80,7 @@ impl Fetch {
                 .bucket(bucket)
                 .set_prefix(prefix.clone())
                 .set_continuation_token(token);
-            let response = aws::call("s3 ListObjectsV2", deadline, request.send())
+            let response = aws::read("s3 ListObjectsV2", deadline, request.send())
                 .await
                 .map_err(|failure| self.classify(failure))?;
             objects.extend(page_objects(&response));
@@ -155,7 +156,7 @@ impl Fetch {
             let request = client.api(aws_sdk_s3::Client::new).get_object().bucket(&self.params.bucket).key(&object.key);
             let request = request.range(format!("bytes=0-{}", HEAD_BYTES - 1)).send();
             let mut body =
-                aws::call("s3 GetObject", deadline, request).await.map_err(|failure| self.classify(failure))?.body;
+                aws::read("s3 GetObject", deadline, request).await.map_err(|failure| self.classify(failure))?.body;
             while head.len() < HEAD_BYTES {
                 let next = tokio::time::timeout_at(deadline.into(), body.try_next()).await;
                 match next {
@@ -187,7 +188,7 @@ impl Fetch {
             .key(&object.key)
             .checksum_mode(ChecksumMode::Enabled);
         let response =
-            aws::call("s3 GetObject", deadline, request.send()).await.map_err(|failure| self.classify(failure))?;
+            aws::read("s3 GetObject", deadline, request.send()).await.map_err(|failure| self.classify(failure))?;
         let is_unchanged = response.content_length().and_then(|size| u64::try_from(size).ok()) == Some(object.size)
             && response.last_modified().and_then(timestamp) == Some(object.modified);
         if !is_unchanged {
@@ -236,6 +237,20 @@ impl Fetch {
     }
 }
 
+fn create_private_dir(permit: Permit, dir: &Path) -> impl Future<Output = Result<(), WriteFailure>> {
+    permit.send(async move {
+        let created = tokio::fs::DirBuilder::new().mode(0o700).create(dir).await;
+        created.map_err(|error| Failure::refused(format!("cannot make {}: {error}", dir.display())))
+    })
+}
+
+fn move_into_place(permit: Permit, from: &Path, to: &Path) -> impl Future<Output = Result<(), WriteFailure>> {
+    permit.send(async move {
+        let renamed = tokio::fs::rename(from, to).await;
+        renamed.map_err(|error| Failure::refused(format!("cannot write {}: {error}", to.display())))
+    })
+}
+
 async fn create_private_file(path: &Path) -> std::io::Result<tokio::fs::File> {
     // Remove a leftover from an earlier attempt instead of overwriting it, because it may have been replaced with a
     // link.
@@ -250,47 +265,37 @@ fn modified_time(metadata: &std::fs::Metadata) -> Option<Timestamp> {
     Timestamp::try_from(metadata.modified().ok()?).ok()
 }
 
-impl Action for Fetch {
+impl TryAction for Fetch {
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await {
-            region.api(aws_sdk_s3::Client::new);
-        }
+        aws::warm(&self.clients, &self.params.region, aws_sdk_s3::Client::new).await;
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        let fetched = async {
-            let deadline = call_deadline(context, READ_TIMEOUT);
-            let object = self.select_object(deadline).await?;
-            self.check_format(&object, deadline).await?;
-            let is_fetched = self.file_matches(&object).await?;
-            Ok((object, is_fetched))
-        };
-        let (object, is_fetched) = match fetched.await {
-            Ok(fetched) => fetched,
-            Err(failure) => return Failure::into_observed(failure),
-        };
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let object = self.select_object(deadline).await?;
+        self.check_format(&object, deadline).await?;
+        let is_fetched = self.file_matches(&object).await?;
+
         let url = format!("s3://{}/{} of {}", self.params.bucket, object.key, object.modified);
         let file = self.params.to.display();
         if is_fetched {
-            return Observed::Done { evidence: format!("{file} is {url}") };
+            return Ok(Observed::Done { evidence: format!("{file} is {url}") });
         }
         // Only the last directory is created, so that an unmounted file system is noticed.
         let dir = self.params.to.parent();
         if !dir.is_some_and(|dir| dir.is_dir() || dir.parent().is_some_and(Path::is_dir)) {
-            return Observed::Impossible { reason: format!("there is no folder for {file}") };
+            return Ok(Observed::Impossible { reason: format!("there is no folder for {file}") });
         }
-        Observed::NotDone { evidence: format!("{file} is to be {url}, {} bytes", object.size), before: Value::Null }
+        Ok(Observed::NotDone { evidence: format!("{file} is to be {url}, {} bytes", object.size), before: Value::Null })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         // A backup can be large, so allow all of the step's remaining time.
         let deadline = call_deadline(context, Duration::MAX);
         let temp_path = self.temp_path();
         if let Some(dir) = self.params.to.parent().filter(|dir| !dir.is_dir()) {
-            context.permit()?;
-            if let Err(error) = tokio::fs::DirBuilder::new().mode(0o700).create(dir).await {
-                return Ok(Failure::refused(format!("cannot make {}: {error}", dir.display())).into_applied());
-            }
+            let permit = context.acquire_permit()?;
+            create_private_dir(permit, dir).await?;
         }
         let prepared = async {
             let object = self.select_object(deadline).await?;
@@ -303,46 +308,34 @@ impl Action for Fetch {
             Ok(object) => object,
             Err(failure) => {
                 let _ = tokio::fs::remove_file(&temp_path).await;
-                return Ok(Failure::into_not_sent(failure));
+                return Err(ActionError::NotSent(failure));
             }
         };
-        // There must be no wait between the permit and the change.
-        context.permit().inspect_err(|_| {
+        let permit = context.acquire_permit().inspect_err(|_| {
             let _ = std::fs::remove_file(&temp_path);
         })?;
-        Ok(match tokio::fs::rename(&temp_path, &self.params.to).await {
-            Ok(()) => Applied::Accepted {
-                evidence: format!("{} is s3://{}/{}", self.params.to.display(), self.params.bucket, object.key),
-            },
-            Err(error) => {
-                Failure::refused(format!("cannot write {}: {error}", self.params.to.display())).into_applied()
-            }
+        move_into_place(permit, &temp_path, &self.params.to).await?;
+        Ok(Applied::Accepted {
+            evidence: format!("{} is s3://{}/{}", self.params.to.display(), self.params.bucket, object.key),
         })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let deadline = call_deadline(context, READ_TIMEOUT);
         let file = self.params.to.display().to_string();
-        let objects = match self.list_candidates(deadline).await {
-            Ok(objects) => objects,
-            Err(failure) => return failure.into_verified(),
-        };
+        let objects = self.list_candidates(deadline).await?;
         // A newer object may have appeared, so search from newest to oldest for the one that was fetched.
         for object in objects.iter().rev() {
-            match self.file_matches(object).await {
-                Ok(true) => {
-                    let outputs = Outputs::from([
-                        ("path".to_owned(), file.clone()),
-                        ("key".to_owned(), object.key.clone()),
-                        ("modified".to_owned(), object.modified.to_string()),
-                    ]);
-                    let url = format!("s3://{}/{}", self.params.bucket, object.key);
-                    return Verified::Yes { evidence: format!("{file} is {url} of {}", object.modified), outputs };
-                }
-                Ok(false) => {}
-                Err(failure) => return failure.into_verified(),
+            if self.file_matches(object).await? {
+                let outputs = Outputs::from([
+                    ("path".to_owned(), file.clone()),
+                    ("key".to_owned(), object.key.clone()),
+                    ("modified".to_owned(), object.modified.to_string()),
+                ]);
+                let url = format!("s3://{}/{}", self.params.bucket, object.key);
+                return Ok(Verified::Yes { evidence: format!("{file} is {url} of {}", object.modified), outputs });
             }
         }
-        Verified::NotYet { evidence: format!("{file} is no object of {}", self.source_url()) }
+        Ok(Verified::NotYet { evidence: format!("{file} is no object of {}", self.source_url()) })
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
-use crate::sdk::traits::AnyAction;
+use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use probe_settings::S3AgeProbe;
 pub use settings::{Holds, S3Fetch};
@@ -24,6 +24,9 @@ actions! {
 }
 
 /// Builds an `s3.*` action.
-pub fn build(S3Action::Fetch(params): S3Action, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+pub(crate) fn build(
+    S3Action::Fetch(params): S3Action,
+    clients: Arc<Clients>,
+) -> Result<Box<dyn AnyAction>, ParameterError> {
     fetch::Fetch::new(params, clients).map(|action| Box::new(action) as _)
 }

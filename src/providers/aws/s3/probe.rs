@@ -8,15 +8,43 @@ use super::S3AgeProbe;
 use crate::aws::s3::client as s3;
 use crate::aws::s3::client::NewestObject;
 use crate::sdk::clients::Api;
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
 use crate::sdk::failure::one_line;
+use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, down};
 use crate::sdk::prober::aws_client::AwsProbeClient;
 use crate::sdk::prober::classify::ProbeError;
-use crate::sdk::prober::{ProbeContext, check_age, to_observation};
-use crate::sdk::traits::Probe;
-use kernel::model::{Cause, CauseKind, Observation};
+use crate::sdk::prober::{ProbeBuildError, ProbeContext, check_age, to_observation};
+use crate::sdk::traits::{AnyProbe, Probe};
+use crate::{CauseRow, ProbeParameters, Requirements};
+use kernel::model::{Cause, CauseKind, HumanDuration, Observation};
 
 /// Maximum number of pages that are listed, at 1000 keys per page.
 const MAX_PAGES: usize = 20;
+
+/// The causes that this probe can report.
+const CAUSES: &[CauseRow] = &[
+    down(CauseKind::TooOld, "the newest object is older than `max_age`"),
+    down(CauseKind::NotFound, "no object matches, or the bucket does not exist"),
+];
+
+impl ProbeParameters for S3AgeProbe {
+    const ABOUT: &'static str = "Checks the age of the newest object in an Amazon S3 bucket.";
+    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
+    const CLOUD: Option<(&'static str, u32)> = Some(("aws", 10));
+
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(self, None)
+    }
+
+    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        self.validate(at, report);
+    }
+
+    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        Ok(Box::new(S3Age::new(self, context)))
+    }
+}
 
 /// See [`S3AgeProbe`].
 pub struct S3Age {
@@ -41,7 +69,7 @@ impl S3Age {
                 .bucket(&self.config.bucket)
                 .prefix(&self.config.prefix)
                 .set_continuation_token(token);
-            let page = self.account.call("s3 ListObjectsV2", deadline, request.send()).await?;
+            let page = self.account.fetch("s3 ListObjectsV2", deadline, request.send()).await?;
             s3::page_objects(&page).for_each(|object| newest.add(object));
             token = page.next_continuation_token().map(str::to_owned);
             if token.is_none() {

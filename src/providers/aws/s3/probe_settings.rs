@@ -8,11 +8,7 @@ use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_aws_region, validate_nonzero, validate_not_empty};
-use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, down};
-use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::AnyProbe;
-use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{CauseKind, HumanDuration};
+use kernel::model::HumanDuration;
 
 /// Checks the age of the newest object under a prefix, for example to see whether backups are still written. The
 /// target is down if the object is too old. If that is not an outage, set `causes = { too_old = "degraded" }`.
@@ -39,30 +35,8 @@ pub struct S3AgeProbe {
     pub at_least_bytes: u64,
 }
 
-/// The causes that this probe can report.
-const CAUSES: &[CauseRow] = &[
-    down(CauseKind::TooOld, "the newest object is older than `max_age`"),
-    down(CauseKind::NotFound, "no object matches, or the bucket does not exist"),
-];
-
-impl RequiredPermissions for S3AgeProbe {
-    const NEEDS: &'static [Requirement<Self>] = &[Requirement::aws_if(
-        &["s3:ListBucket"],
-        |probe| vec![bucket_arn(&probe.region, &probe.bucket)],
-        |probe| prefix_condition(&probe.prefix),
-    )];
-}
-
-impl ProbeParameters for S3AgeProbe {
-    const ABOUT: &'static str = "Checks the age of the newest object in an Amazon S3 bucket.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
-    const CLOUD: Option<(&'static str, u32)> = Some(("aws", 10));
-
-    fn needs(&self) -> Requirements {
-        Requirements::for_parameters(self, None)
-    }
-
-    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+impl S3AgeProbe {
+    pub(super) fn validate(&self, at: &Path, report: &mut Report<'_>) {
         validate_aws_region(report, &at.key("region"), &self.region);
         validate_not_empty(report, &at.key("bucket"), &self.bucket);
         validate_nonzero(report, &at.key("max_age"), Some(self.max_age));
@@ -75,8 +49,12 @@ impl ProbeParameters for S3AgeProbe {
             );
         }
     }
+}
 
-    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
-        Ok(Box::new(super::probe::S3Age::new(self, context)))
-    }
+impl RequiredPermissions for S3AgeProbe {
+    const NEEDS: &'static [Requirement<Self>] = &[Requirement::aws_if(
+        &["s3:ListBucket"],
+        |probe| vec![bucket_arn(&probe.region, &probe.bucket)],
+        |probe| prefix_condition(&probe.prefix),
+    )];
 }

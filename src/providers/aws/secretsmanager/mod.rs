@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
-use crate::sdk::traits::AnyAction;
+use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use settings::SecretsmanagerPut;
 
@@ -21,9 +21,9 @@ actions! {
 }
 
 /// Builds a `secretsmanager.*` action.
-pub fn build(
+pub(crate) fn build(
     SecretsmanagerAction::Put(params): SecretsmanagerAction,
     clients: Arc<Clients>,
-) -> Result<Box<dyn AnyAction>, String> {
+) -> Result<Box<dyn AnyAction>, ParameterError> {
     put::Put::new(params, clients).map(|action| Box::new(action) as _)
 }

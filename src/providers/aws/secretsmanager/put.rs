@@ -8,11 +8,12 @@ use sha2::{Digest, Sha256};
 
 use super::SecretsmanagerPut;
 use super::edit::edit_json;
-use crate::aws::client as aws;
+use crate::aws;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
-use crate::sdk::clients::{Api, Clients, Failure, FailureKind};
+use crate::sdk::clients::{Clients, Failure, FailureKind};
+use crate::sdk::hex;
 use crate::sdk::net::url_host::with_host;
-use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
+use crate::sdk::traits::{Action, ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
 use kernel::model::{Applied, Finding, Observed, Verified};
 
 /// Maximum size of a secret, in bytes.
@@ -42,27 +43,26 @@ impl Put {
     ///
     /// # Errors
     /// Fails if the parameters are inconsistent.
-    pub fn new(params: SecretsmanagerPut, clients: Arc<Clients>) -> Result<Self, String> {
-        params.validate()?;
+    pub fn new(params: SecretsmanagerPut, clients: Arc<Clients>) -> Result<Self, ParameterError> {
+        params.validate().map_err(ParameterError::provider)?;
         Ok(Self { params, clients })
     }
 
     async fn fetch_state(&self, deadline: Instant) -> Result<SecretState, Failure> {
-        let region = self.clients.aws(&self.params.region, deadline).await?;
-        self.clients.pace(Api::Aws, deadline).await?;
+        let region = self.clients.paced_aws(&self.params.region, deadline).await?;
         let request = region
             .api(aws_sdk_secretsmanager::Client::new)
             .get_secret_value()
             .secret_id(&self.params.secret)
             .version_stage("AWSCURRENT");
-        let response = aws::call("secretsmanager GetSecretValue", deadline, request.send()).await?;
+        let response = aws::read("secretsmanager GetSecretValue", deadline, request.send()).await?;
         let Some(current) = response.secret_string() else {
             return Err(Failure::refused(format!(
                 "the secret {} is binary; only texts are changed",
                 self.params.secret
             )));
         };
-        let desired = self.desired_value(current).map_err(Failure::refused)?;
+        let desired = self.desired_value(current)?;
         let version = response.version_id().unwrap_or_default().to_owned();
         Ok(SecretState { version, is_up_to_date: is_equivalent(&desired, current), desired })
     }
@@ -72,13 +72,8 @@ impl Put {
     async fn needs_promotion(&self, deadline: Instant) -> Result<bool, Failure> {
         let SecretsmanagerPut { region, secret, promote_replica, .. } = &self.params;
         let client = self.clients.paced_aws(region, deadline).await?.api(aws_sdk_secretsmanager::Client::new);
-        let description = match aws::call(
-            "secretsmanager DescribeSecret",
-            deadline,
-            client.describe_secret().secret_id(secret).send(),
-        )
-        .await
-        {
+        let request = client.describe_secret().secret_id(secret);
+        let description = match aws::read("secretsmanager DescribeSecret", deadline, request.send()).await {
             Ok(description) => description,
             // The permission is optional. Without it, an unwritable secret is detected when the write fails.
             Err(failure) if !promote_replica && failure.kind.before_sending() != FailureKind::Again => {
@@ -101,41 +96,36 @@ impl Put {
 
     /// Makes a replica standalone, if it is one.
     /// <https://docs.aws.amazon.com/secretsmanager/latest/apireference/API_StopReplicationToReplica.html>
-    async fn promote(&self, context: &ActionContext, deadline: Instant) -> Result<Result<(), Applied>, Denied> {
-        let region = match tokio::try_join!(
-            self.needs_promotion(deadline),
-            self.clients.paced_aws(&self.params.region, deadline)
-        ) {
-            Ok((true, region)) => region,
-            Ok((false, _)) => return Ok(Ok(())),
-            Err(failure) => return Ok(Err(failure.into_not_sent())),
-        };
-        let request = region
-            .api(aws_sdk_secretsmanager::Client::new)
-            .stop_replication_to_replica()
-            .secret_id(&self.params.secret);
-        context.permit()?;
-        Ok(aws::call("secretsmanager StopReplicationToReplica", deadline, request.send())
-            .await
-            .map(drop)
-            .map_err(Failure::into_applied))
+    async fn promote(&self, context: &ActionContext, deadline: Instant) -> ActionResult<()> {
+        let (is_replica, region) =
+            tokio::try_join!(self.needs_promotion(deadline), self.clients.paced_aws(&self.params.region, deadline))?;
+        if is_replica {
+            let request = region
+                .api(aws_sdk_secretsmanager::Client::new)
+                .stop_replication_to_replica()
+                .secret_id(&self.params.secret);
+            let permit = context.acquire_permit()?;
+            aws::write(permit, "secretsmanager StopReplicationToReplica", deadline, request.send()).await?;
+        }
+        Ok(())
     }
 
     /// Returns the complete desired value. Errors name keys, never values.
-    fn desired_value(&self, current: &str) -> Result<String, String> {
+    fn desired_value(&self, current: &str) -> Result<String, Failure> {
         let SecretsmanagerPut { secret, set, hosts, whole, host, .. } = &self.params;
         if let Some(whole) = whole {
-            return whole.read().map_err(|error| error.to_string());
+            return whole.read().map_err(|error| Failure::refused(error.to_string()));
         }
         if let Some(host) = host {
-            return with_host(current.trim(), host).map_err(|reason| format!("the secret {secret} {reason}"));
+            return with_host(current.trim(), host)
+                .map_err(|error| Failure::refused(format!("the secret {secret} {error}")));
         }
         let mut values = Vec::new();
         for (key, value) in set {
-            values.push((key.as_str(), value.read().map_err(|error| error.to_string())?));
+            values.push((key.as_str(), value.read().map_err(|error| Failure::refused(error.to_string()))?));
         }
         let hosts = hosts.iter().map(|(key, host)| (key.as_str(), host.as_str()));
-        edit_json(current, values, hosts).map_err(|reason| format!("the secret {secret} {reason}"))
+        edit_json(current, values, hosts).map_err(|error| Failure::refused(format!("the secret {secret} {error}")))
     }
 
     fn request_token(&self, context: &ActionContext, version: &str) -> String {
@@ -145,7 +135,7 @@ impl Put {
             hash.update(part.len().to_be_bytes());
             hash.update(part.as_bytes());
         }
-        hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(hash.finalize())
     }
 
     fn describe(&self) -> String {
@@ -163,93 +153,75 @@ fn is_equivalent(a: &str, b: &str) -> bool {
     a == b || parse(a).is_some_and(|a| parse(b).is_some_and(|b| a == b))
 }
 
-impl Action for Put {
+impl TryAction for Put {
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await {
-            region.api(aws_sdk_secretsmanager::Client::new);
-        }
+        aws::warm(&self.clients, &self.params.region, aws_sdk_secretsmanager::Client::new).await;
     }
 
     /// Reports a replica even while it has the desired values, since those come from its primary.
-    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
+    async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let observed = match self.needs_promotion(call_deadline(&context.context, READ_TIMEOUT)).await {
             Ok(_) => self.observe(&context.context).await,
             Err(failure) => failure.into_observed(),
         };
-        vec![Finding::from_observed(&context.subject, observed)]
+        Ok(vec![Finding::from_observed(&context.subject, observed)])
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        match self.fetch_state(deadline).await {
-            Ok(SecretState { version, is_up_to_date: true, .. }) => {
-                Observed::Done { evidence: format!("{} is as wanted in version {version}", self.describe()) }
-            }
-            Ok(SecretState { version, .. }) => match self.needs_promotion(deadline).await {
-                Err(failure) if failure.kind == FailureKind::Refused => failure.into_observed(),
-                _ => Observed::NotDone {
-                    evidence: format!("{} is otherwise in version {version}", self.describe()),
-                    before: serde_json::json!({ "version": version }),
-                },
-            },
-            Err(failure) => failure.into_observed(),
+        let SecretState { version, is_up_to_date, .. } = self.fetch_state(deadline).await?;
+        if is_up_to_date {
+            return Ok(Observed::Done { evidence: format!("{} is as wanted in version {version}", self.describe()) });
+        }
+        match self.needs_promotion(deadline).await {
+            Err(failure) if failure.kind == FailureKind::Refused => Err(failure.into()),
+            _ => Ok(Observed::NotDone {
+                evidence: format!("{} is otherwise in version {version}", self.describe()),
+                before: serde_json::json!({ "version": version }),
+            }),
         }
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        if self.params.promote_replica
-            && let Err(outcome) = self.promote(context, deadline).await?
-        {
-            return Ok(outcome);
+        if self.params.promote_replica {
+            self.promote(context, deadline).await?;
         }
-        let prepared = async {
-            let state = self.fetch_state(deadline).await?;
-            if state.desired.len() > MAX_SECRET_BYTES {
-                return Err(Failure::refused(format!(
-                    "{} would be longer than {MAX_SECRET_BYTES} bytes",
-                    self.describe()
-                )));
-            }
-            if state.desired.is_empty() {
-                return Err(Failure::refused(format!("{} would be empty", self.describe())));
-            }
-            let region = self.clients.aws(&self.params.region, deadline).await?;
-            self.clients.pace(Api::Aws, deadline).await?;
-            Ok((state, region))
-        };
-        let (state, region) = match prepared.await {
-            Ok(prepared) => prepared,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
+
+        let state = self.fetch_state(deadline).await?;
+        if state.desired.len() > MAX_SECRET_BYTES {
+            return Err(
+                Failure::refused(format!("{} would be longer than {MAX_SECRET_BYTES} bytes", self.describe())).into()
+            );
+        }
+        if state.desired.is_empty() {
+            return Err(Failure::refused(format!("{} would be empty", self.describe())).into());
+        }
+        let region = self.clients.paced_aws(&self.params.region, deadline).await?;
+
         let request = region
             .api(aws_sdk_secretsmanager::Client::new)
             .put_secret_value()
             .secret_id(&self.params.secret)
             .client_request_token(self.request_token(context, &state.version))
             .secret_string(state.desired);
-        context.permit()?;
-        Ok(match aws::call("secretsmanager PutSecretValue", deadline, request.send()).await {
-            Ok(response) => Applied::Accepted {
-                evidence: format!(
-                    "{} was written as version {}",
-                    self.describe(),
-                    response.version_id().unwrap_or("unknown")
-                ),
-            },
-            Err(failure) => failure.into_applied(),
+        let permit = context.acquire_permit()?;
+        let response = aws::write(permit, "secretsmanager PutSecretValue", deadline, request.send()).await?;
+        Ok(Applied::Accepted {
+            evidence: format!(
+                "{} was written as version {}",
+                self.describe(),
+                response.version_id().unwrap_or("unknown")
+            ),
         })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.fetch_state(call_deadline(context, READ_TIMEOUT)).await {
-            Ok(SecretState { version, is_up_to_date: true, .. }) => {
-                Verified::yes(format!("{} reads as wanted in version {version}", self.describe()))
-            }
-            Ok(SecretState { version, .. }) => {
-                Verified::NotYet { evidence: format!("{} is otherwise in version {version}", self.describe()) }
-            }
-            Err(failure) => failure.into_verified(),
-        }
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        let SecretState { version, is_up_to_date, .. } = self.fetch_state(call_deadline(context, READ_TIMEOUT)).await?;
+        Ok(if is_up_to_date {
+            Verified::yes(format!("{} reads as wanted in version {version}", self.describe()))
+        } else {
+            Verified::NotYet { evidence: format!("{} is otherwise in version {version}", self.describe()) }
+        })
     }
 }

@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 use crate::Parameters;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::secret_validators;
-use crate::sdk::config::validators::{validate_aws_region, validate_host_with_optional_port, validate_not_empty};
+use crate::sdk::config::validators::validate_host_with_optional_port;
 use crate::sdk::config::values::arn::Arn;
 use crate::sdk::config::values::secret::SecretText;
 use kernel::model::{EffectKind, HumanDuration, Touch};
@@ -52,7 +53,31 @@ pub struct SecretsmanagerPut {
     pub promote_replica: bool,
 }
 
+/// The reason why the parameters do not specify the new value in exactly one way.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ValueError {
+    #[error("`{0}` is in `set` and in `hosts`")]
+    DuplicateKey(String),
+    #[error("nothing is to be written")]
+    Missing,
+    #[error("a secret is either a JSON object or a plain text")]
+    Ambiguous,
+}
+
 impl SecretsmanagerPut {
+    /// Checks that the parameters specify the new value in exactly one way.
+    pub(super) fn validate(&self) -> Result<(), ValueError> {
+        let has_keys = !self.set.is_empty() || !self.hosts.is_empty();
+        if let Some(key) = self.set.keys().find(|key| self.hosts.contains_key(*key)) {
+            return Err(ValueError::DuplicateKey(key.clone()));
+        }
+        match (has_keys, self.whole.is_some(), self.host.is_some()) {
+            (true, false, false) | (false, true, false) | (false, false, true) => Ok(()),
+            (false, false, false) => Err(ValueError::Missing),
+            _ => Err(ValueError::Ambiguous),
+        }
+    }
+
     fn arns(&self) -> Vec<Arn> {
         // AWS appends six random characters to a secret's name.
         let from_name = || Arn::new("secretsmanager", &self.region, "secret:", &format!("{}-??????", self.secret));
@@ -112,10 +137,9 @@ impl Parameters for SecretsmanagerPut {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        validate_aws_region(report, &at.key("region"), &self.region);
-        validate_not_empty(report, &at.key("secret"), &self.secret);
-        if let Err(reason) = self.validate() {
-            report.error("which_value", at, reason, "write `set` and `hosts`, or one of `whole` and `host`");
+        Fields::new(report, at).aws_region("region", &self.region).not_empty("secret", &self.secret);
+        if let Err(error) = self.validate() {
+            report.error("which_value", at, error.to_string(), "write `set` and `hosts`, or one of `whole` and `host`");
         }
         for (key, value) in &self.set {
             secret_validators::validate_text(report, &at.key("set").key(key), key, value);
@@ -128,24 +152,6 @@ impl Parameters for SecretsmanagerPut {
         }
         if let Some(host) = &self.host {
             validate_host_with_optional_port(report, &at.key("host"), host);
-        }
-    }
-}
-
-impl SecretsmanagerPut {
-    /// Checks that the parameters specify the new value in exactly one way.
-    ///
-    /// # Errors
-    /// Returns a one-line message.
-    pub fn validate(&self) -> Result<(), String> {
-        let has_keys = !self.set.is_empty() || !self.hosts.is_empty();
-        if let Some(key) = self.set.keys().find(|key| self.hosts.contains_key(*key)) {
-            return Err(format!("`{key}` is in `set` and in `hosts`"));
-        }
-        match (has_keys, self.whole.is_some(), self.host.is_some()) {
-            (true, false, false) | (false, true, false) | (false, false, true) => Ok(()),
-            (false, false, false) => Err("nothing is to be written".into()),
-            _ => Err("a secret is either a JSON object or a plain text".into()),
         }
     }
 }

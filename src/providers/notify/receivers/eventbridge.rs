@@ -88,7 +88,8 @@ impl Bus {
         });
         let request = Request::json("events", "1.1", "AWSEvents.PutEvents", &json!({ "Entries": [entry] }));
         let region = self.clients.aws(&self.params.region, deadline).await?;
-        let response = request.sign(&self.clients, &region, deadline).await?.read(deadline).await?.value;
+        let response =
+            request.sign(&self.clients, &region, deadline).await?.deliver_without_permit(deadline).await?.value;
         // The status is 200 even if the entry failed.
         let entry = &response["Entries"][0];
         if entry["EventId"].is_string() {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::Requirements;
-use crate::aws::client as aws;
+use crate::aws;
 use crate::aws::s3::settings::object_arn;
 use crate::notify::DELIVERY_TIMEOUT;
 use crate::notify::parameters::{NotifierContext, ReceiverParameters};
@@ -112,8 +112,12 @@ impl Bucket {
         let upload = async {
             let client = self.clients.aws(&self.params.region, deadline).await?;
             let request = client.api(aws_sdk_s3::Client::new).put_object().bucket(&self.params.bucket).key(key);
-            aws::call("s3 PutObject", deadline, request.content_type(content_type).body(ByteStream::from(body)).send())
-                .await
+            aws::deliver_without_permit(
+                "s3 PutObject",
+                deadline,
+                request.content_type(content_type).body(ByteStream::from(body)).send(),
+            )
+            .await
         };
         upload.await.map(drop).map_err(|failure| failure.reason)
     }

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Requirements;
-use crate::aws::client as aws;
+use crate::aws;
 use crate::aws::sns::client as sns;
 use crate::aws::sns::client::Message;
 use crate::aws::sns::client::{topic_region, validate_topic};
@@ -91,7 +91,7 @@ impl Notifier for Topic {
         let message = Message { topic: &self.topic, subject: Some(&notice.subject), body: body.trim_end() };
         let publish = async {
             let request = sns::prepare(&self.clients, &self.region, &message, deadline).await?;
-            aws::call(sns::OPERATION, deadline, request.send()).await
+            aws::deliver_without_permit(sns::OPERATION, deadline, request.send()).await
         };
         publish.await.map(drop).map_err(|failure| failure.reason)
     }

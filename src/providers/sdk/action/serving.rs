@@ -2,7 +2,8 @@
 
 use std::time::Instant;
 
-use crate::aws::client::signed::{Request, items};
+use crate::aws::client::read_request::ReadRequest;
+use crate::aws::client::signed::items;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -33,10 +34,7 @@ pub(crate) async fn healthy_targets(
     group: &str,
     deadline: Instant,
 ) -> Result<Vec<String>, Failure> {
-    let request =
-        Request::query("elasticloadbalancing", "2015-12-01", "DescribeTargetHealth", &[("TargetGroupArn", group)]);
-    let region = clients.paced_aws(region, deadline).await?;
-    let response = request.sign(clients, &region, deadline).await?.read(deadline).await?.value;
+    let response = ReadRequest::describe_target_health(group).fetch(clients, region, deadline).await?.value;
     let targets = items(&response["DescribeTargetHealthResult"]["TargetHealthDescriptions"]["member"]).iter();
     let healthy = targets.filter(|target| target["TargetHealth"]["State"] == "healthy");
     Ok(healthy.filter_map(|target| target["Target"]["Id"].as_str().map(str::to_owned)).collect())

@@ -14,6 +14,8 @@ use aws_sdk_rds::config::http::HttpResponse;
 use aws_sdk_rds::error::{ProvideErrorMetadata, SdkError};
 
 use crate::aws::client as aws;
+use crate::aws::client::read_request::ReadRequest;
+use crate::aws::{ReadOutput, read};
 use crate::sdk::clients::{Api, Clients, Failure, FailureKind};
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::stage::{Stage, in_stage};
@@ -22,7 +24,7 @@ use kernel::model::CauseKind;
 
 /// A probe's client for one AWS region.
 pub struct AwsProbeClient {
-    clients: Arc<Clients>,
+    pub(crate) clients: Arc<Clients>,
     region: String,
     api: Api,
     timeout: Duration,
@@ -48,16 +50,16 @@ impl AwsProbeClient {
     }
 
     /// Makes one call to an API whose SDK is not linked.
-    pub async fn read(&self, request: crate::aws::client::signed::Request) -> Result<serde_json::Value, ProbeError> {
+    pub(crate) async fn read_signed(&self, request: ReadRequest) -> Result<serde_json::Value, ProbeError> {
         let deadline = self.deadline();
         let region = self.clients(deadline).await?;
         let signed =
             in_stage(Stage::Secret, request.sign(&self.clients, &region, deadline)).await.map_err(to_probe_error)?;
-        in_stage(Stage::ControlPlane, signed.read(deadline)).await.map(|reply| reply.value).map_err(to_probe_error)
+        in_stage(Stage::ControlPlane, signed.send(deadline)).await.map(|reply| reply.value).map_err(to_probe_error)
     }
 
-    /// Makes one SDK call.
-    pub async fn call<T, E>(
+    /// Makes one SDK call that changes nothing.
+    pub(crate) async fn fetch<T: ReadOutput, E>(
         &self,
         operation: &str,
         deadline: Instant,
@@ -66,12 +68,12 @@ impl AwsProbeClient {
     where
         E: ProvideErrorMetadata + Error + Send + Sync + 'static,
     {
-        in_stage(Stage::ControlPlane, aws::call(operation, deadline, request)).await.map_err(to_probe_error)
+        in_stage(Stage::ControlPlane, read(operation, deadline, request)).await.map_err(to_probe_error)
     }
 }
 
 /// Converts a failed call to a probe error. Only "not found" is attributed to the target.
-fn to_probe_error(failure: Failure) -> ProbeError {
+pub(crate) fn to_probe_error(failure: Failure) -> ProbeError {
     let code = failure.code.as_deref().unwrap_or_default();
     let kind = match failure.kind {
         FailureKind::Missing => return ProbeError::target(CauseKind::NotFound, failure.reason),

@@ -6,14 +6,15 @@ use std::time::{Duration, Instant};
 use aws_sdk_rds::types::{DbCluster, Tag};
 use serde_json::Value;
 
-use crate::aws::client as aws;
+use crate::aws;
 use crate::aws::rds::RdsFailoverCluster;
-use crate::aws::rds::api::{fetch_cluster, paced_region, verify_serving};
+use crate::aws::rds::api::{fetch_cluster, paced_client, verify_serving};
 use crate::aws::rds::status::{cluster_status, has_writer, is_serving};
-use crate::aws::rds::tags::{FAILOVER_TAG, check_epoch, sanitize_tag, tag_epoch};
+use crate::aws::rds::tags::{FAILOVER_TAG, add_tags, check_epoch, new_tag, sanitize_tag, tag_epoch};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Api, Clients, Failure};
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::failure::WriteFailure;
+use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// Makes an instance of a cluster its writer.
@@ -73,97 +74,72 @@ impl FailoverCluster {
     }
 }
 
-impl Action for FailoverCluster {
+impl TryAction for FailoverCluster {
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await {
-            region.api(aws_sdk_rds::Client::new);
-        }
+        aws::warm(&self.clients, &self.params.region, aws_sdk_rds::Client::new).await;
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        let db_cluster = match self.fetch_and_check(call_deadline(context, READ_TIMEOUT)).await {
-            Ok(db_cluster) => db_cluster,
-            Err(failure) => return failure.into_observed(),
-        };
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let db_cluster = self.fetch_and_check(call_deadline(context, READ_TIMEOUT)).await?;
         let writer = self.writer(&db_cluster);
         let evidence =
             format!("{} is {}, and its writer is {writer}", self.params.cluster, cluster_status(&db_cluster));
-        match (self.has_failed_over(context, &db_cluster), cluster_status(&db_cluster)) {
+        Ok(match (self.has_failed_over(context, &db_cluster), cluster_status(&db_cluster)) {
             (true, status) if is_serving(status) => Observed::Done { evidence },
             (true, _) => Observed::InProgress { evidence },
-            (false, "available") => match check_epoch(context, &self.params.cluster, db_cluster.tag_list()) {
-                Err(overtaken) => overtaken.into_observed(),
-                Ok(()) => Observed::NotDone { evidence, before: serde_json::json!({ "writer": writer }) },
-            },
+            (false, "available") => {
+                check_epoch(context, &self.params.cluster, db_cluster.tag_list())?;
+                Observed::NotDone { evidence, before: serde_json::json!({ "writer": writer }) }
+            }
             // A failover in progress may be this step's, or one that AWS started to another instance. Its outcome is
             // observed once it finishes.
             (false, _) => Observed::Unknown { reason: format!("{evidence}; that has to end first") },
-        }
-    }
-
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let prepared = async {
-            let db_cluster = self.fetch_and_check(deadline).await?;
-            if self.has_failed_over(context, &db_cluster) {
-                return Err(Failure::retryable(format!("{} is the writer by now", self.writer(&db_cluster))));
-            }
-            check_epoch(context, &self.params.cluster, db_cluster.tag_list())?;
-            Ok((paced_region(&self.clients, &self.params.region, deadline).await?, db_cluster))
-        };
-        let (region, db_cluster) = match prepared.await {
-            Ok(prepared) => prepared,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
-        let tag_note =
-            tag_epoch(context, &region, db_cluster.db_cluster_arn(), db_cluster.tag_list(), deadline).await?;
-        let target = self.target_instance(&db_cluster);
-        if target.is_none() {
-            let tag =
-                Tag::builder().key(FAILOVER_TAG).value(Self::marker_prefix(context) + self.writer(&db_cluster)).build();
-            let request = region
-                .api(aws_sdk_rds::Client::new)
-                .add_tags_to_resource()
-                .set_resource_name(db_cluster.db_cluster_arn.clone())
-                .tags(tag);
-            context.permit()?;
-            if let Err(failure) = aws::call("rds AddTagsToResource", deadline, request.send()).await {
-                return Ok(failure.into_not_sent());
-            }
-        }
-        if let Err(failure) = self.clients.pace(Api::Rds, deadline).await {
-            return Ok(failure.into_not_sent());
-        }
-        let request = region
-            .api(aws_sdk_rds::Client::new)
-            .failover_db_cluster()
-            .db_cluster_identifier(&self.params.cluster)
-            .set_target_db_instance_identifier(target.map(str::to_owned));
-        context.permit()?;
-        Ok(match aws::call("rds FailoverDBCluster", deadline, request.send()).await {
-            Ok(_) => Applied::Accepted {
-                evidence: format!(
-                    "RDS took the failover of {} to {}{tag_note}",
-                    self.params.cluster,
-                    target.unwrap_or("another instance")
-                ),
-            },
-            Err(failure) => failure.into_applied(),
         })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.fetch_and_check(call_deadline(context, READ_TIMEOUT)).await {
-            Err(failure) => failure.into_verified(),
-            Ok(db_cluster) => {
-                let evidence = format!("the writer of {} is {}", self.params.cluster, self.writer(&db_cluster));
-                if self.has_failed_over(context, &db_cluster) {
-                    verify_serving(&db_cluster, evidence)
-                } else {
-                    Verified::NotYet { evidence: format!("{evidence}; the cluster is {}", cluster_status(&db_cluster)) }
-                }
-            }
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+
+        let db_cluster = self.fetch_and_check(deadline).await?;
+        if self.has_failed_over(context, &db_cluster) {
+            return Err(Failure::retryable(format!("{} is the writer by now", self.writer(&db_cluster))).into());
         }
+        check_epoch(context, &self.params.cluster, db_cluster.tag_list())?;
+        let client = paced_client(&self.clients, &self.params.region, deadline).await?;
+        let tag_note =
+            tag_epoch(context, &client, db_cluster.db_cluster_arn(), db_cluster.tag_list(), deadline).await?;
+        let target = self.target_instance(&db_cluster);
+        if target.is_none() {
+            let marker = new_tag(FAILOVER_TAG, Self::marker_prefix(context) + self.writer(&db_cluster));
+            let permit = context.acquire_permit()?;
+            add_tags(permit, &client, db_cluster.db_cluster_arn(), vec![marker], deadline)
+                .await
+                .map_err(WriteFailure::preparatory)?;
+        }
+        self.clients.pace(Api::Rds, deadline).await?;
+        let request = client
+            .failover_db_cluster()
+            .db_cluster_identifier(&self.params.cluster)
+            .set_target_db_instance_identifier(target.map(str::to_owned));
+        let permit = context.acquire_permit()?;
+        aws::write(permit, "rds FailoverDBCluster", deadline, request.send()).await?;
+        Ok(Applied::Accepted {
+            evidence: format!(
+                "RDS took the failover of {} to {}{tag_note}",
+                self.params.cluster,
+                target.unwrap_or("another instance")
+            ),
+        })
+    }
+
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        let db_cluster = self.fetch_and_check(call_deadline(context, READ_TIMEOUT)).await?;
+        let evidence = format!("the writer of {} is {}", self.params.cluster, self.writer(&db_cluster));
+        Ok(if self.has_failed_over(context, &db_cluster) {
+            verify_serving(&db_cluster, evidence)
+        } else {
+            Verified::NotYet { evidence: format!("{evidence}; the cluster is {}", cluster_status(&db_cluster)) }
+        })
     }
 
     fn verify_interval(&self) -> Duration {

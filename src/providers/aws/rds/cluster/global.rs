@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use aws_sdk_rds::types::{FailoverStatus, GlobalCluster, GlobalClusterMemberSynchronizationStatus as Synchronization};
 use serde_json::Value;
 
-use crate::aws::client as aws;
-use crate::aws::rds::api::{fetch_cluster, paced_region, verify_serving};
+use crate::aws;
+use crate::aws::rds::api::{fetch_cluster, paced_client, verify_serving};
 use crate::aws::rds::{RdsFailoverGlobalCluster, RdsSwitchoverGlobalCluster};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// Makes a secondary cluster of a global database its primary, by a failover, which loses unreplicated data, or by a
@@ -44,12 +44,13 @@ impl MoveGlobalCluster {
     ///
     /// # Errors
     /// Fails unless `allow_data_loss` is set.
-    pub fn failover(params: RdsFailoverGlobalCluster, clients: Arc<Clients>) -> Result<Self, String> {
+    pub fn failover(params: RdsFailoverGlobalCluster, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         let RdsFailoverGlobalCluster { region, global_cluster, cluster, allow_data_loss, service: _ } = params;
         if !allow_data_loss {
-            return Err("a failover loses what was not replicated yet: write `allow_data_loss = true`, or take \
-                        `rds.switchover_global_cluster`"
-                .into());
+            return Err(ParameterError::Constraint(
+                "a failover loses what was not replicated yet: write `allow_data_loss = true`, or take \
+                        `rds.switchover_global_cluster`",
+            ));
         }
         Ok(Self { region, global_cluster, cluster, allow_data_loss: true, clients })
     }
@@ -61,12 +62,9 @@ impl MoveGlobalCluster {
     }
 
     async fn fetch_global(&self, deadline: Instant) -> Result<GlobalState, Failure> {
-        let client = paced_region(&self.clients, &self.region, deadline).await?;
-        let request = client
-            .api(aws_sdk_rds::Client::new)
-            .describe_global_clusters()
-            .global_cluster_identifier(&self.global_cluster);
-        let response = aws::call("rds DescribeGlobalClusters", deadline, request.send()).await?;
+        let client = paced_client(&self.clients, &self.region, deadline).await?;
+        let request = client.describe_global_clusters().global_cluster_identifier(&self.global_cluster);
+        let response = aws::read("rds DescribeGlobalClusters", deadline, request.send()).await?;
         let is_match = |listed: &&GlobalCluster| {
             listed.global_cluster_identifier().is_some_and(|name| name.eq_ignore_ascii_case(&self.global_cluster))
         };
@@ -134,28 +132,20 @@ fn minor_version(version: &str) -> Vec<&str> {
     version.split('.').take(if version.contains("mysql_aurora") { 5 } else { 2 }).collect()
 }
 
-impl Action for MoveGlobalCluster {
+impl TryAction for MoveGlobalCluster {
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(&self.region, Instant::now() + READ_TIMEOUT).await {
-            region.api(aws_sdk_rds::Client::new);
-        }
+        aws::warm(&self.clients, &self.region, aws_sdk_rds::Client::new).await;
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        let global = match self.fetch_global(deadline).await {
-            Ok(state) => state,
-            Err(failure) => return failure.into_observed(),
-        };
-        if global.writer != self.cluster
-            && global.transition.is_none()
-            && let Err(failure) = self.check_target(context, &global, deadline).await
-        {
-            return failure.into_observed();
+        let global = self.fetch_global(deadline).await?;
+        if global.writer != self.cluster && global.transition.is_none() {
+            self.check_target(context, &global, deadline).await?;
         }
         let GlobalState { status, writer, transition, .. } = global;
         let evidence = format!("{} is {status}, and its writer is {writer}", self.global_cluster);
-        match transition {
+        Ok(match transition {
             _ if writer == self.cluster => Observed::Done { evidence },
             Some((FailoverStatus::Cancelling, _)) => {
                 Observed::Unknown { reason: format!("{evidence}; a move of it is being cancelled") }
@@ -166,71 +156,50 @@ impl Action for MoveGlobalCluster {
                 Observed::NotDone { evidence, before: serde_json::json!({ "writer": writer }) }
             }
             None => Observed::Unknown { reason: format!("{evidence}; it has to be available first") },
-        }
+        })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let prepared = async {
-            let state = self.fetch_global(deadline).await?;
-            if state.writer == self.cluster || state.transition.is_some() {
-                return Err(Failure::retryable(format!("{} was moved, or is being moved", self.global_cluster)));
-            }
-            // A switchover must be requested in the old primary's region. A failover does not involve it.
-            let writer_region =
-                state.writer.split(':').nth(3).filter(|region| !self.allow_data_loss && !region.is_empty());
-            paced_region(&self.clients, writer_region.unwrap_or(&self.region), deadline).await
-        };
-        let region = match prepared.await {
-            Ok(region) => region,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
-        let result = if self.allow_data_loss {
-            let request = region
-                .api(aws_sdk_rds::Client::new)
+
+        let state = self.fetch_global(deadline).await?;
+        if state.writer == self.cluster || state.transition.is_some() {
+            return Err(Failure::retryable(format!("{} was moved, or is being moved", self.global_cluster)).into());
+        }
+        // A switchover must be requested in the old primary's region. A failover does not involve it.
+        let writer_region = state.writer.split(':').nth(3).filter(|region| !self.allow_data_loss && !region.is_empty());
+        let client = paced_client(&self.clients, writer_region.unwrap_or(&self.region), deadline).await?;
+        if self.allow_data_loss {
+            let request = client
                 .failover_global_cluster()
                 .global_cluster_identifier(&self.global_cluster)
                 .target_db_cluster_identifier(&self.cluster)
                 .allow_data_loss(true);
-            context.permit()?;
-            aws::call("rds FailoverGlobalCluster", deadline, request.send()).await.map(drop)
+            let permit = context.acquire_permit()?;
+            aws::write(permit, "rds FailoverGlobalCluster", deadline, request.send()).await?;
         } else {
-            let request = region
-                .api(aws_sdk_rds::Client::new)
+            let request = client
                 .switchover_global_cluster()
                 .global_cluster_identifier(&self.global_cluster)
                 .target_db_cluster_identifier(&self.cluster);
-            context.permit()?;
-            aws::call("rds SwitchoverGlobalCluster", deadline, request.send()).await.map(drop)
-        };
-        Ok(match result {
-            Ok(()) => {
-                Applied::Accepted { evidence: format!("RDS took the {} to {}", self.operation_name(), self.cluster) }
-            }
-            Err(failure) => failure.into_applied(),
-        })
+            let permit = context.acquire_permit()?;
+            aws::write(permit, "rds SwitchoverGlobalCluster", deadline, request.send()).await?;
+        }
+        Ok(Applied::Accepted { evidence: format!("RDS took the {} to {}", self.operation_name(), self.cluster) })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        let fetch = async {
-            let global = self.fetch_global(deadline).await?;
-            let cluster = fetch_cluster(&self.clients, &self.region, &self.cluster, deadline).await?;
-            Ok((global, cluster))
-        };
-        match fetch.await {
-            Err(failure) => Failure::into_verified(failure),
-            Ok((global, cluster)) => {
-                let evidence = format!("the writer of {} is {}", self.global_cluster, global.writer);
-                // Check the cluster too: being listed as the writer does not yet mean that it accepts writes (S6). The
-                // old primary may take long to return.
-                if global.writer == self.cluster {
-                    verify_serving(&cluster, evidence)
-                } else {
-                    Verified::NotYet { evidence: format!("{evidence}; it is {}", global.status) }
-                }
-            }
-        }
+        let global = self.fetch_global(deadline).await?;
+        let cluster = fetch_cluster(&self.clients, &self.region, &self.cluster, deadline).await?;
+        let evidence = format!("the writer of {} is {}", self.global_cluster, global.writer);
+        // Check the cluster too: being listed as the writer does not yet mean that it accepts writes (S6). The old
+        // primary may take long to return.
+        Ok(if global.writer == self.cluster {
+            verify_serving(&cluster, evidence)
+        } else {
+            Verified::NotYet { evidence: format!("{evidence}; it is {}", global.status) }
+        })
     }
 
     fn verify_interval(&self) -> Duration {

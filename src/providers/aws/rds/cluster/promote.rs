@@ -3,18 +3,17 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use aws_sdk_rds::Client;
 use aws_sdk_rds::types::DbCluster;
 use serde_json::Value;
 
-use crate::aws::client as aws;
+use crate::aws;
 use crate::aws::rds::RdsPromoteCluster;
-use crate::aws::rds::api::{fetch_cluster, paced_region, verify_serving};
+use crate::aws::rds::api::{fetch_cluster, paced_client, verify_serving};
 use crate::aws::rds::status::{Replication, cluster_status, has_writer, is_serving};
 use crate::aws::rds::tags::{check_epoch, tag_epoch};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
-use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
+use crate::sdk::traits::{Action, ActionContext, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
 
 pub(crate) struct PromoteCluster {
@@ -46,12 +45,11 @@ impl PromoteCluster {
         }
         let mut upstream = db_cluster.replication_source_identifier.clone().filter(|source| !source.is_empty());
         if let Some(global) = global_cluster {
-            let request = paced_region(&self.clients, region, deadline)
+            let request = paced_client(&self.clients, region, deadline)
                 .await?
-                .api(Client::new)
                 .describe_global_clusters()
                 .global_cluster_identifier(global);
-            let response = aws::call("rds DescribeGlobalClusters", deadline, request.send()).await?;
+            let response = aws::read("rds DescribeGlobalClusters", deadline, request.send()).await?;
             let mut members = response.global_clusters().iter().flat_map(|global| global.global_cluster_members());
             if let Some(member) = members.find(|member| member.db_cluster_arn == db_cluster.db_cluster_arn) {
                 // The primary already accepts writes and stays in the global database.
@@ -71,24 +69,21 @@ impl PromoteCluster {
     }
 }
 
-impl Action for PromoteCluster {
-    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
+impl TryAction for PromoteCluster {
+    async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         if let Ok((db_cluster, Some(_))) =
             self.fetch_state(&context.context, call_deadline(&context.context, READ_TIMEOUT)).await
             && let Some(problem) = Replication::from_cluster(&db_cluster).problem(&self.params.cluster)
         {
-            return vec![Finding::not_ready(&context.subject, Aspect::Fresh, problem)];
+            return Ok(vec![Finding::not_ready(&context.subject, Aspect::Fresh, problem)]);
         }
-        vec![Finding::from_observed(&context.subject, self.observe(&context.context).await)]
+        Ok(vec![Finding::from_observed(&context.subject, self.observe(&context.context).await)])
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        let (db_cluster, upstream) = match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
-            Ok(state) => state,
-            Err(failure) => return failure.into_observed(),
-        };
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let (db_cluster, upstream) = self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await?;
         let evidence = self.describe(&db_cluster, upstream.as_deref());
-        match (upstream, cluster_status(&db_cluster)) {
+        Ok(match (upstream, cluster_status(&db_cluster)) {
             (None, status) if is_serving(status) && has_writer(&db_cluster) => Observed::Done { evidence },
             (None, _) | (_, "promoting") => Observed::InProgress { evidence },
             (Some(_), "available") => {
@@ -98,52 +93,42 @@ impl Action for PromoteCluster {
                 }
             }
             (Some(_), _) => Observed::Unknown { reason: format!("{evidence}; it has to be available first") },
-        }
+        })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let (db_cluster, region) = match tokio::try_join!(
+        let ((db_cluster, upstream), client) = tokio::try_join!(
             self.fetch_state(context, deadline),
-            paced_region(&self.clients, &self.params.region, deadline)
-        ) {
-            Ok(((db_cluster, None), _)) => {
-                return Ok(Failure::retryable(self.describe(&db_cluster, None)).into_not_sent());
-            }
-            Ok(((db_cluster, Some(_)), region)) => (db_cluster, region),
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
+            paced_client(&self.clients, &self.params.region, deadline)
+        )?;
+        if upstream.is_none() {
+            return Err(Failure::retryable(self.describe(&db_cluster, None)).into());
+        }
         let tag_note =
-            tag_epoch(context, &region, db_cluster.db_cluster_arn(), db_cluster.tag_list(), deadline).await?;
-        let result = if let Some(global) = &self.params.global_cluster {
-            let request = region
-                .api(Client::new)
+            tag_epoch(context, &client, db_cluster.db_cluster_arn(), db_cluster.tag_list(), deadline).await?;
+        if let Some(global) = &self.params.global_cluster {
+            let request = client
                 .remove_from_global_cluster()
                 .global_cluster_identifier(global)
                 .set_db_cluster_identifier(db_cluster.db_cluster_arn);
-            context.permit()?;
-            aws::call("rds RemoveFromGlobalCluster", deadline, request.send()).await.map(drop)
+            let permit = context.acquire_permit()?;
+            aws::write(permit, "rds RemoveFromGlobalCluster", deadline, request.send()).await?;
         } else {
-            let request =
-                region.api(Client::new).promote_read_replica_db_cluster().db_cluster_identifier(&self.params.cluster);
-            context.permit()?;
-            aws::call("rds PromoteReadReplicaDBCluster", deadline, request.send()).await.map(drop)
-        };
-        Ok(result.map_or_else(Failure::into_applied, |()| Applied::Accepted {
-            evidence: format!("RDS is promoting {}{tag_note}", self.params.cluster),
-        }))
+            let request = client.promote_read_replica_db_cluster().db_cluster_identifier(&self.params.cluster);
+            let permit = context.acquire_permit()?;
+            aws::write(permit, "rds PromoteReadReplicaDBCluster", deadline, request.send()).await?;
+        }
+        Ok(Applied::Accepted { evidence: format!("RDS is promoting {}{tag_note}", self.params.cluster) })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
-            Ok((db_cluster, None)) if has_writer(&db_cluster) => {
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        Ok(match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await? {
+            (db_cluster, None) if has_writer(&db_cluster) => {
                 verify_serving(&db_cluster, self.describe(&db_cluster, None))
             }
-            Ok((db_cluster, upstream)) => {
-                Verified::NotYet { evidence: self.describe(&db_cluster, upstream.as_deref()) }
-            }
-            Err(failure) => failure.into_verified(),
-        }
+            (db_cluster, upstream) => Verified::NotYet { evidence: self.describe(&db_cluster, upstream.as_deref()) },
+        })
     }
 
     fn verify_interval(&self) -> Duration {

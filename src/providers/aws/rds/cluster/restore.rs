@@ -9,9 +9,9 @@ use aws_sdk_rds::primitives::DateTime;
 use aws_sdk_rds::types::{DbCluster, DbInstance, ServerlessV2ScalingConfiguration};
 use serde_json::Value;
 
-use crate::aws::client as aws;
+use crate::aws;
 use crate::aws::rds::RdsRestoreCluster;
-use crate::aws::rds::api::{fetch_cluster, find_instance, paced_region, verify_serving};
+use crate::aws::rds::api::{fetch_cluster, find_instance, paced_client, verify_serving};
 use crate::aws::rds::backups::{
     MAX_SNAPSHOT_PAGES, cluster_data_time, parse_restore_time, snapshot_types, to_timestamp,
 };
@@ -20,8 +20,11 @@ use crate::aws::rds::status::{cluster_status, instance_status, is_serving, is_un
 use crate::aws::rds::tags::{creation_tags, has_step_tags};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, check_backup_age};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
-use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
+use crate::sdk::traits::{Action, ActionContext, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Finding, HumanDuration, Observed, Verified};
+
+/// Interval between checks that the restored cluster is available.
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 pub(crate) struct RestoreCluster {
     pub params: RdsRestoreCluster,
@@ -43,7 +46,7 @@ struct SelectedBackup {
 
 impl RestoreCluster {
     async fn client(&self, deadline: Instant) -> Result<Client, Failure> {
-        Ok(paced_region(&self.clients, &self.params.region, deadline).await?.api(Client::new))
+        paced_client(&self.clients, &self.params.region, deadline).await
     }
 
     fn placement(&self, source: Option<&DbCluster>, version: Option<&str>) -> Placement {
@@ -119,7 +122,7 @@ impl RestoreCluster {
                     Some(source) => request.db_cluster_identifier(source),
                     None => request.db_cluster_snapshot_identifier(name).include_shared(true),
                 };
-                let response = aws::call("rds DescribeDBClusterSnapshots", deadline, request.send()).await?;
+                let response = aws::read("rds DescribeDBClusterSnapshots", deadline, request.send()).await?;
                 snapshots.extend(response.db_cluster_snapshots.unwrap_or_default());
                 marker = response.marker.filter(|marker| !marker.is_empty());
                 if marker.is_none() {
@@ -166,7 +169,7 @@ impl RestoreCluster {
             .zip(db_cluster.latest_restorable_time().and_then(to_timestamp));
         let (earliest, latest) =
             window.ok_or_else(|| Failure::refused(format!("RDS names no restorable time of {source}")))?;
-        let requested = parse_restore_time(time).map_err(Failure::refused)?;
+        let requested = parse_restore_time(time)?;
         let at = requested.unwrap_or(latest);
         if !(earliest..=latest).contains(&at) {
             return Err(Failure::refused(format!(
@@ -190,7 +193,7 @@ impl RestoreCluster {
         client: &Client,
         backup: &SelectedBackup,
         deadline: Instant,
-    ) -> Result<Result<(), Failure>, Denied> {
+    ) -> ActionResult<()> {
         let params = self.params.clone();
         let (tags, groups) =
             (Some(creation_tags(context, &backup.from, &params.tags)), backup.placement.security_group_ids());
@@ -210,8 +213,9 @@ impl RestoreCluster {
                 .set_db_cluster_parameter_group_name(parameter_group)
                 .set_serverless_v2_scaling_configuration(capacity)
                 .set_tags(tags);
-            context.permit()?;
-            return Ok(aws::call("rds RestoreDBClusterFromSnapshot", deadline, request.send()).await.map(drop));
+            let permit = context.acquire_permit()?;
+            aws::write(permit, "rds RestoreDBClusterFromSnapshot", deadline, request.send()).await?;
+            return Ok(());
         }
         let request = client
             .restore_db_cluster_to_point_in_time()
@@ -224,11 +228,12 @@ impl RestoreCluster {
             .set_db_cluster_parameter_group_name(parameter_group)
             .set_serverless_v2_scaling_configuration(capacity)
             .set_tags(tags);
-        context.permit()?;
-        Ok(aws::call("rds RestoreDBClusterToPointInTime", deadline, request.send()).await.map(drop))
+        let permit = context.acquire_permit()?;
+        aws::write(permit, "rds RestoreDBClusterToPointInTime", deadline, request.send()).await?;
+        Ok(())
     }
 
-    async fn add_writer(&self, context: &ActionContext) -> Result<Applied, Denied> {
+    async fn add_writer(&self, context: &ActionContext) -> ActionResult<Applied> {
         let name = &self.params.cluster;
         // RDS accepts a new instance only once the cluster is available.
         let (db_cluster, client, deadline) = loop {
@@ -253,22 +258,18 @@ impl RestoreCluster {
             .db_instance_class(&self.params.class)
             .publicly_accessible(false)
             .set_tags(Some(creation_tags(context, name, &self.params.tags)));
-        context.permit()?;
-        let result = aws::call("rds CreateDBInstance", deadline, request.send()).await;
-        Ok(result.map_or_else(Failure::into_applied, |_| Applied::Accepted {
-            evidence: format!("{name} is restored, and RDS is creating its writer"),
-        }))
+        let permit = context.acquire_permit()?;
+        aws::write(permit, "rds CreateDBInstance", deadline, request.send()).await?;
+        Ok(Applied::Accepted { evidence: format!("{name} is restored, and RDS is creating its writer") })
     }
 }
-
-const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 fn describe(db_cluster: &DbCluster, writer: &DbInstance) -> String {
     format!("the cluster is {}, and its writer is {}", cluster_status(db_cluster), instance_status(writer))
 }
 
-impl Action for RestoreCluster {
-    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
+impl TryAction for RestoreCluster {
+    async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let mut params = self.params.clone();
         if params.snapshot.as_deref() == Some("newest") || params.restore_time.as_deref() == Some("latest") {
             params.max_age.get_or_insert(HumanDuration(context.limits.backup_age));
@@ -280,57 +281,47 @@ impl Action for RestoreCluster {
         );
         let network =
             backup.ok().and_then(|backup| backup.placement.check_network(&self.params.cluster, backup.vpc.as_deref()));
-        std::iter::once(Finding::from_observed(&context.subject, observed)).chain(network).collect()
+        Ok(std::iter::once(Finding::from_observed(&context.subject, observed)).chain(network).collect())
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let (name, deadline) = (&self.params.cluster, call_deadline(context, READ_TIMEOUT));
         let not_done = |evidence| Observed::NotDone { evidence, before: Value::Null };
-        match self.fetch_created(context, deadline).await {
-            Err(failure) => failure.into_observed(),
-            Ok((None, _)) => self.select_backup(deadline).await.map_or_else(Failure::into_observed, |backup| {
+        Ok(match self.fetch_created(context, deadline).await? {
+            (None, _) => {
+                let backup = self.select_backup(deadline).await?;
                 not_done(format!("{name} is not there yet; its backup is {}", backup.from))
-            }),
-            Ok((Some(_), None)) => not_done(format!("{name} has no writer yet")),
-            Ok((Some(db_cluster), Some(writer)))
+            }
+            (Some(_), None) => not_done(format!("{name} has no writer yet")),
+            (Some(db_cluster), Some(writer))
                 if is_serving(cluster_status(&db_cluster)) && is_serving(instance_status(&writer)) =>
             {
                 Observed::Done { evidence: describe(&db_cluster, &writer) }
             }
-            Ok((Some(db_cluster), Some(writer))) => Observed::InProgress { evidence: describe(&db_cluster, &writer) },
-        }
+            (Some(db_cluster), Some(writer)) => Observed::InProgress { evidence: describe(&db_cluster, &writer) },
+        })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let pending = async {
-            if self.fetch_created(context, deadline).await?.0.is_some() {
-                return Ok::<_, Failure>(None);
-            }
-            Ok(Some((self.select_backup(deadline).await?, self.client(deadline).await?)))
-        };
-        match pending.await {
-            Err(failure) => return Ok(failure.into_not_sent()),
-            Ok(Some((backup, client))) => {
-                if let Err(failure) = self.restore(context, &client, &backup, deadline).await? {
-                    return Ok(failure.into_applied());
-                }
-            }
-            Ok(None) => {}
+        if self.fetch_created(context, deadline).await?.0.is_none() {
+            let backup = self.select_backup(deadline).await?;
+            let client = self.client(deadline).await?;
+            self.restore(context, &client, &backup, deadline).await?;
         }
         self.add_writer(context).await
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.fetch_created(context, call_deadline(context, READ_TIMEOUT)).await {
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        Ok(match self.fetch_created(context, call_deadline(context, READ_TIMEOUT)).await {
             Ok((Some(db_cluster), Some(writer))) if is_serving(instance_status(&writer)) => {
                 verify_serving(&db_cluster, describe(&db_cluster, &writer))
             }
             Ok((Some(db_cluster), Some(writer))) => Verified::NotYet { evidence: describe(&db_cluster, &writer) },
             Ok(_) => Verified::NotYet { evidence: format!("{} is not listed yet", self.params.writer_identifier()) },
             Err(failure) if failure.kind == FailureKind::Refused => Verified::Failed { reason: failure.reason },
-            Err(failure) => failure.into_verified(),
-        }
+            Err(failure) => return Err(failure.into()),
+        })
     }
 
     fn verify_interval(&self) -> Duration {

@@ -3,18 +3,17 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use aws_sdk_rds::Client;
 use aws_sdk_rds::types::{DbCluster, ServerlessV2ScalingConfiguration};
 use serde_json::Value;
 
-use crate::aws::client as aws;
+use crate::aws;
 use crate::aws::rds::RdsScaleCluster;
-use crate::aws::rds::api::{fetch_cluster, find_instance, paced_region};
+use crate::aws::rds::api::{fetch_cluster, find_instance, paced_client};
 use crate::aws::rds::status::{cluster_status, instance_status, is_serving, is_unrecoverable, parent_cluster};
 use crate::aws::rds::tags::check_epoch;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 pub(crate) struct ScaleCluster {
@@ -105,13 +104,10 @@ impl ScaleCluster {
         change: &Change,
         engine: Option<String>,
         deadline: Instant,
-    ) -> Result<Result<(), Failure>, Denied> {
+    ) -> ActionResult<()> {
         let RdsScaleCluster { region, cluster, class, .. } = self.params.clone();
-        let client = match paced_region(&self.clients, &region, deadline).await {
-            Ok(region) => region.api(Client::new),
-            Err(failure) => return Ok(Err(failure)),
-        };
-        Ok(match change {
+        let client = paced_client(&self.clients, &region, deadline).await?;
+        match change {
             Change::Capacity([min_units, max_units]) => {
                 let range = ServerlessV2ScalingConfiguration::builder()
                     .min_capacity(*min_units)
@@ -122,8 +118,8 @@ impl ScaleCluster {
                     .db_cluster_identifier(cluster)
                     .serverless_v2_scaling_configuration(range)
                     .apply_immediately(true);
-                context.permit()?;
-                aws::call("rds ModifyDBCluster", deadline, request.send()).await.map(drop)
+                let permit = context.acquire_permit()?;
+                aws::write(permit, "rds ModifyDBCluster", deadline, request.send()).await?;
             }
             Change::Create(id) => {
                 let request = client
@@ -133,8 +129,8 @@ impl ScaleCluster {
                     .set_engine(engine)
                     .set_db_instance_class(class)
                     .publicly_accessible(false);
-                context.permit()?;
-                aws::call("rds CreateDBInstance", deadline, request.send()).await.map(drop)
+                let permit = context.acquire_permit()?;
+                aws::write(permit, "rds CreateDBInstance", deadline, request.send()).await?;
             }
             Change::Resize(id) => {
                 let request = client
@@ -142,52 +138,49 @@ impl ScaleCluster {
                     .db_instance_identifier(id)
                     .set_db_instance_class(class)
                     .apply_immediately(true);
-                context.permit()?;
-                aws::call("rds ModifyDBInstance", deadline, request.send()).await.map(drop)
+                let permit = context.acquire_permit()?;
+                aws::write(permit, "rds ModifyDBInstance", deadline, request.send()).await?;
             }
-        })
+        }
+        Ok(())
     }
 }
 
-impl Action for ScaleCluster {
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        match self.diff(context, call_deadline(context, READ_TIMEOUT)).await {
-            Err(failure) => failure.into_observed(),
-            Ok(Difference { changes, is_busy, evidence, .. }) => match (changes.is_empty(), is_busy) {
-                (true, false) => Observed::Done { evidence },
-                (true, true) => Observed::InProgress { evidence },
-                (false, _) => Observed::NotDone { evidence, before: Value::Null },
-            },
-        }
+impl TryAction for ScaleCluster {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let Difference { changes, is_busy, evidence, .. } =
+            self.diff(context, call_deadline(context, READ_TIMEOUT)).await?;
+        Ok(match (changes.is_empty(), is_busy) {
+            (true, false) => Observed::Done { evidence },
+            (true, true) => Observed::InProgress { evidence },
+            (false, _) => Observed::NotDone { evidence, before: Value::Null },
+        })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let Difference { engine, changes, .. } = match self.diff(context, deadline).await {
-            Ok(difference) => difference,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
+        let Difference { engine, changes, .. } = self.diff(context, deadline).await?;
         for (sent, change) in changes.iter().enumerate() {
-            let reason = match self.send(context, change, engine.clone(), deadline).await {
-                Ok(Ok(())) => continue,
-                Ok(Err(failure)) if sent == 0 => return Ok(failure.into_applied()),
-                Err(denied) if sent == 0 => return Err(denied),
-                Ok(Err(failure)) => failure.reason,
-                Err(denied) => denied.to_string(),
-            };
-            // A refusal would imply that nothing changed. The next observation finds the remaining changes.
-            return Ok(Applied::Unknown { reason: format!("{sent} of {} changes were made: {reason}", changes.len()) });
+            match self.send(context, change, engine.clone(), deadline).await {
+                Ok(()) => {}
+                Err(error) if sent == 0 => return Err(error),
+                // A refusal would imply that nothing changed. The next observation finds the remaining changes.
+                Err(error) => {
+                    let reason = format!("{sent} of {} changes were made: {error}", changes.len());
+                    return Ok(Applied::Unknown { reason });
+                }
+            }
         }
         Ok(Applied::Accepted { evidence: format!("RDS took {} changes of {}", changes.len(), self.params.cluster) })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.diff(context, call_deadline(context, READ_TIMEOUT)).await {
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        Ok(match self.diff(context, call_deadline(context, READ_TIMEOUT)).await {
             Ok(Difference { changes, is_busy: false, evidence, .. }) if changes.is_empty() => Verified::yes(evidence),
             Ok(Difference { evidence, .. }) => Verified::NotYet { evidence },
             Err(failure) if failure.kind == FailureKind::Refused => Verified::Failed { reason: failure.reason },
-            Err(failure) => failure.into_verified(),
-        }
+            Err(failure) => return Err(failure.into()),
+        })
     }
 
     fn verify_interval(&self) -> Duration {

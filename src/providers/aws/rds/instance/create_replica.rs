@@ -6,15 +6,15 @@ use std::time::{Duration, Instant};
 use aws_sdk_rds::types::DbInstance;
 use serde_json::Value;
 
-use crate::aws::client as aws;
+use crate::aws;
 use crate::aws::rds::RdsCreateReadReplica;
-use crate::aws::rds::api::{find_instance, instance_outputs, paced_region};
+use crate::aws::rds::api::{find_instance, instance_outputs, paced_client};
 use crate::aws::rds::status::{Replication, instance_status, is_same_instance, is_serving, is_unrecoverable};
 use crate::aws::rds::tags::creation_tags;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::values::arn::{Partition, region_from_arn};
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// Creates a read replica. An existing replica with that name and source is accepted.
@@ -85,45 +85,32 @@ fn is_replicating(db_instance: &DbInstance) -> bool {
     is_serving(instance_status(db_instance)) && Replication::from_instance(db_instance) == Replication::Running
 }
 
-impl Action for CreateReadReplica {
+impl TryAction for CreateReadReplica {
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await {
-            region.api(aws_sdk_rds::Client::new);
-        }
+        aws::warm(&self.clients, &self.params.region, aws_sdk_rds::Client::new).await;
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let name = &self.params.instance;
-        let db_instance = match self.find(context).await {
-            Ok(Some(db_instance)) => db_instance,
-            Ok(None) => {
-                return Observed::NotDone { evidence: format!("{name} is not there yet"), before: Value::Null };
-            }
-            Err(failure) => return failure.into_observed(),
+        let Some(db_instance) = self.find(context).await? else {
+            return Ok(Observed::NotDone { evidence: format!("{name} is not there yet"), before: Value::Null });
         };
         let evidence =
             format!("{name} is a replica of {} and is {}", self.params.source, instance_status(&db_instance));
-        match self.permanent_error(&db_instance) {
+        Ok(match self.permanent_error(&db_instance) {
             Some(reason) => Observed::Impossible { reason },
             None if is_replicating(&db_instance) => Observed::Done { evidence },
             None => Observed::InProgress { evidence },
-        }
+        })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let region = match paced_region(&self.clients, &self.params.region, deadline).await {
-            Ok(region) => region,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
-        let presigned_url = match self.presign_for_source(deadline).await {
-            Ok(presigned_url) => presigned_url,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
+        let client = paced_client(&self.clients, &self.params.region, deadline).await?;
+        let presigned_url = self.presign_for_source(deadline).await?;
         let params = self.params.clone();
         let groups = params.security_groups;
-        let request = region
-            .api(aws_sdk_rds::Client::new)
+        let request = client
             .create_db_instance_read_replica()
             .db_instance_identifier(params.instance)
             .source_db_instance_identifier(&params.source)
@@ -134,30 +121,26 @@ impl Action for CreateReadReplica {
             .set_kms_key_id(params.kms_key)
             .set_pre_signed_url(presigned_url)
             .set_tags(Some(creation_tags(context, &params.source, &params.tags)));
-        context.permit()?;
-        Ok(match aws::call("rds CreateDBInstanceReadReplica", deadline, request.send()).await {
-            Ok(_) => Applied::Accepted { evidence: format!("RDS is creating {}", self.params.instance) },
-            Err(failure) => failure.into_applied(),
-        })
+        let permit = context.acquire_permit()?;
+        aws::write(permit, "rds CreateDBInstanceReadReplica", deadline, request.send()).await?;
+        Ok(Applied::Accepted { evidence: format!("RDS is creating {}", self.params.instance) })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let name = &self.params.instance;
-        let db_instance = match self.find(context).await {
-            Ok(Some(db_instance)) => db_instance,
-            Ok(None) => return Verified::NotYet { evidence: format!("{name} is not listed yet") },
-            Err(failure) => return failure.into_verified(),
+        let Some(db_instance) = self.find(context).await? else {
+            return Ok(Verified::NotYet { evidence: format!("{name} is not listed yet") });
         };
         if let Some(reason) = self.permanent_error(&db_instance) {
-            return Verified::Failed { reason };
+            return Ok(Verified::Failed { reason });
         }
-        match instance_outputs(&db_instance) {
+        Ok(match instance_outputs(&db_instance) {
             Some(outputs) if is_replicating(&db_instance) => Verified::Yes {
                 evidence: format!("{name} is {} and follows {}", instance_status(&db_instance), self.params.source),
                 outputs,
             },
             _ => Verified::NotYet { evidence: format!("{name} is {}", instance_status(&db_instance)) },
-        }
+        })
     }
 
     fn verify_interval(&self) -> Duration {

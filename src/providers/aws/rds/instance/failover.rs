@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use aws_sdk_rds::types::{DbInstance, SourceType, Tag};
+use aws_sdk_rds::types::{DbInstance, SourceType};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
-use crate::aws::client as aws;
+use crate::aws;
 use crate::aws::rds::RdsFailover;
-use crate::aws::rds::api::{fetch_instance, instance_outputs, paced_region};
-use crate::aws::rds::status::{instance_status, is_serving, is_unrecoverable};
-use crate::aws::rds::tags::{EPOCH_TAG, FAILOVER_TAG, check_epoch, sanitize_tag, tag_value};
+use crate::aws::rds::api::{fetch_instance, instance_outputs, paced_client};
+use crate::aws::rds::status::{instance_status, is_serving, is_unrecoverable, parent_cluster};
+use crate::aws::rds::tags::{FAILOVER_TAG, add_tags, check_epoch, epoch_tag, new_tag, sanitize_tag, tag_value};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// Maximum clock skew between this host and RDS. A failover that finished this shortly before the request counts as the
@@ -65,7 +65,7 @@ fn without_spaces(text: &str) -> String {
 }
 
 /// The progress of this step's failover.
-enum Progress {
+enum Stage {
     /// The failover was not requested, or has left no trace yet.
     NotStarted,
     InProgress(String),
@@ -82,7 +82,7 @@ impl Failover {
 
     async fn fetch_standalone(&self, deadline: Instant) -> Result<DbInstance, Failure> {
         let db_instance = fetch_instance(&self.clients, &self.params.region, &self.params.instance, deadline).await?;
-        match db_instance.db_cluster_identifier().filter(|cluster| !cluster.is_empty()) {
+        match parent_cluster(&db_instance) {
             Some(cluster) => Err(Failure::refused(format!(
                 "{} is a member of the cluster {cluster}: use `rds.failover_cluster`",
                 self.params.instance
@@ -93,16 +93,15 @@ impl Failover {
 
     /// Returns the messages of failover events since `from`, oldest first.
     async fn failover_events(&self, from: Timestamp, deadline: Instant) -> Result<Vec<String>, Failure> {
-        let client = paced_region(&self.clients, &self.params.region, deadline).await?;
+        let client = paced_client(&self.clients, &self.params.region, deadline).await?;
         let start = from.as_second();
         let request = client
-            .api(aws_sdk_rds::Client::new)
             .describe_events()
             .source_type(SourceType::DbInstance)
             .source_identifier(self.params.instance.to_ascii_lowercase())
             .start_time(aws_sdk_rds::primitives::DateTime::from_secs(start))
             .event_categories("failover");
-        let response = aws::call("rds DescribeEvents", deadline, request.send()).await?;
+        let response = aws::read("rds DescribeEvents", deadline, request.send()).await?;
         let mut events = response.events.unwrap_or_default();
         events.retain(|event| {
             event.date().is_some_and(|date| date.secs() >= start)
@@ -117,57 +116,48 @@ impl Failover {
         context: &ActionContext,
         db_instance: &DbInstance,
         deadline: Instant,
-    ) -> Result<Progress, Failure> {
+    ) -> Result<Stage, Failure> {
         let Some(marker) = tag_value(db_instance, FAILOVER_TAG).and_then(|text| FailoverMarker::parse(text, context))
         else {
-            return Ok(Progress::NotStarted);
+            return Ok(Stage::NotStarted);
         };
         let (name, current_zone) = (&self.params.instance, zone(db_instance));
         let is_available = is_serving(instance_status(db_instance));
         if current_zone != marker.zone && is_available {
-            return Ok(Progress::Completed(format!(
-                "{name} is available in {current_zone}, and was in {}",
-                marker.zone
-            )));
+            return Ok(Stage::Completed(format!("{name} is available in {current_zone}, and was in {}", marker.zone)));
         }
         let events = self.failover_events(marker.at.checked_sub(MAX_CLOCK_SKEW).unwrap_or(marker.at), deadline).await?;
         let has_event = |keyword: &str| events.iter().any(|event| event.contains(keyword));
         Ok(if has_event("completed") && is_available {
-            Progress::Completed(format!(
-                "{name} is available, and RDS tells of a failover completed since {}",
-                marker.at
-            ))
+            Stage::Completed(format!("{name} is available, and RDS tells of a failover completed since {}", marker.at))
         } else if has_event("abandoning") {
-            Progress::Abandoned(format!("RDS gave the failover of {name} up: one has occurred recently"))
+            Stage::Abandoned(format!("RDS gave the failover of {name} up: one has occurred recently"))
         } else if current_zone != marker.zone
             || has_event("started")
             || has_event("completed")
             || instance_status(db_instance) == "rebooting"
         {
-            Progress::InProgress(format!(
+            Stage::InProgress(format!(
                 "{name} is {} in {current_zone}, and was in {}",
                 instance_status(db_instance),
                 marker.zone
             ))
         } else {
-            Progress::NotStarted
+            Stage::NotStarted
         })
     }
 
-    /// Returns the reason why RDS would refuse the failover.
-    fn find_blocker(&self, db_instance: &DbInstance) -> Option<Failure> {
+    /// Fails if RDS would refuse the failover.
+    fn check_preconditions(&self, db_instance: &DbInstance) -> Result<(), Failure> {
         let name = &self.params.instance;
-        if is_unrecoverable(instance_status(db_instance)) {
-            return Some(Failure::refused(format!("{name} is {}", instance_status(db_instance))));
-        }
-        if db_instance.multi_az() != Some(true) {
-            return Some(Failure::refused(format!(
+        match instance_status(db_instance) {
+            status if is_unrecoverable(status) => Err(Failure::refused(format!("{name} is {status}"))),
+            _ if db_instance.multi_az() != Some(true) => Err(Failure::refused(format!(
                 "{name} is not Multi-AZ: it has no standby to go over to; promote a read replica or restore it instead"
-            )));
+            ))),
+            "available" => Ok(()),
+            status => Err(Failure::retryable(format!("{name} is {status}; it has to be available first"))),
         }
-        (instance_status(db_instance) != "available").then(|| {
-            Failure::retryable(format!("{name} is {}; it has to be available first", instance_status(db_instance)))
-        })
     }
 }
 
@@ -175,118 +165,74 @@ fn zone(db_instance: &DbInstance) -> &str {
     db_instance.availability_zone().unwrap_or("unknown")
 }
 
-impl Action for Failover {
+impl TryAction for Failover {
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await {
-            region.api(aws_sdk_rds::Client::new);
-        }
+        aws::warm(&self.clients, &self.params.region, aws_sdk_rds::Client::new).await;
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        let fetched = async {
-            let db_instance = self.fetch_standalone(deadline).await?;
-            let progress = self.progress(context, &db_instance, deadline).await?;
-            Ok((db_instance, progress))
-        };
-        let (db_instance, progress) = match fetched.await {
-            Ok(fetched) => fetched,
-            Err(failure) => return Failure::into_observed(failure),
-        };
-        match progress {
-            Progress::Completed(evidence) => Observed::Done { evidence },
-            Progress::InProgress(evidence) => Observed::InProgress { evidence },
-            Progress::Abandoned(reason) => Observed::Impossible { reason },
-            Progress::NotStarted => match self.find_blocker(&db_instance) {
-                Some(failure) => failure.into_observed(),
-                None => Observed::NotDone {
+        let db_instance = self.fetch_standalone(deadline).await?;
+        Ok(match self.progress(context, &db_instance, deadline).await? {
+            Stage::Completed(evidence) => Observed::Done { evidence },
+            Stage::InProgress(evidence) => Observed::InProgress { evidence },
+            Stage::Abandoned(reason) => Observed::Impossible { reason },
+            Stage::NotStarted => {
+                self.check_preconditions(&db_instance)?;
+                Observed::NotDone {
                     evidence: format!(
                         "{} is available in {}, with a standby",
                         self.params.instance,
                         zone(&db_instance)
                     ),
                     before: serde_json::json!({ "zone": zone(&db_instance) }),
-                },
-            },
-        }
-    }
-
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let prepared = async {
-            let db_instance = self.fetch_standalone(deadline).await?;
-            check_epoch(context, &self.params.instance, db_instance.tag_list())?;
-            // The observation may have been a stale read, and a second failover would move the instance back to the old
-            // zone.
-            if let Progress::InProgress(evidence) | Progress::Completed(evidence) =
-                self.progress(context, &db_instance, deadline).await?
-            {
-                return Err(Failure::retryable(evidence));
+                }
             }
-            match self.find_blocker(&db_instance) {
-                Some(failure) => Err(failure),
-                None => Ok((db_instance, paced_region(&self.clients, &self.params.region, deadline).await?)),
-            }
-        };
-        let (db_instance, region) = match prepared.await {
-            Ok(prepared) => prepared,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
-        let marker = Tag::builder()
-            .key(FAILOVER_TAG)
-            .value(FailoverMarker::encode(context, zone(&db_instance), Timestamp::now()))
-            .build();
-        let request = region
-            .api(aws_sdk_rds::Client::new)
-            .add_tags_to_resource()
-            .set_resource_name(db_instance.db_instance_arn().map(str::to_owned))
-            .tags(marker)
-            .tags(Tag::builder().key(EPOCH_TAG).value(context.epoch.to_string()).build());
-        context.permit()?;
-        // Never fail over without the marker, or a crash could cause a second failover.
-        if let Err(failure) = aws::call("rds AddTagsToResource", deadline, request.send()).await {
-            return Ok(failure.into_applied());
-        }
-        let region = match paced_region(&self.clients, &self.params.region, deadline).await {
-            Ok(region) => region,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
-        let request = region
-            .api(aws_sdk_rds::Client::new)
-            .reboot_db_instance()
-            .db_instance_identifier(&self.params.instance)
-            .force_failover(true);
-        context.permit()?;
-        Ok(match aws::call("rds RebootDBInstance", deadline, request.send()).await {
-            Ok(_) => Applied::Accepted {
-                evidence: format!("RDS took the failover of {} away from {}", self.params.instance, zone(&db_instance)),
-            },
-            Err(failure) => failure.into_applied(),
         })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+
+        let db_instance = self.fetch_standalone(deadline).await?;
+        check_epoch(context, &self.params.instance, db_instance.tag_list())?;
+        // The observation may have been a stale read, and a second failover would move the instance back to the old
+        // zone.
+        if let Stage::InProgress(evidence) | Stage::Completed(evidence) =
+            self.progress(context, &db_instance, deadline).await?
+        {
+            return Err(Failure::retryable(evidence).into());
+        }
+        self.check_preconditions(&db_instance)?;
+        let client = paced_client(&self.clients, &self.params.region, deadline).await?;
+        let marker = new_tag(FAILOVER_TAG, FailoverMarker::encode(context, zone(&db_instance), Timestamp::now()));
+        // Never fail over without the marker, or a crash could cause a second failover.
+        let permit = context.acquire_permit()?;
+        add_tags(permit, &client, db_instance.db_instance_arn(), vec![marker, epoch_tag(context)], deadline).await?;
+        let client = paced_client(&self.clients, &self.params.region, deadline).await?;
+        let request = client.reboot_db_instance().db_instance_identifier(&self.params.instance).force_failover(true);
+        let permit = context.acquire_permit()?;
+        aws::write(permit, "rds RebootDBInstance", deadline, request.send()).await?;
+        Ok(Applied::Accepted {
+            evidence: format!("RDS took the failover of {} away from {}", self.params.instance, zone(&db_instance)),
+        })
+    }
+
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        let fetched = async {
-            let db_instance = self.fetch_standalone(deadline).await?;
-            let progress = self.progress(context, &db_instance, deadline).await?;
-            Ok((db_instance, progress))
-        };
-        let (db_instance, progress) = match fetched.await {
-            Ok(fetched) => fetched,
-            Err(failure) => return Failure::into_verified(failure),
-        };
-        match progress {
+        let db_instance = self.fetch_standalone(deadline).await?;
+        let progress = self.progress(context, &db_instance, deadline).await?;
+        Ok(match progress {
             _ if is_unrecoverable(instance_status(&db_instance)) => {
                 Verified::Failed { reason: format!("{} is {}", self.params.instance, instance_status(&db_instance)) }
             }
-            Progress::Completed(evidence) => match instance_outputs(&db_instance) {
+            Stage::Completed(evidence) => match instance_outputs(&db_instance) {
                 Some(outputs) => Verified::Yes { evidence, outputs },
                 None => Verified::NotYet { evidence: format!("{evidence}, and has no endpoint yet") },
             },
-            Progress::Abandoned(reason) => Verified::Failed { reason },
-            Progress::InProgress(evidence) => Verified::NotYet { evidence },
-            Progress::NotStarted => Verified::NotYet {
+            Stage::Abandoned(reason) => Verified::Failed { reason },
+            Stage::InProgress(evidence) => Verified::NotYet { evidence },
+            Stage::NotStarted => Verified::NotYet {
                 evidence: format!(
                     "{} is {} in {} still",
                     self.params.instance,
@@ -294,7 +240,7 @@ impl Action for Failover {
                     zone(&db_instance)
                 ),
             },
-        }
+        })
     }
 
     fn verify_interval(&self) -> Duration {

@@ -4,19 +4,21 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use aws_sdk_rds::Client;
-use aws_sdk_rds::types::{DbInstance, Tag};
+use aws_sdk_rds::types::DbInstance;
 use serde_json::Value;
 
-use crate::aws::client as aws;
-use crate::aws::client::signed::{Request, items};
+use crate::aws;
+use crate::aws::client::read_request::ReadRequest;
+use crate::aws::client::signed::items;
 use crate::aws::rds::RdsFence;
-use crate::aws::rds::api::{fetch_instance, paced_region};
+use crate::aws::rds::api::{fetch_instance, paced_client};
 use crate::aws::rds::placement::attached_groups;
 use crate::aws::rds::status::{instance_status, is_serving, is_unrecoverable, parent_cluster, replication_source};
-use crate::aws::rds::tags::{EPOCH_TAG, FENCE_TAG, check_epoch, tag_value};
+use crate::aws::rds::tags::{FENCE_TAG, add_tags, check_epoch, epoch_tag, new_tag, tag_value};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::failure::WriteFailure;
+use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// The stages that the tag's first word records. The former security groups follow it.
@@ -39,33 +41,6 @@ enum Stage {
     Isolated,
     Rebooting,
     Fenced,
-}
-
-/// The reason why a change was not completed.
-enum FenceError {
-    Denied(Denied),
-    Failed(Applied),
-}
-
-impl From<Denied> for FenceError {
-    fn from(denied: Denied) -> Self {
-        Self::Denied(denied)
-    }
-}
-
-/// Converts a failure that occurred before the mutating call.
-impl From<Failure> for FenceError {
-    fn from(failure: Failure) -> Self {
-        Self::Failed(failure.into_not_sent())
-    }
-}
-
-fn into_applied(result: Result<String, FenceError>) -> Result<Applied, Denied> {
-    match result {
-        Ok(evidence) => Ok(Applied::Accepted { evidence }),
-        Err(FenceError::Failed(outcome)) => Ok(outcome),
-        Err(FenceError::Denied(denied)) => Err(denied),
-    }
 }
 
 /// Returns the stage and the former security groups recorded in the tag.
@@ -111,9 +86,8 @@ impl Fence {
     /// <https://docs.aws.amazon.com/AWSEC2/latest/APIReference/API_DescribeSecurityGroups.html>
     async fn check_group(&self, db_instance: &DbInstance, deadline: Instant) -> Result<(), Failure> {
         let id = &self.params.security_group;
-        let region = self.clients.paced_aws(&self.params.region, deadline).await?;
-        let request = Request::query("ec2", "2016-11-15", "DescribeSecurityGroups", &[("GroupId.1", id)]);
-        let response = request.sign(&self.clients, &region, deadline).await?.read(deadline).await?.value;
+        let response =
+            ReadRequest::describe_security_group(id).fetch(&self.clients, &self.params.region, deadline).await?.value;
         let [group] = items(&response["securityGroupInfo"]["item"]) else {
             return Err(Failure::unknown(format!("ec2 DescribeSecurityGroups: {id} is not in the answer")));
         };
@@ -131,7 +105,7 @@ impl Fence {
     }
 
     async fn client(&self, deadline: Instant) -> Result<Client, Failure> {
-        Ok(paced_region(&self.clients, &self.params.region, deadline).await?.api(Client::new))
+        paced_client(&self.clients, &self.params.region, deadline).await
     }
 
     async fn record_stage(
@@ -140,21 +114,18 @@ impl Fence {
         db_instance: &DbInstance,
         stage: &str,
         former: &[String],
-    ) -> Result<(), FenceError> {
+    ) -> ActionResult<()> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let request = self
-            .client(deadline)
-            .await?
-            .add_tags_to_resource()
-            .set_resource_name(db_instance.db_instance_arn.clone())
-            .tags(Tag::builder().key(FENCE_TAG).value(format!("{stage} {}", former.join(" ")).trim_end()).build())
-            .tags(Tag::builder().key(EPOCH_TAG).value(context.epoch.to_string()).build());
-        context.permit()?;
-        aws::call("rds AddTagsToResource", deadline, request.send()).await?;
+        let client = self.client(deadline).await?;
+        let tags = vec![new_tag(FENCE_TAG, format!("{stage} {}", former.join(" ")).trim_end()), epoch_tag(context)];
+        let permit = context.acquire_permit()?;
+        add_tags(permit, &client, db_instance.db_instance_arn(), tags, deadline)
+            .await
+            .map_err(WriteFailure::preparatory)?;
         Ok(())
     }
 
-    async fn set_groups(&self, context: &ActionContext, groups: Vec<String>) -> Result<(), FenceError> {
+    async fn set_groups(&self, context: &ActionContext, groups: Vec<String>) -> ActionResult<()> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         // Security groups change at once. `ApplyImmediately` would also trigger all changes pending for the maintenance
         // window.
@@ -164,15 +135,13 @@ impl Fence {
             .modify_db_instance()
             .db_instance_identifier(&self.params.instance)
             .set_vpc_security_group_ids(Some(groups));
-        context.permit()?;
-        aws::call("rds ModifyDBInstance", deadline, request.send())
-            .await
-            .map(drop)
-            .map_err(|failure| FenceError::Failed(failure.into_applied()))
+        let permit = context.acquire_permit()?;
+        aws::write(permit, "rds ModifyDBInstance", deadline, request.send()).await?;
+        Ok(())
     }
 
     /// Waits until the security group is in effect. Clients would reconnect after an earlier reboot.
-    async fn wait_until_isolated(&self, context: &ActionContext) -> Result<DbInstance, FenceError> {
+    async fn wait_until_isolated(&self, context: &ActionContext) -> ActionResult<DbInstance> {
         loop {
             let last_failure = match self.fetch_primary(context).await {
                 Ok(db_instance)
@@ -184,15 +153,15 @@ impl Fence {
                 Err(failure) => failure,
             };
             if last_failure.kind.before_sending() != FailureKind::Again || context.remaining() < POLL_INTERVAL * 2 {
-                return Err(FenceError::Failed(Applied::Unknown {
-                    reason: format!("the instance was not rebooted yet: {last_failure}"),
-                }));
+                // The security groups may have changed already, so this is not a refusal.
+                let reason = format!("the instance was not rebooted yet: {last_failure}");
+                return Err(WriteFailure(Failure { kind: FailureKind::Unknown, code: None, reason }).into());
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn apply_fence(&self, context: &ActionContext) -> Result<String, FenceError> {
+    async fn apply_fence(&self, context: &ActionContext) -> ActionResult<String> {
         let db_instance = self.fetch_primary(context).await?;
         match self.stage(&db_instance) {
             Stage::Rebooting | Stage::Fenced => return Ok(self.evidence(&db_instance)),
@@ -211,10 +180,8 @@ impl Fence {
         let db_instance = self.wait_until_isolated(context).await?;
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         let request = self.client(deadline).await?.reboot_db_instance().db_instance_identifier(&self.params.instance);
-        context.permit()?;
-        aws::call("rds RebootDBInstance", deadline, request.send())
-            .await
-            .map_err(|failure| FenceError::Failed(failure.into_applied()))?;
+        let permit = context.acquire_permit()?;
+        aws::write(permit, "rds RebootDBInstance", deadline, request.send()).await?;
         // Written after the reboot: a crash in between causes a second reboot, never a missing one.
         self.record_stage(context, &db_instance, REBOOTED, &parse_fence_tag(&db_instance).1).await?;
         Ok(format!(
@@ -223,7 +190,7 @@ impl Fence {
         ))
     }
 
-    async fn remove_fence(&self, context: &ActionContext) -> Result<String, FenceError> {
+    async fn remove_fence(&self, context: &ActionContext) -> ActionResult<String> {
         let db_instance = self.fetch_primary(context).await?;
         let former = parse_fence_tag(&db_instance).1;
         if attached_groups(db_instance.vpc_security_groups()) != [self.params.security_group.as_str()] {
@@ -246,18 +213,12 @@ pub(crate) fn is_fenced(db_instance: &DbInstance) -> bool {
         && matches!(&attached_groups(db_instance.vpc_security_groups())[..], [only] if !former.contains(only))
 }
 
-impl Action for Fence {
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        let read = async {
-            let db_instance = self.fetch_primary(context).await?;
-            self.check_group(&db_instance, call_deadline(context, READ_TIMEOUT)).await.map(|()| db_instance)
-        };
-        let db_instance = match read.await {
-            Ok(db_instance) => db_instance,
-            Err(failure) => return failure.into_observed(),
-        };
+impl TryAction for Fence {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let db_instance = self.fetch_primary(context).await?;
+        self.check_group(&db_instance, call_deadline(context, READ_TIMEOUT)).await?;
         let evidence = self.evidence(&db_instance);
-        match self.stage(&db_instance) {
+        Ok(match self.stage(&db_instance) {
             Stage::Fenced => Observed::Done { evidence },
             Stage::Rebooting => Observed::InProgress { evidence },
             _ if !is_serving(instance_status(&db_instance)) => {
@@ -267,24 +228,24 @@ impl Action for Fence {
                 evidence,
                 before: serde_json::json!({ "security_groups": attached_groups(db_instance.vpc_security_groups()) }),
             },
-        }
+        })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        into_applied(self.apply_fence(context).await)
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        Ok(Applied::Accepted { evidence: self.apply_fence(context).await? })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.fetch_primary(context).await {
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        Ok(match self.fetch_primary(context).await {
             Ok(db_instance) if self.stage(&db_instance) == Stage::Fenced => Verified::yes(self.evidence(&db_instance)),
             Ok(db_instance) => Verified::NotYet { evidence: self.evidence(&db_instance) },
             Err(failure) if failure.kind == FailureKind::Refused => Verified::Failed { reason: failure.reason },
-            Err(failure) => failure.into_verified(),
-        }
+            Err(failure) => return Err(failure.into()),
+        })
     }
 
-    async fn compensate(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        into_applied(self.remove_fence(context).await)
+    async fn try_compensate(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        Ok(Applied::Accepted { evidence: self.remove_fence(context).await? })
     }
 
     fn verify_interval(&self) -> Duration {

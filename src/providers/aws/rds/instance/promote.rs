@@ -1,13 +1,13 @@
 //! `rds.promote_read_replica` and `rds.switchover_read_replica`.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use aws_sdk_rds::types::DbInstance;
 use serde_json::Value;
 
-use crate::aws::client as aws;
-use crate::aws::rds::api::{fetch_instance, paced_region};
+use crate::aws;
+use crate::aws::rds::api::{fetch_instance, paced_client};
 use crate::aws::rds::status::{
     Replication, instance_status, is_same_instance, is_serving, is_unrecoverable, parent_cluster, replication_source,
 };
@@ -16,7 +16,7 @@ use crate::aws::rds::{RdsPromoteReadReplica, RdsSwitchoverReadReplica};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::readiness::finding_from_failure;
-use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
+use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// Promotes a read replica to a standalone database.
@@ -129,115 +129,85 @@ impl PromoteReadReplica {
     }
 }
 
-impl Action for PromoteReadReplica {
+impl TryAction for PromoteReadReplica {
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + READ_TIMEOUT).await {
-            region.api(aws_sdk_rds::Client::new);
-        }
+        aws::warm(&self.clients, &self.params.region, aws_sdk_rds::Client::new).await;
     }
 
-    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
+    async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let name = format!("RDS instance {}", self.params.instance);
-        match self.fetch(&context.context).await {
-            Ok(db_instance) => self.check_readiness(&name, &db_instance),
-            Err(failure) => vec![finding_from_failure(&name, failure)],
-        }
+        let db_instance = self.fetch(&context.context).await.map_err(|failure| finding_from_failure(&name, failure))?;
+        Ok(self.check_readiness(&name, &db_instance))
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        let db_instance = match self.fetch(context).await {
-            Ok(db_instance) => db_instance,
-            Err(failure) => return failure.into_observed(),
-        };
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let db_instance = self.fetch(context).await?;
         let (name, status) = (&self.params.instance, instance_status(&db_instance));
         if is_unrecoverable(status) || status == "stopped" {
-            return Observed::Impossible { reason: format!("{name} is {status}") };
+            return Ok(Observed::Impossible { reason: format!("{name} is {status}") });
         }
         if let Some(cluster) = parent_cluster(&db_instance) {
-            return Observed::Impossible { reason: self.cluster_member_error(cluster) };
+            return Ok(Observed::Impossible { reason: self.cluster_member_error(cluster) });
         }
         let Some(source) = replication_source(&db_instance) else {
-            return if is_serving(status) {
+            return Ok(if is_serving(status) {
                 Observed::Done { evidence: format!("{name} is {status} and follows nobody") }
             } else {
                 Observed::InProgress { evidence: format!("{name} follows nobody and is {status}") }
-            };
+            });
         };
         if let Some(reason) = self.source_mismatch(source) {
-            return Observed::Impossible { reason };
+            return Ok(Observed::Impossible { reason });
         }
         let evidence = format!("{name} follows {source} and is {status}");
         if status == "promoting" {
-            return Observed::InProgress { evidence };
+            return Ok(Observed::InProgress { evidence });
         }
         // RDS does not report what is being modified. It may be this promotion, which also ends replication.
         if !is_serving(status) || status == "backing-up" {
-            return Observed::Unknown { reason: format!("{evidence}; that has to end first") };
+            return Ok(Observed::Unknown { reason: format!("{evidence}; that has to end first") });
         }
-        match self.check_promotable(context, &db_instance, source) {
-            Ok(()) => Observed::NotDone { evidence, before: serde_json::json!({ "source": source, "status": status }) },
-            Err(failure) => failure.into_observed(),
-        }
+        self.check_promotable(context, &db_instance, source)?;
+        Ok(Observed::NotDone { evidence, before: serde_json::json!({ "source": source, "status": status }) })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let (name, deadline) = (&self.params.instance, call_deadline(context, WRITE_TIMEOUT));
-        let prepared = async {
-            // Another instance may have taken the name since the observation.
-            let db_instance = self.fetch(context).await?;
-            let source = replication_source(&db_instance)
-                .ok_or_else(|| Failure::retryable(format!("{name} follows nobody any more")))?;
-            self.check_promotable(context, &db_instance, source).map_err(|refusal| {
-                // A promotion in progress also ends replication, so leave the decision to the next observation.
-                if is_serving(instance_status(&db_instance)) { refusal } else { Failure::retryable(refusal.reason) }
-            })?;
-            Ok::<_, Failure>((db_instance, paced_region(&self.clients, &self.params.region, deadline).await?))
-        };
-        let (db_instance, region) = match prepared.await {
-            Ok(prepared) => prepared,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
-        let note = tag_epoch(context, &region, db_instance.db_instance_arn(), db_instance.tag_list(), deadline).await?;
-        let client = match paced_region(&self.clients, &self.params.region, deadline).await {
-            Ok(region) => region.api(aws_sdk_rds::Client::new),
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
-        let (operation, result) = if self.method == Method::Promotion {
+
+        // Another instance may have taken the name since the observation.
+        let db_instance = self.fetch(context).await?;
+        let source = replication_source(&db_instance)
+            .ok_or_else(|| Failure::retryable(format!("{name} follows nobody any more")))?;
+        self.check_promotable(context, &db_instance, source).map_err(|refusal| {
+            // A promotion in progress also ends replication, so leave the decision to the next observation.
+            if is_serving(instance_status(&db_instance)) { refusal } else { Failure::retryable(refusal.reason) }
+        })?;
+        let client = paced_client(&self.clients, &self.params.region, deadline).await?;
+        let note = tag_epoch(context, &client, db_instance.db_instance_arn(), db_instance.tag_list(), deadline).await?;
+        let client = paced_client(&self.clients, &self.params.region, deadline).await?;
+        let (operation, updated) = if self.method == Method::Promotion {
             let request = client.promote_read_replica().db_instance_identifier(name);
-            context.permit()?;
-            (
-                "promotion",
-                aws::call("rds PromoteReadReplica", deadline, request.send()).await.map(|result| result.db_instance),
-            )
+            let permit = context.acquire_permit()?;
+            ("promotion", aws::write(permit, "rds PromoteReadReplica", deadline, request.send()).await?.db_instance)
         } else {
             let request = client.switchover_read_replica().db_instance_identifier(name);
-            context.permit()?;
-            (
-                "switchover",
-                aws::call("rds SwitchoverReadReplica", deadline, request.send()).await.map(|result| result.db_instance),
-            )
+            let permit = context.acquire_permit()?;
+            ("switchover", aws::write(permit, "rds SwitchoverReadReplica", deadline, request.send()).await?.db_instance)
         };
-        Ok(result.map_or_else(Failure::into_applied, |updated| Applied::Accepted {
-            evidence: format!(
-                "RDS took the {operation}; {name} is {}{note}",
-                updated.as_ref().map_or("unknown", instance_status)
-            ),
-        }))
+        let status = updated.as_ref().map_or("unknown", instance_status);
+        Ok(Applied::Accepted { evidence: format!("RDS took the {operation}; {name} is {status}{note}") })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        let db_instance = match self.fetch(context).await {
-            Ok(db_instance) => db_instance,
-            Err(failure) => return failure.into_verified(),
-        };
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        let db_instance = self.fetch(context).await?;
         let (name, status) = (&self.params.instance, instance_status(&db_instance));
-        match replication_source(&db_instance) {
+        Ok(match replication_source(&db_instance) {
             _ if is_unrecoverable(status) => Verified::Failed { reason: format!("{name} is {status}") },
             None if is_serving(status) => Verified::yes(format!("{name} is {status} and follows nobody")),
             source => {
                 Verified::NotYet { evidence: format!("{name} is {status} and follows {}", source.unwrap_or("nobody")) }
             }
-        }
+        })
     }
 
     fn is_paced(&self) -> bool {

@@ -7,8 +7,8 @@ use aws_sdk_rds::primitives::DateTime;
 use aws_sdk_rds::types::{DbInstance, DbInstanceAutomatedBackup, DbSnapshot};
 use serde_json::Value;
 
-use crate::aws::client as aws;
-use crate::aws::rds::api::{fetch_instance, find_instance, instance_outputs, paced_region};
+use crate::aws;
+use crate::aws::rds::api::{fetch_instance, find_instance, instance_outputs, paced_client};
 use crate::aws::rds::backups::{
     MAX_SNAPSHOT_PAGES, instance_data_time, parse_restore_time, snapshot_types, to_timestamp,
 };
@@ -19,7 +19,7 @@ use crate::aws::rds::{RdsRestorePointInTime, RdsRestoreSnapshot, RdsRestored};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, check_backup_age};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::readiness::finding_from_failure;
-use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
+use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, HumanDuration, Observed, Verified};
 
 /// The kind of backup that an instance is restored from, with its parameters.
@@ -54,9 +54,9 @@ impl Restore {
     ///
     /// # Errors
     /// Fails unless `source` is set exactly when `snapshot` is `newest`.
-    pub fn snapshot(params: RdsRestoreSnapshot, clients: Arc<Clients>) -> Result<Self, String> {
+    pub fn snapshot(params: RdsRestoreSnapshot, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         if (params.snapshot == "newest") != params.source.is_some() {
-            return Err("`source` goes with `snapshot = \"newest\"`, and with it only".into());
+            return Err(ParameterError::Constraint("`source` goes with `snapshot = \"newest\"`, and with it only"));
         }
         Ok(Self { backup: BackupSource::Snapshot(params), clients })
     }
@@ -65,11 +65,11 @@ impl Restore {
     ///
     /// # Errors
     /// Fails unless exactly one backup source is set and the time is valid.
-    pub fn point_in_time(params: RdsRestorePointInTime, clients: Arc<Clients>) -> Result<Self, String> {
+    pub fn point_in_time(params: RdsRestorePointInTime, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         if params.source.is_some() == params.automated_backup.is_some() {
-            return Err("one of `source` and `automated_backup` says what is restored".into());
+            return Err(ParameterError::Constraint("one of `source` and `automated_backup` says what is restored"));
         }
-        parse_restore_time(&params.restore_time)?;
+        parse_restore_time(&params.restore_time).map_err(ParameterError::provider)?;
         Ok(Self { backup: BackupSource::PointInTime(params), clients })
     }
 
@@ -162,9 +162,8 @@ impl Restore {
         let mut snapshots = Vec::new();
         let mut marker = None;
         for _ in 0..MAX_SNAPSHOT_PAGES {
-            let client = paced_region(&self.clients, &params.region, deadline).await?;
-            let request =
-                client.api(aws_sdk_rds::Client::new).describe_db_snapshots().max_records(100).set_marker(marker);
+            let client = paced_client(&self.clients, &params.region, deadline).await?;
+            let request = client.describe_db_snapshots().max_records(100).set_marker(marker);
             let request = request.set_snapshot_type(snapshot_type.map(str::to_owned));
             let request = match &params.source {
                 Some(source) => request.db_instance_identifier(source),
@@ -173,7 +172,7 @@ impl Restore {
                     .db_snapshot_identifier(&params.snapshot)
                     .set_include_shared(snapshot_type.is_none().then_some(true)),
             };
-            let response = aws::call("rds DescribeDBSnapshots", deadline, request.send()).await?;
+            let response = aws::read("rds DescribeDBSnapshots", deadline, request.send()).await?;
             snapshots.extend(response.db_snapshots.unwrap_or_default());
             marker = response.marker.filter(|marker| !marker.is_empty());
             if marker.is_none() {
@@ -211,7 +210,7 @@ impl Restore {
                  backups are off, or none is through yet"
             )));
         };
-        match parse_restore_time(&params.restore_time).map_err(Failure::refused)? {
+        match parse_restore_time(&params.restore_time)? {
             None => {
                 check_backup_age(&format!("the latest restorable time of {subject}"), Some(latest), params.max_age)?;
                 Ok(SelectedBackup {
@@ -240,12 +239,9 @@ impl Restore {
         arn: &str,
         deadline: Instant,
     ) -> Result<DbInstanceAutomatedBackup, Failure> {
-        let client = paced_region(&self.clients, region, deadline).await?;
-        let request = client
-            .api(aws_sdk_rds::Client::new)
-            .describe_db_instance_automated_backups()
-            .db_instance_automated_backups_arn(arn);
-        let response = aws::call("rds DescribeDBInstanceAutomatedBackups", deadline, request.send()).await?;
+        let client = paced_client(&self.clients, region, deadline).await?;
+        let request = client.describe_db_instance_automated_backups().db_instance_automated_backups_arn(arn);
+        let response = aws::read("rds DescribeDBInstanceAutomatedBackups", deadline, request.send()).await?;
         let Some(backup) = response.db_instance_automated_backups().first() else {
             return Err(Failure::refused(format!("there are no automated backups {arn} in {region}")));
         };
@@ -299,19 +295,13 @@ impl Restore {
         context: &ActionContext,
         selected: &SelectedBackup,
         deadline: Instant,
-    ) -> Result<Applied, Denied> {
+    ) -> ActionResult<Applied> {
         let SelectedBackup { origin, placement, .. } = selected;
-        let region = match paced_region(&self.clients, self.region(), deadline).await {
-            Ok(region) => region,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
-        let accepted = Applied::Accepted {
-            evidence: format!("RDS is restoring {} from {origin} into {}", self.name(), placement.describe_network()),
-        };
+        let client = paced_client(&self.clients, self.region(), deadline).await?;
+
         match &self.backup {
             BackupSource::Snapshot(params) => {
-                let request = region
-                    .api(aws_sdk_rds::Client::new)
+                let request = client
                     .restore_db_instance_from_db_snapshot()
                     .db_snapshot_identifier(origin)
                     .db_instance_identifier(&params.instance)
@@ -323,14 +313,12 @@ impl Restore {
                     .set_publicly_accessible(placement.publicly_accessible)
                     .set_deletion_protection(params.settings.deletion_protection)
                     .set_tags(Some(creation_tags(context, origin, &params.settings.tags)));
-                context.permit()?;
-                let result = aws::call("rds RestoreDBInstanceFromDBSnapshot", deadline, request.send()).await;
-                Ok(result.map_or_else(Failure::into_applied, |_| accepted))
+                let permit = context.acquire_permit()?;
+                aws::write(permit, "rds RestoreDBInstanceFromDBSnapshot", deadline, request.send()).await?;
             }
             BackupSource::PointInTime(params) => {
                 let time = parse_restore_time(&params.restore_time).ok().flatten();
-                let request = region
-                    .api(aws_sdk_rds::Client::new)
+                let request = client
                     .restore_db_instance_to_point_in_time()
                     .set_source_db_instance_identifier(params.source.clone())
                     .set_source_db_instance_automated_backups_arn(params.automated_backup.clone())
@@ -345,82 +333,69 @@ impl Restore {
                     .set_publicly_accessible(placement.publicly_accessible)
                     .set_deletion_protection(params.settings.deletion_protection)
                     .set_tags(Some(creation_tags(context, origin, &params.settings.tags)));
-                context.permit()?;
-                let result = aws::call("rds RestoreDBInstanceToPointInTime", deadline, request.send()).await;
-                Ok(result.map_or_else(Failure::into_applied, |_| accepted))
+                let permit = context.acquire_permit()?;
+                aws::write(permit, "rds RestoreDBInstanceToPointInTime", deadline, request.send()).await?;
             }
         }
+        let network = placement.describe_network();
+        Ok(Applied::Accepted { evidence: format!("RDS is restoring {} from {origin} into {network}", self.name()) })
     }
 }
 
-impl Action for Restore {
-    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
+impl TryAction for Restore {
+    async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let name = format!("RDS instance {}", self.name());
         let name_check = match self.find_target(call_deadline(&context.context, READ_TIMEOUT)).await {
             Ok(None) => Finding::ready(name, Aspect::Matches).with("the name", "free"),
             Ok(Some(db_instance)) => Finding::not_ready(name, Aspect::Matches, self.name_conflict(&db_instance)),
             Err(failure) => finding_from_failure(&name, failure),
         };
-        [vec![name_check], self.check_backup(context).await].concat()
+        Ok([vec![name_check], self.check_backup(context).await].concat())
     }
 
     async fn warm(&self) {
-        if let Ok(region) = self.clients.aws(self.region(), Instant::now() + READ_TIMEOUT).await {
-            region.api(aws_sdk_rds::Client::new);
-        }
+        aws::warm(&self.clients, self.region(), aws_sdk_rds::Client::new).await;
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        let db_instance = match self.find_target(deadline).await {
-            Ok(db_instance) => db_instance,
-            Err(failure) => return failure.into_observed(),
-        };
-        let Some(db_instance) = db_instance else {
-            return match self.select_backup(deadline).await {
-                Ok(backup) => Observed::NotDone {
-                    evidence: format!("{} is not there yet; there is {}", self.name(), backup.evidence),
-                    before: Value::Null,
-                },
-                Err(failure) => failure.into_observed(),
-            };
+        let Some(db_instance) = self.find_target(deadline).await? else {
+            let backup = self.select_backup(deadline).await?;
+            let evidence = format!("{} is not there yet; there is {}", self.name(), backup.evidence);
+            return Ok(Observed::NotDone { evidence, before: Value::Null });
         };
         let evidence = format!("{} was restored by this step and is {}", self.name(), instance_status(&db_instance));
-        match instance_status(&db_instance) {
+        Ok(match instance_status(&db_instance) {
             _ if !is_created_by_step(&db_instance, context) => {
                 Observed::Impossible { reason: self.name_conflict(&db_instance) }
             }
             state if is_unrecoverable(state) => Observed::Impossible { reason: evidence },
             status if is_serving(status) => Observed::Done { evidence },
             _ => Observed::InProgress { evidence },
-        }
+        })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         // Select the backup again, since a newer one may have appeared. RDS itself rejects a name that has been taken
         // meanwhile.
-        match self.select_backup(deadline).await {
-            Ok(backup) => self.send(context, &backup, deadline).await,
-            Err(failure) => Ok(failure.into_not_sent()),
-        }
+        let backup = self.select_backup(deadline).await?;
+        self.send(context, &backup, deadline).await
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let name = self.name();
-        let db_instance = match self.find_target(call_deadline(context, READ_TIMEOUT)).await {
-            Ok(Some(db_instance)) => db_instance,
-            Ok(None) => return Verified::NotYet { evidence: format!("{name} is not listed yet") },
-            Err(failure) => return failure.into_verified(),
+        let Some(db_instance) = self.find_target(call_deadline(context, READ_TIMEOUT)).await? else {
+            return Ok(Verified::NotYet { evidence: format!("{name} is not listed yet") });
         };
         let evidence = format!("{name} is {}", instance_status(&db_instance));
         if is_unrecoverable(instance_status(&db_instance)) {
-            return Verified::Failed { reason: evidence };
+            return Ok(Verified::Failed { reason: evidence });
         }
         if !is_created_by_step(&db_instance, context) {
-            return Verified::Failed { reason: self.name_conflict(&db_instance) };
+            return Ok(Verified::Failed { reason: self.name_conflict(&db_instance) });
         }
-        match instance_outputs(&db_instance) {
+        Ok(match instance_outputs(&db_instance) {
             Some(mut outputs) if is_serving(instance_status(&db_instance)) => {
                 let key = match &self.backup {
                     BackupSource::Snapshot(_) => "snapshot",
@@ -432,7 +407,7 @@ impl Action for Restore {
                 Verified::Yes { evidence, outputs }
             }
             _ => Verified::NotYet { evidence },
-        }
+        })
     }
 
     fn verify_interval(&self) -> Duration {

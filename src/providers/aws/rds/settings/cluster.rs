@@ -6,15 +6,16 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::common::{
-    ENDPOINT, PORT, check_identifier, check_tags, cluster_arn, creation_tags_condition, global_arns, group_arns,
-    instance_arn, is_capacity_range, kms_permissions, marker_tags_condition,
+    BAD_CAPACITY, ENDPOINT, PORT, Violation, cluster_arn, creation_tags_condition, global_arns, group_arns,
+    instance_arn, is_capacity_range, kms_permissions, marker_tags_condition, validate_identifier, validate_tags,
 };
 use crate::aws::rds::backups::parse_restore_time;
 use crate::sdk::action::parameters::validate_service;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
-use crate::sdk::config::validators::{validate_aws_region, validate_exactly_one, validate_nonzero, validate_not_empty};
+use crate::sdk::config::validators::{validate_aws_region, validate_exactly_one};
 use crate::sdk::config::values::arn::Arn;
 use crate::{Output, Parameters};
 use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
@@ -108,9 +109,9 @@ impl Parameters for RdsPromoteCluster {
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
         validate_aws_region(report, &at.key("region"), &self.region);
-        check_identifier(report, &at.key("cluster"), &self.cluster);
+        validate_identifier(report, &at.key("cluster"), &self.cluster);
         if let Some(global) = &self.global_cluster {
-            check_identifier(report, &at.key("global_cluster"), global);
+            validate_identifier(report, &at.key("global_cluster"), global);
         }
         validate_service(report, at, self.service.as_deref());
     }
@@ -168,23 +169,17 @@ impl RdsRestoreCluster {
     /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] = &[ENDPOINT, PORT];
 
-    /// Validates the serverless capacity. Returns the error as (code, key, problem, fix).
+    /// Validates the serverless capacity.
     /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_ServerlessV2ScalingConfiguration.html>
-    pub(crate) fn capacity_error(&self) -> Option<(&'static str, &'static str, &'static str, &'static str)> {
+    pub(crate) fn validate_capacity(&self) -> Result<(), Violation> {
         match self.capacity {
-            None if self.class == "db.serverless" => Some((
-                "bad_class",
-                "class",
-                "the cluster would have no capacity range",
-                "add `capacity = [0.5, 16]`, with your numbers",
-            )),
-            Some(range) if !is_capacity_range(range) => Some((
-                "bad_capacity",
-                "capacity",
-                "`capacity` is no range of capacity units",
-                "write the least and then the most, from 0 to 256 in steps of 0.5",
-            )),
-            _ => None,
+            None if self.class == "db.serverless" => Err(Violation {
+                code: "bad_class",
+                problem: "the cluster would have no capacity range",
+                fix: "add `capacity = [0.5, 16]`, with your numbers",
+            }),
+            Some(range) if !is_capacity_range(range) => Err(BAD_CAPACITY),
+            _ => Ok(()),
         }
     }
 
@@ -278,10 +273,9 @@ impl Parameters for RdsRestoreCluster {
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
         validate_aws_region(report, &at.key("region"), &self.region);
-        check_identifier(report, &at.key("cluster"), &self.writer_identifier());
-        validate_not_empty(report, &at.key("class"), &self.class);
-        validate_nonzero(report, &at.key("max_age"), self.max_age);
-        check_tags(report, at, &self.tags);
+        validate_identifier(report, &at.key("cluster"), &self.writer_identifier());
+        Fields::new(report, at).not_empty("class", &self.class).nonzero("max_age", self.max_age);
+        validate_tags(report, at, &self.tags);
         validate_exactly_one(
             report,
             at,
@@ -295,10 +289,11 @@ impl Parameters for RdsRestoreCluster {
                 "add it, or leave it out",
             );
         }
-        if let Some(Err(reason)) = self.restore_time.as_deref().map(parse_restore_time) {
-            report.error("bad_restore_time", &at.key("restore_time"), reason, "write it so, or `latest`");
+        if let Some(Err(error)) = self.restore_time.as_deref().map(parse_restore_time) {
+            report.error("bad_restore_time", &at.key("restore_time"), error.to_string(), "write it so, or `latest`");
         }
-        if let Some((code, key, problem, fix)) = self.capacity_error() {
+        if let Err(Violation { code, problem, fix }) = self.validate_capacity() {
+            let key = if self.capacity.is_some() { "capacity" } else { "class" };
             report.error(code, &at.key(key), problem, fix);
         }
     }

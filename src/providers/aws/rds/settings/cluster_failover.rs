@@ -3,7 +3,9 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::common::{ENDPOINT, PORT, check_identifier, cluster_arn, global_arns, instance_arn, marker_tags_condition};
+use super::common::{
+    ENDPOINT, PORT, cluster_arn, global_arns, instance_arn, marker_tags_condition, validate_identifier,
+};
 use crate::sdk::action::parameters::validate_service;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
@@ -107,9 +109,9 @@ impl Parameters for RdsFailoverCluster {
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
         validate_aws_region(report, &at.key("region"), &self.region);
-        check_identifier(report, &at.key("cluster"), &self.cluster);
+        validate_identifier(report, &at.key("cluster"), &self.cluster);
         if let Some(instance) = &self.instance {
-            check_identifier(report, &at.key("instance"), instance);
+            validate_identifier(report, &at.key("instance"), instance);
         }
         validate_service(report, at, self.service.as_deref());
     }
@@ -190,7 +192,7 @@ impl Parameters for RdsFailoverGlobalCluster {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        check_global_cluster(report, at, &self.region, &self.global_cluster, &self.cluster);
+        validate_global_cluster(report, at, &self.region, &self.global_cluster, &self.cluster);
         validate_service(report, at, self.service.as_deref());
         if !self.allow_data_loss {
             report.error(
@@ -273,14 +275,14 @@ impl Parameters for RdsSwitchoverGlobalCluster {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        check_global_cluster(report, at, &self.region, &self.global_cluster, &self.cluster);
+        validate_global_cluster(report, at, &self.region, &self.global_cluster, &self.cluster);
         validate_service(report, at, self.service.as_deref());
     }
 }
 
-fn check_global_cluster(report: &mut Report<'_>, at: &Path, region: &str, global_cluster: &str, cluster: &str) {
+fn validate_global_cluster(report: &mut Report<'_>, at: &Path, region: &str, global_cluster: &str, cluster: &str) {
     validate_aws_region(report, &at.key("region"), region);
-    check_identifier(report, &at.key("global_cluster"), global_cluster);
+    validate_identifier(report, &at.key("global_cluster"), global_cluster);
     match cluster_region(cluster) {
         None => report.error(
             "bad_cluster",

@@ -24,8 +24,23 @@ pub(crate) const ENDPOINT: Output =
 
 pub(crate) const PORT: Output = Output { name: "port", meaning: "the port to connect to", sample: "5432" };
 
+/// A rule that the parameters break. It is reported by validation, and again when the action is built.
+#[derive(Debug, thiserror::Error)]
+#[error("{problem}: {fix}")]
+pub(crate) struct Violation {
+    pub code: &'static str,
+    pub problem: &'static str,
+    pub fix: &'static str,
+}
+
+pub(crate) const BAD_CAPACITY: Violation = Violation {
+    code: "bad_capacity",
+    problem: "`capacity` is no range of capacity units",
+    fix: "write the least and then the most, from 0 to 256 in steps of 0.5",
+};
+
 /// Validates an instance or cluster identifier, which AWS would otherwise reject in the middle of an outage.
-pub(crate) fn check_identifier(report: &mut Report<'_>, at: &Path, text: &str) {
+pub(crate) fn validate_identifier(report: &mut Report<'_>, at: &Path, text: &str) {
     let has_valid_chars = text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
     if !has_valid_chars || !text.starts_with(|c: char| c.is_ascii_alphabetic()) || text.len() > 63 {
         report.error(
@@ -38,7 +53,7 @@ pub(crate) fn check_identifier(report: &mut Report<'_>, at: &Path, text: &str) {
 }
 
 /// Validates tags against the rules of RDS.
-pub(crate) fn check_tags(report: &mut Report<'_>, at: &Path, tags: &BTreeMap<String, String>) {
+pub(crate) fn validate_tags(report: &mut Report<'_>, at: &Path, tags: &BTreeMap<String, String>) {
     for (key, value) in tags {
         let reserved = ["aws:", "rds:", "failoverd:"].iter().any(|prefix| key.starts_with(prefix));
         if key.is_empty() || key.chars().count() > 128 || value.chars().count() > 256 || reserved {
@@ -99,6 +114,6 @@ pub(crate) fn creation_tags_condition(configured: &BTreeMap<String, String>) -> 
 
 /// Returns the KMS permissions for an encrypted database.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/Overview.Encryption.Keys.html>
-pub(crate) const fn kms_permissions<P: crate::Parameters>() -> Requirement<P> {
+pub(crate) const fn kms_permissions<P: Parameters>() -> Requirement<P> {
     Requirement::kms_key(&["kms:CreateGrant", "kms:DescribeKey"], "an encrypted database", "rds", P::region)
 }

@@ -1,9 +1,9 @@
-//! The parameters of `rds.fence`.
+//! Parameters of `rds.fence`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::common::{check_identifier, instance_arn, tag_keys_condition};
+use super::common::{instance_arn, tag_keys_condition, validate_identifier};
 use crate::Parameters;
 use crate::aws::rds::tags::{EPOCH_TAG, FENCE_TAG};
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
@@ -77,7 +77,7 @@ impl Parameters for RdsFence {
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
         validate_aws_region(report, &at.key("region"), &self.region);
-        check_identifier(report, &at.key("instance"), &self.instance);
+        validate_identifier(report, &at.key("instance"), &self.instance);
         if !self.security_group.starts_with("sg-") {
             let problem = format!("{:?} is not the ID of a security group", self.security_group);
             report.error(

@@ -6,8 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::common::{
-    INSTANCE_OUTPUTS, check_identifier, check_tags, creation_tags_condition, group_arns, instance_arn, kms_permissions,
-    marker_tags_condition,
+    INSTANCE_OUTPUTS, creation_tags_condition, group_arns, instance_arn, kms_permissions, marker_tags_condition,
+    validate_identifier, validate_tags,
 };
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
@@ -85,7 +85,7 @@ impl Parameters for RdsFailover {
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
         validate_aws_region(report, &at.key("region"), &self.region);
-        check_identifier(report, &at.key("instance"), &self.instance);
+        validate_identifier(report, &at.key("instance"), &self.instance);
     }
 }
 
@@ -147,7 +147,7 @@ impl Parameters for RdsStop {
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
         validate_aws_region(report, &at.key("region"), &self.region);
-        check_identifier(report, &at.key("instance"), &self.instance);
+        validate_identifier(report, &at.key("instance"), &self.instance);
     }
 }
 
@@ -240,8 +240,8 @@ impl Parameters for RdsCreateReadReplica {
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
         validate_aws_region(report, &at.key("region"), &self.region);
-        check_identifier(report, &at.key("instance"), &self.instance);
-        check_tags(report, at, &self.tags);
+        validate_identifier(report, &at.key("instance"), &self.instance);
+        validate_tags(report, at, &self.tags);
         if self.subnet_group.is_none()
             && region_from_arn(&self.source, "rds", "db:").is_some_and(|source_region| source_region != self.region)
         {
@@ -251,7 +251,7 @@ impl Parameters for RdsCreateReadReplica {
         if self.source.eq_ignore_ascii_case(&self.instance) {
             report.error("own_replica", &at.key("source"), "an instance is not its own replica", "name the primary");
         } else if !self.source.starts_with("arn:") {
-            check_identifier(report, &at.key("source"), &self.source);
+            validate_identifier(report, &at.key("source"), &self.source);
         }
     }
 }

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::common::{check_identifier, instance_arn, marker_tags_condition};
+use super::common::{instance_arn, marker_tags_condition, validate_identifier};
 use crate::Parameters;
 use crate::sdk::action::parameters::validate_service;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
@@ -83,7 +83,7 @@ impl Parameters for RdsPromoteReadReplica {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        check_promotion(report, at, self);
+        validate_promotion(report, at, self);
     }
 }
 
@@ -157,15 +157,15 @@ impl Parameters for RdsSwitchoverReadReplica {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        check_promotion(report, at, &self.promotion());
+        validate_promotion(report, at, &self.promotion());
     }
 }
 
-fn check_promotion(report: &mut Report<'_>, at: &Path, promote: &RdsPromoteReadReplica) {
+fn validate_promotion(report: &mut Report<'_>, at: &Path, promote: &RdsPromoteReadReplica) {
     validate_aws_region(report, &at.key("region"), &promote.region);
     validate_service(report, at, promote.service.as_deref());
     let instance = &promote.instance;
-    check_identifier(report, &at.key("instance"), instance);
+    validate_identifier(report, &at.key("instance"), instance);
     if promote.replica_of.is_none() {
         report.warn(
             "any_replica",

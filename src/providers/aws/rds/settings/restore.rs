@@ -6,12 +6,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::common::{
-    INSTANCE_OUTPUTS, check_identifier, check_tags, creation_tags_condition, group_arns, instance_arn, kms_permissions,
+    INSTANCE_OUTPUTS, creation_tags_condition, group_arns, instance_arn, kms_permissions, validate_identifier,
+    validate_tags,
 };
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
-use crate::sdk::config::validators::{validate_aws_region, validate_nonzero, validate_not_empty};
+use crate::sdk::config::validators::{validate_aws_region, validate_nonzero};
 use crate::sdk::config::values::arn::Arn;
 use crate::{Output, Parameters};
 use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
@@ -153,9 +155,8 @@ impl Parameters for RdsRestoreSnapshot {
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
         validate_aws_region(report, &at.key("region"), &self.region);
-        check_identifier(report, &at.key("instance"), &self.instance);
-        validate_not_empty(report, &at.key("snapshot"), &self.snapshot);
-        validate_nonzero(report, &at.key("max_age"), self.max_age);
+        validate_identifier(report, &at.key("instance"), &self.instance);
+        Fields::new(report, at).not_empty("snapshot", &self.snapshot).nonzero("max_age", self.max_age);
         if (self.snapshot == "newest") != self.source.is_some() {
             report.error(
                 "whose_snapshot",
@@ -165,10 +166,10 @@ impl Parameters for RdsRestoreSnapshot {
             );
         }
         if let Some(source) = &self.source {
-            check_identifier(report, &at.key("source"), source);
+            validate_identifier(report, &at.key("source"), source);
         }
-        check_distinct_name(report, at, &self.instance, self.source.as_deref());
-        check_settings(report, &at.key("settings"), &self.settings, self.source.is_some());
+        validate_distinct_name(report, at, &self.instance, self.source.as_deref());
+        validate_settings(report, &at.key("settings"), &self.settings, self.source.is_some());
     }
 }
 
@@ -282,7 +283,7 @@ impl Parameters for RdsRestorePointInTime {
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
         validate_aws_region(report, &at.key("region"), &self.region);
-        check_identifier(report, &at.key("instance"), &self.instance);
+        validate_identifier(report, &at.key("instance"), &self.instance);
         validate_nonzero(report, &at.key("max_age"), self.max_age);
         if self.source.is_some() == self.automated_backup.is_some() {
             report.error(
@@ -293,7 +294,7 @@ impl Parameters for RdsRestorePointInTime {
             );
         }
         if let Some(source) = &self.source {
-            check_identifier(report, &at.key("source"), source);
+            validate_identifier(report, &at.key("source"), source);
         }
         if self.restore_time != "latest" && self.restore_time.parse::<jiff::Timestamp>().is_err() {
             report.error(
@@ -303,12 +304,12 @@ impl Parameters for RdsRestorePointInTime {
                 "write it like `2026-11-01T03:30:00Z`, or `latest`",
             );
         }
-        check_distinct_name(report, at, &self.instance, self.source.as_deref());
-        check_settings(report, &at.key("settings"), &self.settings, self.source.is_some());
+        validate_distinct_name(report, at, &self.instance, self.source.as_deref());
+        validate_settings(report, &at.key("settings"), &self.settings, self.source.is_some());
     }
 }
 
-fn check_distinct_name(report: &mut Report<'_>, at: &Path, instance: &str, source: Option<&str>) {
+fn validate_distinct_name(report: &mut Report<'_>, at: &Path, instance: &str, source: Option<&str>) {
     if source.is_some_and(|source| source.eq_ignore_ascii_case(instance)) {
         report.error(
             "restores_over_itself",
@@ -319,7 +320,7 @@ fn check_distinct_name(report: &mut Report<'_>, at: &Path, instance: &str, sourc
     }
 }
 
-fn check_settings(report: &mut Report<'_>, at: &Path, settings: &RdsRestored, has_source: bool) {
+fn validate_settings(report: &mut Report<'_>, at: &Path, settings: &RdsRestored, has_source: bool) {
     if settings.security_groups.is_empty() && !has_source {
         report.warn(
             "default_security_group",
@@ -328,7 +329,7 @@ fn check_settings(report: &mut Report<'_>, at: &Path, settings: &RdsRestored, ha
             "add `settings = { security_groups = [\"sg-…\"] }`",
         );
     }
-    check_tags(report, at, &settings.tags);
+    validate_tags(report, at, &settings.tags);
 }
 
 impl RdsRestored {

@@ -1,9 +1,11 @@
-//! The parameters of `rds.scale_cluster`.
+//! Parameters of `rds.scale_cluster`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::common::{check_identifier, cluster_arn, group_arns, instance_arn, is_capacity_range};
+use super::common::{
+    BAD_CAPACITY, Violation, cluster_arn, group_arns, instance_arn, is_capacity_range, validate_identifier,
+};
 use crate::Parameters;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
@@ -43,20 +45,24 @@ pub struct RdsScaleCluster {
 }
 
 impl RdsScaleCluster {
-    /// Validates the parameters. Returns the error as (code, problem, fix).
-    pub(crate) fn validation_error(&self) -> Option<(&'static str, &'static str, &'static str)> {
+    /// Checks that the parameters describe a change.
+    pub(crate) fn validate_change(&self) -> Result<(), Violation> {
         if self.instances.is_empty() == self.class.is_some() {
-            Some(("bad_class", "`instances` and `class` go together", "write both, or neither"))
+            Err(Violation {
+                code: "bad_class",
+                problem: "`instances` and `class` go together",
+                fix: "write both, or neither",
+            })
         } else if self.instances.is_empty() && self.capacity.is_none() {
-            Some(("changes_nothing", "this changes nothing", "write `instances` and `class`, or `capacity`"))
+            Err(Violation {
+                code: "changes_nothing",
+                problem: "this changes nothing",
+                fix: "write `instances` and `class`, or `capacity`",
+            })
         } else if self.capacity.is_some_and(|range| !is_capacity_range(range)) {
-            Some((
-                "bad_capacity",
-                "`capacity` is no range of capacity units",
-                "write the least and then the most, from 0 to 256 in steps of 0.5",
-            ))
+            Err(BAD_CAPACITY)
         } else {
-            None
+            Ok(())
         }
     }
 
@@ -120,11 +126,11 @@ impl Parameters for RdsScaleCluster {
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
         validate_aws_region(report, &at.key("region"), &self.region);
-        check_identifier(report, &at.key("cluster"), &self.cluster);
+        validate_identifier(report, &at.key("cluster"), &self.cluster);
         for (index, name) in self.instances.iter().enumerate() {
-            check_identifier(report, &at.key("instances").index(index), name);
+            validate_identifier(report, &at.key("instances").index(index), name);
         }
-        if let Some((code, problem, fix)) = self.validation_error() {
+        if let Err(Violation { code, problem, fix }) = self.validate_change() {
             report.error(code, at, problem, fix);
         }
     }

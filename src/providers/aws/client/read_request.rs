@@ -1,0 +1,74 @@
+//! The signed requests that change nothing, and therefore need no permit.
+
+use std::time::Instant;
+
+use serde_json::{Value, json};
+
+use super::region::Region;
+use super::signed::{Reply, Request, SignedRequest};
+use crate::sdk::clients::{Clients, Failure};
+
+/// An unsigned request that changes nothing.
+pub(crate) struct ReadRequest(Request);
+
+/// A signed [`ReadRequest`].
+pub(crate) struct SignedRead(SignedRequest);
+
+/// True if the operation, or the HTTP method of a REST request, changes nothing.
+pub(crate) fn is_read_operation(operation: &str) -> bool {
+    ["GET", "Describe", "Get", "List"].iter().any(|verb| operation.starts_with(verb))
+}
+
+impl ReadRequest {
+    pub(crate) fn describe_scalable_targets(input: &Value) -> Self {
+        Self(Request::json("application-autoscaling", "1.1", "AnyScaleFrontendService.DescribeScalableTargets", input))
+    }
+
+    pub(crate) fn describe_security_group(id: &str) -> Self {
+        Self(Request::query("ec2", "2016-11-15", "DescribeSecurityGroups", &[("GroupId.1", id)]))
+    }
+
+    pub(crate) fn describe_table(name: &str) -> Self {
+        Self(Request::json("dynamodb", "1.0", "DynamoDB_20120810.DescribeTable", &json!({ "TableName": name })))
+    }
+
+    pub(crate) fn describe_target_health(target_group: &str) -> Self {
+        Self(Request::query(
+            "elasticloadbalancing",
+            "2015-12-01",
+            "DescribeTargetHealth",
+            &[("TargetGroupArn", target_group)],
+        ))
+    }
+
+    /// Accepts a request from the configuration if its operation changes nothing.
+    pub(crate) fn from_configured(request: Request) -> Result<Self, Failure> {
+        if is_read_operation(&request.operation) {
+            Ok(Self(request))
+        } else {
+            Err(Failure::refused(format!("not sent: {} may change something", request.operation)))
+        }
+    }
+
+    /// Signs the request without sending it.
+    pub(crate) async fn sign(
+        self,
+        clients: &Clients,
+        region: &Region,
+        deadline: Instant,
+    ) -> Result<SignedRead, Failure> {
+        self.0.sign(clients, region, deadline).await.map(SignedRead)
+    }
+
+    /// Waits for the rate limit, then signs and sends the request.
+    pub(crate) async fn fetch(self, clients: &Clients, region: &str, deadline: Instant) -> Result<Reply, Failure> {
+        let region = clients.paced_aws(region, deadline).await?;
+        self.sign(clients, &region, deadline).await?.send(deadline).await
+    }
+}
+
+impl SignedRead {
+    pub(crate) async fn send(self, deadline: Instant) -> Result<Reply, Failure> {
+        self.0.exchange(deadline).await
+    }
+}
