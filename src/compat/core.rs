@@ -6,7 +6,7 @@ pub use kernel::event::{Answer, Command, Effect, Event, ReceivedVote as PeerVote
 pub use kernel::model::membership::{Membership, StepDownReason as Resigned};
 pub use kernel::{Checkpoint, Recorder};
 pub mod anchor {
-    pub use kernel::detect::journal_anchor::{Anchor, AnchorStatus as Fit, verify_anchors as fit};
+    pub use kernel::journal::anchor::{Anchor, AnchorStatus as Fit, verify_anchors as fit};
 }
 pub mod ballot {
     pub use kernel::detect::voting::ballot::{
@@ -50,7 +50,7 @@ pub mod matrix {
     };
 }
 pub mod plan {
-    pub use kernel::plan::analysis::{
+    pub use kernel::plan::{
         CriticalPath, Cycle, MAX_IN_FLIGHT as MOST_IN_FLIGHT, RecoveryBudget, ancestors, critical_path,
         default_estimate, detection_budget, precheck_budget as look_budget, recovery_budget,
         topological_order as topological,

@@ -7,7 +7,6 @@ pub use kernel::model::detection::facts::{Facts, Lag, Measurement as Figure, Rol
 pub use kernel::model::detection::health::{Cause, CauseKind, Health, Meaning, Observation};
 pub use kernel::model::detection::vote::{Inconclusive, ReplicationEvidence, Verdict, Vote, VoteEvidence};
 pub use kernel::model::detection::window::{BurnRate, LatencyLimit, WindowSettings};
-pub use kernel::model::execution::drill::{DrillPart, DrillSettings, DrillTerms, DrillVerdict, Drills};
 pub use kernel::model::execution::plan::{ActionSpec, EffectKind, OnError, Plan, Repeat, Retry, Step, Work};
 pub use kernel::model::execution::readiness::{
     Aspect, Dependency, DependencyKind, DependencyLocation as Place, Drift, Finding, PlanReadiness, Readiness,
@@ -26,9 +25,6 @@ pub use kernel::model::response::notice::{
     ApprovalScope as AskedFor, Audience, Importance, Notice, NoticeKind, Situation, Stage,
 };
 pub use kernel::model::response::objectives::{Objectives, Outlook};
-pub use kernel::model::response::policy::{
-    Decision, HoldReason, LossShown, Mode, OnNoAnswer, OnSilentWitnesses, Severity, Trigger,
-};
 pub use kernel::model::response::severity::{Duty, DutyFrom, EscalationLevel as Rung, SeveritySettings};
 pub use kernel::model::response::slo::{ServiceSettings, Slo, SloError, SloTarget};
 pub use kernel::model::settings::{
@@ -36,6 +32,8 @@ pub use kernel::model::settings::{
     WitnessSettings,
 };
 pub use kernel::model::time::{HumanDuration, MonoTime, Now, WallTime};
+pub use kernel::model::{Decision, HoldReason, LossShown, Mode, OnNoAnswer, OnSilentWitnesses, Severity, Trigger};
+pub use kernel::model::{DrillPart, DrillSettings, DrillTerms, DrillVerdict, Drills};
 pub mod ballot {
     pub use kernel::model::detection::ballot::{Ballot, BallotRequest, BallotVote};
 }
@@ -43,7 +41,7 @@ pub mod condition {
     pub use kernel::model::detection::condition::{Condition, ExpectedState as Is, Subject, Truth, Weighted};
 }
 pub mod drill {
-    pub use kernel::model::execution::drill::{DrillPart, DrillSettings, DrillTerms, DrillVerdict, Drills};
+    pub use kernel::model::{DrillPart, DrillSettings, DrillTerms, DrillVerdict, Drills};
 }
 pub mod extent {
     pub use kernel::model::detection::extent::{Choice, Extent, Preference, Reach};
@@ -76,9 +74,7 @@ pub mod plan {
     pub use kernel::model::execution::plan::{ActionSpec, EffectKind, OnError, Plan, Repeat, Retry, Step, Work};
 }
 pub mod policy {
-    pub use kernel::model::response::policy::{
-        Decision, HoldReason, LossShown, Mode, OnNoAnswer, OnSilentWitnesses, Severity, Trigger,
-    };
+    pub use kernel::model::{Decision, HoldReason, LossShown, Mode, OnNoAnswer, OnSilentWitnesses, Severity, Trigger};
 }
 pub mod readiness {
     pub use kernel::model::execution::readiness::{

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::backtest::{labels, source_csv};
 use crate::config::{LoadOptions, Loaded, load};
-use kernel::detect::journal_anchor::Anchor;
+use kernel::journal::anchor::Anchor;
 use kernel::model::execution::schedule;
 use kernel::model::{Audience, HumanDuration, Reference, WallTime};
 use providers::aws::client as aws;

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use crate::config::raw::AuditTable;
-use kernel::detect::journal_anchor::Anchor;
+use kernel::journal::anchor::Anchor;
 use kernel::model::{Notice, WallTime};
 
 /// Schedules journal anchors and remembers the last one.

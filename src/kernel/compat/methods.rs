@@ -1,7 +1,7 @@
 //! Former names of methods.
 
 #[doc(hidden)]
-impl crate::detect::journal_anchor::Anchor {
+impl crate::journal::anchor::Anchor {
     #[deprecated = "use `parse_all`"]
     pub fn read(text: &str) -> Result<Vec<Self>, usize> {
         Self::parse_all(text)
@@ -341,7 +341,7 @@ impl crate::model::response::notice::Notice {
 }
 
 #[doc(hidden)]
-impl crate::model::response::policy::Trigger {
+impl crate::model::Trigger {
     #[deprecated = "use `is_manual`"]
     pub fn is_by_hand(&self) -> bool {
         self.is_manual()

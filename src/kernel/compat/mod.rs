@@ -22,7 +22,7 @@ pub mod brain {
 }
 pub mod detect {
     pub mod anchor {
-        pub use crate::detect::journal_anchor::{Anchor, AnchorStatus as Fit, verify_anchors as fit};
+        pub use crate::journal::anchor::{Anchor, AnchorStatus as Fit, verify_anchors as fit};
     }
     pub mod ballot {
         pub use crate::detect::voting::ballot::{
@@ -45,7 +45,7 @@ pub mod plan {
         TightestService as Tightest, target_region as new_region, with_target_scenarios as with_new_homes,
     };
     pub mod arithmetic {
-        pub use crate::plan::analysis::{
+        pub use crate::plan::{
             CriticalPath, Cycle, MAX_IN_FLIGHT as MOST_IN_FLIGHT, RecoveryBudget, ancestors, critical_path,
             default_estimate, detection_budget, precheck_budget as look_budget, recovery_budget,
             topological_order as topological,

@@ -25,7 +25,7 @@ pub mod declared {
     pub use crate::model::response::declaration::Declaration as Declared;
 }
 pub mod drill {
-    pub use crate::model::execution::drill::{DrillPart, DrillSettings, DrillTerms, DrillVerdict, Drills};
+    pub use crate::model::{DrillPart, DrillSettings, DrillTerms, DrillVerdict, Drills};
 }
 pub mod extent {
     pub use crate::model::detection::extent::{Choice, Extent, Preference, Reach};
@@ -62,9 +62,7 @@ pub mod plan {
     };
 }
 pub mod policy {
-    pub use crate::model::response::policy::{
-        Decision, HoldReason, LossShown, Mode, OnNoAnswer, OnSilentWitnesses, Severity, Trigger,
-    };
+    pub use crate::model::{Decision, HoldReason, LossShown, Mode, OnNoAnswer, OnSilentWitnesses, Severity, Trigger};
 }
 pub mod readiness {
     pub use crate::model::execution::readiness::{

@@ -5,7 +5,6 @@ pub(crate) mod detector;
 pub(crate) mod extent;
 pub(crate) mod flap;
 pub(crate) mod ingest;
-pub mod journal_anchor;
 pub(crate) mod monitor;
 pub(crate) mod replication;
 pub mod voting;

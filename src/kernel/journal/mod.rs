@@ -1,5 +1,6 @@
 //! The state that journal records replay to, and the rules for who may append the next record.
 
+pub mod anchor;
 pub mod cluster;
 pub mod evidence;
 pub(crate) mod failover_window;

@@ -30,7 +30,7 @@ pub use detection::health::{Cause, CauseKind, Health, Meaning, Observation};
 pub use detection::sample_run::SampleRun;
 pub use detection::vote::{Inconclusive, ReplicationEvidence, Verdict, Vote, VoteEvidence};
 pub use detection::window::{BurnRate, LatencyLimit, WindowSettings};
-pub use execution::drill::{DrillPart, DrillSettings, DrillTerms, DrillVerdict, Drills};
+pub use execution::drill::{DrillSettings, DrillTerms, DrillVerdict, Drills};
 pub use execution::guard::{Gate, GuardStop, StopReason};
 pub use execution::plan::{ActionSpec, AwsRole, EffectKind, OnError, Plan, Repeat, Retry, Step, Work};
 pub use execution::readiness::{
@@ -40,19 +40,21 @@ pub use execution::readiness::{
 pub use execution::reference::{Arguments, InvalidValue, Parameter, ParameterKind, Reference};
 pub use execution::schedule::{BlackoutWindow, Schedule};
 pub use execution::step::{Applied, CallOutcome, Observed, Outputs, Phase, StepCall, Urgency, Verified};
-pub use execution::terms::{RunKind, StepEndKind, StepGuard, Terms};
+pub use execution::terms::{DrillPart, RunKind, StepEndKind, StepGuard, Terms};
 pub use execution::touch::{ResourceKind, Touch, UNRESOLVED};
 pub use ids::*;
 pub use membership::{Membership, StepDownReason};
 pub use record::{Entry, Record, RunResult, StepEnd};
 pub use response::declaration::Declaration;
 pub use response::grade::Grade;
+pub use response::hold_reason::HoldReason;
 pub use response::loss::{Divergence, PredictedLoss, Writes};
 pub use response::notice::{ApprovalScope, Audience, Importance, Notice, NoticeKind, Situation, Stage};
 pub use response::objectives::{Objectives, Outlook};
-pub use response::policy::{Decision, HoldReason, LossShown, Mode, OnNoAnswer, OnSilentWitnesses, Severity, Trigger};
+pub use response::policy::{Decision, LossShown, Mode, OnNoAnswer, OnSilentWitnesses, Severity};
 pub use response::severity::{Duty, DutyFrom, EscalateUntil, EscalationLevel, SeveritySettings};
 pub use response::slo::{ServiceSettings, Slo, SloError, SloTarget};
+pub use response::trigger::Trigger;
 pub use settings::{
     FlapDamping, LocalFailover, ProbeSettings, ReplicationPair, ScenarioSettings, Settings, WitnessSettings,
 };

@@ -23,9 +23,11 @@ use super::response::grade::Grade;
 use super::response::loss::{Divergence, PredictedLoss, Writes};
 use super::response::notice::Stage;
 use super::response::objectives::{Objectives, Outlook};
-use super::response::policy::{Decision, LossShown, Mode, Severity, Trigger};
+use super::response::policy::{Decision, LossShown, Mode, Severity};
 use super::response::severity::Duty;
+use super::response::trigger::Trigger;
 use super::time::{HumanDuration, WallTime};
+use crate::model::serde_helpers::is_zero;
 
 /// A journal record.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -465,10 +467,6 @@ pub enum Entry {
         /// The command's result.
         result: String,
     },
-}
-
-fn is_zero(number: &u64) -> bool {
-    *number == 0
 }
 
 impl Entry {

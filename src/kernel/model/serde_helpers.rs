@@ -1,10 +1,15 @@
-//! Serde adapters for values that must round-trip through JSON exactly.
+//! Serde adapters and predicates.
+
+/// For `skip_serializing_if` on a number.
+pub(crate) fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
+    *number == T::default()
+}
 
 /// Serializes a float as its bit pattern, because a decimal might parse back as an adjacent value.
 pub(crate) mod bits {
     use serde::{Deserialize, Deserializer, Serializer};
 
-    #[allow(clippy::trivially_copy_pass_by_ref, reason = "serde hands it so")]
+    #[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
     pub fn serialize<S: Serializer>(value: &f64, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_u64(value.to_bits())
     }

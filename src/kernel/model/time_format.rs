@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::time::WallTime;
+use crate::model::time::HumanDuration;
 
 /// Formats a duration in its two largest units: `350 ms`, `12 s`, `3 min 10 s`, `2 h 5 min`, `3 d 4 h`.
 pub fn format_span(time: Duration) -> String {
@@ -57,6 +58,11 @@ pub fn format_allowance(loss: Duration) -> String {
         seconds @ 0..55 => format!("{}s", (seconds / 5 + 1) * 5),
         seconds => format!("{}m", seconds / 60 + 1),
     }
+}
+
+/// Truncates to milliseconds; finer precision is noise to a human reader.
+pub(crate) fn truncate_to_millis(duration: Duration) -> HumanDuration {
+    HumanDuration(Duration::from_millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)))
 }
 
 #[cfg(test)]

@@ -1,17 +1,26 @@
 //! Values derived from the settings alone: step order, critical path and detection time.
 
-pub mod analysis;
 pub(crate) mod correlation;
+mod detection_time;
 mod failover_target;
 pub(crate) mod moves;
 pub(crate) mod recovery_schedule;
+mod recovery_time;
 mod region;
+mod step_graph;
 
-pub use analysis::*;
 pub use correlation::correlation_budget;
+pub(crate) use detection_time::fall_budget;
+pub use detection_time::{MAX_IN_FLIGHT, detection_budget};
 pub use failover_target::{home_region, shared_regions, target_region, with_target_scenarios};
 pub use recovery_schedule::{DelayedRecovery, ScheduledRecovery, delayed_recoveries, schedule_recoveries};
-pub use region::{RegionOutlook, TightestService, Wave, outlooks, recovery_budgets, region_outlooks};
+pub use recovery_time::{RecoveryBudget, default_estimate, precheck_budget, recovery_budget, recovery_budgets};
+pub use region::{RegionOutlook, TightestService, Wave, outlooks, region_outlooks};
+pub(crate) use step_graph::StepGraph;
+pub use step_graph::{CriticalPath, Cycle, ancestors, ancestors_by_distance, critical_path, topological_order};
 
 #[doc(hidden)]
 pub use crate::compat::plan::*;
+
+#[cfg(test)]
+mod tests;

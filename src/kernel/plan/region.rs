@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{HumanDuration, RegionName, ScenarioName, ServiceName, Settings};
 use crate::plan::{
-    RecoveryBudget, ScheduledRecovery, home_region, recovery_budget, schedule_recoveries, shared_regions,
+    RecoveryBudget, ScheduledRecovery, home_region, recovery_budgets, schedule_recoveries, shared_regions,
 };
 
 /// The predicted recovery from the loss of a region.
@@ -85,11 +85,6 @@ pub fn region_outlooks(settings: &Settings, budgets: &[Option<RecoveryBudget>]) 
         })
     };
     shared.into_iter().filter_map(outlook).collect()
-}
-
-/// Returns the recovery budget of each scenario, in scenario order.
-pub fn recovery_budgets(settings: &Settings) -> Vec<Option<RecoveryBudget>> {
-    settings.scenarios.iter().map(|scenario| recovery_budget(settings, scenario)).collect()
 }
 
 /// Returns the region outlooks, computing the recovery budgets only if they are needed.

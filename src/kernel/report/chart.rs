@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::journal::state::incident::Incident;
 use crate::journal::state::run::{RunLedger, StepLedger, StepState};
 use crate::model::{Entry, Health, StepEnd, StepName, VoteEvidence, WallTime};
-use crate::report::incident::ChainedRecord;
+use crate::report::chained_record::ChainedRecord;
 
 /// Maximum number of lanes, to keep the chart readable.
 const MAX_LANES: usize = 60;

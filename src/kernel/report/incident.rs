@@ -1,13 +1,12 @@
 //! The report on one incident. It is built from the journal alone, so equal journals always produce equal reports.
 
-use std::time::Duration;
-
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::{IllegalRecord, Ledger};
 use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::time_format::truncate_to_millis;
 use crate::model::{
     Applied, Divergence, EffectKind, Entry, Epoch, HumanDuration, IncidentId, LossShown, Objectives, Outlook, PlanHash,
     PlanName, Record, RunId, RunResult, ScenarioName, ServiceName, Severity, StepEnd, StepName, VoteEvidence, WallTime,
@@ -18,20 +17,12 @@ use crate::report::incident_context::{IncidentContext, is_daemon_entry};
 use crate::report::retrospective::retrospective;
 use crate::report::view::SplitView;
 
+pub use crate::report::chained_record::ChainedRecord;
 pub use crate::report::chart::{Chart, Lane, LaneKind, Mark, Span, Tone};
 pub use crate::report::scope::IncidentScope;
 
 #[doc(hidden)]
 pub use crate::compat::report::incident::*;
-
-/// A record with its checksum in the chain.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ChainedRecord {
-    /// The record.
-    pub record: Record,
-    /// The checksum of this record and all before it, in hexadecimal.
-    pub checksum: String,
-}
 
 /// The report on one incident.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -337,11 +328,6 @@ fn rpo_result(predicted: Option<HumanDuration>, target: Option<HumanDuration>, r
     // A prediction is not a loss: only the old primary or an operator can confirm that the RPO was met.
     let met = actual.zip(target).map(|(actual, target)| actual <= target);
     ObjectiveResult { name: "RPO".into(), target, predicted, actual, met, note }
-}
-
-/// Truncates to milliseconds; finer precision is noise to a human reader.
-pub(crate) fn truncate_to_millis(duration: Duration) -> HumanDuration {
-    HumanDuration(Duration::from_millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)))
 }
 
 fn approvals(records: &[&ChainedRecord]) -> Vec<Approval> {

@@ -1,12 +1,10 @@
 //! Reports and views derived from the journal.
 
+mod chained_record;
 pub(crate) mod chart;
-pub(crate) mod cluster_view;
-pub(crate) mod decision_code;
 pub mod incident;
 pub mod incident_context;
 pub mod matrix;
-pub(crate) mod notification_view;
 pub mod protection;
 pub mod readiness;
 pub(crate) mod retrospective;

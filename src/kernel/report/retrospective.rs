@@ -1,7 +1,7 @@
 //! The retrospective part of a report: the error budget, and what alert-only mode would have done.
 
 use crate::model::WallTime;
-use crate::report::incident::truncate_to_millis;
+use crate::model::time_format::truncate_to_millis;
 use crate::report::incident_context::IncidentContext;
 use crate::report::slo;
 

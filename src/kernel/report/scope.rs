@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use crate::model::{Entry, IncidentId, RunId};
-use crate::report::incident::ChainedRecord;
+use crate::report::chained_record::ChainedRecord;
 
 /// The records of an incident.
 #[derive(Clone, Debug, PartialEq, Eq)]

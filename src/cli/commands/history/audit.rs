@@ -11,7 +11,7 @@ use crate::cli::exit::{Exit, Failure, print, print_json};
 use crate::cli::options::Global;
 use crate::cli::render::style::{Style, Tone, render_table, sanitize};
 use crate::store;
-use kernel::detect::journal_anchor::{Anchor, AnchorStatus, verify_anchors};
+use kernel::journal::anchor::{Anchor, AnchorStatus, verify_anchors};
 use kernel::model::Record;
 
 /// What an auditor asks.

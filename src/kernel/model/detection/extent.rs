@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::model::ids::{ProbeName, RegionName, ScenarioName, ZoneName};
+use crate::model::serde_helpers::is_zero;
 
 /// Maximum number of names printed on one line.
 const MAX_DISPLAYED_NAMES: usize = 8;
@@ -30,10 +31,6 @@ pub struct Extent {
     /// Number of further probes without a verdict.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub more_unclear: usize,
-}
-
-fn is_zero(number: &usize) -> bool {
-    *number == 0
 }
 
 /// The largest unit that is entirely down.

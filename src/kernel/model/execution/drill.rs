@@ -26,26 +26,6 @@ pub struct DrillTerms {
     pub outcome: Vec<Condition>,
 }
 
-/// The role of a step in a drill.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum DrillPart {
-    /// The step is rehearsed. Outside a drill, it is executed normally.
-    #[default]
-    Rehearsed,
-    /// The drill skips the step.
-    LeftOut,
-    /// The step cleans up after the drill.
-    Cleanup,
-}
-
-impl DrillPart {
-    /// Returns true if the step is rehearsed.
-    pub fn is_rehearsed(&self) -> bool {
-        *self == Self::Rehearsed
-    }
-}
-
 /// The settings of one drill.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DrillSettings {

@@ -7,7 +7,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::drill::DrillPart;
 use super::reference::{self, Reference};
 use crate::model::detection::condition::Condition;
 use crate::model::ids::{ProbeName, StepName};
@@ -131,6 +130,26 @@ impl fmt::Display for StepGuard {
             Self::Step { step, ended } => write!(f, "step {step} {ended}"),
             Self::Holds(condition) => write!(f, "{condition}"),
         }
+    }
+}
+
+/// The role of a step in a drill.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DrillPart {
+    /// The step is rehearsed. Outside a drill, it is executed normally.
+    #[default]
+    Rehearsed,
+    /// The drill skips the step.
+    LeftOut,
+    /// The step cleans up after the drill.
+    Cleanup,
+}
+
+impl DrillPart {
+    /// Returns true if the step is rehearsed.
+    pub fn is_rehearsed(&self) -> bool {
+        *self == Self::Rehearsed
     }
 }
 

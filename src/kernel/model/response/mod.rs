@@ -2,9 +2,11 @@
 
 pub mod declaration;
 pub mod grade;
+pub mod hold_reason;
 pub mod loss;
 pub mod notice;
 pub mod objectives;
 pub mod policy;
 pub mod severity;
 pub mod slo;
+pub mod trigger;

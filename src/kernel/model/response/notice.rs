@@ -127,9 +127,7 @@ impl Notice {
             situation: None,
         }
     }
-}
 
-impl Notice {
     /// Returns true if `audience` should receive this notice. Customers get separate notices. Executives are not
     /// notified of an incident that opens without a page, because it may end before anyone outside notices.
     pub fn is_for(&self, audience: Audience) -> bool {

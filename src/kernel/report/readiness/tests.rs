@@ -1,5 +1,15 @@
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::model::{
+    ActionSpec, Aspect, Dependency, DependencyKind, DependencyLocation, EffectKind, Finding, HumanDuration, Lag,
+    MonoTime, OnError, Plan, PlanHash, PlanReadiness, Readiness, RegionName, Repeat, Retry, Step, StepCheck,
+    StepReadiness, Terms, WallTime, Work,
+};
+use crate::report::view::VantageView;
+
+use super::lag_history::MAX_LAG_SAMPLES;
 use super::*;
-use crate::model::{ActionSpec, DependencyKind, PlanHash, Repeat, Retry, Terms, WallTime, Work};
 
 fn step(name: &str, kind: &str, region: Option<&str>, after: &[&str]) -> Step {
     let spec = ActionSpec {

@@ -1,5 +1,11 @@
+use std::time::Duration;
+
+use crate::model::{
+    ActionSpec, Condition, EffectKind, ExpectedState, HumanDuration, Mode, OnError, Plan, ProbeName, ProbeSettings,
+    Repeat, Retry, Settings, Step, StepName, Subject, Weighted, Work,
+};
+
 use super::*;
-use crate::model::{ActionSpec, EffectKind, ExpectedState, Mode, OnError, ProbeName, Repeat, Retry, Subject, Weighted};
 
 fn step(name: &str, after: &[&str], seconds: u64) -> Step {
     Step {

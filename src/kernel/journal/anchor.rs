@@ -40,20 +40,9 @@ impl FromStr for Anchor {
 impl Anchor {
     /// Builds the notice that sends this anchor to `routes`.
     pub fn notice(&self, daemon: &str, at: WallTime, routes: Vec<RouteName>) -> Notice {
-        Notice {
-            kind: NoticeKind::Anchor,
-            importance: Importance::Info,
-            at,
-            scenario: None,
-            severity: None,
-            incident: None,
-            run: None,
-            subject: format!("{daemon}: anchor of the journal at record {}", self.record),
-            body: self.to_string(),
-            approval: None,
-            routes: Some(routes),
-            situation: None,
-        }
+        let subject = format!("{daemon}: anchor of the journal at record {}", self.record);
+        let notice = Notice::for_daemon(at, NoticeKind::Anchor, Importance::Info, subject);
+        Notice { body: self.to_string(), routes: Some(routes), ..notice }
     }
 
     /// Parses one anchor per line, either plain or as the JSON notice that a webhook received. Empty lines, comments

@@ -1,0 +1,256 @@
+//! The commands of operators.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::model::access::Role;
+use crate::model::{
+    Arguments, DrillTarget, DutyName, Epoch, Grade, HumanDuration, IncidentId, Mode, PlanHash, PlanName, RunId,
+    RunKind, ScenarioName, Severity, StepName, VantageId, WallTime,
+};
+
+/// An operator's command.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case", tag = "command")]
+pub enum Command {
+    /// Start nothing new: no run, no step.
+    Pause,
+    /// End the pause.
+    Resume,
+    /// Start no more steps of one run.
+    PauseRun {
+        /// The run.
+        run: RunId,
+    },
+    /// End the pause of one run.
+    ResumeRun {
+        /// The run.
+        run: RunId,
+    },
+    /// Set the mode at run time; `None` restores the configured mode.
+    Mode {
+        /// The mode.
+        mode: Option<Mode>,
+    },
+    /// Acknowledge an incident.
+    Ack {
+        /// The incident.
+        incident: IncidentId,
+    },
+    /// Approve the failover.
+    Approve {
+        /// The incident.
+        incident: IncidentId,
+        /// The hash of the plan that the approver was shown. The command is rejected if the plan has changed.
+        #[serde(default)]
+        plan_hash: Option<PlanHash>,
+        /// The epoch that the approver was shown. The command is rejected if the epoch has changed.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        epoch: Option<Epoch>,
+        /// The accepted data loss.
+        #[serde(default)]
+        allow_data_loss: Option<HumanDuration>,
+    },
+    /// Respond to several approval requests at once. The engine evaluates once, after applying all responses.
+    AnswerMany {
+        /// True to approve, false to deny.
+        approve: bool,
+        /// The requests, each with the plan hash and epoch that the approver was shown.
+        questions: Vec<(IncidentId, PlanHash, Epoch)>,
+    },
+    /// Declare an incident that no probe can detect.
+    Declare {
+        /// The incident's severity.
+        severity: Severity,
+        /// A one-line summary.
+        what: String,
+        /// The start time; `None` means now.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        since: Option<WallTime>,
+        /// True to also notify customers and the status page.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        public: bool,
+    },
+    /// Close a declared incident.
+    Close {
+        /// The incident.
+        incident: IncidentId,
+        /// An optional note.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        note: Option<String>,
+    },
+    /// Deny the failover.
+    Deny {
+        /// The incident.
+        incident: IncidentId,
+    },
+    /// Execute a scenario's plan now.
+    Failover {
+        /// The scenario.
+        scenario: ScenarioName,
+        /// The accepted data loss.
+        #[serde(default)]
+        allow_data_loss: Option<HumanDuration>,
+    },
+    /// Fail a service back to its home region.
+    Failback {
+        /// The scenario that failed it over.
+        scenario: ScenarioName,
+        /// True to discard writes that only the old primary has.
+        #[serde(default)]
+        discard: bool,
+    },
+    /// Execute a plan now, with its parameters.
+    Execute {
+        /// The plan.
+        plan: PlanName,
+        /// The values of its parameters.
+        #[serde(default)]
+        parameters: Arguments,
+        /// The kind of run.
+        #[serde(default)]
+        kind: RunKind,
+        /// The accepted data loss.
+        #[serde(default)]
+        allow_data_loss: Option<HumanDuration>,
+        /// The incident whose report includes the run.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        incident: Option<IncidentId>,
+        /// True to start even if a step is known in advance to fail.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        anyway: bool,
+    },
+    /// Start a drill of a plan now.
+    Drill {
+        /// The plan.
+        plan: PlanName,
+        /// The drill target; may be `None` if the plan has only one.
+        #[serde(default)]
+        target: Option<DrillTarget>,
+    },
+    /// Stop a run and undo its completed steps. Rejected after the point of no return.
+    Abort {
+        /// The run; `None` is the active one.
+        #[serde(default)]
+        run: Option<RunId>,
+        /// True to abort every run that can be aborted.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        all: bool,
+    },
+    /// Retry a stopped step.
+    StepRetry {
+        /// The run; `None` is the active one.
+        #[serde(default)]
+        run: Option<RunId>,
+        /// True to retry the step in every run in which it is stopped.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        all: bool,
+        /// The step.
+        step: StepName,
+    },
+    /// Skip a stopped step.
+    StepSkip {
+        /// The run; `None` is the active one.
+        #[serde(default)]
+        run: Option<RunId>,
+        /// The step.
+        step: StepName,
+    },
+    /// Mark a `task` step as done, including one that a finished run left open.
+    StepDone {
+        /// The run; `None` is the active one, or the one that left the task open.
+        #[serde(default)]
+        run: Option<RunId>,
+        /// The step.
+        step: StepName,
+        /// An optional note.
+        #[serde(default)]
+        note: Option<String>,
+    },
+    /// Mark a duty of an incident as done.
+    DutyDone {
+        /// The incident.
+        incident: IncidentId,
+        /// The duty.
+        duty: DutyName,
+        /// An optional note.
+        #[serde(default)]
+        note: Option<String>,
+    },
+    /// Cluster only: hand leadership over to another member.
+    HandOver {
+        /// The successor; `None` means whichever member acquires the lease first.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        to: Option<VantageId>,
+    },
+    /// Let this member lead while etcd is unavailable, for manually started runs only.
+    LeadWithoutCluster,
+    /// Grade what alert-only mode would have done in a closed incident.
+    Grade {
+        /// The incident.
+        incident: IncidentId,
+        /// The grade.
+        grade: Grade,
+        /// An optional explanation.
+        #[serde(default)]
+        note: Option<String>,
+    },
+    /// Create an API token.
+    TokenCreate {
+        /// Its name: letters, digits, `-`, `_` and `.`.
+        name: String,
+        /// The token's role, which cannot exceed its creator's.
+        role: Role,
+        /// The token's lifetime.
+        expires: HumanDuration,
+        /// The SHA-256 of its secret, in hexadecimal.
+        hash: String,
+    },
+    /// Revoke an API token.
+    TokenRevoke {
+        /// Its name.
+        name: String,
+    },
+    /// Approve an `approval` step.
+    StepApprove {
+        /// The run; `None` is the active one.
+        #[serde(default)]
+        run: Option<RunId>,
+        /// The step.
+        step: StepName,
+    },
+}
+
+impl Command {
+    /// Returns the command's name in the API, from a fixed set.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Pause => "pause",
+            Self::Resume => "resume",
+            Self::PauseRun { .. } => "pause_run",
+            Self::ResumeRun { .. } => "resume_run",
+            Self::Mode { .. } => "mode",
+            Self::Ack { .. } => "ack",
+            Self::Approve { .. } => "approve",
+            Self::AnswerMany { .. } => "answer_many",
+            Self::Declare { .. } => "declare",
+            Self::Close { .. } => "close",
+            Self::Deny { .. } => "deny",
+            Self::Failover { .. } => "failover",
+            Self::Failback { .. } => "failback",
+            Self::Execute { .. } => "execute",
+            Self::Drill { .. } => "drill",
+            Self::Abort { .. } => "abort",
+            Self::StepRetry { .. } => "step_retry",
+            Self::StepSkip { .. } => "step_skip",
+            Self::StepApprove { .. } => "step_approve",
+            Self::StepDone { .. } => "step_done",
+            Self::DutyDone { .. } => "duty_done",
+            Self::Grade { .. } => "grade",
+            Self::LeadWithoutCluster => "lead_without_cluster",
+            Self::HandOver { .. } => "hand_over",
+            Self::TokenCreate { .. } => "token_create",
+            Self::TokenRevoke { .. } => "token_revoke",
+        }
+    }
+}

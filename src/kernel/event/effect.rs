@@ -1,0 +1,40 @@
+//! The engine's outputs.
+
+use serde::{Deserialize, Serialize};
+
+use super::reply::{Answer, Refusal};
+use crate::model::{CallId, Notice, ProbeName, Record, StepCall, StepDownReason, VantageId};
+
+/// Work for the engine's caller, to be done in order. An external change or a notification must not start until the
+/// preceding effects are done; [`Effect::Journal`] is done when the records are on disk (S2). Read-only effects may
+/// start earlier.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Effect {
+    /// Make these records durable. If that fails, stop acting and exit.
+    Journal(Vec<Record>),
+    /// Execute a phase of a step and report its outcome.
+    Call(Box<StepCall>),
+    /// The outcome of a call is no longer needed. Never sent for an `Apply`.
+    Cancel(CallId),
+    /// Send a notice through the outbox.
+    Notify(Notice),
+    /// Switch a probe between its fast and normal interval.
+    Pace {
+        /// The probe.
+        probe: ProbeName,
+        /// True for the fast interval.
+        fast: bool,
+    },
+    /// Probe once, now.
+    ProbeNow(ProbeName),
+    /// Release leadership and step down.
+    HandOver {
+        /// The successor; `None` means whichever member acquires the lease first.
+        to: Option<VantageId>,
+        /// The reason for stepping down.
+        why: StepDownReason,
+    },
+    /// The reply to the operator whose command caused this event.
+    Reply(Result<Answer, Refusal>),
+}

@@ -1,0 +1,149 @@
+//! The engine's inputs.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::command::Command;
+use crate::model::access::Role;
+use crate::model::{
+    CallId, CallOutcome, Cause, FailureDomain, Health, MonoTime, Observation, ProbeName, Record, Settings, Term,
+    VantageId,
+};
+
+/// An input to the engine.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Event {
+    /// A local probe finished an attempt.
+    Observed {
+        /// The probe.
+        probe: ProbeName,
+        /// The start time of the attempt.
+        started: MonoTime,
+        /// The result of the attempt.
+        observation: Observation,
+    },
+    /// Another vantage voted.
+    PeerVote {
+        /// The voting vantage.
+        vantage: VantageId,
+        /// The voter's failure domain.
+        domain: FailureDomain,
+        /// The probe.
+        probe: ProbeName,
+        /// The health that it votes for.
+        health: Health,
+        /// The start time of the newest underlying observation, on the local clock.
+        seen: MonoTime,
+        /// For a Down vote, the first failed observation, on the local clock.
+        first_bad: Option<MonoTime>,
+        /// True if the target is Up but degraded.
+        #[serde(default)]
+        degraded: bool,
+        /// The cause, if the target is not Up.
+        cause: Option<Cause>,
+    },
+    /// Another vantage sent all its votes, and [`super::BallotValidator`] accepted the ballot.
+    Ballot {
+        /// The voting vantage.
+        vantage: VantageId,
+        /// The voter's failure domain.
+        domain: FailureDomain,
+        /// The accepted votes.
+        votes: Vec<ReceivedVote>,
+    },
+    /// The time returned by [`crate::Engine::next_wake`] has arrived.
+    Tick,
+    /// A call finished.
+    Outcome {
+        /// The call's ID.
+        call: CallId,
+        /// The call's outcome.
+        outcome: CallOutcome,
+    },
+    /// An operator issued a command. The reply is among the effects of the same `handle` call.
+    Command {
+        /// The operator.
+        by: String,
+        /// The operator's role. The engine checks it, because the required role depends on the current state.
+        #[serde(default, skip_serializing_if = "Role::is_highest")]
+        role: Role,
+        /// The command.
+        command: Command,
+    },
+    /// The event loop stalled, or the wall clock jumped relative to the monotonic clock.
+    Stalled {
+        /// The length of the stall or jump.
+        by: Duration,
+    },
+    /// A new configuration was loaded. It applies to runs started from now on.
+    Reload(Box<Settings>),
+    /// A request was denied for lack of permission, and is recorded for the audit (S13).
+    Refused {
+        /// The requester.
+        by: String,
+        /// The denied request.
+        what: String,
+    },
+    /// The daemon is shutting down. Nothing new is decided or started, but outcomes of calls in flight are still
+    /// recorded. A call still in flight at exit has an unknown outcome, and the next incarnation resumes the run from
+    /// there.
+    Ending,
+    /// Cluster only: this member now holds the lease and has the complete journal.
+    Leads {
+        /// Its term.
+        term: Term,
+    },
+    /// Cluster only: another member leads, or no leader is known. A leader ignores this event; leadership ends with
+    /// [`crate::Engine::step_down`].
+    Follows {
+        /// The leader, if known.
+        leader: Option<VantageId>,
+    },
+    /// Records that the leader wrote.
+    Replicated {
+        /// The records in order, starting with the next expected one.
+        records: Vec<Record>,
+        /// An upper bound on the records' age that does not depend on wall clocks; `None` if unknown.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        within: Option<Duration>,
+    },
+    /// The member now runs standalone, after [`Command::LeadWithoutCluster`] was accepted.
+    LeadsApart {
+        /// The operator who requested it.
+        by: String,
+    },
+    /// Cluster only: the store became unreachable from this member, or reachable again.
+    StoreReached {
+        /// The error; `None` if the store is reachable again.
+        trouble: Option<String>,
+    },
+    /// Cluster only: the newest journal format that every member can read.
+    JournalReadable {
+        /// The format version. Concurrent runs require version 2.
+        format: u32,
+    },
+    /// Storage, lease or clock is in doubt: start nothing new.
+    StateInDoubt {
+        /// A description of the problem.
+        what: String,
+    },
+}
+
+/// One vote from another vantage's ballot, with times converted to the local clock.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ReceivedVote {
+    /// The probe.
+    pub probe: ProbeName,
+    /// The health that the vantage votes for.
+    pub health: Health,
+    /// The start time of the newest underlying observation.
+    pub seen: MonoTime,
+    /// For a Down vote, the first failed observation.
+    pub first_bad: Option<MonoTime>,
+    /// True if the target is Up but degraded.
+    pub degraded: bool,
+    /// The cause, if the target is not Up.
+    pub cause: Option<Cause>,
+}

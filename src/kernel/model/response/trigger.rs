@@ -1,0 +1,96 @@
+//! The causes of a run.
+
+use std::fmt;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::loss::Divergence;
+use crate::model::execution::drill::DrillTerms;
+use crate::model::ids::ProbeName;
+
+/// The cause of a run.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Trigger {
+    /// The quorum and the policy.
+    Automatic,
+    /// An operator approved the run.
+    Approved {
+        /// The approver.
+        by: String,
+        /// The accepted data loss, as a time span of writes.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        allow_data_loss: Option<Duration>,
+        /// If the approval replaced a quorum, the reason that there was none.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        without_quorum: Option<String>,
+    },
+    /// The approval request got no response, and `on_no_answer = "failover"`.
+    NoAnswer,
+    /// An operator started the run (`failoverd failover`, SIGUSR1).
+    Manual {
+        /// The operator who started it.
+        by: String,
+        /// The accepted data loss, as a time span of writes.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        allow_data_loss: Option<Duration>,
+    },
+    /// An operator requested a failback (`failoverd failback`).
+    Failback {
+        /// The operator who requested it.
+        by: String,
+        /// Writes known to exist only on the old primary, which the failback discards.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        discards: Vec<Divergence>,
+        /// The accepted loss of the new primary's writes.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        allow_data_loss: Option<Duration>,
+    },
+    /// An old primary accepts writes alongside the new one, and is fenced.
+    TwoPrimaries {
+        /// The probe of the old primary.
+        old: ProbeName,
+    },
+    /// A drill. It counts only as evidence, and yields to every other run.
+    Drill {
+        /// The operator who started it, or `schedule`.
+        by: String,
+        /// The terms that bind the drill (S9).
+        terms: Box<DrillTerms>,
+    },
+}
+
+impl Trigger {
+    /// Returns the data loss that an operator accepted for the run.
+    pub(crate) fn allowed_loss(&self) -> Option<Duration> {
+        match self {
+            Self::Approved { allow_data_loss, .. }
+            | Self::Manual { allow_data_loss, .. }
+            | Self::Failback { allow_data_loss, .. } => *allow_data_loss,
+            Self::Automatic | Self::NoAnswer | Self::TwoPrimaries { .. } | Self::Drill { .. } => None,
+        }
+    }
+
+    /// Returns true if the run was started without an outage, so the primary need not be down.
+    pub fn is_manual(&self) -> bool {
+        matches!(self, Self::Manual { .. } | Self::Failback { .. } | Self::TwoPrimaries { .. } | Self::Drill { .. })
+    }
+}
+
+impl fmt::Display for Trigger {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Automatic => f.write_str("automatic"),
+            Self::Approved { by, without_quorum: Some(reason), .. } => {
+                write!(f, "approved by {by} without a quorum: {reason}")
+            }
+            Self::Approved { by, .. } => write!(f, "approved by {by}"),
+            Self::NoAnswer => f.write_str("no answer in time"),
+            Self::Manual { by, .. } => write!(f, "by hand: {by}"),
+            Self::Failback { by, .. } => write!(f, "failback by hand: {by}"),
+            Self::TwoPrimaries { old } => write!(f, "{old} takes writes again"),
+            Self::Drill { by, terms } => write!(f, "drill on {} by {by}", terms.target),
+        }
+    }
+}

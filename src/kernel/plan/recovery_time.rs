@@ -1,0 +1,87 @@
+//! The worst-case recovery time of a scenario, from detection to the end of its plan.
+
+use std::time::Duration;
+
+use crate::model::{HumanDuration, PlanName, ScenarioSettings, Settings, Work};
+use crate::plan::correlation::correlation_budget;
+use crate::plan::detection_time::detection_budget;
+use crate::plan::step_graph::{CriticalPath, critical_path};
+
+/// The worst-case recovery time, by component.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecoveryBudget {
+    /// The time until the condition is met: [`detection_budget`].
+    pub detection: Duration,
+    /// The scenario's `confirm_for`.
+    pub confirmation: Duration,
+    /// The grace period for local failover, which overlaps the confirmation.
+    pub grace: Duration,
+    /// The maximum additional wait after both: [`correlation_budget`].
+    pub correlation: Duration,
+    /// The maximum duration of the precheck before the first change: [`precheck_budget`].
+    pub look: Duration,
+    /// The plan's name.
+    pub plan_name: PlanName,
+    /// The plan's estimated critical path.
+    pub plan: CriticalPath,
+    /// The critical path multiplied by the policy's safety factor.
+    pub plan_with_safety: Duration,
+    /// The total, to be compared with the RTO.
+    pub total: Duration,
+}
+
+/// Returns the scenario's worst-case recovery time from its steps' estimates, or `None` if it has no plan.
+pub fn recovery_budget(settings: &Settings, scenario: &ScenarioSettings) -> Option<RecoveryBudget> {
+    let plan = settings.plan(scenario.plan.as_ref()?)?;
+    let detection = detection_budget(settings, &scenario.when);
+    let confirmation = scenario.confirm_for.get();
+    let path = critical_path(plan, |step| step.estimate.get());
+    let plan_with_safety = path.total.saturating_mul(settings.safety_percent) / 100;
+    let grace = scenario.local_failover_first.as_ref().map(|local| local.grace.get()).unwrap_or_default();
+    let correlation = correlation_budget(settings, scenario);
+    let waits = confirmation.max(grace).saturating_add(correlation);
+    let precheck = precheck_budget(settings, scenario);
+    let total = detection.saturating_add(waits).saturating_add(precheck).saturating_add(plan_with_safety);
+    let plan_name = plan.name.clone();
+    let plan = path;
+    Some(RecoveryBudget {
+        detection,
+        confirmation,
+        grace,
+        correlation,
+        look: precheck,
+        plan_name,
+        plan,
+        plan_with_safety,
+        total,
+    })
+}
+
+/// Returns the recovery budget of each scenario, in scenario order.
+pub fn recovery_budgets(settings: &Settings) -> Vec<Option<RecoveryBudget>> {
+    settings.scenarios.iter().map(|scenario| recovery_budget(settings, scenario)).collect()
+}
+
+/// Returns the maximum duration of the precheck before the first change. A hanging primary costs the full timeout of
+/// its slowest probe once more.
+pub fn precheck_budget(settings: &Settings, scenario: &ScenarioSettings) -> Duration {
+    let probes = scenario.when.down_probes();
+    let timeouts = probes.iter().filter_map(|probe| settings.probe(probe)).map(|probe| probe.timeout.get());
+    timeouts.max().unwrap_or_default()
+}
+
+/// Returns a step's expected duration if it is neither measured nor configured. The estimate is capped at the step's
+/// `timeout`.
+pub fn default_estimate(work: &Work, timeout: HumanDuration) -> HumanDuration {
+    /// Allowance for the attempts that an Up vote may need after the hold.
+    const VOTE_ALLOWANCE: Duration = Duration::from_secs(5);
+    let expected = match work {
+        Work::Wait { duration } => return *duration,
+        // An operator may take as long as the step allows.
+        Work::Approval { .. } | Work::Task { .. } => return timeout,
+        Work::Gather { .. } => return HumanDuration::ZERO,
+        Work::VerifyProbe { hold, .. } => HumanDuration(hold.get().saturating_add(VOTE_ALLOWANCE)),
+        Work::Action(spec) => spec.estimate,
+    };
+    expected.min(timeout)
+}

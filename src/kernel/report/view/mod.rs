@@ -1,0 +1,26 @@
+//! Read-only views of the engine's state for the CLI and the API, built on demand.
+
+mod cluster;
+mod decision_code;
+mod incident;
+mod notification;
+mod page;
+mod probe;
+pub(super) mod protection;
+mod readiness;
+mod run;
+mod scenario;
+mod status;
+
+pub use cluster::{MemberView, MembershipView};
+pub use incident::{ApprovalView, EventView, IncidentView, TimelineView};
+pub use notification::{DeclaredView, DutyView, EscalationView, NoticeState, NoticeView};
+pub use page::Page;
+pub use probe::{ProbeView, VantageView};
+pub use readiness::{PlanReadinessView, ReadinessRequested, ReadinessView};
+pub use run::{RunView, SplitView, StepStateView, StepView, TaskView};
+pub use scenario::{GuardView, MovedView, ScenarioView};
+pub use status::StatusView;
+
+#[doc(hidden)]
+pub use crate::compat::report::view::*;

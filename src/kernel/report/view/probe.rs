@@ -1,0 +1,61 @@
+//! Views of probes and vantages.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::model::{Facts, FailureDomain, Health, ProbeName, RegionName, VantageId, WallTime, ZoneName};
+
+/// A vantage and a summary of its votes.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct VantageView {
+    /// Its name.
+    pub name: VantageId,
+    /// The vantage's failure domain.
+    pub domain: FailureDomain,
+    /// True if this is the local daemon.
+    pub own: bool,
+    /// The time of its last response; `None` if there was none in this incarnation of the daemon.
+    pub heard: Option<WallTime>,
+    /// True if it has been silent for so long that votes have expired.
+    pub silent: bool,
+    /// The number of fresh Up votes.
+    pub up: usize,
+    /// The number of fresh Down votes.
+    pub down: usize,
+    /// The number of fresh Unknown votes.
+    pub unknown: usize,
+}
+
+/// One probe.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ProbeView {
+    /// Its name.
+    pub name: ProbeName,
+    /// Its target's region.
+    pub region: Option<RegionName>,
+    /// Its target's zone.
+    #[serde(default)]
+    pub zone: Option<ZoneName>,
+    /// True if the probe is an anchor.
+    pub anchor: bool,
+    /// The verdict as health: Inconclusive is Unknown.
+    pub health: Health,
+    /// True if the target is Up but degraded.
+    #[serde(default)]
+    pub degraded: bool,
+    /// A one-line cause; empty if the target is Up and not degraded.
+    pub why: String,
+    /// The time since which the local vote has had this health.
+    pub since: Option<WallTime>,
+    /// The start time of the newest attempt.
+    pub last_seen: Option<WallTime>,
+    /// The latency of the newest successful attempt, in milliseconds.
+    pub latency_ms: Option<f64>,
+    /// State that the target reported.
+    pub facts: Option<Facts>,
+    /// True if the probe runs at the fast interval.
+    pub fast: bool,
+    /// For a flapping probe, the end of its suppression if it does not change again.
+    #[serde(default)]
+    pub flapping_until: Option<WallTime>,
+}

@@ -1,0 +1,111 @@
+//! A service's protection status.
+
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::model::ServiceName;
+
+/// The protection status of a service: whether it could be failed over now.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Protection {
+    /// The service.
+    pub service: ServiceName,
+    /// The reason that the service is unprotected; `None` if it is protected.
+    pub unprotected: Option<Unprotected>,
+}
+
+impl Protection {
+    /// Records a reason, unless a more important one is already set.
+    pub(crate) fn mark_unprotected(&mut self, reason: Reason, detail: impl FnOnce() -> String) {
+        if self.reason().is_none_or(|current| reason < current) {
+            self.unprotected = Some(Unprotected { reason, detail: detail() });
+        }
+    }
+
+    /// Returns the reason that the service is unprotected, if it is.
+    pub fn reason(&self) -> Option<Reason> {
+        self.unprotected.as_ref().map(|unprotected| unprotected.reason)
+    }
+}
+
+impl fmt::Display for Protection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.unprotected {
+            None => write!(f, "{} is protected", self.service),
+            Some(Unprotected { detail, .. }) => write!(f, "{} is unprotected: {detail}", self.service),
+        }
+    }
+}
+
+/// The reason that a service could not be failed over now.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Unprotected {
+    /// The most important reason.
+    pub reason: Reason,
+    /// A human-readable explanation.
+    pub detail: String,
+}
+
+/// The reasons, the most important first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Reason {
+    /// The journal or the lease is in doubt.
+    StateInDoubt,
+    /// An operator paused the daemon.
+    Paused,
+    /// A run of the service has stopped and needs an operator.
+    RunStopped,
+    /// A run of the service is in progress.
+    RunActive,
+    /// The service was failed over and has not been failed back.
+    Moved,
+    /// The daemon has just started, or has dropped its votes after a stall.
+    WarmingUp,
+    /// A `requires` condition is not met.
+    BackupDown,
+    /// An `unless` condition is met.
+    Vetoed,
+    /// The predicted loss is above the RPO, or unknown.
+    DataLoss,
+    /// The scenario's condition cannot be evaluated.
+    Blind,
+    /// The readiness check of a plan failed.
+    PlanNotReady,
+    /// The readiness of a plan has been unknown for several checks.
+    PlanUnknown,
+    /// `failover_limit` is reached.
+    LimitReached,
+    /// The cool-down has not ended.
+    CoolDown,
+    /// The mode is `alert-only`.
+    AlertOnly,
+    /// No scenario of the service has a plan.
+    NoPlan,
+}
+
+impl Reason {
+    /// Returns the name used in JSON and in metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::StateInDoubt => "state_in_doubt",
+            Self::Paused => "paused",
+            Self::RunStopped => "run_stopped",
+            Self::RunActive => "run_active",
+            Self::Moved => "moved",
+            Self::WarmingUp => "warming_up",
+            Self::BackupDown => "backup_down",
+            Self::Vetoed => "vetoed",
+            Self::DataLoss => "data_loss",
+            Self::Blind => "blind",
+            Self::PlanNotReady => "plan_not_ready",
+            Self::PlanUnknown => "plan_unknown",
+            Self::LimitReached => "limit_reached",
+            Self::CoolDown => "cool_down",
+            Self::AlertOnly => "alert_only",
+            Self::NoPlan => "no_plan",
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! Views of runs, their steps and their open tasks.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::model::{
+    Divergence, DrillTarget, DrillVerdict, Epoch, HumanDuration, IncidentId, PlanHash, PlanName, ReplicationEvidence,
+    RunId, RunResult, ScenarioName, StepName, StopReason, WallTime, Writes,
+};
+
+/// One run.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct RunView {
+    /// Its id.
+    pub id: RunId,
+    /// Its scenario.
+    pub scenario: ScenarioName,
+    /// Its incident.
+    pub incident: Option<IncidentId>,
+    /// Its plan.
+    pub plan: PlanName,
+    /// The hash of its plan.
+    pub plan_hash: PlanHash,
+    /// Its epoch.
+    pub epoch: Epoch,
+    /// The cause of the run, formatted for display.
+    pub trigger: String,
+    /// The time of the first failed observation.
+    pub outage_start: WallTime,
+    /// `outage_start + rto`.
+    pub deadline: WallTime,
+    /// The data loss predicted at the start; `None` if it was unknown.
+    #[serde(default)]
+    pub predicted_loss: Option<HumanDuration>,
+    /// The predicted loss in bytes and transactions.
+    #[serde(default)]
+    pub predicted_writes: Writes,
+    /// The basis of the prediction: each side's log position, its time, and the standby's source.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replication: Vec<ReplicationEvidence>,
+    /// The actual loss, measured when the old primaries were observed again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub measured_loss: Vec<Divergence>,
+    /// The start time.
+    pub started: WallTime,
+    /// The end time.
+    pub ended: Option<WallTime>,
+    /// The result.
+    pub result: Option<RunResult>,
+    /// The operator or event that is aborting the run.
+    pub aborting_by: Option<String>,
+    /// The operator who paused the run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused_by: Option<String>,
+    /// The step that cannot be undone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub point_of_no_return: Option<StepName>,
+    /// True if the run is past its point of no return.
+    pub past_no_return: bool,
+    /// True if the run is waiting for the precheck of the primary.
+    pub last_look: bool,
+    /// Its steps, in the order of the plan.
+    pub steps: Vec<StepView>,
+    /// The time breakdown.
+    pub split: SplitView,
+    /// For a drill, its target.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drill_on: Option<DrillTarget>,
+    /// For a drill, its verdict once there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verdict: Option<DrillVerdict>,
+    /// For a suspended drill, the run that it yielded to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub set_aside: Option<String>,
+}
+
+/// The time breakdown of a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct SplitView {
+    /// From the first failed observation to the incident.
+    pub detect: HumanDuration,
+    /// From the incident to the run.
+    pub decide: HumanDuration,
+    /// From the run's start to the end of its last changing step.
+    pub execute: HumanDuration,
+    /// From there to the run's end.
+    pub verify: HumanDuration,
+}
+
+/// One step of a run.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct StepView {
+    /// Its name.
+    pub name: StepName,
+    /// The kind of step, `family.verb`.
+    pub kind: String,
+    /// A one-line description of the step's target.
+    pub target: String,
+    /// The steps that it depends on.
+    pub after: Vec<StepName>,
+    /// The step's state.
+    pub state: StepStateView,
+    /// The number of apply attempts.
+    pub attempts: u32,
+    /// The start time, if the step started in this incarnation of the daemon.
+    pub started: Option<WallTime>,
+    /// The end time.
+    pub ended: Option<WallTime>,
+    /// The step's duration.
+    pub took: Option<HumanDuration>,
+    /// The expected duration.
+    pub estimate: HumanDuration,
+    /// The observed state, or the reason that the step failed or is waiting.
+    pub detail: String,
+    /// The guard that stopped the step, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped_by: Option<StopReason>,
+}
+
+/// The state of a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum StepStateView {
+    /// Waiting for its dependencies.
+    Pending,
+    /// Checking whether the change is already made.
+    Observing,
+    /// Waiting for the precheck of the primary, the end of a pause, or a retry.
+    Waiting,
+    /// Making the change.
+    Applying,
+    /// Waiting until the change is visible.
+    Verifying,
+    /// Stopped and waiting for an operator.
+    Parked,
+    /// Done.
+    Done,
+    /// The target was already in the desired state.
+    AlreadyDone,
+    /// Failed; the run continues or is undone.
+    Failed,
+    /// Skipped.
+    Skipped,
+    /// Undone.
+    Compensated,
+}
+
+impl StepStateView {
+    /// Returns true if the state is final.
+    pub fn is_terminal(self) -> bool {
+        matches!(self, Self::Done | Self::AlreadyDone | Self::Failed | Self::Skipped | Self::Compensated)
+    }
+}
+
+/// A task that is open although its run has ended.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct TaskView {
+    /// Its run.
+    pub run: RunId,
+    /// Its step.
+    pub step: StepName,
+    /// The description of the task.
+    pub message: String,
+    /// The due time.
+    pub due: Option<WallTime>,
+}

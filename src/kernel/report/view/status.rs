@@ -1,0 +1,106 @@
+//! The daemon's status, which combines the other views.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::cluster::MembershipView;
+use super::incident::EventView;
+use super::notification::{DeclaredView, DutyView, EscalationView};
+use super::probe::{ProbeView, VantageView};
+use super::protection::Protection;
+use super::readiness::PlanReadinessView;
+use super::run::{RunView, TaskView};
+use super::scenario::{MovedView, ScenarioView};
+use crate::journal::evidence::Budget;
+use crate::model::{Epoch, Mode, WallTime};
+use crate::report::scorecard::GradeCount;
+use crate::report::slo::ServiceLevel;
+
+/// A snapshot of the daemon's status.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct StatusView {
+    /// The daemon's name.
+    pub name: String,
+    /// The time of this snapshot.
+    pub at: WallTime,
+    /// The daemon's start time.
+    pub started: WallTime,
+    /// The effective mode.
+    pub mode: Mode,
+    /// The operator who set the mode at run time; `None` if it is the configured one.
+    pub mode_by: Option<String>,
+    /// The operator who paused the daemon.
+    pub paused_by: Option<String>,
+    /// The end of the tilt after a stall or a clock jump, during which the daemon only observes.
+    pub tilt_until: Option<WallTime>,
+    /// The problem, if storage, lease or clock is in doubt.
+    pub in_doubt: Option<String>,
+    /// True if no anchor or witness responds to rule out local isolation.
+    pub isolated: bool,
+    /// The highest epoch granted.
+    pub epoch: Epoch,
+    /// The protection status of each service.
+    #[serde(default)]
+    pub protection: Vec<Protection>,
+    /// The vantages, the local one first.
+    #[serde(default)]
+    pub vantages: Vec<VantageView>,
+    /// The probes, in the order of the configuration.
+    pub probes: Vec<ProbeView>,
+    /// The scenarios, the most severe first.
+    pub scenarios: Vec<ScenarioView>,
+    /// The most urgent of the active runs.
+    pub run: Option<RunView>,
+    /// All active runs, the most urgent first.
+    #[serde(default)]
+    pub runs: Vec<RunView>,
+    /// The open tasks of finished runs, earliest due first.
+    #[serde(default)]
+    pub tasks: Vec<TaskView>,
+    /// The escalation state of the open incidents.
+    #[serde(default)]
+    pub escalations: Vec<EscalationView>,
+    /// The open declared incidents, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub declared: Vec<DeclaredView>,
+    /// The open duties of incidents, earliest due first.
+    #[serde(default)]
+    pub duties: Vec<DutyView>,
+    /// The same as `duties`, under its current name.
+    #[serde(default)]
+    pub follow_ups: Vec<DutyView>,
+    /// The expected durations of the plans, based on measurements.
+    #[serde(default)]
+    pub budgets: Vec<Budget>,
+    /// The service level of each service that has an objective.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub services: Vec<ServiceLevel>,
+    /// The number of incidents in which alert-only mode would have acted, by grade.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub scorecard: Vec<GradeCount>,
+    /// The result of each plan's latest readiness check.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub readiness: Vec<PlanReadinessView>,
+    /// The services that were failed over and not failed back, with their current regions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moved: Vec<MovedView>,
+    /// The regional events, each grouping the outages of several services in one region.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub events: Vec<EventView>,
+    /// Cluster only: the leader and the members.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub members: Option<MembershipView>,
+}
+
+impl StatusView {
+    /// Returns the active runs, most urgent first. Also works for older daemons that report only one run.
+    pub fn active_runs(&self) -> &[RunView] {
+        if self.runs.is_empty() { self.run.as_slice() } else { &self.runs }
+    }
+
+    /// Returns the name of whatever rules out local isolation: "the anchors" or "the witnesses".
+    pub fn connectivity_sources(&self) -> &'static str {
+        let by_witnesses = self.vantages.len() > 1 && !self.probes.iter().any(|probe| probe.anchor);
+        if by_witnesses { "the witnesses" } else { "the anchors" }
+    }
+}
