@@ -2,8 +2,7 @@
 
 use std::io::BufRead;
 
-use super::BacktestError;
-use kernel::model::WallTime;
+use super::{BacktestError, parse_timestamp};
 use providers::sdk::config::diagnostics::suggest;
 
 /// Maximum length of a line.
@@ -185,7 +184,7 @@ impl Row<'_> {
         } else {
             ""
         };
-        parse_timestamp(self.text(column)).map_err(|message| self.error_at(column, message + hint))
+        parse_timestamp(self.text(column)).map_err(|error| self.error_at(column, format!("{error}{hint}")))
     }
 
     /// Parses the field as a number. Accepts a decimal comma if the separator is not a comma.
@@ -247,37 +246,6 @@ fn split_line(line: &str, separator: char, fields: &mut Vec<Field>) -> Result<()
     Ok(())
 }
 
-/// Parses RFC 3339 or fractional Unix seconds into milliseconds since 1970.
-///
-/// # Errors
-/// Returns a message that explains why `text` is not a valid time.
-pub fn parse_timestamp(text: &str) -> Result<i64, String> {
-    /// The end of the year 9999. Larger values are probably milliseconds.
-    const MAX_SECONDS: f64 = 253_402_300_799.0;
-    if let Ok(seconds) = text.parse::<f64>() {
-        if text.contains(['e', 'E']) {
-            let message = "is a time that a spreadsheet has rounded: format the column as text before you save it";
-            return Err(format!("`{text}` {message}"));
-        }
-        return match seconds {
-            // Spreadsheet day serials for 1954 to 2119. Read as seconds, they would fall on one day in 1970.
-            _ if text.contains('.') && (20_000.0..80_000.0).contains(&seconds) => Err(format!(
-                "`{text}` is a day as a spreadsheet counts them: format the column as text, in RFC 3339 (2026-07-30T03:12:44Z)"
-            )),
-            _ if (0.0..=MAX_SECONDS).contains(&seconds) => Ok((seconds * 1000.0).round() as i64),
-            _ if seconds > MAX_SECONDS => {
-                Err(format!("`{text}` is not in seconds since 1970; are these milliseconds?"))
-            }
-            _ => Err(format!("`{text}` is no time since 1970")),
-        };
-    }
-    let parsed: Result<jiff::Timestamp, _> = text.parse();
-    let wall = parsed
-        .map(|time| WallTime(time.as_millisecond()))
-        .map_err(|_| format!("`{text}` is not a time; write RFC 3339 (2026-07-30T03:12:44Z) or seconds since 1970"))?;
-    if wall.0 < 0 { Err(format!("`{text}` is before 1970")) } else { Ok(wall.0) }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -302,7 +270,7 @@ mod tests {
         assert_eq!(parse_timestamp("2026-07-30T03:12:44.5Z"), Ok(1_785_381_164_500));
         assert_eq!(parse_timestamp("2026-07-30T05:12:44+02:00"), Ok(1_785_381_164_000));
         assert_eq!(parse_timestamp("1785381164.25"), Ok(1_785_381_164_250));
-        assert!(parse_timestamp("1785381164250").expect_err("milliseconds").contains("milliseconds?"));
+        assert!(parse_timestamp("1785381164250").expect_err("milliseconds").to_string().contains("milliseconds?"));
         for invalid in ["", "yesterday", "-5", "NaN", "inf", "1960-01-01T00:00:00Z"] {
             assert!(parse_timestamp(invalid).is_err(), "{invalid}");
         }
@@ -328,8 +296,10 @@ mod tests {
         ] {
             assert_eq!(read_rows(text).expect("good"), expected, "{text:?}");
         }
-        assert!(parse_timestamp("1.78539E+09").expect_err("rounded").contains("spreadsheet has rounded"));
-        assert!(parse_timestamp("46233.20833").expect_err("a day").contains("as a spreadsheet counts them"));
+        assert!(parse_timestamp("1.78539E+09").expect_err("rounded").to_string().contains("spreadsheet has rounded"));
+        assert!(
+            parse_timestamp("46233.20833").expect_err("a day").to_string().contains("as a spreadsheet counts them")
+        );
     }
 
     #[test]

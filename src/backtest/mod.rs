@@ -4,11 +4,12 @@
 //! through them in virtual time, with the current configuration and with variants of it, and its decisions are compared
 //! with the outages that an operator labelled.
 //!
-//! This module holds the history and its sources (`csv`, `source_csv`, `source_daemon`, `source_prometheus`), the
-//! replay ([`run`]), the variants ([`sweep`]), the scoring ([`score`]) and the HTML report ([`page`]). It contains no
-//! decision logic. It imports `model`, `core`, `config` and `clients`.
+//! The [`history`] comes from [`source_csv`], [`source_daemon`] or [`source_prometheus`], and the outages from
+//! [`labels`]. [`report`] drives one [`replay`] for each variant of a [`sweep`] and rates it with [`score`]; [`page`]
+//! renders the result as HTML. All decisions are made by the kernel.
 
 mod csv;
+mod error;
 pub mod history;
 pub mod labels;
 pub mod page;
@@ -20,29 +21,13 @@ pub mod source_daemon;
 pub mod source_prometheus;
 pub mod sweep;
 mod timeline;
+mod timestamp;
 
-pub use csv::parse_timestamp as moment;
+pub use error::BacktestError;
 pub use history::{History, Point, Series};
 pub use labels::Outage;
 pub use report::Report;
+pub(crate) use timestamp::parse_timestamp;
 
 #[doc(hidden)]
 pub use crate::compat::backtest::*;
-
-/// A backtest error. The message is one line and contains no secrets.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BacktestError {
-    /// The input, such as a file or flag, is invalid.
-    #[error("{0}")]
-    Given(String),
-    /// A data source did not respond or returned an error.
-    #[error("{0}")]
-    Failed(String),
-}
-
-impl BacktestError {
-    /// Creates an invalid-input error.
-    pub fn invalid_input(message: impl Into<String>) -> Self {
-        Self::Given(message.into())
-    }
-}

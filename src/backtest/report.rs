@@ -13,7 +13,7 @@ use super::score::{Score, evaluate};
 use super::sweep::Variant;
 use crate::config::{LoadOptions, load};
 use kernel::model::{Health, HumanDuration, ProbeName, Settings, WallTime};
-use providers::sdk::config::Level;
+use providers::sdk::config::{Diagnostics, Level};
 
 #[doc(hidden)]
 pub use crate::compat::backtest::report::*;
@@ -151,7 +151,7 @@ pub fn run(job: Job<'_>, progress: &(dyn Fn() + Sync)) -> Result<Report, Backtes
         .map(|(variant, (settings, score))| VariantResult {
             name: variant.map_or_else(|| "as configured".to_owned(), |variant| variant.name.clone()),
             toml: variant.map(Variant::toml).unwrap_or_default(),
-            refused: settings.as_ref().err().cloned(),
+            refused: settings.as_ref().err().map(first_error),
             score,
         })
         .collect();
@@ -167,12 +167,13 @@ pub fn run(job: Job<'_>, progress: &(dyn Fn() + Sync)) -> Result<Report, Backtes
 }
 
 /// Loads and validates the configuration with a variant's overrides, as `failoverd check` does.
-fn load_variant(options: &LoadOptions, variant: &Variant) -> Result<Settings, String> {
-    let options = LoadOptions { overrides: variant.override_strings(), ..options.clone() };
-    load(&options).map(|loaded| loaded.settings).map_err(|diagnostics| {
-        let first = diagnostics.iter().find(|diagnostic| diagnostic.level == Level::Error);
-        first.map_or_else(|| "it cannot be loaded".to_owned(), |diagnostic| diagnostic.message.clone())
-    })
+fn load_variant(options: &LoadOptions, variant: &Variant) -> Result<Settings, Diagnostics> {
+    Ok(load(&LoadOptions { overrides: variant.override_strings(), ..options.clone() })?.settings)
+}
+
+fn first_error(diagnostics: &Diagnostics) -> String {
+    let first = diagnostics.iter().find(|diagnostic| diagnostic.level == Level::Error);
+    first.map_or_else(|| "it cannot be loaded".to_owned(), |diagnostic| diagnostic.message.clone())
 }
 
 fn summarize_probe(probe: &ProbeName, history: &History) -> ProbeHistory {

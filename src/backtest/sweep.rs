@@ -62,19 +62,52 @@ pub struct Variant {
     pub overrides: Vec<(Path, Value)>,
 }
 
+/// An invalid `--sweep` argument.
+#[derive(Debug, thiserror::Error)]
+enum SweepError {
+    #[error("`{0}` has no values; write it like `fall=2..6` or `confirm_for=10s|30s`")]
+    NoValues(String),
+    #[error("there is no parameter `{key}`: {fix}")]
+    UnknownKey { key: String, fix: String },
+    #[error("the configuration has no {kind} `{scope}`: {fix}")]
+    UnknownScope { kind: &'static str, scope: String, fix: String },
+    #[error("{name}: {error}")]
+    Value { name: String, error: ValueError },
+    #[error("`{0}` is there twice; write its values as `{0}=A|B`")]
+    Duplicate(String),
+    #[error("these are {size} variants ({factors}), at most {MAX_VARIANTS} are tried: leave some values out")]
+    TooLarge { size: usize, factors: String },
+}
+
+/// An invalid value or range of a parameter.
+#[derive(Debug, thiserror::Error)]
+enum ValueError {
+    #[error("`{0}` is no whole number from 1 to 1000")]
+    Count(String),
+    #[error("{0}")]
+    Duration(<HumanDuration as std::str::FromStr>::Err),
+    #[error("{0} is more than {1}")]
+    Reversed(Value, Value),
+}
+
+impl From<SweepError> for BacktestError {
+    fn from(error: SweepError) -> Self {
+        Self::Given(format!("--sweep: {error}"))
+    }
+}
+
 impl Sweep {
     /// Parses a `--sweep` argument and validates its names against `file`.
     ///
     /// # Errors
     /// Returns a [`BacktestError`] that names the invalid part.
     pub fn parse(text: &str, file: &File) -> Result<Self, BacktestError> {
-        let invalid = |message: String| BacktestError::Given(format!("--sweep: {message}"));
         let mut parameters: Vec<Parameter> = Vec::new();
         for part in text.split(',').map(str::trim) {
-            let parameter = parse_parameter(part, file).map_err(invalid)?;
+            let parameter = parse_parameter(part, file)?;
             if parameters.iter().any(|existing| (&existing.scope, existing.key) == (&parameter.scope, parameter.key)) {
                 let name = part.split('=').next().unwrap_or_default();
-                return Err(invalid(format!("`{name}` is there twice; write its values as `{name}=A|B`")));
+                return Err(SweepError::Duplicate(name.to_owned()).into());
             }
             parameters.push(parameter);
         }
@@ -82,10 +115,11 @@ impl Sweep {
         parameters.sort_by_key(|parameter| parameter.scope.is_some());
         let sweep = Self(parameters);
         match sweep.size() {
-            size if size > MAX_VARIANTS => Err(invalid(format!(
-                "these are {size} variants ({}), at most {MAX_VARIANTS} are tried: leave some values out",
-                sweep.0.iter().map(|parameter| parameter.values.len().to_string()).collect::<Vec<_>>().join(" × ")
-            ))),
+            size if size > MAX_VARIANTS => {
+                let factors =
+                    sweep.0.iter().map(|parameter| parameter.values.len().to_string()).collect::<Vec<_>>().join(" × ");
+                Err(SweepError::TooLarge { size, factors }.into())
+            }
             _ => Ok(sweep),
         }
     }
@@ -157,16 +191,16 @@ fn sets_key(probe: &Probe, key: &str) -> bool {
     }
 }
 
-fn parse_parameter(part: &str, file: &File) -> Result<Parameter, String> {
+fn parse_parameter(part: &str, file: &File) -> Result<Parameter, SweepError> {
     let Some((name, values)) = part.split_once('=') else {
-        return Err(format!("`{part}` has no values; write it like `fall=2..6` or `confirm_for=10s|30s`"));
+        return Err(SweepError::NoValues(part.to_owned()));
     };
     let (scope, key) = match name.trim().rsplit_once('.') {
         Some((scope, key)) => (Some(scope), key),
         None => (None, name.trim()),
     };
     let Some(key) = KEYS.into_iter().find(|candidate| *candidate == key) else {
-        return Err(format!("there is no parameter `{key}`: {}", suggest::fix(key, "parameter", KEYS)));
+        return Err(SweepError::UnknownKey { key: key.to_owned(), fix: suggest::fix(key, "parameter", KEYS) });
     };
     if let Some(scope) = scope {
         let (kind, names): (_, Vec<&str>) = match key {
@@ -174,13 +208,17 @@ fn parse_parameter(part: &str, file: &File) -> Result<Parameter, String> {
             _ => ("probe", file.probes.keys().map(String::as_str).collect()),
         };
         if !names.contains(&scope) {
-            return Err(format!("the configuration has no {kind} `{scope}`: {}", suggest::fix(scope, kind, names)));
+            return Err(SweepError::UnknownScope {
+                kind,
+                scope: scope.to_owned(),
+                fix: suggest::fix(scope, kind, names),
+            });
         }
     }
     let mut unique = Vec::new();
     for text in values.split('|').map(str::trim) {
         let parsed = if matches!(key, "fall" | "rise") { parse_counts(text) } else { parse_durations(text) };
-        for value in parsed.map_err(|message| format!("{name}: {message}"))? {
+        for value in parsed.map_err(|error| SweepError::Value { name: name.to_owned(), error })? {
             if !unique.contains(&value) {
                 unique.push(value);
             }
@@ -189,22 +227,22 @@ fn parse_parameter(part: &str, file: &File) -> Result<Parameter, String> {
     Ok(Parameter { scope: scope.map(str::to_owned), key, values: unique })
 }
 
-fn parse_counts(text: &str) -> Result<Vec<Value>, String> {
+fn parse_counts(text: &str) -> Result<Vec<Value>, ValueError> {
     let parse = |text: &str| match text.trim().parse::<u32>() {
         Ok(count @ 1..=1000) => Ok(count),
-        _ => Err(format!("`{text}` is no whole number from 1 to 1000")),
+        _ => Err(ValueError::Count(text.to_owned())),
     };
     match text.split_once("..") {
         None => Ok(vec![Value::Count(parse(text)?)]),
         Some((from, to)) => match (parse(from)?, parse(to)?) {
             (from, to) if from <= to => Ok((from..=to).map(Value::Count).collect()),
-            (from, to) => Err(format!("{from} is more than {to}")),
+            (from, to) => Err(ValueError::Reversed(Value::Count(from), Value::Count(to))),
         },
     }
 }
 
-fn parse_durations(text: &str) -> Result<Vec<Value>, String> {
-    let parse = |text: &str| text.trim().parse::<HumanDuration>().map_err(|error| error.to_string());
+fn parse_durations(text: &str) -> Result<Vec<Value>, ValueError> {
+    let parse = |text: &str| text.trim().parse::<HumanDuration>().map_err(ValueError::Duration);
     match text.split_once("..") {
         None => Ok(vec![Value::Time(parse(text)?)]),
         Some((from, to)) => match (parse(from)?, parse(to)?) {
@@ -215,7 +253,7 @@ fn parse_durations(text: &str) -> Result<Vec<Value>, String> {
                 unique.dedup();
                 Ok(unique.into_iter().map(Value::Time).collect())
             }
-            (from, to) => Err(format!("{from} is more than {to}")),
+            (from, to) => Err(ValueError::Reversed(Value::Time(from), Value::Time(to))),
         },
     }
 }

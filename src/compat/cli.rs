@@ -103,8 +103,8 @@ pub mod render {
         pub use crate::cli::render::style::{render_table as lines, sanitize as clean};
     }
     pub mod time {
-        pub use crate::cli::render::time::{time_of_day as clock, timestamp as moment, whole_seconds as whole};
-        pub use kernel::model::time_format::format_span as span;
+        pub use crate::cli::render::time::{time_of_day as clock, timestamp as moment};
+        pub use kernel::model::time_format::{format_span as span, format_whole_seconds as whole};
     }
 }
 pub mod scorecard {

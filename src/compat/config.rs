@@ -79,7 +79,7 @@ pub mod action {
         pub use providers::sdk::config::KubernetesCluster;
     }
     pub mod permissions {
-        pub use crate::permissions::kubernetes::KubernetesGrant as KubernetesRight;
+        pub use crate::permissions::KubernetesGrant as KubernetesRight;
     }
     pub mod postgres {
         pub use providers::postgres::{PostgresFence, PostgresPromote, PostgresSql, PostgresVerifyWrite};
@@ -139,9 +139,8 @@ pub mod check {
         pub use crate::config::validate::counts::validate as check;
     }
     pub mod daemon {
-        pub use crate::config::validate::daemon::{
-            flap_damping, safety_percent, validate as check, validate_retry as retry,
-        };
+        pub use crate::config::validate::daemon::policy::{flap_damping, safety_percent};
+        pub use crate::config::validate::daemon::{defaults::validate_retry as retry, validate as check};
     }
     pub mod drills {
         pub use crate::config::validate::recovery::drills::{partition_plans as take_out, validate as drills};
@@ -191,7 +190,7 @@ pub mod check {
         };
     }
     pub mod services {
-        pub use crate::config::validate::services::{validate as services, validate_audit as audit};
+        pub use crate::config::validate::{audit::validate as audit, services::validate as services};
     }
     pub mod steps {
         pub use crate::config::validate::recovery::steps::StepBuilder as Maker;
@@ -206,10 +205,10 @@ pub mod check {
     }
 }
 pub mod drills {
-    pub use crate::config::drills::{expand as write_out, split_plan_name as parts};
+    pub use crate::config::expand::drills::{CLEANUP, expand as write_out, split_plan_name as parts};
 }
 pub mod each {
-    pub use crate::config::templates::expand as write_out;
+    pub use crate::config::expand::templates::expand as write_out;
 }
 pub mod fault {
     pub use providers::sdk::config::diagnostics::diagnostic::{
@@ -260,7 +259,9 @@ pub mod redact {
     pub use providers::sdk::sanitize::redact::{is_secret_key, redact};
 }
 pub mod references {
-    pub use crate::config::references::{ExtractedReference as Taken, extract as take, restore as put_back};
+    pub use crate::config::expand::references::{
+        ExtractedReference as Taken, References, extract as take, restore as put_back,
+    };
 }
 pub mod renamed {
     pub use crate::config::renamed::{DeprecatedKeyUse as Found, report_uses as tell};
@@ -271,7 +272,7 @@ pub mod report {
     };
 }
 pub mod role {
-    pub use crate::config::aws_role::{KEYS, for_step as of, hoist_keys as lift};
+    pub use crate::config::expand::aws_role::{KEYS, for_step as of, hoist_keys as lift};
 }
 pub mod secret {
     pub use providers::sdk::config::values::secret::{Secret, SecretError, SecretText};

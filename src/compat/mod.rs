@@ -17,6 +17,10 @@ pub mod settings;
 
 pub mod backtest {
     pub use crate::backtest::BacktestError as Wrong;
+    #[deprecated = "no longer part of the API"]
+    pub fn moment(text: &str) -> Result<i64, String> {
+        crate::backtest::parse_timestamp(text).map_err(|error| error.to_string())
+    }
     pub mod history {
         pub use crate::backtest::history::MAX_POINTS as MOST_POINTS;
     }
@@ -157,13 +161,12 @@ pub mod reports {
     }
 }
 pub mod rights {
-    pub use crate::permissions::aws::AwsGrant as AwsRight;
-    pub use crate::permissions::kubernetes::KubernetesGrant as KubernetesRight;
+    pub use crate::permissions::AwsGrant as AwsRight;
+    pub use crate::permissions::KubernetesGrant as KubernetesRight;
     pub use crate::permissions::{ACCOUNT, Manifest, Options as Given, Permissions as Rights};
     pub mod aws {
-        pub use crate::permissions::aws::{
-            AwsGrant as AwsRight, add_readiness_permissions as of_readiness, collect as needed,
-        };
+        pub use crate::permissions::AwsGrant as AwsRight;
+        pub use crate::permissions::aws::{add_readiness_permissions as of_readiness, collect as needed};
     }
     pub mod cloudformation {
         pub use crate::permissions::cloudformation::template;
@@ -172,9 +175,8 @@ pub mod rights {
         pub use crate::permissions::iam::{MAX_POLICY_CHARS as LONGEST, Policy, policies};
     }
     pub mod kubernetes {
-        pub use crate::permissions::kubernetes::{
-            KubernetesGrant as KubernetesRight, collect as needed, collect_from_manifests as of_manifests,
-        };
+        pub use crate::permissions::KubernetesGrant as KubernetesRight;
+        pub use crate::permissions::kubernetes::{collect as needed, collect_from_manifests as of_manifests};
     }
     pub mod rbac {
         pub use crate::permissions::rbac::{ClusterPermissions as ClusterRights, Reason, Subject as Whose, clusters};

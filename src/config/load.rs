@@ -5,17 +5,16 @@ use std::path::{Path as FilePath, PathBuf};
 
 use sha2::{Digest, Sha256};
 
+pub use super::loaded::{Loaded, LoadedProbe};
 use super::raw::File;
-use super::{aws_role, deserialize, expand, name_prefixes, references, renamed, templates, validate as check};
-use kernel::model::{ProbeName, ProbeSettings, Settings};
-use providers::ProbeKind;
+use super::{deserialize, expand, renamed, validate};
+use kernel::model::Settings;
 use providers::sdk::config::diagnostics::diagnostic::{ConfigDiagnostic, Diagnostics, Level};
 use providers::sdk::config::diagnostics::report::{Report, file_diagnostic, syntax_diagnostics};
 use providers::sdk::config::diagnostics::suggest;
 use providers::sdk::config::layers::{Layers, PREFIX, Variable};
 use providers::sdk::config::path::Path;
-use providers::sdk::config::text_file;
-use providers::sdk::config::{layers, trust};
+use providers::sdk::config::{layers, text_file, trust};
 
 /// The commented default configuration that is compiled into the binary.
 pub const EMBEDDED: &str = include_str!("../../config/failoverd.toml");
@@ -62,36 +61,6 @@ impl LoadOptions {
     }
 }
 
-/// A probe, ready to be built.
-#[derive(Clone, Debug, PartialEq)]
-pub struct LoadedProbe {
-    /// The probe's name. Anchors are named `anchor:HOST:PORT`.
-    pub name: ProbeName,
-    /// The probe's kind and parameters.
-    pub kind: ProbeKind,
-    /// The AWS identity that the probe uses. `None` means the daemon's own.
-    pub role: Option<kernel::model::AwsRole>,
-    /// The resolved timing settings.
-    pub settings: ProbeSettings,
-}
-
-/// A configuration without errors.
-#[derive(Clone, Debug)]
-pub struct Loaded {
-    /// The settings that the engine decides by.
-    pub settings: Settings,
-    /// The probes, followed by the anchors. Has the same length as `settings.probes`.
-    pub probes: Vec<LoadedProbe>,
-    /// The raw configuration with layers merged and defaults applied. Adapters are built from it.
-    pub file: File,
-    /// The files that were read, in order.
-    pub sources: Vec<PathBuf>,
-    /// Diagnostics that do not prevent loading.
-    pub warnings: Diagnostics,
-    /// SHA-256 of the raw configuration, in hexadecimal. Equal configurations have equal hashes.
-    pub hash: String,
-}
-
 /// Reads, merges and validates the configuration. Blocks on file I/O.
 ///
 /// # Errors
@@ -121,15 +90,11 @@ pub fn load(options: &LoadOptions) -> Result<Loaded, Diagnostics> {
             return Err(report.finish());
         }
     };
-    templates::expand(&mut tree, &mut report);
-    aws_role::hoist_keys(&mut tree, &mut report);
-    let order = expand::expand(&mut tree, &mut report);
-    name_prefixes::expand(&mut tree);
-    let references = references::extract(&mut tree, &mut report);
+    let (order, references) = expand::expand(&mut tree, &mut report);
     let validated = deserialize::read(&mut tree, &mut report).map(|file| {
         // Placeholders for values that are only known at run time are not validated.
         references.values().flatten().for_each(|extracted| report.set_deferred(&extracted.path));
-        let (settings, probes) = check::validate(&file, &order, &references, &mut report);
+        let (settings, probes) = validate::validate(&file, &order, &references, &mut report);
         if let Some(further) = options.further {
             further(&file, &settings, &probes, &mut report);
         }

@@ -1,23 +1,24 @@
 //! Loads and validates the configuration.
 //!
-//! This module holds the raw types of the file (with their JSON Schema), the references between its sections, and the
-//! lints. Parsing of individual values is in [`providers::sdk::config`]. Decisions based on the settings are made elsewhere.
+//! [`load()`] merges the files and the environment into one tree and replaces the keys in [`renamed`]. [`expand`]
+//! rewrites templates, `for_each`, `run_plan` and drills into plain tables, [`deserialize`] reads the tree into the
+//! types of [`raw`], and [`validate`] checks the references between sections and builds the engine's settings.
+//! [`schema()`] describes the raw types for editors.
+//!
+//! Single values and the parameters of actions, probes and receivers are parsed and validated in the providers crate.
 
-pub mod aws_role;
 pub mod deserialize;
-pub mod drills;
-mod expand;
+pub mod expand;
 pub mod lists;
 pub mod load;
-mod name_prefixes;
+mod loaded;
 pub mod raw;
-pub mod references;
 pub mod renamed;
 pub mod schema;
-pub mod templates;
 pub mod validate;
 
-pub use load::{DEFAULT_FILE, LoadOptions, Loaded, LoadedProbe, load};
+pub use load::{DEFAULT_FILE, LoadOptions, load};
+pub use loaded::{Loaded, LoadedProbe};
 pub use schema::schema;
 
 #[doc(hidden)]

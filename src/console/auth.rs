@@ -1,86 +1,22 @@
-//! Authentication of console visitors: identity, session lifetime and rate limits.
+//! Authenticates the visitors of pages and the callers of the API, and protects forms against CSRF.
 
 use std::net::IpAddr;
-use std::num::NonZeroU32;
 use std::sync::Arc;
-use std::time::Duration;
 
-use axum::extract::FromRequestParts;
+use axum::extract::{FromRequestParts, Request, State};
 use axum::http::{HeaderMap, StatusCode, header, request};
-use axum::response::Response;
-use governor::{DefaultDirectRateLimiter, DefaultKeyedRateLimiter, Quota, RateLimiter};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 
 use super::connection::Connection;
-use super::signing::{Claim, Signed, Signer};
-use super::{Console, render};
+use super::render;
+use super::signing::{Claim, Signed};
+use super::state::{Console, Shared};
 use crate::api::Role;
 use crate::api::auth::caller::{Caller, Identity, token_hash};
-use crate::config::raw as shape;
-use crate::config::raw::Oidc;
-use kernel::model::{Notice, WallTime};
-
-/// The console's authentication settings.
-pub struct Access {
-    pub(super) signer: Signer,
-    pub(super) url: String,
-    pub(super) oidc: Option<Oidc>,
-    pub(super) session: Duration,
-    /// True if users can sign in without a signed link or a token.
-    pub signs_people_in: bool,
-}
-
-impl Access {
-    /// Creates the settings from the `[console]` table and its signing key.
-    ///
-    /// # Errors
-    /// Returns an error if the key is too short.
-    pub fn new(key: &str, table: &shape::Console) -> Result<Self, String> {
-        Ok(Self {
-            signer: Signer::new(key)?,
-            url: table.url.trim_end_matches('/').to_owned(),
-            oidc: table.oidc.clone(),
-            session: table.session.get(),
-            signs_people_in: table.oidc.is_some() || table.tls.as_ref().is_some_and(|tls| tls.client_ca_file.is_some()),
-        })
-    }
-
-    /// Returns the line of a notice that links to its page. The link is signed if the notice needs an approver.
-    pub fn link_line(&self, notice: &Notice, approver: Option<&str>) -> Option<String> {
-        match approver.and_then(|approver_name| Claim::for_notice(notice, approver_name)) {
-            Some(claim) => {
-                Some(format!("Answer as {}: {}/answer/{}", claim.person, self.url, self.signer.sign(&claim)))
-            }
-            None if self.signs_people_in => {
-                Some(format!("Console: {}/incidents/{}", self.url, notice.incident.as_ref()?))
-            }
-            None => None,
-        }
-    }
-
-    /// Over TLS, the `__Host-` prefix keeps other hosts from setting the cookie.
-    fn cookie_name<T: Signed>(&self) -> String {
-        let prefix = if self.url.starts_with("https:") { "__Host-" } else { "" };
-        format!("{prefix}failoverd-{}", T::PURPOSE.trim_end_matches(':'))
-    }
-
-    /// Returns the header that sets a cookie, or removes it if `value` is `None`.
-    pub(super) fn set_cookie<T: Signed>(&self, value: Option<(&T, Duration)>) -> (header::HeaderName, String) {
-        let (value, seconds) =
-            value.map(|(value, lifetime)| (self.signer.sign(value), lifetime.as_secs())).unwrap_or_default();
-        let secure = if self.url.starts_with("https:") { "; Secure" } else { "" };
-        let name = self.cookie_name::<T>();
-        (header::SET_COOKIE, format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}"))
-    }
-
-    pub(super) fn cookie<T: Signed>(&self, headers: &HeaderMap) -> Option<T> {
-        let name = self.cookie_name::<T>();
-        let lines =
-            headers.get_all(header::COOKIE).into_iter().filter_map(|line| std::str::from_utf8(line.as_bytes()).ok());
-        let mut cookies = lines.flat_map(|line| line.split(';'));
-        cookies.find_map(|cookie| self.signer.verify(cookie.trim().strip_prefix(&name)?.strip_prefix('=')?))
-    }
-}
+use crate::api::routes::ApiError;
+use kernel::model::WallTime;
 
 /// A signed-in session.
 #[derive(Clone, Serialize, Deserialize)]
@@ -158,7 +94,40 @@ impl FromRequestParts<Arc<Console>> for Visitor {
     }
 }
 
-pub(super) fn bearer_caller(headers: &HeaderMap) -> Option<Caller> {
+/// Authenticates `/v1` requests. Cookies are not accepted, nor is a certificate on a request from a web page, because a
+/// browser presents its client certificate for any site.
+pub(super) async fn authenticate_api(State(console): Shared, mut request: Request, next: Next) -> Response {
+    if !request.uri().path().starts_with("/v1/") {
+        return render::message(
+            StatusCode::NOT_FOUND,
+            "There is no such page",
+            "If you followed a link, copy all of it.",
+        );
+    }
+    let connection = Connection::from_extensions(request.extensions());
+    let certificate = || connection.caller().filter(|_| !request.headers().contains_key(header::ORIGIN));
+    let caller = bearer_caller(request.headers()).or_else(certificate);
+    let identity = caller.as_ref().and_then(|caller| console.identify(caller));
+    if !console.limits.allows(identity.as_ref(), connection.address) {
+        let problem = ApiError::new(StatusCode::TOO_MANY_REQUESTS, "rate", "too many requests: wait a second");
+        return ([(header::RETRY_AFTER, "1")], problem).into_response();
+    }
+    match (caller, identity) {
+        (Some(caller), Some(_)) => {
+            request.extensions_mut().insert(caller);
+            next.run(request).await
+        }
+        (credential, _) => {
+            if credential.is_some() {
+                console
+                    .audit_rejection(connection.address, "use the API with a token or certificate that is not valid");
+            }
+            ([(header::WWW_AUTHENTICATE, "Bearer")], ApiError::unauthenticated()).into_response()
+        }
+    }
+}
+
+fn bearer_caller(headers: &HeaderMap) -> Option<Caller> {
     let (scheme, token) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| Caller::Token(token_hash(token.trim())))
 }
@@ -198,7 +167,7 @@ impl Console {
     }
 
     pub(super) fn audit_rejection(&self, address: IpAddr, action: &str) {
-        if self.limits.audits.check().is_ok() {
+        if self.limits.allows_audit() {
             self.parts.handle.audit_refused(format!("somebody at {address}"), action.to_owned());
         }
     }
@@ -211,38 +180,5 @@ impl Console {
     pub(super) fn verify_csrf(&self, visitor: &Visitor, token: &str) -> bool {
         let is_valid = |form: CsrfToken| form.by == visitor.identity.by && self.now().0 / HOUR_MS <= form.hour + 1;
         visitor.link().is_some() || self.access().signer.verify(token).is_some_and(is_valid)
-    }
-}
-
-/// Rate limits. Anonymous clients are limited separately, so that they cannot lock out a user behind the same proxy.
-pub(super) struct RateLimits {
-    authenticated: DefaultKeyedRateLimiter<String>,
-    anonymous: DefaultKeyedRateLimiter<IpAddr>,
-    /// Limits audit records of rejected requests, so that they cannot fill the disk.
-    audits: DefaultDirectRateLimiter,
-}
-
-/// Maximum number of anonymous addresses tracked.
-const MAX_ANONYMOUS_CLIENTS: usize = 10_000;
-
-impl RateLimits {
-    pub(super) fn new() -> Self {
-        let non_zero = |count| NonZeroU32::new(count).unwrap_or(NonZeroU32::MIN);
-        Self {
-            // A command for a whole region makes a few requests for each service.
-            authenticated: RateLimiter::keyed(Quota::per_second(non_zero(50)).allow_burst(non_zero(5_000))),
-            anonymous: RateLimiter::keyed(Quota::per_second(non_zero(5)).allow_burst(non_zero(100))),
-            audits: RateLimiter::direct(Quota::per_hour(non_zero(10)).allow_burst(non_zero(200))),
-        }
-    }
-
-    pub(super) fn allows(&self, identity: Option<&Identity>, address: IpAddr) -> bool {
-        if let Some(identity) = identity {
-            return self.authenticated.check_key(&identity.by).is_ok();
-        }
-        if self.anonymous.len() >= MAX_ANONYMOUS_CLIENTS {
-            self.anonymous.retain_recent();
-        }
-        self.anonymous.len() < MAX_ANONYMOUS_CLIENTS && self.anonymous.check_key(&address).is_ok()
     }
 }

@@ -10,7 +10,8 @@ use axum::response::Response;
 
 use super::auth::Visitor;
 use super::live::{Live, Loss};
-use super::{Console, Shared, render};
+use super::render;
+use super::state::{Console, Shared};
 use crate::api::routes::execute_command;
 use kernel::Command;
 use kernel::model::HumanDuration;

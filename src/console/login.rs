@@ -10,9 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use super::auth::{Session, Visitor};
 use super::connection::Connection;
-use super::oidc::Provider;
+use super::oidc::{OidcError, Provider};
+use super::render;
 use super::signing::Signed;
-use super::{Console, Shared, render};
+use super::state::{Console, Shared};
 use crate::api::Role;
 use crate::api::auth::caller::{Caller, token_hash};
 use crate::vantage::wire::random_id;
@@ -62,7 +63,7 @@ pub(super) async fn start(State(console): Shared, request: request::Parts) -> Re
         return render::too_many_requests();
     }
     let redirect = async {
-        let secret = || random_id().ok_or("the system gives no random numbers");
+        let secret = || random_id().ok_or(OidcError::NoRandomness);
         let attempt = LoginAttempt {
             nonce: secret()?,
             verifier: secret()? + &secret()?,
@@ -71,7 +72,7 @@ pub(super) async fn start(State(console): Shared, request: request::Parts) -> Re
         };
         let provider = Provider::discover(settings, &access.url, &console.parts.clients).await?;
         let url = provider.authorization_url(&attempt.nonce, &attempt.verifier)?;
-        Ok::<_, String>(
+        Ok::<_, OidcError>(
             ([access.set_cookie(Some((&attempt, LOGIN_TIMEOUT)))], Redirect::to(url.as_str())).into_response(),
         )
     };
@@ -92,7 +93,7 @@ pub(super) async fn callback(State(console): Shared, request: request::Parts) ->
     };
     let code = field(query, "code");
     if code.is_empty() {
-        return provider_error(&attempt.next, &format!("it says {:.40}", field(query, "error")));
+        return provider_error(&attempt.next, &OidcError::Denied(field(query, "error")));
     }
     let user = async {
         let provider = Provider::discover(settings, &access.url, &console.parts.clients).await?;
@@ -115,7 +116,7 @@ pub(super) async fn callback(State(console): Shared, request: request::Parts) ->
     start_session(&console, Caller::Vouched { name, entries }, access.session, &attempt.next)
 }
 
-fn provider_error(next: &str, reason: &str) -> Response {
+fn provider_error(next: &str, reason: &OidcError) -> Response {
     tracing::warn!("a sign-in failed at the identity provider: {reason}");
     let text = format!(
         "The identity provider did not sign you in: {reason}. The signed link in your notice works without it."

@@ -13,7 +13,8 @@ use minijinja::{Value, context};
 
 use super::auth::{AuthMethod, Visitor};
 use super::live::{Live, ViewBuilder};
-use super::{Console, Shared, render};
+use super::render;
+use super::state::{Console, Shared};
 use crate::api::Role;
 use kernel::model::IncidentId;
 use kernel::model::access::user_name;

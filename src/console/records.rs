@@ -1,4 +1,7 @@
-//! The console's other pages: incidents and their reports, readiness, the recovery-time matrix, and drills.
+//! The console's other pages: incidents and their reports, readiness, the recovery-time matrix, drills and the
+//! backtest.
+
+use std::sync::Arc;
 
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
@@ -9,7 +12,8 @@ use serde::Serialize;
 
 use super::auth::Visitor;
 use super::live::Tone;
-use super::{Shared, pages, render};
+use super::state::Shared;
+use super::{pages, render};
 use kernel::model::time_format::{format_clock, format_span};
 use kernel::model::{DrillVerdict, HumanDuration, Readiness, StepCheck};
 use kernel::report::matrix::Compliance;
@@ -205,4 +209,19 @@ pub(super) async fn drills(State(console): Shared, visitor: Visitor) -> Response
     });
     let tables = [table("", &["Plan", "Target", "Next", "Missed", "Last"], rows)];
     render_tables(&visitor, ("/drills", "Drills", "To start one now: failoverd drill PLAN."), &tables, None)
+}
+
+pub(super) async fn backtest(State(console): Shared, _signed_in: Visitor) -> Response {
+    let unavailable = |reason: &str| {
+        render::message(StatusCode::CONFLICT, "No backtest now", &format!("{reason}. See failoverd backtest --help."))
+    };
+    let status = Arc::clone(&console.parts.handle.watch().borrow());
+    let is_busy = status.run.is_some() || status.scenarios.iter().any(|scenario| scenario.incident.is_some());
+    let Some(options) = console.parts.configuration.clone().filter(|_| !is_busy) else {
+        return unavailable("The daemon runs no backtest during an incident or a run");
+    };
+    match console.backtests.page(options, || console.now()).await {
+        Ok(html) => render::document(&html),
+        Err(error) => unavailable(&error.to_string()),
+    }
 }

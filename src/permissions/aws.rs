@@ -1,40 +1,16 @@
 //! Collects the AWS permissions of steps, probes and receivers, each scoped to the resources it is needed for.
 //!
-//! Each action declares its required permissions next to its parameters, in `services`.
+//! Each action declares its required permissions next to its parameters, in the providers crate.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::Permissions;
+use super::{AwsGrant, Permissions};
 use kernel::model::UNRESOLVED;
 use providers::sdk::action::requirements::KmsPermission;
 use providers::sdk::config::values::arn::{Arn, Partition};
 use providers::{AwsPermission, Requirements};
-
-/// One AWS action on a set of resources.
-#[derive(Clone, Debug, PartialEq)]
-pub struct AwsGrant {
-    /// The ARN of the role that needs the permission. `None` means failoverd's own role.
-    pub role: Option<String>,
-    /// The account of the resources, if it differs from that of failoverd's own credentials.
-    pub account: Option<String>,
-    /// The IAM action, such as `rds:PromoteReadReplica`.
-    pub action: String,
-    /// The ARNs of the resources, sorted.
-    pub on: Vec<String>,
-    /// The condition, in IAM policy syntax.
-    pub condition: Option<Value>,
-    /// The consumers of the permission, such as `plan regional-failover, step promote`.
-    pub needed_by: BTreeSet<String>,
-}
-
-impl AwsGrant {
-    /// Returns the key shared by permissions in one statement: the resources and the condition.
-    pub fn key(&self) -> String {
-        format!("{:?} {}", self.on, self.condition.as_ref().unwrap_or(&Value::Null))
-    }
-}
 
 /// Adds the permissions of a probe, or of every possible variant of a step.
 pub fn collect(permissions: &mut Permissions, required: &[Requirements], requester: &str) {
@@ -63,10 +39,10 @@ fn add_kms_permissions(permissions: &mut Permissions, need: &KmsPermission, requ
         let via: Vec<String> =
             suffixes.iter().map(|suffix| format!("{}.{}.{suffix}", need.via, key.region())).collect();
         let condition = Some(json!({ "StringEquals": { "kms:ViaService": via } }));
-        let key_actions = need.actions.iter().map(|action| AwsPermission {
-            condition: condition.clone(),
-            ..self::requirement(action, vec![key.clone()])
-        });
+        let key_actions = need
+            .actions
+            .iter()
+            .map(|action| AwsPermission { condition: condition.clone(), ..requirement(action, vec![key.clone()]) });
         add(permissions, &key_actions.collect::<Vec<_>>(), requester);
     }
 }

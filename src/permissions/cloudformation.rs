@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::iam::{document, policies};
-use super::{ACCOUNT, Permissions, roles};
+use super::iam::{document, policies, trust_policy};
+use super::{ACCOUNT, Permissions};
 use crate::config::raw::File;
 
 /// Builds the template.
@@ -89,7 +89,7 @@ fn add_roles(stack: &mut Value, permissions: &Permissions) {
                 &name,
                 "AWS::IAM::Role",
                 &only_if,
-                role_properties(arn.split_once(":role/").unwrap_or_default().1, roles::trust_policy(permissions, arn)),
+                role_properties(arn.split_once(":role/").unwrap_or_default().1, trust_policy(permissions, arn)),
             );
             if only_if == own_account {
                 // IAM rejects a principal that does not exist yet.

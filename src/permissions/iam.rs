@@ -81,7 +81,7 @@ pub fn policies(permissions: &Permissions) -> Vec<Policy> {
             let role_suffix = path.map(|path| format!("-as-{owner}-{path}")).unwrap_or_default();
             let name = format!("failoverd{role_suffix}{foreign}{suffix}");
             let policy = build_policy(name, account.unwrap_or(owner), part);
-            let trust = role.map(|role| roles::trust_policy(permissions, role));
+            let trust = role.map(|role| trust_policy(permissions, role));
             policies.push(Policy { role: role.map(str::to_owned), trust, ..policy });
         }
     }
@@ -117,6 +117,23 @@ fn build_policy(name: String, account: &str, statements: Vec<Statement>) -> Poli
 
 pub(super) fn document(statements: Vec<Value>) -> Value {
     json!({ "Version": "2012-10-17", "Statement": statements })
+}
+
+/// Returns the trust policy of a role.
+/// <https://docs.aws.amazon.com/IAM/latest/UserGuide/id_roles_create_for-user_externalid.html>
+pub(super) fn trust_policy(permissions: &Permissions, role: &str) -> Value {
+    let partition = role.split(':').nth(1).unwrap_or("aws");
+    let own_role = permissions.own_role.as_deref().unwrap_or("failoverd");
+    let mut statement = json!({
+        "Effect": "Allow",
+        "Principal": { "AWS": format!("arn:{partition}:iam::{}:role/{own_role}", permissions.account) },
+        "Action": "sts:AssumeRole",
+    });
+    let ids = permissions.roles.get(role).filter(|ids| !ids.is_empty());
+    if let Some(ids) = ids {
+        statement["Condition"] = json!({ "StringEquals": { "sts:ExternalId": ids } });
+    }
+    document(vec![statement])
 }
 
 /// Builds one statement for each group of permissions with the same resources, condition and consumers.

@@ -1,45 +1,16 @@
 //! Collects the Kubernetes permissions of steps and probes, each scoped to the named objects.
 //!
-//! Each action declares its required permissions next to its parameters, in `services`.
+//! Each action declares its required permissions next to its parameters, in the providers crate.
 
 use std::collections::BTreeSet;
 
-use super::{Manifest, Options, Permissions};
+use super::{KubernetesGrant, Manifest, Options, Permissions};
 use kernel::model::UNRESOLVED;
 use providers::kubernetes::KubernetesApply;
 use providers::kubernetes::settings::kinds::plural;
 use providers::sdk::action::requirements::Verb;
 use providers::sdk::config::KubernetesCluster;
 use providers::{KubernetesPermission, Requirements};
-
-/// One verb on objects of one resource.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KubernetesGrant {
-    /// The cluster.
-    pub cluster: KubernetesCluster,
-    /// The namespace. `None` means cluster-wide.
-    pub namespace: Option<String>,
-    /// The API group. Empty for the core group.
-    pub group: String,
-    /// The resource, in the plural.
-    pub resource: String,
-    /// The object names. Empty means all objects in the namespace or cluster.
-    pub names: BTreeSet<String>,
-    /// The verb, such as `get` or `patch`.
-    pub verb: String,
-    /// The consumers of the permission, such as `plan regional-failover, step scale`.
-    pub needed_by: BTreeSet<String>,
-}
-
-/// The identity of a permission, for deduplication.
-type Key = (KubernetesCluster, Option<String>, String, String, BTreeSet<String>, String);
-
-impl KubernetesGrant {
-    pub(super) fn key(&self) -> Key {
-        let Self { cluster, namespace, group, resource, names, verb, .. } = self.clone();
-        (cluster, namespace, group, resource, names, verb)
-    }
-}
 
 /// Adds permissions for one consumer in one cluster.
 struct Collector<'a> {

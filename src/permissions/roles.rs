@@ -1,9 +1,6 @@
 //! Handles the roles that steps assume. Each needs its own permissions and must trust the role that failoverd runs as.
 
-use serde_json::{Value, json};
-
 use super::aws::{add, requirement};
-use super::iam::document;
 use super::{ACCOUNT, Permissions};
 use kernel::model::AwsRole;
 use providers::sdk::config::values::arn::Arn;
@@ -52,21 +49,4 @@ pub fn add_readiness_permissions(permissions: &mut Permissions) {
             [requirement("iam:GetRole", role_arn.clone()), requirement("iam:SimulatePrincipalPolicy", role_arn)];
         collect_as_role(permissions, &role, |permissions| add(permissions, &required, "readiness"));
     }
-}
-
-/// Returns the trust policy of a role.
-/// <https://docs.aws.amazon.com/IAM/latest/UserGuide/id_roles_create_for-user_externalid.html>
-pub fn trust_policy(permissions: &Permissions, role: &str) -> Value {
-    let partition = role.split(':').nth(1).unwrap_or("aws");
-    let own_role = permissions.own_role.as_deref().unwrap_or("failoverd");
-    let mut statement = json!({
-        "Effect": "Allow",
-        "Principal": { "AWS": format!("arn:{partition}:iam::{}:role/{own_role}", permissions.account) },
-        "Action": "sts:AssumeRole",
-    });
-    let ids = permissions.roles.get(role).filter(|ids| !ids.is_empty());
-    if let Some(ids) = ids {
-        statement["Condition"] = json!({ "StringEquals": { "sts:ExternalId": ids } });
-    }
-    document(vec![statement])
 }

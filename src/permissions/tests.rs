@@ -7,10 +7,12 @@ use super::iam::{MAX_POLICY_CHARS, Policy, policies};
 use super::rbac::{ClusterPermissions, Subject, clusters};
 use super::*;
 use crate::config::{LoadOptions, load};
-use kernel::model::{EffectKind, HumanDuration, Repeat};
+use kernel::model::{EffectKind, HumanDuration, Plan, Repeat};
 use providers::aws::route53::settings::iam_record_name;
+use providers::kubernetes::KubernetesApply;
 use providers::registry::actions::find_kind;
 use providers::registry::examples;
+use providers::sdk::config::values::arn::Arn;
 
 const ACCOUNT_NUMBER: &str = "123456789012";
 

@@ -205,6 +205,3 @@ fn truncate_name(name: &str) -> String {
 fn sanitize(text: &str) -> String {
     text.chars().map(|c| if c == '`' || c.is_control() { '\'' } else { c }).collect()
 }
-
-#[cfg(test)]
-pub(super) mod tests;

@@ -1,4 +1,9 @@
-//! Renders an incident report as a document, for the command line and the console.
+//! Renders the report of an incident as Markdown or HTML ([`page`]), for the command line and the console. The content
+//! of the report comes from [`kernel::report::incident`].
 
 mod chart;
 pub mod page;
+#[cfg(test)]
+mod sample;
+#[cfg(test)]
+mod tests;

@@ -68,8 +68,8 @@ fn trim_block_lines(template: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::chart::tests::report;
     use super::*;
+    use crate::report::sample::report;
 
     #[test]
     fn markdown_matches_snapshot() {

@@ -3,23 +3,18 @@
 use std::time::Duration;
 
 use kernel::model::WallTime;
-pub use kernel::model::time_format::format_span;
+pub use kernel::model::time_format::{format_span, format_whole_seconds};
 
 #[doc(hidden)]
 pub use crate::compat::cli::render::time::*;
-
-/// Formats a duration in whole seconds, so that live counters do not flicker.
-pub fn whole_seconds(time: Duration) -> String {
-    format_span(Duration::from_secs(time.as_secs()))
-}
 
 /// Formats `at` relative to `now`: `12 s ago`, `in 3 min 10 s` or `now`.
 pub fn relative(now: WallTime, at: WallTime) -> String {
     let (past, future) = (now.since(at), at.since(now));
     if future >= Duration::from_secs(1) {
-        format!("in {}", whole_seconds(future))
+        format!("in {}", format_whole_seconds(future))
     } else if past >= Duration::from_secs(1) {
-        format!("{} ago", whole_seconds(past))
+        format!("{} ago", format_whole_seconds(past))
     } else {
         "now".into()
     }

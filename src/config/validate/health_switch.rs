@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use super::Names;
+use crate::config::expand::references::ExtractedReference;
 use crate::config::raw::File;
-use crate::config::references::ExtractedReference;
 use providers::ActionConfig;
 use providers::health_switch::HealthSwitchAction;
 use providers::sdk::config::diagnostics::report::Report;

@@ -3,6 +3,7 @@
 //! Each module validates its part of the [`File`], reports diagnostics and returns a best-effort result, so that
 //! validation continues and all diagnostics are reported at once.
 
+pub mod audit;
 pub mod console;
 pub mod counts;
 pub mod daemon;
@@ -10,78 +11,20 @@ pub mod detection;
 pub mod escalation;
 pub mod health_switch;
 pub mod members;
+mod names;
 pub mod notify;
 pub mod readiness;
 pub mod recovery;
 pub mod services;
 pub mod witnesses;
 
-use std::collections::BTreeSet;
-
+pub use self::names::Names;
 use super::LoadedProbe;
 use super::expand::Order;
+use super::expand::references::References;
 use super::raw::File;
-use super::references::References;
 use kernel::model::{HumanDuration, Settings};
 use providers::sdk::config::diagnostics::report::Report;
-use providers::sdk::config::path::Path;
-use providers::sdk::config::validators::validate_name_key;
-
-/// The names that can be referenced. Includes entries that failed to deserialize, so that references to them are not
-/// reported too.
-#[derive(Clone, Debug, Default)]
-pub struct Names {
-    /// The names in `[probes]`.
-    pub probes: BTreeSet<String>,
-    /// The names in `[groups]`.
-    pub groups: BTreeSet<String>,
-    /// The names in `[regions]`.
-    pub regions: BTreeSet<String>,
-    /// The names in `[scenarios]`.
-    pub scenarios: BTreeSet<String>,
-    /// The names in `[plans]`.
-    pub plans: BTreeSet<String>,
-    /// The names in `[health_switch.switches]`.
-    pub switches: BTreeSet<String>,
-    /// The names in `[witnesses]`.
-    pub witnesses: BTreeSet<String>,
-}
-
-impl Names {
-    /// Collects all names in the file and validates their characters.
-    pub fn collect(file: &File, report: &mut Report<'_>) -> Self {
-        let mut validate_names = |table: &[&str], names: Vec<&String>| -> BTreeSet<String> {
-            let base = Path::from_keys(table);
-            for name in &names {
-                validate_name_key(report, &base.key(name), name);
-            }
-            names.into_iter().cloned().chain(report.broken_names(&base)).collect()
-        };
-        let names = Self {
-            probes: validate_names(&["probes"], file.probes.keys().collect()),
-            groups: validate_names(&["groups"], file.groups.keys().collect()),
-            regions: validate_names(&["regions"], file.regions.keys().collect()),
-            scenarios: validate_names(&["scenarios"], file.scenarios.keys().collect()),
-            plans: validate_names(
-                &["plans"],
-                file.plans.keys().filter(|name| super::drills::split_plan_name(name).is_none()).collect(),
-            ),
-            switches: validate_names(&["health_switch", "switches"], file.health_switch.switches.keys().collect()),
-            witnesses: validate_names(&["witnesses"], file.witnesses.keys().collect()),
-        };
-        validate_names(&["notify"], file.notify.keys().collect());
-        validate_names(&["members"], file.members.keys().collect());
-        for name in names.probes.intersection(&names.groups) {
-            report.error_at_key(
-                "ambiguous_name",
-                &Path::from_keys(&["groups", name]),
-                format!("`{name}` is a probe and a group"),
-                "give one of them another name",
-            );
-        }
-        names
-    }
-}
 
 /// Validates the whole file and returns best-effort settings. They must only be used if the report has no errors.
 pub fn validate(
@@ -95,7 +38,7 @@ pub fn validate(
     health_switch::validate(file, report);
     notify::validate(file, report);
     console::validate(file, report);
-    services::validate_audit(file, report);
+    audit::validate(file, report);
     counts::validate(file, report);
     readiness::validate(file, &names, report);
     let mut probes = detection::probes::validate(file, &names, report);
@@ -124,14 +67,14 @@ pub fn validate(
         quorum: file.quorum.vantages,
         witnesses: vantages,
         on_silent_witnesses: file.quorum.on_silent_witnesses,
-        flap_damping: daemon::flap_damping(policy),
+        flap_damping: daemon::policy::flap_damping(policy),
         startup_grace: policy.startup_grace.unwrap_or(HumanDuration::secs(30)),
         cool_down: policy.cool_down.unwrap_or(HumanDuration::secs(3600)),
         failover_limit: policy.failover_limit.unwrap_or(2),
         failover_window: policy.failover_window.unwrap_or(HumanDuration::secs(86_400)),
         failovers_at_once: policy.failovers_at_once,
         tilt_for: policy.tilt_for.unwrap_or(HumanDuration::secs(10)),
-        safety_percent: daemon::safety_percent(policy),
+        safety_percent: daemon::policy::safety_percent(policy),
         probes: probes.iter().map(|probe| probe.settings.clone()).collect(),
         anchors: anchor_names,
         anchors_at_least,

@@ -2,10 +2,10 @@
 
 use serde::Serialize;
 
-use super::{ViewBuilder, common_value, event_incidents, format_seconds, format_services, service_name};
+use super::builder::{ViewBuilder, common_value, event_incidents, format_services, service_name};
 use kernel::Command;
 use kernel::model::access::user_name;
-use kernel::model::time_format::{format_allowance, format_span};
+use kernel::model::time_format::{format_allowance, format_span, format_whole_seconds};
 use kernel::model::{Decision, Epoch, HoldReason, HumanDuration, IncidentId, Mode, PlanHash};
 use kernel::report::view::ScenarioView;
 
@@ -173,7 +173,7 @@ impl ViewBuilder<'_> {
         format!(
             "Answer by {} ({} left). No answer: {otherwise}.",
             self.format_clock(at),
-            format_seconds(at.since(self.now))
+            format_whole_seconds(at.since(self.now))
         )
     }
 
@@ -182,8 +182,8 @@ impl ViewBuilder<'_> {
         let since = scenarios.iter().filter_map(|scenario_view| scenario_view.outage_start).min().unwrap_or(self.now);
         let duration = scenarios.iter().map(|scenario_view| scenario_view.budget.get()).max().unwrap_or_default();
         let margin = |at: Option<kernel::model::WallTime>, suffix| match at.unwrap_or(self.now) {
-            at if at >= self.now => format!("{} {suffix}", format_seconds(at.since(self.now))),
-            at => format!("missed by {}", format_seconds(self.now.since(at))),
+            at if at >= self.now => format!("{} {suffix}", format_whole_seconds(at.since(self.now))),
+            at => format!("missed by {}", format_whole_seconds(self.now.since(at))),
         };
         let worst = scenarios.iter().max_by_key(|scenario_view| {
             (pending_loss(scenario_view) == Some(Loss::Unknown), scenario_view.predicted_loss)
@@ -202,7 +202,7 @@ impl ViewBuilder<'_> {
         vec![
             (
                 "Downtime",
-                format!("{} so far", format_seconds(self.now.since(since))),
+                format!("{} so far", format_whole_seconds(self.now.since(since))),
                 format!("about {} more", format_span(duration)),
             ),
             ("Data loss", "none, if it returns".into(), data_loss),

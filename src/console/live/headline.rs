@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{Line, Tone, ViewBuilder, common_value, format_seconds, format_services, service_name};
+use super::builder::{ViewBuilder, common_value, format_services, service_name};
+use super::elements::{Line, Tone};
+use kernel::model::time_format::format_whole_seconds;
 use kernel::model::{Decision, Health, HoldReason, Truth, time_format};
 use kernel::report::view::ScenarioView;
 
@@ -24,7 +26,8 @@ impl ViewBuilder<'_> {
     pub(super) fn headline(&self) -> (Tone, String) {
         let down = self.down_scenarios();
         if let Some(start) = down.iter().filter_map(|scenario| scenario.outage_start).min() {
-            let since = format!("DOWN since {} ({})", self.format_clock(start), format_seconds(self.now.since(start)));
+            let since =
+                format!("DOWN since {} ({})", self.format_clock(start), format_whole_seconds(self.now.since(start)));
             let subject = format_services(down.iter().map(|scenario| service_name(scenario)));
             let is_single_service = common_value(down.iter().map(|scenario| Some(service_name(scenario)))).is_some();
             let text = match (common_value(down.iter().map(|scenario| scenario.region.as_ref())), is_single_service) {
@@ -94,7 +97,7 @@ impl ViewBuilder<'_> {
         let status = self.status;
         let daemon_warnings = [
             self.is_stale()
-                .then(|| format!("No news from the daemon for {}.", format_seconds(self.now.since(status.at)))),
+                .then(|| format!("No news from the daemon for {}.", format_whole_seconds(self.now.since(status.at)))),
             (!self.has_leader()).then(|| "No member leads: nothing is decided. Run failoverd members.".to_owned()),
             status.in_doubt.as_ref().map(|reason| format!("Nothing new is started: {reason}.")),
             status

@@ -1,6 +1,7 @@
 //! Incident ownership, operators' open tasks, and the daemon's general status.
 
-use super::{Line, Tone, ViewBuilder};
+use super::builder::ViewBuilder;
+use super::elements::{Line, Tone};
 use kernel::Command;
 use kernel::model::access::{Role, is_same_person, user_name};
 use kernel::model::time_format::format_deadline;

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::{Line, Tone, ViewBuilder, service_name, truncate_lines};
+use super::builder::{ViewBuilder, service_name};
+use super::elements::{Line, Tone, truncate_lines};
 use kernel::model::time_format::format_span;
 use kernel::model::{Health, RegionName, Role};
 use kernel::report::view::ProbeView;

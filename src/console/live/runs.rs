@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::{Button, MAX_ROWS, Tone, ViewBuilder, format_seconds, service_name};
+use super::builder::{ViewBuilder, service_name};
+use super::elements::{Button, MAX_ROWS, Tone};
 use kernel::Command;
 use kernel::model::RunResult;
-use kernel::model::time_format::format_span;
+use kernel::model::time_format::{format_span, format_whole_seconds};
 use kernel::report::view::{RunView, StepStateView, StepView};
 
 /// The time for which a finished run stays on the page.
@@ -108,9 +109,9 @@ impl ViewBuilder<'_> {
         let end = run.ended.unwrap_or(self.now);
         let objective = match run.result {
             Some(RunResult::Aborted) => "Not recovered by this run".into(),
-            _ if end > run.deadline => format!("RTO missed by {}", format_seconds(end.since(run.deadline))),
-            Some(RunResult::Done) => format!("RTO met with {} to spare", format_seconds(run.deadline.since(end))),
-            None => format!("{} left of the RTO", format_seconds(run.deadline.since(end))),
+            _ if end > run.deadline => format!("RTO missed by {}", format_whole_seconds(end.since(run.deadline))),
+            Some(RunResult::Done) => format!("RTO met with {} to spare", format_whole_seconds(run.deadline.since(end))),
+            None => format!("{} left of the RTO", format_whole_seconds(run.deadline.since(end))),
         };
         let scenario = self.status.scenarios.iter().find(|scenario| scenario.name == run.scenario);
         let after: Vec<&str> = scenario.iter().flat_map(|scenario| &scenario.after).map(|name| name.as_str()).collect();
@@ -168,7 +169,7 @@ impl ViewBuilder<'_> {
         let elapsed = step
             .took
             .map(|elapsed| format_span(elapsed.get()))
-            .or(step.started.map(|at| format_seconds(self.now.since(at))));
+            .or(step.started.map(|at| format_whole_seconds(self.now.since(at))));
         let details = [format!("{} {}", step.kind, step.target), step.detail.clone()];
         Step {
             name: step.name.to_string(),

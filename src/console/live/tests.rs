@@ -1,11 +1,13 @@
 use std::sync::Arc;
 
 use super::*;
-use crate::api::Role;
-use crate::api::sample;
+use crate::api::auth::caller::Identity;
 use crate::api::sample::{NOW, ago, from_now};
+use crate::api::{Role, sample};
+use crate::console::signing::Claim;
+use crate::console::snapshot::Snapshot;
 use kernel::model::{Decision, HoldReason, HumanDuration, Truth};
-use kernel::report::view::{EventView, MovedView};
+use kernel::report::view::{EventView, MovedView, ScenarioView, StatusView};
 
 fn view(status: StatusView, role: Role, link: Option<&Claim>) -> Live {
     let snapshot = Snapshot { status: Arc::new(status), incidents: vec![sample::incident()], runs: Vec::new() };

@@ -21,6 +21,11 @@ pub fn format_span(time: Duration) -> String {
     }
 }
 
+/// Formats a duration in whole seconds, so that live counters do not flicker.
+pub fn format_whole_seconds(time: Duration) -> String {
+    format_span(Duration::from_secs(time.as_secs()))
+}
+
 /// Formats a time as `21:48 UTC`, with the date if it is not today: `24 Dec 21:48 UTC`.
 pub fn format_clock(now: WallTime, at: WallTime) -> String {
     format_with_day(now, at, "%H:%M UTC")

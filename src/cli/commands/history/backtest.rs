@@ -7,7 +7,7 @@ use clap::Args;
 use crate::backtest::history::History;
 use crate::backtest::report::{Advice, Job, Report, run};
 use crate::backtest::sweep::Sweep;
-use crate::backtest::{BacktestError, labels, moment, page, source_csv, source_daemon, source_prometheus};
+use crate::backtest::{BacktestError, labels, page, parse_timestamp, source_csv, source_daemon, source_prometheus};
 use crate::cli::context::{load_options, load_or_report, now};
 use crate::cli::exit::{Exit, Failure, print, print_json};
 use crate::cli::options::Global;
@@ -125,8 +125,8 @@ async fn load_history(
     notes: &mut Vec<String>,
 ) -> Result<History, Failure> {
     let time = |text: &Option<String>, flag: &str| {
-        let result = text.as_deref().map(moment).transpose();
-        result.map_err(|message| Failure::usage(format!("{flag}: {message}")))
+        let result = text.as_deref().map(parse_timestamp).transpose();
+        result.map_err(|error| Failure::usage(format!("{flag}: {error}")))
     };
     let window = (time(&args.from, "--from")?, time(&args.to, "--to")?);
     if let (Some(from), Some(to)) = window

@@ -14,7 +14,7 @@ use crate::cli::render::operate::changes::{render_changes, render_run_changes};
 use crate::cli::render::operate::run::render_run;
 use crate::cli::render::operate::status::render_status;
 use crate::cli::render::style::Tone;
-use crate::cli::render::time::whole_seconds;
+use crate::cli::render::time::format_whole_seconds;
 use kernel::Command;
 use kernel::model::{Epoch, RunId, RunResult};
 use kernel::report::view::{RunView, StatusView};
@@ -287,7 +287,7 @@ impl Screen {
         match &mut self.mode {
             OutputMode::Terminal(bar) => {
                 let frame = self.last.as_ref().map_or(String::new(), |view| render_status(view, now(), &self.style));
-                let text = format!("! the daemon does not answer for {}; trying again", whole_seconds(since));
+                let text = format!("! the daemon does not answer for {}; trying again", format_whole_seconds(since));
                 bar.set_message(fit_to_terminal(&format!("{frame}{}", self.style.paint(Tone::Bad, &text))));
                 bar.tick();
                 Ok(())

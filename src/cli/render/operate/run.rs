@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use crate::cli::render::style::{Style, Tone, render_table, sanitize};
-use crate::cli::render::time::{absolute, format_span, relative, timestamp, whole_seconds};
+use crate::cli::render::time::{absolute, format_span, format_whole_seconds, relative, timestamp};
 use kernel::model::{DrillVerdict, RunResult, WallTime};
 use kernel::report::view::{RunView, StepStateView, StepView};
 
@@ -175,7 +175,7 @@ fn render_rto_progress(run: &RunView, now: WallTime, style: &Style) -> String {
 }
 
 fn format_remaining(deadline: WallTime, now: WallTime) -> String {
-    whole_seconds(deadline.since(now))
+    format_whole_seconds(deadline.since(now))
 }
 
 fn render_steps(run: &RunView, now: WallTime, style: &Style) -> String {
@@ -248,7 +248,7 @@ fn format_elapsed(step: &StepView, now: WallTime) -> String {
     match (step.took, step.started) {
         (Some(elapsed), _) => format_span(elapsed.get()),
         (None, Some(started)) if !step.state.is_terminal() => {
-            format!("{} …", whole_seconds(now.since(started)))
+            format!("{} …", format_whole_seconds(now.since(started)))
         }
         (None, _) => "-".into(),
     }
@@ -309,7 +309,7 @@ pub fn render_runs(runs: &[RunView], now: WallTime, style: &Style) -> String {
             style.cell(Tone::Plain, run.plan.as_str()),
             style.cell(tone, state),
             style.cell(Tone::Plain, format!("{} ({})", absolute(run.started), relative(now, run.started))),
-            style.cell(Tone::Plain, whole_seconds(end.since(run.started))),
+            style.cell(Tone::Plain, format_whole_seconds(end.since(run.started))),
             style.cell(objective_tone, objective),
         ]);
     }

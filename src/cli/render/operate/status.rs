@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use super::run::render_active;
 use crate::cli::render::style::{Style, Tone, render_table, sanitize};
-use crate::cli::render::time::{format_span, relative, timestamp, whole_seconds};
+use crate::cli::render::time::{format_span, format_whole_seconds, relative, timestamp};
 use kernel::model::{Decision, Facts, Health, HoldReason, Readiness, Role, Truth, WallTime, time_format};
 use kernel::report::view::{ProbeView, ScenarioView, StatusView};
 
@@ -37,7 +37,7 @@ fn render(view: &StatusView, now: WallTime, style: &Style, max_rows: usize) -> S
         style.paint(Tone::Head, &view.mode.to_string()),
         sanitize(&mode_by),
         view.epoch,
-        whole_seconds(now.since(view.started)),
+        format_whole_seconds(now.since(view.started)),
     );
     if view.vantages.len() > 1 {
         let _ = write!(text, "\n{}", render_vantages(view, now, style));
@@ -339,7 +339,7 @@ fn render_probes(view: &StatusView, now: WallTime, style: &Style, max_rows: usiz
             style.cell(Tone::Head, format!("{}{}", probe.name, if probe.anchor { " (anchor)" } else { "" })),
             style.cell(Tone::Plain, format_location(probe)),
             style.cell(tone(probe), health_label(probe)),
-            style.cell(Tone::Plain, probe.since.map_or("-".into(), |at| whole_seconds(now.since(at)))),
+            style.cell(Tone::Plain, probe.since.map_or("-".into(), |at| format_whole_seconds(now.since(at)))),
             style.cell(Tone::Dim, probe.last_seen.map_or("never".into(), |at| relative(now, at))),
             style.cell(Tone::Plain, probe.latency_ms.map_or("-".into(), |ms| format!("{ms:.1} ms"))),
             style.cell(Tone::Plain, probe_detail(probe, now)),

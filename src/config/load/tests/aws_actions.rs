@@ -5,12 +5,13 @@ use super::*;
 /// Returns the diagnostic codes for a step with `action`, except those that any single-step configuration produces.
 fn codes(action: &str) -> Vec<&'static str> {
     let text = format!("[plans.p.steps.x]\n{action}\n[probes.a]\ntcp = {{ address = \"a:1\" }}\n");
-    let diagnostics = match ConfigDir::new(&text).load() {
-        Ok(loaded) => loaded.warnings,
-        Err(diagnostics) => diagnostics,
-    };
     let ignored = ["no_anchors", "one_route", "nothing_required", "loss_not_bounded"];
-    diagnostics.iter().map(|diagnostic| diagnostic.code).filter(|code| !ignored.contains(code)).collect()
+    ConfigDir::new(&text)
+        .diagnostics()
+        .iter()
+        .map(|diagnostic| diagnostic.code)
+        .filter(|code| !ignored.contains(code))
+        .collect()
 }
 
 #[test]

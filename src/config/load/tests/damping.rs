@@ -8,16 +8,7 @@ fn codes(policy: &str, rto: &str) -> Vec<String> {
          [scenarios.outage]\nseverity = \"P0\"\nwhen = \"api\"\nconfirm_for = \"30s\"\nrto = \"{rto}\"\nplan = \"p\"\n\
          [plans.p.steps.rest]\nwait = \"10s\"\n"
     );
-    let diagnostics = match ConfigDir::new(&text).load() {
-        Ok(loaded) => loaded.warnings,
-        Err(diagnostics) => diagnostics,
-    };
-    let ignored = ["one_route", "no_route"];
-    diagnostics
-        .iter()
-        .map(|diagnostic| diagnostic.code.to_string())
-        .filter(|code| !ignored.contains(&code.as_str()))
-        .collect()
+    ConfigDir::new(&text).codes_except(&["one_route"])
 }
 
 #[test]

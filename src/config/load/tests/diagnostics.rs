@@ -16,16 +16,15 @@ fn diagnose(text: &str) -> Vec<String> {
 pub(super) fn diagnose_snippet(text: &str) -> Vec<String> {
     let boilerplate =
         "\n[probes.a]\ntcp = { address = \"a:1\" }\n[probes.b]\npostgres = { url = \"postgresql://b\" }\n";
-    match ConfigDir::new(&format!("{text}{boilerplate}")).load() {
-        Ok(loaded) => loaded.warnings,
-        Err(diagnostics) => diagnostics,
-    }
-    .iter()
-    .filter(|diagnostic| {
-        !["no_anchors", "one_route", "nothing_required", "loss_not_bounded", "any_replica"].contains(&diagnostic.code)
-    })
-    .map(|diagnostic| format!("{}:{} {}", diagnostic.line, diagnostic.column, diagnostic.code))
-    .collect()
+    ConfigDir::new(&format!("{text}{boilerplate}"))
+        .diagnostics()
+        .iter()
+        .filter(|diagnostic| {
+            !["no_anchors", "one_route", "nothing_required", "loss_not_bounded", "any_replica"]
+                .contains(&diagnostic.code)
+        })
+        .map(|diagnostic| format!("{}:{} {}", diagnostic.line, diagnostic.column, diagnostic.code))
+        .collect()
 }
 
 const MANY_ERRORS: &str = r#"[daemon]
@@ -580,12 +579,12 @@ fn any_invalid_value_is_handled() {
             let mut tree = merged.clone();
             *path.find_mut(&mut tree).unwrap() = invalid;
             let mut report = Report::new(&layers, false);
-            let order = expand::expand(&mut tree, &mut report);
-            let references = references::extract(&mut tree, &mut report);
+            let order = expand::expand_plans(&mut tree, &mut report);
+            let references = expand::references::extract(&mut tree, &mut report);
             let file = deserialize::read(&mut tree, &mut report);
             let readable = file.is_some();
             if let Some(file) = file {
-                check::validate(&file, &order, &references, &mut report);
+                validate::validate(&file, &order, &references, &mut report);
             }
             let diagnostics = report.finish();
             assert!(readable, "{path}: {diagnostics}");

@@ -54,10 +54,7 @@ timeout = "2m"
 
 /// Returns `code path` for each diagnostic of the configuration with `drill` added.
 fn diagnose(drill: &str) -> Vec<String> {
-    let diagnostics = match ConfigDir::new(&format!("{PLANS}{drill}")).load() {
-        Ok(loaded) => loaded.warnings,
-        Err(diagnostics) => diagnostics,
-    };
+    let diagnostics = ConfigDir::new(&format!("{PLANS}{drill}")).diagnostics();
     let relevant =
         diagnostics.iter().filter(|diagnostic| !["one_route", "any_replica", "no_ping"].contains(&diagnostic.code));
     relevant

@@ -18,11 +18,11 @@ fn config_text(parts: &[&str]) -> String {
 
 /// Returns `path code` for each diagnostic of `text`.
 fn codes(text: &str) -> Vec<String> {
-    let diagnostics = match ConfigDir::new(text).load() {
-        Ok(loaded) => loaded.warnings,
-        Err(diagnostics) => diagnostics,
-    };
-    diagnostics.iter().map(|diagnostic| format!("{} {}", diagnostic.path, diagnostic.code)).collect()
+    ConfigDir::new(text)
+        .diagnostics()
+        .iter()
+        .map(|diagnostic| format!("{} {}", diagnostic.path, diagnostic.code))
+        .collect()
 }
 
 #[test]

@@ -56,6 +56,18 @@ impl ConfigDir {
         self.load().unwrap_or_else(|diagnostics| panic!("{diagnostics}"))
     }
 
+    /// Returns the warnings and errors, whether or not the configuration loads.
+    fn diagnostics(&self) -> Diagnostics {
+        self.load().map_or_else(|diagnostics| diagnostics, |loaded| loaded.warnings)
+    }
+
+    /// Returns the codes of all diagnostics except the `ignored` ones.
+    fn codes_except(&self, ignored: &[&str]) -> Vec<String> {
+        let diagnostics = self.diagnostics();
+        let codes = diagnostics.iter().map(|diagnostic| diagnostic.code);
+        codes.filter(|code| !ignored.contains(code)).map(str::to_owned).collect()
+    }
+
     fn errors(&self) -> Diagnostics {
         self.load().err().unwrap_or_default()
     }

@@ -7,10 +7,7 @@ fn diagnose(kind: &str) -> Vec<String> {
     let text = format!("[anchors]\ntcp = [\"1.1.1.1:1\"]\n[probes.x]\n{kind}\n");
     let mut config = ConfigDir::new(&text);
     config.options.inspect = false;
-    let diagnostics = match config.load() {
-        Ok(loaded) => loaded.warnings,
-        Err(diagnostics) => diagnostics,
-    };
+    let diagnostics = config.diagnostics();
     for diagnostic in diagnostics.iter() {
         assert!(!diagnostic.fix.is_empty(), "{diagnostic:?} says nothing of what to do");
     }

@@ -8,11 +8,8 @@ fn diagnose(extra: &str) -> Vec<String> {
         when = \"a\"\nconfirm_for = \"1s\"\nrto = \"1h\"\n[notify.vault]\nwebhook = {{ url = \"https://vault.example/\" }}\n\
         [notify.pager]\nwebhook = {{ url = \"https://pager.example/\" }}\n{extra}\n"
     );
-    let diagnostics = match ConfigDir::new(&text).load() {
-        Ok(loaded) => loaded.warnings,
-        Err(diagnostics) => diagnostics,
-    };
-    diagnostics
+    ConfigDir::new(&text)
+        .diagnostics()
         .iter()
         .map(|diagnostic| format!("{} {} {} {}", diagnostic.path, diagnostic.code, diagnostic.message, diagnostic.fix))
         .collect()

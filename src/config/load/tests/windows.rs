@@ -13,10 +13,7 @@ fn config_with(probe: &str) -> ConfigDir {
 
 /// Returns `code path` for each diagnostic.
 fn diagnose(probe: &str) -> Vec<String> {
-    let diagnostics = match config_with(probe).load() {
-        Ok(loaded) => loaded.warnings,
-        Err(diagnostics) => diagnostics,
-    };
+    let diagnostics = config_with(probe).diagnostics();
     for diagnostic in diagnostics.iter() {
         assert!(!diagnostic.fix.is_empty(), "{diagnostic:?} says nothing of what to do");
     }

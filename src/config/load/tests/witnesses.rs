@@ -11,16 +11,7 @@ fn witness(name: &str, domain: &str) -> String {
 
 /// Returns the diagnostic codes that concern witnesses and the quorum.
 fn codes(text: &str) -> Vec<String> {
-    let diagnostics = match ConfigDir::new(text).load() {
-        Ok(loaded) => loaded.warnings,
-        Err(diagnostics) => diagnostics,
-    };
-    let ignored = ["no_anchors", "single_route", "no_route"];
-    diagnostics
-        .iter()
-        .map(|diagnostic| diagnostic.code.to_string())
-        .filter(|code| !ignored.contains(&code.as_str()))
-        .collect()
+    ConfigDir::new(text).codes_except(&["no_anchors"])
 }
 
 #[test]

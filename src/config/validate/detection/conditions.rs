@@ -56,6 +56,18 @@ impl<'a> Resolver<'a> {
         }
     }
 
+    /// Resolves a list of conditions, leaving out the invalid ones.
+    pub(crate) fn resolve_all(
+        &mut self,
+        report: &mut Report<'_>,
+        path: &Path,
+        configs: &[ConditionConfig],
+        bare: Health,
+    ) -> Vec<Condition> {
+        let entries = configs.iter().enumerate();
+        entries.filter_map(|(index, config)| self.resolve(report, &path.index(index), config, bare)).collect()
+    }
+
     fn resolve_group(&mut self, report: &mut Report<'_>, used_at: &Path, name: &str) -> Option<Condition> {
         if let Some(resolved) = self.resolved.get(name) {
             if self.groups_with_bare_names.contains(name) {

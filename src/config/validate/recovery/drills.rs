@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use crate::config::drills::{CLEANUP, split_plan_name};
-use crate::config::raw::{ConditionConfig, DrillTable, File};
+use crate::config::expand::drills::{CLEANUP, split_plan_name};
+use crate::config::raw::{DrillTable, File};
 use crate::config::validate::Names;
 use crate::config::validate::detection::conditions::Resolver;
 use kernel::ActionFacts;
 use kernel::model::{
-    Arguments, BlackoutWindow, Condition, DrillPart, DrillSettings, DrillTerms, Drills, EffectKind, Health,
-    HumanDuration, Plan, ScenarioSettings, Schedule,
+    Arguments, BlackoutWindow, DrillPart, DrillSettings, DrillTerms, Drills, EffectKind, Health, HumanDuration, Plan,
+    ScenarioSettings, Schedule,
 };
 use kernel::run::drills::start::is_or_comes_from;
 use kernel::run::drills::substitutes::{real_plans, touches_production};
@@ -64,8 +64,8 @@ pub fn validate(
             plan,
             terms: DrillTerms {
                 target: target.as_str().into(),
-                stop_when: resolve_conditions(resolver, report, &at.key("stop_when"), &table.stop_when, Health::Down),
-                outcome: resolve_conditions(resolver, report, &at.key("outcome"), &table.outcome, Health::Up),
+                stop_when: resolver.resolve_all(report, &at.key("stop_when"), &table.stop_when, Health::Down),
+                outcome: resolver.resolve_all(report, &at.key("outcome"), &table.outcome, Health::Up),
             },
             kind: table.kind,
             as_is: table.as_is.iter().map(|step| step.as_str().into()).collect(),
@@ -103,17 +103,6 @@ fn mark_steps(report: &mut Report<'_>, at: &Path, table: &DrillTable, plan: &mut
         let message = format!("`{name}` is left out, and has a stand-in");
         report.error("contradiction", &at.key("skip").index(index), message, "leave one of them out");
     }
-}
-
-fn resolve_conditions(
-    resolver: &mut Resolver<'_>,
-    report: &mut Report<'_>,
-    at: &Path,
-    configs: &[ConditionConfig],
-    bare: Health,
-) -> Vec<Condition> {
-    let entries = configs.iter().enumerate();
-    entries.filter_map(|(index, config)| resolver.resolve(report, &at.index(index), config, bare)).collect()
 }
 
 fn parse_schedule(report: &mut Report<'_>, at: &Path, table: &DrillTable) -> Option<Schedule> {

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::steps::StepBuilder;
+use super::steps::{StepBuilder, build_parameter};
 use crate::config::expand::Order;
+use crate::config::expand::references::References;
 use crate::config::raw::{FenceNeed, File, ParameterTable, PlanTable, Step as StepTable};
-use crate::config::references::References;
 use crate::config::validate::Names;
 use crate::config::validate::detection::conditions::Resolver;
 use kernel::model::{EffectKind, OnError, Parameter, Plan, Step, StepName, Work};
@@ -101,17 +101,6 @@ fn validate_parameters(report: &mut Report<'_>, at: &Path, table: &PlanTable) ->
         built
     };
     table.parameters.iter().map(build).collect()
-}
-
-/// Converts a raw parameter definition into the plan's representation.
-pub(crate) fn build_parameter(name: &str, table: &ParameterTable) -> Parameter {
-    Parameter {
-        name: name.to_owned(),
-        kind: table.kind,
-        one_of: table.one_of.clone(),
-        description: table.description.clone(),
-        value: table.default.clone(),
-    }
 }
 
 fn validate_dependencies(report: &mut Report<'_>, at: &Path, table: &StepTable, step_names: &BTreeSet<String>) {

@@ -1,6 +1,6 @@
 //! Validates `[scenarios]`: triggers, guards, objectives and plans.
 
-use crate::config::raw::{ConditionConfig, File, Probe, Replication, Scenario};
+use crate::config::raw::{File, Probe, Replication, Scenario};
 use crate::config::validate::detection::conditions::Resolver;
 use crate::config::validate::{Names, escalation};
 use kernel::model::{
@@ -61,8 +61,8 @@ fn validate_scenario(
     let mode = table.mode.unwrap_or(Mode::Auto);
     validate_mode(report, at, table, file.daemon.mode);
     let when = resolver.resolve(report, &at.key("when"), &table.when, Health::Down);
-    let unless = resolve_conditions(resolver, report, &at.key("unless"), &table.unless, Health::Down);
-    let requires = resolve_conditions(resolver, report, &at.key("requires"), &table.requires, Health::Up);
+    let unless = resolver.resolve_all(report, &at.key("unless"), &table.unless, Health::Down);
+    let requires = resolver.resolve_all(report, &at.key("requires"), &table.requires, Health::Up);
     validate_replication(file, names, report, at, table, objectives.rpo);
     let plan = resolve_plan(names, plans, report, at, table);
     if let (Some(plan), Some(when)) = (plan, &when) {
@@ -111,20 +111,6 @@ fn validate_scenario(
         fence_returned: table.fence_returned.as_deref().map(Into::into),
         watches_after: None,
     })
-}
-
-fn resolve_conditions(
-    resolver: &mut Resolver<'_>,
-    report: &mut Report<'_>,
-    at: &Path,
-    configs: &[ConditionConfig],
-    bare: Health,
-) -> Vec<Condition> {
-    configs
-        .iter()
-        .enumerate()
-        .filter_map(|(index, config)| resolver.resolve(report, &at.index(index), config, bare))
-        .collect()
 }
 
 fn validate_mode(report: &mut Report<'_>, at: &Path, table: &Scenario, daemon: Mode) {

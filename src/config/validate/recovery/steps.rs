@@ -2,13 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::config::aws_role;
-use crate::config::raw::{FenceNeed, File, PlanTable, RegionRole, Step as StepTable, VerifyAction, WhenConfig};
-use crate::config::references::{ExtractedReference, References, restore};
+use crate::config::expand::aws_role;
+use crate::config::expand::references::{ExtractedReference, References, restore};
+use crate::config::raw::{
+    FenceNeed, File, ParameterTable, PlanTable, RegionRole, Step as StepTable, VerifyAction, WhenConfig,
+};
 use crate::config::validate::Names;
+use crate::config::validate::daemon::defaults::validate_retry;
 use crate::config::validate::detection::conditions::Resolver;
 use kernel::model::execution::reference::{Reference, format_value};
-use kernel::model::{EffectKind, Health, HumanDuration, OnError, Step, StepGuard, StepName, Terms, Work};
+use kernel::model::{EffectKind, Health, HumanDuration, OnError, Parameter, Step, StepGuard, StepName, Terms, Work};
 use kernel::plan as arithmetic;
 use providers::ActionConfig;
 use providers::registry::actions::FAMILIES;
@@ -54,7 +57,7 @@ impl StepBuilder<'_, '_> {
         let terms = self.build_terms(report, at, table);
         let (timeout, estimate) = self.resolve_timing(report, at, table, &work);
         if let Some(retry) = &table.retry {
-            crate::config::validate::daemon::validate_retry(report, &at.key("retry"), retry);
+            validate_retry(report, &at.key("retry"), retry);
         }
         let effect = work.action().map(|spec| spec.effect);
         validate_fence(report, at, table, effect);
@@ -228,7 +231,7 @@ impl StepBuilder<'_, '_> {
                         report_unknown_name(report, &at.key("param"), "parameter", &guard.param, &candidates);
                     }
                     Some(parameter) => {
-                        let parameter = super::plans::build_parameter(&guard.param, parameter);
+                        let parameter = build_parameter(&guard.param, parameter);
                         for reason in accepted.iter().filter_map(|value| parameter.accepts(value).err()) {
                             let fix = "write a value that the parameter may have";
                             report.error("wrong_value", &at.key("is"), reason, fix);
@@ -375,5 +378,17 @@ fn validate_interpolation(
             }
             prefix.push_str(&if Reference::from_value(part).is_some() { "x".to_owned() } else { format_value(part) });
         }
+    }
+}
+
+/// Converts a raw parameter definition into the plan's representation.
+/// Converts the definition of a plan parameter.
+pub(super) fn build_parameter(name: &str, table: &ParameterTable) -> Parameter {
+    Parameter {
+        name: name.to_owned(),
+        kind: table.kind,
+        one_of: table.one_of.clone(),
+        description: table.description.clone(),
+        value: table.default.clone(),
     }
 }

@@ -7,9 +7,6 @@ use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::diagnostics::suggest;
 use providers::sdk::config::path::Path;
 
-#[doc(hidden)]
-pub use crate::compat::config::templates::*;
-
 /// Sections that a template may define.
 const SECTIONS: [&str; 6] = ["probes", "groups", "services", "scenarios", "plans", "notify"];
 /// Maximum number of names for one template.

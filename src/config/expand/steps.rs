@@ -19,10 +19,10 @@ pub type Order = BTreeMap<String, Vec<String>>;
 /// Maximum number of steps that one step may expand to.
 const MAX_CHILD_STEPS: usize = 200;
 
-/// Expands the steps in `tree` and reports invalid ones.
-pub fn expand(tree: &mut Value, report: &mut Report<'_>) -> Order {
+/// Expands the steps of `plans` and reports invalid ones. Returns the order of the steps, and the plans as they were
+/// before `run_plan` was expanded.
+pub(super) fn expand(plans: &mut Map<String, Value>, report: &mut Report<'_>) -> (Order, Map<String, Value>) {
     let mut order = Order::new();
-    let Some(plans) = tree.get_mut("plans").and_then(Value::as_object_mut) else { return order };
     let names: Vec<String> = plans.keys().cloned().collect();
     for name in &names {
         let at = Path::from_keys(&["plans", name, "steps"]);
@@ -45,8 +45,7 @@ pub fn expand(tree: &mut Value, report: &mut Report<'_>) -> Order {
         }
         *step_names = expanded;
     }
-    super::drills::expand(plans, &source_plans, &mut order, report);
-    order
+    (order, source_plans)
 }
 
 fn steps_of<'a>(plans: &'a mut Map<String, Value>, name: &str) -> Option<&'a mut Map<String, Value>> {

@@ -200,7 +200,7 @@ fn entries(cause: &str) -> Vec<(i64, Entry)> {
 }
 
 /// Returns the report for the sample journal. `cause` is the cause of the down votes.
-pub fn report(cause: &str) -> Report {
+pub(super) fn report(cause: &str) -> Report {
     let record = |(index, (at, entry)): (usize, (i64, Entry))| {
         let seq = index as u64 + 1;
         ChainedRecord {
@@ -210,21 +210,4 @@ pub fn report(cause: &str) -> Report {
     };
     let journal: Vec<ChainedRecord> = entries(cause).into_iter().enumerate().map(record).collect();
     Report::from_journal(&journal, &"INC-20261120-001".into()).expect("it follows").expect("it is there")
-}
-
-#[test]
-fn time_split_and_objectives_match_journal() {
-    let report = report("x");
-    let split = report.split.expect("a run");
-    assert_eq!((split.detect, split.decide), (HumanDuration::secs(6), HumanDuration::secs(42)));
-    let [rto, rpo] = &report.objectives[..] else { panic!("{:?}", report.objectives) };
-    assert_eq!((rto.actual, rto.met), (Some(HumanDuration::secs(119)), Some(true)));
-    assert_eq!((rpo.predicted, rpo.met, rpo.actual), (Some(HumanDuration::millis(1200)), None, None));
-    assert_eq!(report.approvals.len(), 2);
-    assert!(report.approvals[1].shown.contains("1m 25s") && report.approvals[1].by.is_some(), "{:?}", report.approvals);
-}
-
-#[test]
-fn unknown_incident_has_no_report() {
-    assert_eq!(Report::from_journal(&[], &"INC-20261120-002".into()), Ok(None));
 }

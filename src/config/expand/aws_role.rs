@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-use super::raw::Step;
+use crate::config::raw::Step;
 use kernel::model::AwsRole;
 use providers::registry::actions::AWS_FAMILIES;
 use providers::sdk::config::diagnostics::report::Report;

@@ -12,9 +12,6 @@ use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::diagnostics::suggest;
 use providers::sdk::config::path::Path;
 
-#[doc(hidden)]
-pub use crate::compat::config::references::*;
-
 /// A reference that was extracted from an action's parameters.
 #[derive(Clone, Debug)]
 pub struct ExtractedReference {

@@ -4,14 +4,11 @@
 use serde_json::{Map, Value, json};
 
 use super::aws_role;
-use super::expand::{Order, expand_run_plan};
+use super::steps::{Order, expand_run_plan};
 use providers::registry::actions::FAMILIES;
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::diagnostics::suggest;
 use providers::sdk::config::path::Path;
-
-#[doc(hidden)]
-pub use crate::compat::config::drills::*;
 
 /// Separates the plan from the target in the name of a drill plan. Not allowed in user-defined names.
 const TARGET_SEPARATOR: char = '@';

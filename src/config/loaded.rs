@@ -1,0 +1,38 @@
+//! The result of loading a configuration.
+
+use std::path::PathBuf;
+
+use super::raw::File;
+use kernel::model::{ProbeName, ProbeSettings, Settings};
+use providers::ProbeKind;
+use providers::sdk::config::diagnostics::diagnostic::Diagnostics;
+
+/// A probe, ready to be built.
+#[derive(Clone, Debug, PartialEq)]
+pub struct LoadedProbe {
+    /// The probe's name. Anchors are named `anchor:HOST:PORT`.
+    pub name: ProbeName,
+    /// The probe's kind and parameters.
+    pub kind: ProbeKind,
+    /// The AWS identity that the probe uses. `None` means the daemon's own.
+    pub role: Option<kernel::model::AwsRole>,
+    /// The resolved timing settings.
+    pub settings: ProbeSettings,
+}
+
+/// A configuration without errors.
+#[derive(Clone, Debug)]
+pub struct Loaded {
+    /// The settings that the engine decides by.
+    pub settings: Settings,
+    /// The probes, followed by the anchors. Has the same length as `settings.probes`.
+    pub probes: Vec<LoadedProbe>,
+    /// The raw configuration with layers merged and defaults applied. Adapters are built from it.
+    pub file: File,
+    /// The files that were read, in order.
+    pub sources: Vec<PathBuf>,
+    /// Diagnostics that do not prevent loading.
+    pub warnings: Diagnostics,
+    /// SHA-256 of the raw configuration, in hexadecimal. Equal configurations have equal hashes.
+    pub hash: String,
+}
