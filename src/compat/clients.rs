@@ -23,9 +23,16 @@ pub mod dns {
         RETRANSMIT_INTERVAL as AGAIN, build_query as question, exchange_framed as over_stream,
         exchange_tcp as exchange, exchange_udp as over_udp, frame as framed, is_response_to as belongs,
         normalize_rdata as normal, normalize_text as normal_text, parse_host_and_port as host_and_port,
-        parse_name as name, query_any as ask_any, query_server as ask, resolve_host as addresses,
-        system_resolvers as resolvers,
+        query_any as ask_any, query_server as ask, resolve_host as addresses,
     };
+    #[deprecated = "use `parse_name`"]
+    pub fn name(text: &str) -> Result<hickory_resolver::proto::rr::Name, String> {
+        providers::sdk::net::dns::parse_name(text).map_err(|error| error.to_string())
+    }
+    #[deprecated = "use `system_resolvers`"]
+    pub fn resolvers() -> Result<Vec<std::net::SocketAddr>, String> {
+        providers::sdk::net::dns::system_resolvers().map_err(|error| error.to_string())
+    }
 }
 pub mod dump {
     pub use providers::postgres::client::dump::{Dump, DumpFormat as Form, HEAD_BYTES as HEAD, Unpacked, unpack};
@@ -48,7 +55,11 @@ pub mod http {
     };
 }
 pub mod http_body {
-    pub use providers::sdk::net::http_body::{check_json as json, contains};
+    pub use providers::sdk::net::http_body::contains;
+    #[deprecated = "use `check_json`"]
+    pub fn json(body: &[u8], expected: &std::collections::BTreeMap<String, serde_json::Value>) -> Result<(), String> {
+        providers::sdk::net::http_body::check_json(body, expected).map_err(|error| error.to_string())
+    }
 }
 pub mod kubernetes {
     pub use providers::kubernetes::client::{

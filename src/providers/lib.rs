@@ -1,12 +1,19 @@
-//! Integrations with external services. Each folder has one service's parameters with their documentation and
-//! validation, its actions with their required permissions and touches, and its probes.
+//! Integrations with external systems. Each provider's folder has its parameters with their documentation and
+//! validation, its actions with their required permissions and touches, and its probes. The AWS services are in [`aws`].
 //!
-//! To add an action or probe, add its code to the service's folder. To add a service, add its folder, declare it here,
+//! | module | contents |
+//! |---|---|
+//! | [`sdk`] | the traits, clients, diagnostics and helpers that providers are written against |
+//! | [`registry`] | the enums of all actions and probes, generated from the lists at the end of this file |
+//! | [`notify`] | notification receivers |
+//! | [`discovery`] | discovery of existing resources, for a first configuration |
+//! | all others | one provider each |
+//!
+//! To add an action or probe, add its code to the provider's folder. To add a provider, add its folder, declare it here,
 //! and add a line to the list of actions or of probes. The configuration schema, `failoverd actions`,
 //! `failoverd probes`, the permissions and the reference are derived from these lists.
 //!
-//! Services depend on the shared code in [`sdk::action`], [`sdk::probe`] and [`sdk::readiness`], and [`registry`] depends on all
-//! services. A service may use another one, but cycles are forbidden (`tests/architecture`).
+//! A provider may use another one, but cycles are forbidden (`tests/architecture.rs`).
 
 #![warn(missing_docs)]
 
@@ -47,7 +54,7 @@ pub use sdk::probe::causes::CauseRow;
 #[doc(hidden)]
 pub mod compat;
 
-/// Invokes a macro with the given tokens, followed by the list of services that have actions, each with its key in a
+/// Invokes a macro with the given tokens, followed by the list of providers that have actions, each with its key in a
 /// step.
 #[doc(hidden)]
 #[macro_export]

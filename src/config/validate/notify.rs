@@ -27,7 +27,7 @@ pub fn validate(file: &File, report: &mut Report<'_>) {
                 "use `s3`, without `audience`",
             );
         }
-        dependencies.extend(route.check(&at, report));
+        dependencies.extend(route.validate(&at, report));
     }
     // L3: paging must not depend on what failed.
     if dependencies.len() < 2 && !file.scenarios.is_empty() && !report.overlaps_broken(&base) {

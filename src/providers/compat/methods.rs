@@ -385,3 +385,15 @@ impl crate::velero::client::NewestBackup {
         self.add(name, backup);
     }
 }
+
+#[doc(hidden)]
+impl crate::notify::NotifyRoute {
+    #[deprecated = "use `validate`"]
+    pub fn check(
+        &self,
+        path: &crate::sdk::config::path::Path,
+        report: &mut crate::sdk::config::diagnostics::report::Report<'_>,
+    ) -> Option<String> {
+        self.validate(path, report)
+    }
+}

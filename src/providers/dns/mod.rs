@@ -12,10 +12,10 @@ use std::sync::Arc;
 
 use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
-use crate::sdk::traits::AnyAction;
+use crate::sdk::traits::{AnyAction, ParameterError};
 
-pub use probe_settings::{DnsProbe, DnsRecordType};
-pub use record::RouteRecordType;
+pub use probe_settings::DnsProbe;
+pub use record::{DnsRecordType, RouteRecordType};
 pub use settings::{DnsKeyAlgorithm, DnsUpdate, DnsVerify};
 
 actions! {
@@ -29,9 +29,9 @@ actions! {
 }
 
 /// Builds a DNS action.
-pub fn build(action: DnsAction, _clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
-    match action {
-        DnsAction::Verify(params) => verify::Verify::new(params).map(|action| Box::new(action) as _),
-        DnsAction::Update(params) => update::Update::new(params).map(|action| Box::new(action) as _),
-    }
+pub(crate) fn build(action: DnsAction, _clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, ParameterError> {
+    Ok(match action {
+        DnsAction::Verify(params) => Box::new(verify::Verify::new(params)?),
+        DnsAction::Update(params) => Box::new(update::Update::new(params)?),
+    })
 }

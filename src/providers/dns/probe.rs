@@ -14,13 +14,40 @@ use hickory_resolver::proto::rr::{Name, RecordType};
 use tokio::net::TcpStream;
 
 use super::{DnsProbe, DnsRecordType};
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
 use crate::sdk::net::dns;
-use crate::sdk::prober::ProbeBuildError;
+use crate::sdk::probe::causes::{LOCAL, down};
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::dial::classify_connect;
 use crate::sdk::prober::stage::{Stage, in_stage};
-use crate::sdk::traits::Probe;
-use kernel::model::{CauseKind, Observation};
+use crate::sdk::prober::{ProbeBuildError, ProbeContext};
+use crate::sdk::traits::{AnyProbe, Probe};
+use crate::{CauseRow, ProbeParameters};
+use kernel::model::{CauseKind, HumanDuration, Observation};
+
+const DNS_CAUSES: &[CauseRow] = &[
+    down(
+        CauseKind::NameNotFound,
+        "the name does not exist (NXDOMAIN). If it exists but has no such record, the cause is `wrong_answer`",
+    ),
+    down(CauseKind::NameServerFailure, "`server` answered with an error such as SERVFAIL or REFUSED"),
+    down(CauseKind::WrongAnswer, "the answer has no record of the type `record`, or one of `expect` is missing"),
+    down(CauseKind::Timeout, "`server` did not answer within `timeout`"),
+];
+
+impl ProbeParameters for DnsProbe {
+    const ABOUT: &'static str = "Checks the answer to a DNS query.";
+    const CAUSES: &'static [&'static [CauseRow]] = &[DNS_CAUSES, LOCAL];
+
+    fn check(&self, path: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        self.validate(path, report);
+    }
+
+    fn build(&self, _context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        Ok(Box::new(Dns::new(self)?))
+    }
+}
 
 /// See [`DnsProbe`].
 #[derive(Debug)]
@@ -37,11 +64,11 @@ impl Dns {
     /// # Errors
     /// Fails if the name is not a domain name.
     pub fn new(config: &DnsProbe) -> Result<Self, ProbeBuildError> {
-        let name = dns::parse_name(&config.name).map_err(|error| ProbeBuildError::new("name", error))?;
+        let name = dns::parse_name(&config.name).map_err(|error| ProbeBuildError::new("name", error.to_string()))?;
         let is_txt = config.record == DnsRecordType::Txt;
         Ok(Self {
             name,
-            record: record_type(config.record),
+            record: RecordType::from(config.record),
             expect: config
                 .expect
                 .iter()
@@ -55,7 +82,7 @@ impl Dns {
         if let Some(server) = self.server {
             return Ok(vec![server]);
         }
-        dns::system_resolvers().map_err(|error| ProbeError::local(CauseKind::LocalResolver, error))
+        dns::system_resolvers().map_err(|error| ProbeError::local(CauseKind::LocalResolver, error.to_string()))
     }
 
     async fn query(&self) -> Result<Message, ProbeError> {
@@ -124,19 +151,6 @@ impl Probe for Dns {
 /// Attributes an error to the local resolver, whose failure says nothing about the name.
 fn as_resolver_error(probe_error: ProbeError) -> ProbeError {
     if probe_error.ours { probe_error } else { ProbeError::local(CauseKind::LocalResolver, probe_error.detail) }
-}
-
-fn record_type(record: DnsRecordType) -> RecordType {
-    match record {
-        DnsRecordType::A => RecordType::A,
-        DnsRecordType::Aaaa => RecordType::AAAA,
-        DnsRecordType::Cname => RecordType::CNAME,
-        DnsRecordType::Txt => RecordType::TXT,
-        DnsRecordType::Mx => RecordType::MX,
-        DnsRecordType::Ns => RecordType::NS,
-        DnsRecordType::Soa => RecordType::SOA,
-        DnsRecordType::Srv => RecordType::SRV,
-    }
 }
 
 /// Queries the servers until one responds. The caller must apply a timeout.

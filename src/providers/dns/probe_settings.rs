@@ -5,36 +5,9 @@ use std::net::SocketAddr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::record::DnsRecordType;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
-use crate::sdk::probe::causes::{LOCAL, down};
-use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::AnyProbe;
-use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration};
-
-/// The DNS record types that can be asked for.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "UPPERCASE")]
-pub enum DnsRecordType {
-    /// IPv4 address.
-    #[default]
-    A,
-    /// IPv6 address.
-    Aaaa,
-    /// Alias.
-    Cname,
-    /// Text.
-    Txt,
-    /// Mail exchanger.
-    Mx,
-    /// Name server.
-    Ns,
-    /// Start of authority.
-    Soa,
-    /// Service.
-    Srv,
-}
 
 /// Sends a DNS query. The target is up if the answer contains a record of the requested type, and all records of
 /// `expect`.
@@ -58,21 +31,9 @@ pub struct DnsProbe {
     pub server: Option<SocketAddr>,
 }
 
-const DNS_CAUSES: &[CauseRow] = &[
-    down(
-        CauseKind::NameNotFound,
-        "the name does not exist (NXDOMAIN). If it exists but has no such record, the cause is `wrong_answer`",
-    ),
-    down(CauseKind::NameServerFailure, "`server` answered with an error such as SERVFAIL or REFUSED"),
-    down(CauseKind::WrongAnswer, "the answer has no record of the type `record`, or one of `expect` is missing"),
-    down(CauseKind::Timeout, "`server` did not answer within `timeout`"),
-];
-
-impl ProbeParameters for DnsProbe {
-    const ABOUT: &'static str = "Checks the answer to a DNS query.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[DNS_CAUSES, LOCAL];
-
-    fn check(&self, path: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+impl DnsProbe {
+    /// Validates the parameters at `path`.
+    pub(super) fn validate(&self, path: &Path, report: &mut Report<'_>) {
         if self.name.is_empty() || self.name.contains(['/', ':', ' ']) {
             report.error(
                 "bad_name",
@@ -81,9 +42,5 @@ impl ProbeParameters for DnsProbe {
                 "write a name without scheme and port, for example `api.example`",
             );
         }
-    }
-
-    fn build(&self, _context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
-        Ok(Box::new(super::probe::Dns::new(self)?))
     }
 }

@@ -1,5 +1,6 @@
 //! Record types common to all DNS providers.
 
+use hickory_resolver::proto::rr::RecordType;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +24,54 @@ impl RouteRecordType {
             Self::A => "A",
             Self::Aaaa => "AAAA",
             Self::Cname => "CNAME",
+        }
+    }
+}
+
+impl From<RouteRecordType> for RecordType {
+    fn from(record: RouteRecordType) -> Self {
+        match record {
+            RouteRecordType::A => Self::A,
+            RouteRecordType::Aaaa => Self::AAAA,
+            RouteRecordType::Cname => Self::CNAME,
+        }
+    }
+}
+
+/// The DNS record types that can be asked for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum DnsRecordType {
+    /// IPv4 address.
+    #[default]
+    A,
+    /// IPv6 address.
+    Aaaa,
+    /// Alias.
+    Cname,
+    /// Text.
+    Txt,
+    /// Mail exchanger.
+    Mx,
+    /// Name server.
+    Ns,
+    /// Start of authority.
+    Soa,
+    /// Service.
+    Srv,
+}
+
+impl From<DnsRecordType> for RecordType {
+    fn from(record: DnsRecordType) -> Self {
+        match record {
+            DnsRecordType::A => Self::A,
+            DnsRecordType::Aaaa => Self::AAAA,
+            DnsRecordType::Cname => Self::CNAME,
+            DnsRecordType::Txt => Self::TXT,
+            DnsRecordType::Mx => Self::MX,
+            DnsRecordType::Ns => Self::NS,
+            DnsRecordType::Soa => Self::SOA,
+            DnsRecordType::Srv => Self::SRV,
         }
     }
 }

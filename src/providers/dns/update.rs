@@ -13,12 +13,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{DnsKeyAlgorithm, DnsUpdate, sentinel};
-use crate::dns::RouteRecordType;
-use crate::sdk::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, fenced_message};
-use crate::sdk::clients::{Failure, FailureKind};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::failure::{Failure, FailureKind, WriteFailure};
 use crate::sdk::net::dns;
 use crate::sdk::readiness::{check_targets, finding_from_failure};
-use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
+use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, Permit, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// The default TTL, and the TTL of the sentinel, in seconds.
@@ -53,54 +52,65 @@ struct ZoneState {
     sentinel: Option<(Record, u64)>,
 }
 
+/// A record that cannot be written.
+#[derive(Debug, thiserror::Error)]
+enum RecordError {
+    #[error("{name} is not in the zone {zone}")]
+    OutsideZone { name: String, zone: String },
+    #[error("`{0}` cannot be the value of such a record")]
+    InvalidValue(String),
+}
+
 impl Update {
     /// Creates the action.
     ///
     /// # Errors
     /// Fails if a name or value is invalid, or if there are no values (S6).
-    pub fn new(params: DnsUpdate) -> Result<Self, String> {
+    pub fn new(params: DnsUpdate) -> Result<Self, ParameterError> {
         let (zone, name) = (dns::parse_name(&params.zone)?, dns::parse_name(&params.name)?);
         if !zone.zone_of(&name) {
-            return Err(format!("{name} is not in the zone {zone}"));
+            return Err(ParameterError::provider(RecordError::OutsideZone {
+                name: name.to_string(),
+                zone: zone.to_string(),
+            }));
         }
         if dns::parse_host_and_port(&params.server, 53).is_none() {
-            return Err(format!("`{}` is not a server", params.server));
+            return Err(ParameterError::invalid(params.server, "a server"));
         }
         let sentinel = match params.sentinel.as_deref() {
             None => Some(dns::parse_name(&format!("_failoverd.{name}"))?),
             Some("") => None,
             Some(text) => Some(dns::parse_name(text)?),
         };
-        let record = match params.record {
-            RouteRecordType::A => RecordType::A,
-            RouteRecordType::Aaaa => RecordType::AAAA,
-            RouteRecordType::Cname => RecordType::CNAME,
-        };
+        let record = RecordType::from(params.record);
         let mut values: Vec<String> = params.values.iter().map(|value| dns::normalize_text(value)).collect();
         values.sort();
         values.dedup();
         if values.is_empty() {
-            return Err("it leads nowhere: `values` is empty".into());
+            return Err(ParameterError::Constraint("it leads nowhere: `values` is empty"));
         }
         if record == RecordType::CNAME && values.len() > 1 {
-            return Err("a CNAME leads to exactly one name".into());
+            return Err(ParameterError::Constraint("a CNAME leads to exactly one name"));
         }
         let ttl = params.ttl.map_or(Ok(DEFAULT_TTL), |ttl| u32::try_from(ttl.get().as_secs()));
-        let ttl = ttl.ok().filter(|ttl| *ttl <= i32::MAX.unsigned_abs()).ok_or("`ttl` is too long")?;
+        let ttl = ttl
+            .ok()
+            .filter(|ttl| *ttl <= i32::MAX.unsigned_abs())
+            .ok_or(ParameterError::Constraint("`ttl` is too long"))?;
         let desired = RecordSet { ttl, values };
         let action = Self { params, zone, name, record, sentinel, desired };
-        action.to_records(&action.desired)?;
+        action.to_records(&action.desired).map_err(ParameterError::provider)?;
         Ok(action)
     }
 
     /// Converts a record set to resource records.
-    fn to_records(&self, record_set: &RecordSet) -> Result<Vec<Record>, String> {
+    fn to_records(&self, record_set: &RecordSet) -> Result<Vec<Record>, RecordError> {
         let to_record = |value: &String| {
             // Names are fully qualified even if written without the trailing dot.
             let text = if self.record == RecordType::CNAME { format!("{value}.") } else { value.clone() };
             RData::try_from_str(self.record, &text)
                 .map(|data| Record::from_rdata(self.name.clone(), record_set.ttl, data))
-                .map_err(|_| format!("`{value}` cannot be the value of such a record"))
+                .map_err(|_| RecordError::InvalidValue(value.clone()))
         };
         record_set.values.iter().map(to_record).collect()
     }
@@ -170,19 +180,12 @@ impl Update {
     }
 
     /// Fetches the zone's state. Fails if a higher epoch wrote it.
-    async fn fetch_fenced_state(
-        &self,
-        context: &ActionContext,
-        deadline: Instant,
-    ) -> Result<ZoneState, FencedReadError> {
+    async fn fetch_fenced_state(&self, context: &ActionContext, deadline: Instant) -> ActionResult<ZoneState> {
         let state = self.fetch_state(deadline).await?;
-        match &state.sentinel {
-            // A dry run has no epoch of its own.
-            Some((_, epoch)) if *epoch > context.epoch.0 && context.run.is_some() => {
-                Err(FencedReadError::Overtaken(fenced_message(&self.params.name, *epoch, context.epoch.0)))
-            }
-            _ => Ok(state),
+        if let Some((_, epoch)) = &state.sentinel {
+            context.check_epoch(&self.params.name, *epoch)?;
         }
+        Ok(state)
     }
 
     /// Returns true if the sentinel already fences off older epochs. Also true in a dry run or without a sentinel.
@@ -208,7 +211,7 @@ impl Update {
         context: &ActionContext,
         state: &ZoneState,
         to: Option<&RecordSet>,
-    ) -> Result<Message, String> {
+    ) -> Result<Message, RecordError> {
         let mut message = Message::new(rand_id(), MessageType::Query, OpCode::Update);
         let mut zone = Query::query(self.zone.clone(), RecordType::SOA);
         zone.set_query_class(DNSClass::IN);
@@ -243,7 +246,7 @@ impl Update {
             DnsKeyAlgorithm::HmacSha384 => TsigAlgorithm::HmacSha384,
             DnsKeyAlgorithm::HmacSha512 => TsigAlgorithm::HmacSha512,
         };
-        let name = dns::parse_name(&self.params.key_name).map_err(Failure::refused)?;
+        let name = dns::parse_name(&self.params.key_name)?;
         TSigner::new(key, algorithm, name, FUDGE)
             .map_err(|_| Failure::refused(format!("the key {} cannot be used", self.params.key_name)))
     }
@@ -254,25 +257,15 @@ impl Update {
         state: &ZoneState,
         to: Option<&RecordSet>,
         deadline: Instant,
-    ) -> Result<Applied, Denied> {
-        let prepared = async {
-            let server = self.resolve_server(deadline).await?;
-            let mut message = self.build_update(context, state, to).map_err(Failure::refused)?;
-            let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
-            let sign_failed = |_| Failure::refused("the update could not be signed");
-            let verifier = message.finalize(&self.signer()?, now).map_err(sign_failed)?;
-            let bytes = message.to_vec().map_err(|_| Failure::refused("the update could not be written"))?;
-            Ok((server, message, verifier, bytes))
-        };
-        let (server, message, verifier, bytes) = match prepared.await {
-            Ok(prepared) => prepared,
-            Err(failure) => return Ok(Failure::into_not_sent(failure)),
-        };
-        context.permit()?;
-        let response = match dns::exchange_tcp(server, &bytes, deadline).await {
-            Ok(response) => response,
-            Err(failure) => return Ok(failure.into_applied()),
-        };
+    ) -> ActionResult<Applied> {
+        let server = self.resolve_server(deadline).await?;
+        let mut message = self.build_update(context, state, to).map_err(|error| Failure::refused(error.to_string()))?;
+        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
+        let sign_failed = |_| Failure::refused("the update could not be signed");
+        let verifier = message.finalize(&self.signer()?, now).map_err(sign_failed)?;
+        let bytes = message.to_vec().map_err(|_| Failure::refused("the update could not be written"))?;
+        let permit = context.acquire_permit()?;
+        let response = exchange_update(permit, server, &bytes, deadline).await?;
         let parsed = Message::from_vec(&response).ok().filter(|parsed| parsed.metadata.id == message.metadata.id);
         let Some(parsed) = parsed else {
             return Ok(Applied::Unknown { reason: format!("{server} answered something else") });
@@ -325,6 +318,16 @@ impl Update {
     }
 }
 
+/// Sends an encoded update and returns the encoded response.
+fn exchange_update(
+    permit: Permit,
+    server: SocketAddr,
+    update: &[u8],
+    deadline: Instant,
+) -> impl Future<Output = Result<Vec<u8>, WriteFailure>> + Send {
+    permit.send(dns::exchange_tcp(server, update, deadline))
+}
+
 fn foreign_sentinel_error(name: &Name) -> Failure {
     Failure::refused(format!("the TXT record {name} is not failoverd's; choose another name with `sentinel`"))
 }
@@ -349,8 +352,8 @@ fn rand_id() -> u16 {
     Message::query().metadata.id
 }
 
-impl Action for Update {
-    async fn ready(&self, ready_context: &ReadyContext) -> Vec<Finding> {
+impl TryAction for Update {
+    async fn try_ready(&self, ready_context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let record = format!("record {} {}", self.name, self.record);
         let record_finding = match self.fetch_state(call_deadline(&ready_context.context, READ_TIMEOUT)).await {
             Ok(ZoneState { route: None, .. }) => {
@@ -369,61 +372,49 @@ impl Action for Update {
         };
         let mut findings = vec![record_finding, key];
         findings.extend(check_targets(&self.desired.values, &self.params.name, ready_context).await);
-        findings
+        Ok(findings)
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        let state = match self.fetch_fenced_state(context, call_deadline(context, READ_TIMEOUT)).await {
-            Ok(state) => state,
-            Err(error) => return error.into_observed(),
-        };
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let state = self.fetch_fenced_state(context, call_deadline(context, READ_TIMEOUT)).await?;
         let evidence = self.describe(state.route.as_ref());
-        match (self.has_desired_values(&state), self.is_epoch_recorded(context, &state)) {
-            (true, true) => Observed::Done { evidence },
-            (true, false) => Observed::NotDone {
-                evidence: format!("{evidence} already; the mark of epoch {} is to be set", context.epoch),
-                before: serde_json::json!({ "record": state.route }),
-            },
-            (false, _) => Observed::NotDone { evidence, before: serde_json::json!({ "record": state.route }) },
-        }
-    }
-
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
-        match self.fetch_fenced_state(context, deadline).await {
-            Ok(state) => self.send_update(context, &state, Some(&self.desired), deadline).await,
-            Err(error) => Ok(error.into_not_sent()),
-        }
-    }
-
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.fetch_fenced_state(context, call_deadline(context, READ_TIMEOUT)).await {
-            Ok(state) if self.has_desired_values(&state) => {
-                Verified::yes(format!("{}, as {} answers", self.describe(state.route.as_ref()), self.params.server))
-            }
-            Ok(state) => Verified::NotYet { evidence: self.describe(state.route.as_ref()) },
-            Err(error) => error.into_verified(),
-        }
-    }
-
-    async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let state = match self.fetch_fenced_state(context, deadline).await {
-            Ok(state) => state,
-            Err(error) => return Ok(error.into_not_sent()),
+        let evidence = match (self.has_desired_values(&state), self.is_epoch_recorded(context, &state)) {
+            (true, true) => return Ok(Observed::Done { evidence }),
+            (true, false) => format!("{evidence} already; the mark of epoch {} is to be set", context.epoch),
+            (false, _) => evidence,
         };
+        Ok(Observed::NotDone { evidence, before: serde_json::json!({ "record": state.route }) })
+    }
+
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let state = self.fetch_fenced_state(context, deadline).await?;
+        self.send_update(context, &state, Some(&self.desired), deadline).await
+    }
+
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        let state = self.fetch_fenced_state(context, call_deadline(context, READ_TIMEOUT)).await?;
+        let evidence = self.describe(state.route.as_ref());
+        Ok(if self.has_desired_values(&state) {
+            Verified::yes(format!("{evidence}, as {} answers", self.params.server))
+        } else {
+            Verified::NotYet { evidence }
+        })
+    }
+
+    async fn try_compensate(&self, context: &ActionContext, before: &Value) -> ActionResult<Applied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let state = self.fetch_fenced_state(context, deadline).await?;
         let previous =
             before.get("record").and_then(|record| serde_json::from_value::<Option<RecordSet>>(record.clone()).ok());
-        let Some(before) = previous else {
-            return Ok(Failure::refused("it is not known what stood before").into_not_sent());
-        };
+        let before = previous.ok_or_else(|| Failure::refused("it is not known what stood before"))?;
         if state.route == before {
             return Ok(Applied::Accepted { evidence: "it stands as before".into() });
         }
         if !self.has_desired_values(&state) {
             let text =
                 format!("somebody else has changed it: {}; it is left alone", self.describe(state.route.as_ref()));
-            return Ok(Failure::refused(text).into_not_sent());
+            return Err(Failure::refused(text).into());
         }
         self.send_update(context, &state, before.as_ref(), deadline).await
     }

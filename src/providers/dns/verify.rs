@@ -8,11 +8,11 @@ use hickory_resolver::proto::op::{Message, ResponseCode};
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
 use serde_json::Value;
 
-use super::{DnsRecordType, DnsVerify};
+use super::DnsVerify;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::clients::Failure;
 use crate::sdk::net::dns;
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ParameterError, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// Maximum number of servers queried. Zones rarely have more than eight name servers with two addresses each.
@@ -51,9 +51,9 @@ impl Verify {
     ///
     /// # Errors
     /// Fails if a name or server is invalid, or unless exactly one of `values` and `target` is set.
-    pub fn new(params: DnsVerify) -> Result<Self, String> {
+    pub fn new(params: DnsVerify) -> Result<Self, ParameterError> {
         if params.target.is_some() != params.values.is_empty() {
-            return Err("give either `values` or `target`".into());
+            return Err(ParameterError::Constraint("give either `values` or `target`"));
         }
         let name = dns::parse_name(&params.name)?;
         if let Some(target) = &params.target {
@@ -61,16 +61,16 @@ impl Verify {
         }
         let listed = params.servers.iter().chain(&params.resolvers);
         if let Some(invalid) = listed.into_iter().find(|text| dns::parse_host_and_port(text, 53).is_none()) {
-            return Err(format!("`{invalid}` is not a server"));
+            return Err(ParameterError::invalid(invalid, "a server"));
         }
-        let record = record_type(params.record);
+        let record = RecordType::from(params.record);
         Ok(Self { params, name, record })
     }
 
     fn lookup_resolvers(&self) -> Result<Vec<SocketAddr>, Failure> {
         match self.params.via {
             Some(via) => Ok(vec![via]),
-            None => dns::system_resolvers().map_err(Failure::retryable),
+            None => dns::system_resolvers().map_err(|error| Failure::retryable(error.to_string())),
         }
     }
 
@@ -82,7 +82,7 @@ impl Verify {
                 values.map(|text| if is_txt { text.clone() } else { dns::normalize_text(text) }).collect(),
             ));
         };
-        let name = dns::parse_name(target).map_err(Failure::refused)?;
+        let name = dns::parse_name(target)?;
         let response = dns::query_any(&self.lookup_resolvers()?, &name, self.record, deadline).await?;
         let addresses = answers_of_type(&response, self.record);
         if addresses.is_empty() {
@@ -116,7 +116,7 @@ impl Verify {
     async fn authoritative_servers(&self, deadline: Instant) -> Result<Vec<(String, IpAddr)>, Failure> {
         let via = self.lookup_resolvers()?;
         let mut zone = match &self.params.zone {
-            Some(zone) => dns::parse_name(zone).map_err(Failure::refused)?,
+            Some(zone) => dns::parse_name(zone)?,
             None => self.name.clone(),
         };
         let names = loop {
@@ -131,7 +131,7 @@ impl Verify {
         };
         let mut servers = Vec::new();
         for name in names {
-            let host = dns::parse_name(&name).map_err(Failure::refused)?;
+            let host = dns::parse_name(&name)?;
             for record in [RecordType::A, RecordType::AAAA] {
                 let response = dns::query_any(&via, &host, record, deadline).await?;
                 servers.extend(
@@ -233,41 +233,22 @@ fn answers_of_type(response: &Message, record: RecordType) -> BTreeSet<String> {
     data.filter(|data: &&RData| data.record_type() == record).map(dns::normalize_rdata).collect()
 }
 
-fn record_type(record: DnsRecordType) -> RecordType {
-    match record {
-        DnsRecordType::A => RecordType::A,
-        DnsRecordType::Aaaa => RecordType::AAAA,
-        DnsRecordType::Cname => RecordType::CNAME,
-        DnsRecordType::Txt => RecordType::TXT,
-        DnsRecordType::Mx => RecordType::MX,
-        DnsRecordType::Ns => RecordType::NS,
-        DnsRecordType::Soa => RecordType::SOA,
-        DnsRecordType::Srv => RecordType::SRV,
-    }
-}
-
-impl Action for Verify {
-    async fn observe(&self, context: &ActionContext) -> Observed {
+impl TryAction for Verify {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         if context.run.is_some() {
-            return Observed::InProgress { evidence: "it only looks, until all servers answer so".into() };
+            return Ok(Observed::InProgress { evidence: "it only looks, until all servers answer so".into() });
         }
-        match self.query_all(call_deadline(context, READ_TIMEOUT)).await {
-            Ok((true, evidence)) => Observed::Done { evidence },
-            Ok((false, evidence)) => Observed::NotDone { evidence, before: Value::Null },
-            Err(failure) => failure.into_observed(),
-        }
+        let (agree, evidence) = self.query_all(call_deadline(context, READ_TIMEOUT)).await?;
+        Ok(if agree { Observed::Done { evidence } } else { Observed::NotDone { evidence, before: Value::Null } })
     }
 
-    async fn apply(&self, _context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        Ok(Applied::Refused { reason: "it only looks, and there is nothing to apply".into(), again: false })
+    async fn try_apply(&self, _context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        Err(ActionError::refused("it only looks, and there is nothing to apply"))
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.query_all(call_deadline(context, READ_TIMEOUT)).await {
-            Ok((true, evidence)) => Verified::yes(evidence),
-            Ok((false, evidence)) => Verified::NotYet { evidence },
-            Err(failure) => failure.into_verified(),
-        }
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        let (agree, evidence) = self.query_all(call_deadline(context, READ_TIMEOUT)).await?;
+        Ok(if agree { Verified::yes(evidence) } else { Verified::NotYet { evidence } })
     }
 
     fn verify_interval(&self) -> Duration {

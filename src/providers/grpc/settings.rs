@@ -10,11 +10,6 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::secret_validators;
 use crate::sdk::config::validators::validate_file;
 use crate::sdk::config::values::secret::SecretText;
-use crate::sdk::probe::causes::{CONNECTION, LOCAL, down, unknown};
-use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::AnyProbe;
-use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration};
 
 /// Calls the standard gRPC health service, `grpc.health.v1.Health/Check`. The target is up if the answer is
 /// SERVING.
@@ -40,23 +35,9 @@ pub struct GrpcProbe {
     pub ca_file: Option<PathBuf>,
 }
 
-const GRPC_CAUSES: &[CauseRow] = &[
-    down(CauseKind::NotServing, "the health service answered NOT_SERVING or UNKNOWN, or the status is UNAVAILABLE"),
-    down(CauseKind::NotFound, "the server does not know the service (SERVICE_UNKNOWN, NOT_FOUND)"),
-    down(CauseKind::QueryFailed, "the call failed with another gRPC status, such as INTERNAL or CANCELLED"),
-    down(CauseKind::HttpStatus, "the HTTP status is not 200: a proxy answered instead of the server"),
-    down(CauseKind::Timeout, "there was no complete answer within `timeout`, or the status is DEADLINE_EXCEEDED"),
-    down(CauseKind::Tls, "the TLS handshake failed, or the certificate is not valid"),
-    down(CauseKind::Protocol, "the server has no health service (UNIMPLEMENTED), or does not speak HTTP/2"),
-    unknown(CauseKind::AuthenticationFailed, "the server requires credentials (UNAUTHENTICATED, PERMISSION_DENIED)"),
-    unknown(CauseKind::LocalThrottled, "the server limits the request rate (RESOURCE_EXHAUSTED, or HTTP status 429)"),
-];
-
-impl ProbeParameters for GrpcProbe {
-    const ABOUT: &'static str = "Checks a gRPC server through the standard health service.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[GRPC_CAUSES, CONNECTION, LOCAL];
-
-    fn check(&self, path: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+impl GrpcProbe {
+    /// Validates the parameters at `path`.
+    pub(super) fn validate(&self, path: &Path, report: &mut Report<'_>) {
         secret_validators::validate_url(
             report,
             &path.key("url"),
@@ -92,9 +73,5 @@ impl ProbeParameters for GrpcProbe {
             );
         }
         validate_file(report, &path.key("ca_file"), self.ca_file.as_deref());
-    }
-
-    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
-        Ok(Box::new(super::probe::Grpc::new(self, context)?))
     }
 }

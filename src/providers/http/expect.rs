@@ -121,6 +121,6 @@ impl Expect {
         {
             return Err(body_error(format!("the body does not match `{pattern}`")));
         }
-        http_body::check_json(body, &self.json).map_err(body_error)
+        http_body::check_json(body, &self.json).map_err(|mismatch| body_error(mismatch.to_string()))
     }
 }

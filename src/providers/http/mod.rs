@@ -16,10 +16,10 @@ use std::sync::Arc;
 
 use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
-use crate::sdk::traits::AnyAction;
+use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use probe_settings::HttpProbe;
-pub use sequence_settings::{BodyField, HttpSend, HttpSequenceProbe, HttpStep, StepText};
+pub use sequence_settings::{BodyField, HttpSend, HttpSequenceProbe, HttpStep, InvalidReference, StepText};
 pub use settings::{HttpEffect, HttpExpect, HttpObserve, HttpRequest};
 
 actions! {
@@ -30,12 +30,12 @@ actions! {
     }
 }
 
-/// Builds the action for these parameters.
-///
-/// # Errors
-/// Fails if they contradict each other.
-pub fn build(HttpAction::Request(params): HttpAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
-    request::Request::new(params, clients).map(|action| Box::new(action) as _)
+/// Builds an HTTP action.
+pub(crate) fn build(
+    HttpAction::Request(params): HttpAction,
+    clients: Arc<Clients>,
+) -> Result<Box<dyn AnyAction>, ParameterError> {
+    Ok(Box::new(request::Request::new(params, clients)?))
 }
 
 #[cfg(test)]

@@ -18,12 +18,42 @@ use super::transport::{
     Connection, Connector, EncodedRequest, KeepAlive, RequestParts, Response, parse_method, parse_url, sensitive_value,
 };
 use crate::sdk::config::SecretText;
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::probe::causes::{CONNECTION, LOCAL, down, unknown};
 use crate::sdk::prober::all_addresses::probe_all_addresses;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, read_secret};
 use crate::sdk::sanitize::redact::is_secret_key;
-use crate::sdk::traits::Probe;
-use kernel::model::{CauseKind, Observation};
+use crate::sdk::traits::{AnyProbe, Probe};
+use crate::{CauseRow, ProbeParameters};
+use kernel::model::{CauseKind, HumanDuration, Observation};
+
+const HTTP_CAUSES: &[CauseRow] = &[
+    down(CauseKind::HttpStatus, "the status code is not one of `status`"),
+    down(CauseKind::HttpBody, "the body does not meet `contains`, `matches` or `json`"),
+    down(CauseKind::Slow, "the response was correct, but took longer than `max_latency`"),
+    down(CauseKind::Tls, "the TLS handshake failed, or the certificate is not valid"),
+    down(CauseKind::Protocol, "the response is not valid HTTP"),
+    unknown(CauseKind::AuthenticationFailed, "a request with credentials was answered with 401 or 407"),
+];
+
+impl ProbeParameters for HttpProbe {
+    const ABOUT: &'static str = "Checks the response to an HTTP request.";
+    const CAUSES: &'static [&'static [CauseRow]] = &[HTTP_CAUSES, CONNECTION, LOCAL];
+
+    fn url(&self) -> Option<&SecretText> {
+        Some(&self.url)
+    }
+
+    fn check(&self, path: &Path, report: &mut Report<'_>, timeout: HumanDuration) {
+        self.validate(path, report, timeout);
+    }
+
+    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        Ok(Box::new(Http::new(self, context)?))
+    }
+}
 
 /// See [`HttpProbe`].
 pub struct Http {

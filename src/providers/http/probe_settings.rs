@@ -7,16 +7,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{
     validate_at_least_one, validate_file, validate_json_pointer, validate_method, validate_regex, validate_statuses,
 };
 use crate::sdk::config::{SecretText, secret_validators};
-use crate::sdk::probe::causes::{CONNECTION, LOCAL, down, unknown};
-use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::AnyProbe;
-use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration};
+use kernel::model::HumanDuration;
 
 /// Sends an HTTP request. The target is up if the status, the body and the latency of the response are as
 /// configured. Redirects are not followed: a redirect is checked like any other response. Only the first 1 MiB of
@@ -76,29 +73,15 @@ fn is_ten(value: &u32) -> bool {
     *value == 10
 }
 
-const HTTP_CAUSES: &[CauseRow] = &[
-    down(CauseKind::HttpStatus, "the status code is not one of `status`"),
-    down(CauseKind::HttpBody, "the body does not meet `contains`, `matches` or `json`"),
-    down(CauseKind::Slow, "the response was correct, but took longer than `max_latency`"),
-    down(CauseKind::Tls, "the TLS handshake failed, or the certificate is not valid"),
-    down(CauseKind::Protocol, "the response is not valid HTTP"),
-    unknown(CauseKind::AuthenticationFailed, "a request with credentials was answered with 401 or 407"),
-];
-
-impl ProbeParameters for HttpProbe {
-    const ABOUT: &'static str = "Checks the response to an HTTP request.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[HTTP_CAUSES, CONNECTION, LOCAL];
-
-    fn url(&self) -> Option<&SecretText> {
-        Some(&self.url)
-    }
-
-    fn check(&self, path: &Path, report: &mut Report<'_>, timeout: HumanDuration) {
-        secret_validators::validate_url(report, &path.key("url"), &self.url, &["https", "http"]);
-        secret_validators::validate_headers(report, &path.key("headers"), &self.headers);
-        validate_method(report, &path.key("method"), &self.method);
-        validate_statuses(report, &path.key("status"), &self.status);
-        validate_regex(report, &path.key("matches"), self.matches.as_deref());
+impl HttpProbe {
+    /// Validates the parameters at `path`.
+    pub(super) fn validate(&self, path: &Path, report: &mut Report<'_>, timeout: HumanDuration) {
+        Fields::new(report, path)
+            .url("url", &self.url, &["https", "http"])
+            .with("headers", &self.headers, secret_validators::validate_headers)
+            .with("method", self.method.as_str(), validate_method)
+            .with("status", self.status.as_slice(), validate_statuses)
+            .with("matches", self.matches.as_deref(), validate_regex);
         for pointer in self.json.keys() {
             validate_json_pointer(report, &path.key("json").key(pointer), pointer, true);
         }
@@ -114,9 +97,5 @@ impl ProbeParameters for HttpProbe {
             );
         }
         validate_file(report, &path.key("ca_file"), self.ca_file.as_deref());
-    }
-
-    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
-        Ok(Box::new(super::probe::Http::new(self, context)?))
     }
 }

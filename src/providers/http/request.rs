@@ -11,11 +11,11 @@ use super::HttpRequest;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind, Redactor};
 use crate::sdk::config::SecretText;
-use crate::sdk::failure::one_line;
+use crate::sdk::failure::{WriteFailure, one_line};
 use crate::sdk::net::http::{HttpResponse, MAX_BODY_BYTES, send};
-use crate::sdk::net::http_body;
+use crate::sdk::net::http_body::{self, BodyMismatch};
 use crate::sdk::readiness::reachability;
-use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ParameterError, Permit, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Outputs, Verified};
 
 /// Maximum length of a response body in evidence and errors.
@@ -32,19 +32,41 @@ pub struct Request {
     clients: Arc<Clients>,
 }
 
+/// The reason that the outputs cannot be read from a response.
+#[derive(Debug, thiserror::Error)]
+enum OutputError {
+    #[error("the answer is not JSON: {0}")]
+    NotJson(#[from] serde_json::Error),
+    #[error("there is no {0} in the answer")]
+    Missing(String),
+    #[error("{0} is no text and no number")]
+    NotScalar(String),
+    #[error("{0} is longer than {MAX_OUTPUT_BYTES} bytes")]
+    TooLong(String),
+    #[error("{0} holds a secret, which is not handed on")]
+    Secret(String),
+}
+
+/// The state of the target, as a read-only request found it.
+struct TargetState {
+    is_done: bool,
+    evidence: String,
+    outputs: Result<Outputs, OutputError>,
+}
+
 impl Request {
     /// Creates the action.
     ///
     /// # Errors
     /// Fails if the method or a header name is invalid, or if both `body` and `json` are set.
-    pub fn new(params: HttpRequest, clients: Arc<Clients>) -> Result<Self, String> {
+    pub fn new(params: HttpRequest, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         let method = Method::from_bytes(params.method.to_uppercase().as_bytes())
-            .map_err(|_| format!("`{}` is not an HTTP method", params.method))?;
+            .map_err(|_| ParameterError::invalid(&params.method, "an HTTP method"))?;
         if params.body.is_some() && params.json.is_some() {
-            return Err("`body` and `json` exclude each other".into());
+            return Err(ParameterError::Constraint("`body` and `json` exclude each other"));
         }
         if let Some(name) = params.headers.keys().find(|name| HeaderName::from_bytes(name.as_bytes()).is_err()) {
-            return Err(format!("`{name}` is not the name of a header"));
+            return Err(ParameterError::invalid(name, "the name of a header"));
         }
         Ok(Self { params, method, clients })
     }
@@ -95,17 +117,14 @@ impl Request {
         }
     }
 
-    /// Checks the body against `expect`. The error is redacted.
-    fn check_body(&self, response: &HttpResponse, redactor: &Redactor) -> Result<(), String> {
+    /// Checks the body against `expect`.
+    fn check_body(&self, response: &HttpResponse) -> Result<(), BodyMismatch> {
         let Some(expect) = &self.params.expect else { return Ok(()) };
         let body = response.body.as_bytes();
-        let missing = expect.contains.as_ref().filter(|text| !http_body::contains(body, text.as_bytes()));
-        let result = match missing {
-            Some(text) => Err(format!("the body does not contain `{text}`")),
-            None => http_body::check_json(body, &expect.json),
-        };
-        let truncation_note = if response.whole { "" } else { " (the answer broke off, or is longer than 64 KiB)" };
-        result.map_err(|text| redactor.clean(&format!("{text}{truncation_note}")))
+        match &expect.contains {
+            Some(text) if !http_body::contains(body, text.as_bytes()) => Err(BodyMismatch::MissingText(text.clone())),
+            _ => http_body::check_json(body, &expect.json),
+        }
     }
 
     /// Returns the URL that outputs are read from: that of `observe`, or the request's own if it is a GET.
@@ -117,24 +136,23 @@ impl Request {
     }
 
     /// Extracts the outputs for later steps.
-    fn extract_outputs(&self, response: &HttpResponse, redactor: &Redactor) -> Result<Outputs, String> {
+    fn extract_outputs(&self, response: &HttpResponse, redactor: &Redactor) -> Result<Outputs, OutputError> {
         if self.params.outputs.is_empty() {
             return Ok(Outputs::new());
         }
-        let value: Value =
-            serde_json::from_str(&response.body).map_err(|error| format!("the answer is not JSON: {error}"))?;
+        let value: Value = serde_json::from_str(&response.body)?;
         let extract = |(name, pointer): (&String, &String)| {
             let text = match value.pointer(pointer) {
                 Some(Value::String(text)) => text.clone(),
                 Some(scalar @ (Value::Number(_) | Value::Bool(_))) => scalar.to_string(),
-                Some(_) => return Err(format!("{pointer} is no text and no number")),
-                None => return Err(format!("there is no {pointer} in the answer")),
+                Some(_) => return Err(OutputError::NotScalar(pointer.clone())),
+                None => return Err(OutputError::Missing(pointer.clone())),
             };
             if text.len() > MAX_OUTPUT_BYTES {
-                return Err(format!("{pointer} is longer than {MAX_OUTPUT_BYTES} bytes"));
+                return Err(OutputError::TooLong(pointer.clone()));
             }
             if redactor.clean(&text) != text {
-                return Err(format!("{pointer} holds a secret, which is not handed on"));
+                return Err(OutputError::Secret(pointer.clone()));
             }
             Ok((name.clone(), text))
         };
@@ -149,14 +167,17 @@ impl Request {
     fn classify_response(&self, response: &HttpResponse, redactor: &Redactor) -> Applied {
         let text = describe_response(response, redactor);
         match response.status {
-            status if self.is_expected_status(status) => match self.check_body(response, redactor) {
-                Ok(()) => Applied::Accepted { evidence: text },
-                // The server itself reports a failure, and repeating the request is harmless.
-                Err(reason) if self.params.observe.is_none() && self.params.is_idempotent() => {
-                    Applied::Refused { reason: format!("{reason}: {text}"), again: true }
+            status if self.is_expected_status(status) => {
+                let Err(mismatch) = self.check_body(response) else { return Applied::Accepted { evidence: text } };
+                let note = if response.whole { "" } else { " (the answer broke off, or is longer than 64 KiB)" };
+                let reason = format!("{}: {text}", redactor.clean(&format!("{mismatch}{note}")));
+                if self.params.observe.is_none() && self.params.is_idempotent() {
+                    // The server itself reports a failure, and repeating the request is harmless.
+                    Applied::Refused { reason, again: true }
+                } else {
+                    Applied::Unknown { reason }
                 }
-                Err(reason) => Applied::Unknown { reason: format!("{reason}: {text}") },
-            },
+            }
             // RFC 6585: a 429 was not processed. A 503 gives no such guarantee, even with `Retry-After`: a proxy also
             // sends it if the server behind it failed mid-request.
             429 => Applied::Refused { reason: text, again: true },
@@ -171,54 +192,46 @@ impl Request {
         }
     }
 
-    /// Queries the `observe` URL to see whether the change was made. Returns `None` if there is no such URL.
-    async fn query_observe(
-        &self,
-        context: &ActionContext,
-        deadline: Instant,
-    ) -> Option<Result<(bool, String), Failure>> {
-        self.params.observe.as_ref()?;
-        Some(self.query_outputs(context, deadline).await?.map(|(done, text, _)| (done, text)))
-    }
-
-    /// Queries the URL that outputs are read from. Returns `None` if there is none.
-    async fn query_outputs(
-        &self,
-        context: &ActionContext,
-        deadline: Instant,
-    ) -> Option<Result<(bool, String, Result<Outputs, String>), Failure>> {
-        let url = self.outputs_url()?;
+    /// Reads `url` to see whether the change was made.
+    async fn fetch_state(&self, context: &ActionContext, url: &SecretText) -> Result<TargetState, Failure> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
         let mut redactor = Redactor::default();
         let exchange = async {
             let request = self.prepare(context, &Method::GET, url, &mut redactor)?;
             send("http observe", deadline, request).await
         };
-        Some(match exchange.await {
-            Err(failure) => Err(Failure { reason: redactor.clean(&failure.reason), ..failure }),
-            Ok(response) => {
-                let text = describe_response(&response, &redactor);
-                if response.is_success() || (self.params.observe.is_none() && self.is_expected_status(response.status))
-                {
-                    let is_done = match &self.params.observe {
-                        Some(observe) => response.body.contains(&observe.contains),
-                        None => self.check_body(&response, &redactor).is_ok(),
-                    };
-                    match is_done {
-                        // Treating a truncated response as "not done" would repeat the request (S8).
-                        false if !response.whole => Err(Failure::unknown(format!(
-                            "http observe: the answer broke off or is longer than {} KiB, and what came does not tell: {text}",
-                            MAX_BODY_BYTES / 1024
-                        ))),
-                        is_done => Ok((is_done, text, self.extract_outputs(&response, &redactor))),
-                    }
-                } else if matches!(response.status, 404 | 410) {
-                    Ok((false, text, Ok(Outputs::new())))
-                } else {
-                    Err(Failure::unknown(format!("http observe: {text}")))
-                }
-            }
-        })
+        let response = exchange.await.map_err(|failure| redactor.clean_failure(failure))?;
+        let evidence = describe_response(&response, &redactor);
+        let is_expected = self.params.observe.is_none() && self.is_expected_status(response.status);
+        if !response.is_success() && !is_expected {
+            return match response.status {
+                404 | 410 => Ok(TargetState { is_done: false, evidence, outputs: Ok(Outputs::new()) }),
+                _ => Err(Failure::unknown(format!("http observe: {evidence}"))),
+            };
+        }
+        let is_done = match &self.params.observe {
+            Some(observe) => response.body.contains(&observe.contains),
+            None => self.check_body(&response).is_ok(),
+        };
+        // Treating a truncated response as "not done" would repeat the request (S8).
+        if !is_done && !response.whole {
+            return Err(Failure::unknown(format!(
+                "http observe: the answer broke off or is longer than {} KiB, and what came does not tell: {evidence}",
+                MAX_BODY_BYTES / 1024
+            )));
+        }
+        Ok(TargetState { is_done, evidence, outputs: self.extract_outputs(&response, &redactor) })
     }
+}
+
+/// Sends the request that makes the change.
+fn send_change(
+    permit: Permit,
+    request: RequestBuilder,
+    redactor: &Redactor,
+    deadline: Instant,
+) -> impl Future<Output = Result<HttpResponse, WriteFailure>> + Send {
+    permit.send(async move { send("http", deadline, request).await.map_err(|failure| redactor.clean_failure(failure)) })
 }
 
 /// Sleeps for the `Retry-After` of a 429 or 503, but not past `deadline`.
@@ -253,16 +266,13 @@ fn describe_response(response: &HttpResponse, redactor: &Redactor) -> String {
     }
 }
 
-impl Action for Request {
+impl TryAction for Request {
     /// Does not send the request itself, only that of `observe`.
-    async fn ready(&self, ready_context: &ReadyContext) -> Vec<Finding> {
-        let address = match self.params.url.read() {
-            Ok(address) => address,
-            Err(error) => return vec![Finding::not_ready("address", Aspect::Exists, error.to_string())],
-        };
-        let Ok(url) = url::Url::parse(&address) else {
-            return vec![Finding::not_ready("address", Aspect::Matches, "it is not a URL")];
-        };
+    async fn try_ready(&self, ready_context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
+        let address =
+            self.params.url.read().map_err(|error| Finding::not_ready("address", Aspect::Exists, error.to_string()))?;
+        let url =
+            url::Url::parse(&address).map_err(|_| Finding::not_ready("address", Aspect::Matches, "it is not a URL"))?;
         let host = url.host_str().unwrap_or_default().trim_start_matches('[').trim_end_matches(']').to_owned();
         let ports = [url.port_or_known_default().unwrap_or(443)];
         let target = reachability::Target {
@@ -276,46 +286,40 @@ impl Action for Request {
         let mut findings =
             reachability::check_serving(&target, call_deadline(&ready_context.context, READ_TIMEOUT)).await;
         if self.params.observe.is_some() {
-            findings.push(Finding::from_observed(&ready_context.subject, self.observe(&ready_context.context).await));
+            let observed = self.try_observe(&ready_context.context).await.unwrap_or_else(ActionError::into_observed);
+            findings.push(Finding::from_observed(&ready_context.subject, observed));
         }
-        findings
+        Ok(findings)
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        match self.query_observe(context, call_deadline(context, READ_TIMEOUT)).await {
-            None => Observed::Unobservable,
-            Some(Ok((true, evidence))) => Observed::Done { evidence },
-            Some(Ok((false, evidence))) => Observed::NotDone { evidence, before: Value::Null },
-            Some(Err(failure)) => failure.into_observed(),
-        }
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let Some(observe) = &self.params.observe else { return Ok(Observed::Unobservable) };
+        let TargetState { is_done, evidence, .. } = self.fetch_state(context, &observe.url).await?;
+        Ok(if is_done { Observed::Done { evidence } } else { Observed::NotDone { evidence, before: Value::Null } })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         let mut redactor = Redactor::default();
-        let request = match self.prepare(context, &self.method, &self.params.url, &mut redactor) {
-            Ok(request) => self.with_body(request),
-            Err(failure) => return Ok(Failure { reason: redactor.clean(&failure.reason), ..failure }.into_not_sent()),
-        };
-        context.permit()?;
-        Ok(match send("http", deadline, request).await {
-            Ok(response) => {
-                honour_retry_after(&response, deadline).await;
-                self.classify_response(&response, &redactor)
-            }
-            Err(failure) => Failure { reason: redactor.clean(&failure.reason), ..failure }.into_applied(),
-        })
+        let request = self.prepare(context, &self.method, &self.params.url, &mut redactor);
+        let request = self.with_body(request.map_err(|failure| redactor.clean_failure(failure))?);
+        let permit = context.acquire_permit()?;
+        let response = send_change(permit, request, &redactor, deadline).await?;
+        honour_retry_after(&response, deadline).await;
+        Ok(self.classify_response(&response, &redactor))
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.query_outputs(context, call_deadline(context, READ_TIMEOUT)).await {
-            // `verify` is called only after a response with an expected status.
-            None => Verified::yes("answered as expected; there is nothing to look at"),
-            Some(Ok((true, evidence, Ok(outputs)))) => Verified::Yes { evidence, outputs },
-            Some(Ok((true, evidence, Err(reason)))) => Verified::NotYet { evidence: format!("{reason}: {evidence}") },
-            Some(Ok((false, evidence, _))) => Verified::NotYet { evidence },
-            Some(Err(failure)) => failure.into_verified(),
-        }
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        // `verify` is called only after a response with an expected status.
+        let Some(url) = self.outputs_url() else {
+            return Ok(Verified::yes("answered as expected; there is nothing to look at"));
+        };
+        let TargetState { is_done, evidence, outputs } = self.fetch_state(context, url).await?;
+        Ok(match outputs {
+            _ if !is_done => Verified::NotYet { evidence },
+            Ok(outputs) => Verified::Yes { evidence, outputs },
+            Err(error) => Verified::NotYet { evidence: format!("{error}: {evidence}") },
+        })
     }
 
     async fn warm(&self) {

@@ -11,22 +11,53 @@ use serde_json::Value;
 use super::cookies::CookieJar;
 use super::expect::{Expect, ExpectConfig, RequestAuth};
 use super::probe::{invalid_header_value, parse_header_name};
+use super::sequence_settings::MAX_STEPS;
 use super::transport::{Connector, KeepAlive, RequestParts, Response, parse_method, parse_url, sensitive_value};
 use super::{BodyField, HttpSend, HttpSequenceProbe, HttpStep, StepText};
 use crate::sdk::clients::Redactor;
 use crate::sdk::config::SecretText;
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::probe::causes::{CONNECTION, LOCAL, down, unknown};
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::stage::{set_step, step_prefix};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, read_secret};
 use crate::sdk::sanitize::redact::is_secret_key;
-use crate::sdk::traits::Probe;
+use crate::sdk::traits::{AnyProbe, Probe};
+use crate::{CauseRow, ProbeParameters};
 use kernel::model::{CauseKind, HumanDuration, Observation};
 
 /// Maximum size of a captured value.
 const MAX_CAPTURED_BYTES: usize = 16 * 1024;
 
-/// Maximum number of steps. `check` reports a violation earlier.
-const MAX_STEPS: usize = 8;
+const HTTP_SEQUENCE_CAUSES: &[CauseRow] = &[
+    down(CauseKind::HttpStatus, "the status code of a step is not one of its `status`"),
+    down(
+        CauseKind::HttpBody,
+        "the body does not meet `contains`, `matches` or `json` of the step, or has no value to `take`",
+    ),
+    down(CauseKind::Slow, "all responses were correct, but together took longer than `max_latency`"),
+    down(CauseKind::Tls, "the TLS handshake failed, or the certificate is not valid"),
+    down(CauseKind::Protocol, "the response is not valid HTTP"),
+    unknown(
+        CauseKind::AuthenticationFailed,
+        "credentials were rejected with 401 or 407, or, if they are in `send`, with 400, 403 or 422",
+    ),
+    unknown(CauseKind::LocalThrottled, "the target limits the request rate (status 429)"),
+];
+
+impl ProbeParameters for HttpSequenceProbe {
+    const ABOUT: &'static str = "Sends several HTTP requests in order, for example to log in and then read data.";
+    const CAUSES: &'static [&'static [CauseRow]] = &[HTTP_SEQUENCE_CAUSES, CONNECTION, LOCAL];
+
+    fn check(&self, path: &Path, report: &mut Report<'_>, timeout: HumanDuration) {
+        self.validate(path, report, timeout);
+    }
+
+    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        Ok(Box::new(HttpSequence::new(self, context)?))
+    }
+}
 
 /// See [`HttpSequenceProbe`].
 pub struct HttpSequence {
@@ -118,7 +149,7 @@ impl Step {
         }
         let send = match &config.send {
             Some(send) => {
-                let texts = send.texts().map_err(|reason| ProbeBuildError::new("send", reason))?;
+                let texts = send.texts().map_err(|error| ProbeBuildError::new("send", error.to_string()))?;
                 Some((send.clone(), texts))
             }
             None => None,

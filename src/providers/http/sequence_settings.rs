@@ -16,15 +16,11 @@ use crate::sdk::config::validators::{
     validate_statuses,
 };
 use crate::sdk::config::values::secret::{Secret, SecretText};
-use crate::sdk::probe::causes::{CONNECTION, LOCAL, down, unknown};
-use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::sanitize::redact::is_secret_key;
-use crate::sdk::traits::AnyProbe;
-use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration};
+use kernel::model::HumanDuration;
 
 /// Maximum number of steps in a sequence.
-const MAX_STEPS: usize = 8;
+pub(super) const MAX_STEPS: usize = 8;
 
 /// Maximum number of values that a step captures.
 const MAX_CAPTURES: usize = 8;
@@ -200,7 +196,7 @@ impl HttpSend {
     ///
     /// # Errors
     /// Fails if a reference table is malformed.
-    pub fn texts(&self) -> Result<Vec<BodyField>, String> {
+    pub fn texts(&self) -> Result<Vec<BodyField>, InvalidReference> {
         let mut body_fields = Vec::new();
         match self {
             Self::Body(text) => {
@@ -215,6 +211,13 @@ impl HttpSend {
         }
         Ok(body_fields)
     }
+}
+
+/// A table in a request body that has the key of a reference, but not its form.
+#[derive(Debug, thiserror::Error)]
+#[error("the table at `{pointer}` stands for a text, and is none: write for example {{ env = \"NAME\" }}")]
+pub struct InvalidReference {
+    pointer: String,
 }
 
 /// A string within a request body.
@@ -232,7 +235,12 @@ fn escape_pointer(key: &str) -> String {
     key.replace('~', "~0").replace('/', "~1")
 }
 
-fn collect_texts(value: &Value, pointer: String, name: &str, body_fields: &mut Vec<BodyField>) -> Result<(), String> {
+fn collect_texts(
+    value: &Value,
+    pointer: String,
+    name: &str,
+    body_fields: &mut Vec<BodyField>,
+) -> Result<(), InvalidReference> {
     let field = |text| BodyField { pointer: pointer.clone(), name: name.to_owned(), text };
     match value {
         Value::String(text) => body_fields.push(field(StepText::Plain(text.clone()))),
@@ -246,9 +254,7 @@ fn collect_texts(value: &Value, pointer: String, name: &str, body_fields: &mut V
                 table.keys().next().filter(|key| table.len() == 1 && REFERENCE_KEYS.contains(&key.as_str()));
             if reference_key.is_some() {
                 // Discard the deserializer's message, which could quote the content.
-                let text = StepText::deserialize(value).map_err(|_| {
-                    format!("the table at `{pointer}` stands for a text, and is none: write for example {{ env = \"NAME\" }}")
-                })?;
+                let text = StepText::deserialize(value).map_err(|_| InvalidReference { pointer: pointer.clone() })?;
                 body_fields.push(field(text));
                 return Ok(());
             }
@@ -261,27 +267,9 @@ fn collect_texts(value: &Value, pointer: String, name: &str, body_fields: &mut V
     Ok(())
 }
 
-const HTTP_SEQUENCE_CAUSES: &[CauseRow] = &[
-    down(CauseKind::HttpStatus, "the status code of a step is not one of its `status`"),
-    down(
-        CauseKind::HttpBody,
-        "the body does not meet `contains`, `matches` or `json` of the step, or has no value to `take`",
-    ),
-    down(CauseKind::Slow, "all responses were correct, but together took longer than `max_latency`"),
-    down(CauseKind::Tls, "the TLS handshake failed, or the certificate is not valid"),
-    down(CauseKind::Protocol, "the response is not valid HTTP"),
-    unknown(
-        CauseKind::AuthenticationFailed,
-        "credentials were rejected with 401 or 407, or, if they are in `send`, with 400, 403 or 422",
-    ),
-    unknown(CauseKind::LocalThrottled, "the target limits the request rate (status 429)"),
-];
-
-impl ProbeParameters for HttpSequenceProbe {
-    const ABOUT: &'static str = "Sends several HTTP requests in order, for example to log in and then read data.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[HTTP_SEQUENCE_CAUSES, CONNECTION, LOCAL];
-
-    fn check(&self, path: &Path, report: &mut Report<'_>, timeout: HumanDuration) {
+impl HttpSequenceProbe {
+    /// Validates the parameters at `path`.
+    pub(super) fn validate(&self, path: &Path, report: &mut Report<'_>, timeout: HumanDuration) {
         let steps = path.key("steps");
         if self.steps.is_empty() || self.steps.len() > MAX_STEPS {
             report.error(
@@ -306,10 +294,6 @@ impl ProbeParameters for HttpSequenceProbe {
             );
         }
         validate_file(report, &path.key("ca_file"), self.ca_file.as_deref());
-    }
-
-    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
-        Ok(Box::new(super::sequence::HttpSequence::new(self, context)?))
     }
 }
 
@@ -376,7 +360,7 @@ impl HttpStep {
                     validate_text(report, &field_path, name, text, taken);
                 }
             }
-            Err(error) => report.error("wrong_value", &path, error, "see `failoverd probes http_sequence`"),
+            Err(error) => report.error("wrong_value", &path, error.to_string(), "see `failoverd probes http_sequence`"),
         }
         if matches!(self.method.as_deref(), Some("GET" | "HEAD")) {
             report.error(

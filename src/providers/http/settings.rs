@@ -10,9 +10,10 @@ use crate::sdk::action::parameters::display_url;
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
 use crate::sdk::action::touches::url;
 use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::secret_validators;
-use crate::sdk::config::validators::{validate_file, validate_method, validate_not_empty, validate_statuses};
+use crate::sdk::config::validators::{validate_method, validate_not_empty, validate_statuses};
 use crate::sdk::config::values::secret::SecretText;
 use kernel::model::{EffectKind, HumanDuration, Repeat, Touch};
 
@@ -175,11 +176,12 @@ impl Parameters for HttpRequest {
 }
 
 fn validate_request(report: &mut Report<'_>, path: &Path, request: &HttpRequest) {
-    secret_validators::validate_url(report, &path.key("url"), &request.url, &["https", "http"]);
-    secret_validators::validate_headers(report, &path.key("headers"), &request.headers);
-    validate_method(report, &path.key("method"), &request.method);
-    validate_statuses(report, &path.key("status"), &request.status);
-    validate_file(report, &path.key("ca_file"), request.ca_file.as_deref());
+    Fields::new(report, path)
+        .url("url", &request.url, &["https", "http"])
+        .with("headers", &request.headers, secret_validators::validate_headers)
+        .with("method", request.method.as_str(), validate_method)
+        .with("status", request.status.as_slice(), validate_statuses)
+        .file("ca_file", request.ca_file.as_deref());
     if request.body.is_some() && request.json.is_some() {
         report.error("not_exactly_one", &path.key("json"), "`body` and `json` are both there", "leave one of them out");
     }

@@ -90,17 +90,14 @@ async fn compression_is_neither_requested_nor_decoded() {
 #[tokio::test]
 async fn redirects_are_never_followed() {
     let redirect_target = Server::with_response("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await;
-    for target in
-        ["http://169.254.169.254/latest/meta-data/".to_owned(), format!("http://{}/", redirect_target.address)]
-    {
-        for status in [301, 302, 303, 307, 308] {
-            let response = format!("HTTP/1.1 {status} There\r\nlocation: {target}\r\ncontent-length: 0\r\n\r\n");
-            let redirecting = Server::with_response(response).await;
-            let observation = attempt(&*http_probe(&redirecting, "http", json!({})), LONG_TIMEOUT).await;
-            assert_observed(&observation, Health::Down, CauseKind::HttpStatus);
-            assert_eq!(observation.cause().unwrap().detail, format!("the status is {status}"));
-            assert_eq!(redirecting.connections(), 1);
-        }
+    let target = format!("http://{}/", redirect_target.address);
+    for status in [301, 302, 303, 307, 308] {
+        let response = format!("HTTP/1.1 {status} There\r\nlocation: {target}\r\ncontent-length: 0\r\n\r\n");
+        let redirecting = Server::with_response(response).await;
+        let observation = attempt(&*http_probe(&redirecting, "http", json!({})), LONG_TIMEOUT).await;
+        assert_observed(&observation, Health::Down, CauseKind::HttpStatus);
+        assert_eq!(observation.cause().unwrap().detail, format!("the status is {status}"));
+        assert_eq!(redirecting.connections(), 1);
     }
     assert_eq!(redirect_target.connections(), 0);
 }

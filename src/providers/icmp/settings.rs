@@ -6,11 +6,6 @@ use serde::{Deserialize, Serialize};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::is_host;
-use crate::sdk::probe::causes::{LOCAL, down, unknown};
-use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::AnyProbe;
-use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration};
 
 /// Sends an ICMP echo request (ping) to each address of a host. The host is up if one of them answers. This shows
 /// that the host is reachable, not that its services work.
@@ -30,21 +25,9 @@ pub struct IcmpProbe {
     pub host: String,
 }
 
-const ICMP_CAUSES: &[CauseRow] = &[
-    down(CauseKind::Timeout, "the host did not answer within `timeout`"),
-    down(
-        CauseKind::Unreachable,
-        "the network reported the host as unreachable, or the packet's time to live ran out (routing loop)",
-    ),
-    down(CauseKind::NameNotFound, "the host name does not exist (NXDOMAIN) or has no address"),
-    unknown(CauseKind::LocalPermission, "failoverd may not open an ICMP socket"),
-];
-
-impl ProbeParameters for IcmpProbe {
-    const ABOUT: &'static str = "Pings a host.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[ICMP_CAUSES, LOCAL];
-
-    fn check(&self, path: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+impl IcmpProbe {
+    /// Validates the parameters at `path`.
+    pub(super) fn validate(&self, path: &Path, report: &mut Report<'_>) {
         if !is_host(&self.host) {
             report.error(
                 "bad_name",
@@ -53,9 +36,5 @@ impl ProbeParameters for IcmpProbe {
                 "write a name or an address without scheme and port, for example `gateway.example`; a port is looked at by `tcp`",
             );
         }
-    }
-
-    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
-        Ok(Box::new(super::probe::Icmp::new(self, context)?))
     }
 }

@@ -1,19 +1,21 @@
 //! JSON requests to notification providers, with bounded size and time and redacted one-line errors.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use reqwest::Method;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use serde_json::Value;
 
-use super::DELIVERY_TIMEOUT;
+use super::error::DeliveryError;
 use crate::sdk::clients::{Clients, Redactor};
 use crate::sdk::config::SecretText;
 use crate::sdk::failure::one_line;
 use crate::sdk::net::http;
 use crate::sdk::net::http::HttpResponse;
 
+/// Timeout of one delivery, unless the caller sets a shorter one.
+pub(crate) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum size of a response. A page of incidents includes all their updates.
 const MAX_RESPONSE_BYTES: usize = 8 << 20;
 /// Maximum length of an error response in a message.
@@ -42,8 +44,8 @@ impl<'a> Delivery<'a> {
     }
 
     /// Reads a secret and redacts it from all later errors.
-    pub(crate) fn read_secret(&mut self, text: &SecretText) -> Result<String, String> {
-        let value = text.read().map_err(|error| error.to_string())?;
+    pub(crate) fn read_secret(&mut self, text: &SecretText) -> Result<String, DeliveryError> {
+        let value = text.read()?;
         if matches!(text, SecretText::Reference(_)) {
             self.redactor.hide(&value);
         }
@@ -51,8 +53,8 @@ impl<'a> Delivery<'a> {
     }
 
     /// Reads a URL that may hold a secret, and redacts it from all later errors.
-    pub(crate) fn read_url(&mut self, text: &SecretText) -> Result<String, String> {
-        let value = text.read().map_err(|error| error.to_string())?;
+    pub(crate) fn read_url(&mut self, text: &SecretText) -> Result<String, DeliveryError> {
+        let value = text.read()?;
         if matches!(text, SecretText::Reference(_)) {
             self.redactor.hide_url(&value);
         }
@@ -63,32 +65,30 @@ impl<'a> Delivery<'a> {
     ///
     /// # Errors
     /// Returns a redacted reason if there is no response.
-    pub(crate) async fn send(&self, call: ProviderRequest<'_>) -> Result<HttpResponse, String> {
+    pub(crate) async fn send(&self, call: ProviderRequest<'_>) -> Result<HttpResponse, DeliveryError> {
         let mut headers = HeaderMap::new();
         if call.body.is_some() {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         }
         for (name, value) in call.headers {
-            let invalid_header = || format!("the header {name} has characters that it must not have");
+            let invalid_header = || DeliveryError::InvalidHeader((*name).to_owned());
             let mut value = HeaderValue::from_str(value).map_err(|_| invalid_header())?;
             value.set_sensitive(true);
             headers.insert(HeaderName::from_bytes(name.as_bytes()).map_err(|_| invalid_header())?, value);
         }
-        let client = self.clients.http(None).map_err(|failure| failure.reason)?;
+        let client = self.clients.http(None)?;
         let request = client.request(call.method, call.url).headers(headers).body(call.body.unwrap_or_default());
-        let result = http::send_with_limit(self.provider, self.deadline, request, MAX_RESPONSE_BYTES)
-            .await
-            .map(|(response, _)| response);
-        result.map_err(|failure| self.redactor.clean(&failure.reason))
+        let result = http::send_with_limit(self.provider, self.deadline, request, MAX_RESPONSE_BYTES).await;
+        Ok(result.map_err(|failure| self.redactor.clean_failure(failure))?.0)
     }
 
     /// Sends a request and expects a 2xx status.
     ///
     /// # Errors
     /// Returns the status and the provider's message on one line.
-    pub(crate) async fn send_ok(&self, call: ProviderRequest<'_>) -> Result<HttpResponse, String> {
+    pub(crate) async fn send_ok(&self, call: ProviderRequest<'_>) -> Result<HttpResponse, DeliveryError> {
         let response = self.send(call).await?;
-        if response.is_success() { Ok(response) } else { Err(self.format_rejection(&response)) }
+        if response.is_success() { Ok(response) } else { Err(self.rejection(&response)) }
     }
 
     /// POSTs JSON and expects a 2xx status.
@@ -100,15 +100,15 @@ impl<'a> Delivery<'a> {
         url: &str,
         headers: &[(&str, String)],
         body: &Value,
-    ) -> Result<HttpResponse, String> {
+    ) -> Result<HttpResponse, DeliveryError> {
         self.send_ok(ProviderRequest { method: Method::POST, url, headers, body: Some(body.to_string().into_bytes()) })
             .await
     }
 
-    /// Formats a provider's error response.
-    pub(crate) fn format_rejection(&self, response: &HttpResponse) -> String {
+    /// Returns the error for a response in which the provider rejects the request.
+    pub(crate) fn rejection(&self, response: &HttpResponse) -> DeliveryError {
         let message: String = one_line(&self.redactor.clean(&response.body)).chars().take(MAX_ERROR_CHARS).collect();
-        format!("{}: status {}: {message}", self.provider, response.status)
+        DeliveryError::Rejected { provider: self.provider, status: response.status, message }
     }
 }
 

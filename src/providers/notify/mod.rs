@@ -2,35 +2,22 @@
 //!
 //! This module formats and delivers notices. Each kind of receiver has one file with its parameters; to add a kind, add
 //! its file and a line to the list in `receivers/registry.rs`. The engine decides who is notified and when, and the
-//! outbox in `state` stores notices until they are delivered.
+//! outbox of the state store keeps notices until they are delivered.
 //!
 //! A delivery needs no permit: a duplicate notice, even from two daemons, is better than none.
 
 mod delivery;
+mod error;
 mod lifecycle;
 pub mod parameters;
 pub mod receivers;
 pub mod templating;
+mod try_notifier;
 
-use std::time::Duration;
-
+pub use error::DeliveryError;
 pub use lifecycle::{WaitReason, dedicated_alert};
-pub use receivers::registry::{KINDS, NotifyFrom, NotifyRoute, build};
+pub use receivers::registry::{BuildError, KINDS, NotifyFrom, NotifyRoute, build};
 pub use templating::templates::{AudienceTemplates, Template, Templates};
-
-/// Timeout of one delivery, unless the caller sets a shorter one.
-const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// An error building a receiver. `check` reports it before a notice can be lost.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BuildError {
-    /// The receiver has no kind, or more than one.
-    #[error("a route has exactly one of {}", KINDS.join(", "))]
-    NotOne,
-    /// The parameters contradict each other.
-    #[error("{0}")]
-    Invalid(String),
-}
 
 #[doc(hidden)]
 #[cfg(any(test, feature = "test-support"))]

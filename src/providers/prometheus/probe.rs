@@ -14,13 +14,40 @@ use url::Url;
 use super::{PromqlProbe, Series, TargetsUp};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::config::SecretText;
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
 use crate::sdk::failure::one_line;
 use crate::sdk::net::http::{HttpResponse, send};
+use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, down, unknown};
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, read_secret, to_observation};
-use crate::sdk::traits::Probe;
-use kernel::model::{CauseKind, Observation};
+use crate::sdk::traits::{AnyProbe, Probe};
+use crate::{CauseRow, ProbeParameters};
+use kernel::model::{CauseKind, HumanDuration, Observation};
+
+/// The causes that this probe can report.
+const CAUSES: &[CauseRow] = &[
+    down(CauseKind::ThresholdCrossed, "the value crosses a threshold, or too few targets are up"),
+    unknown(
+        CauseKind::NoData,
+        "the query result is empty or incomplete, or values that are not a number could change the result",
+    ),
+    unknown(CauseKind::QueryFailed, "Prometheus rejected the query, or its response is too long or not readable"),
+];
+
+impl ProbeParameters for PromqlProbe {
+    const ABOUT: &'static str = "Compares the result of a Prometheus query with a threshold.";
+    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
+
+    fn check(&self, path: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        self.validate(path, report);
+    }
+
+    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        Ok(Box::new(Promql::new(self, context)?))
+    }
+}
 
 /// See [`PromqlProbe`].
 pub struct Promql {
@@ -209,7 +236,6 @@ fn transport_fault(failure: Failure) -> ProbeError {
 /// Parses the series of a response.
 /// <https://prometheus.io/docs/prometheus/latest/querying/api/#expression-query-result-formats>
 fn parse_samples(response: &HttpResponse) -> Result<Vec<Sample>, ProbeError> {
-    let failed = |text: String| ProbeError::local(CauseKind::QueryFailed, text);
     let parsed: Option<Value> = serde_json::from_str(&response.body).ok();
     if !response.is_success() {
         let error = parsed.as_ref().and_then(|value| value["error"].as_str()).map(one_line);
@@ -224,11 +250,14 @@ fn parse_samples(response: &HttpResponse) -> Result<Vec<Sample>, ProbeError> {
     }
     if !response.whole {
         let text = "the answer is longer than 64 KiB, or broke off: aggregate in the query, for example with `max`";
-        return Err(failed(text.to_owned()));
+        return Err(query_failed(text));
     }
-    let value = parsed.ok_or_else(|| failed("the answer is not Prometheus's".to_owned()))?;
+    let value = parsed.ok_or_else(|| query_failed("the answer is not Prometheus's"))?;
     if value["status"] != "success" {
-        return Err(failed(format!("the query failed: {}", one_line(value["error"].as_str().unwrap_or_default()))));
+        return Err(query_failed(format!(
+            "the query failed: {}",
+            one_line(value["error"].as_str().unwrap_or_default())
+        )));
     }
     // Servers that query several stores report partial data as a warning.
     let warnings = value["warnings"].as_array().map(Vec::as_slice).unwrap_or_default().iter();
@@ -237,20 +266,17 @@ fn parse_samples(response: &HttpResponse) -> Result<Vec<Sample>, ProbeError> {
     }
     let result = &value["data"]["result"];
     match value["data"]["resultType"].as_str().unwrap_or_default() {
-        "scalar" => Ok(vec![Sample { labels: String::new(), value: parse_value(result).map_err(failed)? }]),
+        "scalar" => Ok(vec![Sample { labels: String::new(), value: parse_value(result)? }]),
         "vector" => result
             .as_array()
             .map(Vec::as_slice)
             .unwrap_or_default()
             .iter()
             .map(|series| {
-                Ok(Sample {
-                    labels: format_labels(&series["metric"]),
-                    value: parse_value(&series["value"]).map_err(failed)?,
-                })
+                Ok(Sample { labels: format_labels(&series["metric"]), value: parse_value(&series["value"])? })
             })
             .collect(),
-        other => Err(failed(format!(
+        other => Err(query_failed(format!(
             "the result is a {}, and neither a vector nor a scalar: aggregate in the query",
             one_line(other)
         ))),
@@ -258,9 +284,13 @@ fn parse_samples(response: &HttpResponse) -> Result<Vec<Sample>, ProbeError> {
 }
 
 /// Parses `[time, "value"]`.
-fn parse_value(sample: &Value) -> Result<f64, String> {
-    let text = sample[1].as_str().ok_or("a series has no figure: is it a histogram?")?;
-    text.parse().map_err(|_| format!("{:?} is not a figure", one_line(text)))
+fn parse_value(sample: &Value) -> Result<f64, ProbeError> {
+    let text = sample[1].as_str().ok_or_else(|| query_failed("a series has no figure: is it a histogram?"))?;
+    text.parse().map_err(|_| query_failed(format!("{:?} is not a figure", one_line(text))))
+}
+
+fn query_failed(detail: impl Into<String>) -> ProbeError {
+    ProbeError::local(CauseKind::QueryFailed, detail.into())
 }
 
 /// Formats labels as `{instance="a",job="b"} `, or as an empty string if there are none.

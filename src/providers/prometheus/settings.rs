@@ -7,18 +7,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::secret_validators;
 use crate::sdk::config::validators::{
-    validate_at_least_one, validate_exactly_one, validate_file, validate_fraction, validate_not_empty,
-    validate_thresholds,
+    validate_at_least_one, validate_exactly_one, validate_fraction, validate_not_empty, validate_thresholds,
 };
 use crate::sdk::config::values::secret::SecretText;
-use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, down, unknown};
-use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::AnyProbe;
-use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration};
 
 /// Runs an instant query on Prometheus, or on a server with the same API (Thanos, Mimir, VictoriaMetrics). The
 /// target is down if the value crosses a threshold. Set exactly one of `query` and `targets_up`.
@@ -90,51 +85,40 @@ pub struct TargetsUp {
     pub share: Option<f64>,
 }
 
-/// The causes that this probe can report.
-const CAUSES: &[CauseRow] = &[
-    down(CauseKind::ThresholdCrossed, "the value crosses a threshold, or too few targets are up"),
-    unknown(
-        CauseKind::NoData,
-        "the query result is empty or incomplete, or values that are not a number could change the result",
-    ),
-    unknown(CauseKind::QueryFailed, "Prometheus rejected the query, or its response is too long or not readable"),
-];
-
-impl ProbeParameters for PromqlProbe {
-    const ABOUT: &'static str = "Compares the result of a Prometheus query with a threshold.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
-
-    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        secret_validators::validate_url(report, &at.key("url"), &self.url, &["https", "http"]);
-        secret_validators::validate_headers(report, &at.key("headers"), &self.headers);
-        validate_file(report, &at.key("ca_file"), self.ca_file.as_deref());
-        validate_exactly_one(report, at, &[("query", self.query.is_some()), ("targets_up", self.targets_up.is_some())]);
+impl PromqlProbe {
+    /// Validates the parameters at `path`.
+    pub(super) fn validate(&self, path: &Path, report: &mut Report<'_>) {
+        Fields::new(report, path)
+            .url("url", &self.url, &["https", "http"])
+            .with("headers", &self.headers, secret_validators::validate_headers)
+            .file("ca_file", self.ca_file.as_deref());
+        validate_exactly_one(
+            report,
+            path,
+            &[("query", self.query.is_some()), ("targets_up", self.targets_up.is_some())],
+        );
         let thresholds = [("above", self.above), ("below", self.below), ("equals", self.equals)];
         if let Some(query) = &self.query {
-            validate_not_empty(report, &at.key("query"), query);
-            validate_thresholds(report, at, &thresholds);
+            validate_not_empty(report, &path.key("query"), query);
+            validate_thresholds(report, path, &thresholds);
         } else if let Some((key, _)) = thresholds.iter().find(|(_, value)| value.is_some()) {
             report.error(
                 "two_thresholds",
-                &at.key(key),
+                &path.key(key),
                 "`targets_up` has its threshold in it",
                 "leave this out, or write `query` in place of `targets_up`",
             );
         }
         if let Some(targets) = &self.targets_up {
-            let at = at.key("targets_up");
-            validate_not_empty(report, &at.key("job"), &targets.job);
+            let path = path.key("targets_up");
+            validate_not_empty(report, &path.key("job"), &targets.job);
             validate_exactly_one(
                 report,
-                &at,
+                &path,
                 &[("at_least", targets.at_least.is_some()), ("share", targets.share.is_some())],
             );
-            validate_at_least_one(report, &at.key("at_least"), targets.at_least);
-            validate_fraction(report, &at.key("share"), targets.share);
+            validate_at_least_one(report, &path.key("at_least"), targets.at_least);
+            validate_fraction(report, &path.key("share"), targets.share);
         }
-    }
-
-    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
-        Ok(Box::new(super::probe::Promql::new(self, context)?))
     }
 }

@@ -1,4 +1,4 @@
-//! The configuration of any action, across all services.
+//! The configuration of any action, across all providers.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
@@ -15,13 +15,13 @@ use crate::sdk::traits::AnyAction;
 use crate::{Family, Kind, Parameters, Requirements, with_actions};
 use kernel::model::{ActionKind, ActionSpec, InvalidValue, Syntax};
 
-/// Declares the action enum and its dispatch methods from the list of services.
+/// Declares the action enum and its dispatch methods from the list of providers.
 macro_rules! action {
     ({} $( $key:ident: $family:ident($actions:ty), )+) => {
         /// An action. In the file: `rds.promote_read_replica = { … }`.
         #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
         #[serde(rename_all = "snake_case")]
-        #[allow(missing_docs, reason = "each family says at its own place what it is")]
+        #[allow(missing_docs, reason = "each family is documented at its own type")]
         pub enum ActionConfig {
             $( $family($actions), )+
         }

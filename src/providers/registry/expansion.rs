@@ -38,14 +38,14 @@ pub fn possible_actions(spec: &ActionSpec, parameters: &[Parameter]) -> Result<V
             .collect();
     }
     let resolve_action = |arguments: &Arguments| {
-        let mut look_up = |reference: &Reference| {
+        let mut lookup = |reference: &Reference| {
             let resolved = match reference {
                 Reference::Parameter(name) => arguments.get(name).cloned(),
                 Reference::Output { .. } | Reference::Join(_) | Reference::Item(_) => None,
             };
             Ok(Some(resolved.unwrap_or_else(wildcard)))
         };
-        ActionConfig::from_spec(&ActionSpec { params: resolve(&spec.params, &mut look_up)?, ..spec.clone() })
+        ActionConfig::from_spec(&ActionSpec { params: resolve(&spec.params, &mut lookup)?, ..spec.clone() })
     };
     combinations.iter().map(resolve_action).collect()
 }

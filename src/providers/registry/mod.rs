@@ -1,4 +1,4 @@
-//! The registry of all services, generated from the lists in `providers/lib.rs`. It depends on the services; none of
+//! The registry of all actions and probes, generated from the lists in `lib.rs`. It depends on the providers; none of
 //! them depends on it.
 
 pub mod actions;

@@ -30,7 +30,7 @@ macro_rules! kind {
         /// What a probe asks. In the file: `http = { … }`, `tcp = { … }`, …; exactly one.
         #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
         #[serde(rename_all = "snake_case")]
-        #[allow(missing_docs, reason = "each kind says at its own place what it does")]
+        #[allow(missing_docs, reason = "each kind is documented at its own type")]
         pub enum ProbeKind {
             $( $kind($parameters), )+
         }

@@ -4,14 +4,31 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::TcpProbe;
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::probe::causes::{CONNECTION, LOCAL};
 use crate::sdk::prober::all_addresses::probe_all_addresses;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::dial::{dial, dial_any};
 use crate::sdk::prober::resolver::NameResolver;
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::Probe;
-use kernel::model::Observation;
+use crate::sdk::traits::{AnyProbe, Probe};
+use crate::{CauseRow, ProbeParameters};
+use kernel::model::{HumanDuration, Observation};
+
+impl ProbeParameters for TcpProbe {
+    const ABOUT: &'static str = "Opens a TCP connection.";
+    const CAUSES: &'static [&'static [CauseRow]] = &[CONNECTION, LOCAL];
+
+    fn check(&self, path: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        self.validate(path, report);
+    }
+
+    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        Ok(Box::new(Tcp::new(self, context)?))
+    }
+}
 
 /// See [`TcpProbe`].
 pub struct Tcp {

@@ -6,11 +6,6 @@ use serde::{Deserialize, Serialize};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_address;
-use crate::sdk::probe::causes::{CONNECTION, LOCAL};
-use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::AnyProbe;
-use crate::{CauseRow, ProbeParameters};
-use kernel::model::HumanDuration;
 
 /// Opens a TCP connection. The target is up if it accepts the connection.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -25,15 +20,9 @@ pub struct TcpProbe {
     pub every_address: bool,
 }
 
-impl ProbeParameters for TcpProbe {
-    const ABOUT: &'static str = "Opens a TCP connection.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[CONNECTION, LOCAL];
-
-    fn check(&self, path: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+impl TcpProbe {
+    /// Validates the parameters at `path`.
+    pub(super) fn validate(&self, path: &Path, report: &mut Report<'_>) {
         validate_address(report, &path.key("address"), &self.address);
-    }
-
-    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
-        Ok(Box::new(super::probe::Tcp::new(self, context)?))
     }
 }

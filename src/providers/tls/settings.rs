@@ -8,11 +8,6 @@ use serde::{Deserialize, Serialize};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{is_host, validate_address, validate_file};
-use crate::sdk::probe::causes::{CONNECTION, LOCAL, degraded, down};
-use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::AnyProbe;
-use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration};
 
 /// Opens a TLS connection and checks the certificate of the server. The target is up if the handshake succeeds, the
 /// certificate chain is trusted, the name matches, and the certificate is valid for more than `days_left` days.
@@ -45,20 +40,9 @@ fn days_left() -> u32 {
     14
 }
 
-const TLS_CAUSES: &[CauseRow] = &[
-    down(
-        CauseKind::Tls,
-        "the TLS handshake failed, or the certificate has expired, is for another name or is not trusted",
-    ),
-    degraded(CauseKind::CertificateExpiring, "the certificate expires within `days_left` days"),
-    down(CauseKind::Protocol, "the response is not TLS"),
-];
-
-impl ProbeParameters for TlsProbe {
-    const ABOUT: &'static str = "Checks the certificate of a TLS server.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[TLS_CAUSES, CONNECTION, LOCAL];
-
-    fn check(&self, path: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+impl TlsProbe {
+    /// Validates the parameters at `path`.
+    pub(super) fn validate(&self, path: &Path, report: &mut Report<'_>) {
         validate_address(report, &path.key("address"), &self.address);
         if let Some(name) = &self.server_name
             && !is_host(name)
@@ -71,9 +55,5 @@ impl ProbeParameters for TlsProbe {
             );
         }
         validate_file(report, &path.key("ca_file"), self.ca_file.as_deref());
-    }
-
-    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
-        Ok(Box::new(super::probe::Tls::new(self, context)?))
     }
 }

@@ -9,13 +9,15 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::notify::delivery::Delivery;
+use crate::notify::error::DeliveryError;
 use crate::notify::lifecycle::{AlertAction, AlertLevel, alert_action, alert_level, kind_name};
 use crate::notify::parameters::{NotifierContext, ReceiverParameters, validate_endpoint};
+use crate::notify::try_notifier::TryNotifier;
 use crate::sdk::clients::Clients;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::{SecretText, secret_validators};
-use crate::sdk::traits::{AnyNotifier, Notifier};
+use crate::sdk::traits::AnyNotifier;
 use kernel::model::{Audience, Notice, WallTime};
 
 /// Prometheus Alertmanager (API v2).
@@ -122,7 +124,7 @@ impl Alertmanager {
     }
 }
 
-impl Notifier for Alertmanager {
+impl TryNotifier for Alertmanager {
     fn follows_incidents(&self) -> bool {
         true
     }
@@ -131,7 +133,7 @@ impl Notifier for Alertmanager {
         let _warmed = self.clients.http(None);
     }
 
-    async fn deliver(&self, notice: &Notice) -> Result<(), String> {
+    async fn try_deliver(&self, notice: &Notice) -> Result<(), DeliveryError> {
         let mut delivery = Delivery::new("alertmanager", &self.clients);
         let url = delivery.read_url(&self.params.url)?;
         let url = format!("{}/api/v2/alerts", url.trim_end_matches('/'));

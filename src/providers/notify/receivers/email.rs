@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use lettre::address::Envelope;
@@ -15,22 +15,25 @@ use lettre::transport::smtp::extension::ClientId;
 use lettre::{AsyncSmtpTransport, AsyncTransport, Tokio1Executor};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 
+use crate::notify::error::DeliveryError;
 use crate::notify::lifecycle::kind_name;
 use crate::notify::parameters::{NotifierContext, ReceiverParameters};
 use crate::notify::templating::notifier::render_notice;
 use crate::notify::templating::renderer::Renderer;
+use crate::notify::try_notifier::TryNotifier;
 use crate::sdk::clients::Redactor;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::text_file;
 use crate::sdk::config::validators::{validate_file, validate_not_empty};
 use crate::sdk::config::{SecretText, secret_validators};
-use crate::sdk::failure::one_line;
+use crate::sdk::failure::format_error_chain;
+use crate::sdk::hex;
 use crate::sdk::host::watched_files::{Fingerprint, Watched};
 use crate::sdk::net::tls::authority_files;
-use crate::sdk::traits::{AnyNotifier, Notifier};
+use crate::sdk::sync::lock;
+use crate::sdk::traits::AnyNotifier;
 use kernel::model::{Audience, Importance, Notice, NoticeKind};
 
 /// Email, sent through an SMTP server.
@@ -122,8 +125,8 @@ impl ReceiverParameters for NotifyEmail {
         Some(self.host.clone())
     }
 
-    fn build(self, route: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String> {
-        Email::new(self, route.daemon, route.words.clone()).map(|route| Box::new(route) as _)
+    fn build(self, context: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String> {
+        Ok(Box::new(Email::new(self, context.daemon, context.words.clone())?))
     }
 }
 
@@ -171,23 +174,23 @@ impl Email {
         let (transport, delivered) = (Watched::default(), Mutex::default());
         // Recipients can read hidden headers too, so a public audience gets only a hash of the daemon's name.
         let daemon_id = match renderer.audience().is_public() {
-            true => Sha256::digest(daemon).iter().take(6).map(|byte| format!("{byte:02x}")).collect(),
+            true => hex::sha256_prefix(daemon, 6),
             false => daemon.to_owned(),
         };
         Ok(Self { params, from, to, daemon: daemon.to_owned(), daemon_id, renderer, transport, delivered })
     }
 
-    fn login(&self, redactor: &mut Redactor) -> Result<Login, String> {
+    fn login(&self, redactor: &mut Redactor) -> Result<Login, DeliveryError> {
         let (Some(username), Some(password)) = (&self.params.username, &self.params.password) else {
             return Ok(Login(None));
         };
-        let username = username.read().map_err(|error| error.to_string())?;
-        let password = password.read().map_err(|error| error.to_string())?;
+        let username = username.read()?;
+        let password = password.read()?;
         redactor.hide(&password);
         Ok(Login(Some((username, password))))
     }
 
-    fn transport(&self, login: Login) -> Result<Transport, String> {
+    fn transport(&self, login: Login) -> Result<Transport, DeliveryError> {
         if let Some((_, transport)) = self.transport.current().filter(|(cached, _)| *cached == login) {
             return Ok(transport);
         }
@@ -196,7 +199,7 @@ impl Email {
         self.transport.update(built).map(|(_, transport)| transport)
     }
 
-    fn build_transport(&self, login: &Login) -> Result<Transport, String> {
+    fn build_transport(&self, login: &Login) -> Result<Transport, DeliveryError> {
         let params = &self.params;
         let tls = match params.security {
             EmailSecurity::Starttls => Tls::Required(self.tls_parameters()?),
@@ -221,18 +224,15 @@ impl Email {
         Ok(builder.build())
     }
 
-    fn tls_parameters(&self) -> Result<TlsParameters, String> {
+    fn tls_parameters(&self) -> Result<TlsParameters, DeliveryError> {
         let mut builder = TlsParameters::builder(self.params.host.clone());
         if let Some(file) = &self.params.ca_file {
-            let display_path = file.display();
-            let pem = text_file::read(file)
-                .map(String::into_bytes)
-                .map_err(|error| format!("email: ca_file {display_path}: {error}"))?;
-            let certificate = Certificate::from_pem(&pem)
-                .map_err(|_| format!("email: ca_file {display_path}: holds no certificate in PEM"))?;
+            let pem = text_file::read(file).map_err(|error| DeliveryError::UnreadableCaFile(file.clone(), error))?;
+            let certificate =
+                Certificate::from_pem(pem.as_bytes()).map_err(|_| DeliveryError::InvalidCaFile(file.clone()))?;
             builder = builder.certificate_store(CertificateStore::None).add_root_certificate(certificate);
         }
-        builder.build().map_err(|error| format!("email: tls: {}", format_error_chain(&error)))
+        builder.build().map_err(|error| DeliveryError::Tls(describe_error(&error)))
     }
 
     /// Returns the ID of the first message in an incident's thread. It is derived, so it is known even if that message
@@ -249,7 +249,7 @@ impl Email {
         }
         let incident = notice.incident.as_ref().map_or("", |incident| incident.as_str());
         let text = format!("{}\n{incident}\n{}\n{}\n{}", self.daemon, kind_name(notice), notice.at, notice.subject);
-        let hash: String = Sha256::digest(text).iter().take(12).map(|byte| format!("{byte:02x}")).collect();
+        let hash = hex::sha256_prefix(text, 12);
         format!("<{hash}.{}@{}>", self.daemon_id, self.from.email.domain())
     }
 
@@ -279,7 +279,7 @@ impl Email {
     }
 
     /// Builds the email for a notice.
-    pub fn message(&self, notice: &Notice) -> Result<Vec<u8>, String> {
+    pub fn message(&self, notice: &Notice) -> Result<Vec<u8>, DeliveryError> {
         let (subject, body) = self.subject_and_body(notice);
         let id = self.message_id(notice);
         let mut builder = Message::builder().from(self.from.clone()).subject(subject).message_id(Some(id.clone()));
@@ -290,22 +290,22 @@ impl Email {
             builder = builder.in_reply_to(root.clone()).references(root);
         }
         if notice.importance == Importance::Page {
-            builder = builder.raw_header(header("X-Priority", "1")?).raw_header(header("Importance", "high")?);
+            builder = builder.raw_header(header("X-Priority", "1")).raw_header(header("Importance", "high"));
         }
         // RFC 3834: suppresses automatic replies.
-        builder = builder.raw_header(header("Auto-Submitted", "auto-generated")?);
+        builder = builder.raw_header(header("Auto-Submitted", "auto-generated"));
         let builder = builder.header(ContentType::TEXT_PLAIN).header(ContentTransferEncoding::QuotedPrintable);
-        let message = builder.body(body).map_err(|error| format!("email: {error}"))?;
+        let message = builder.body(body)?;
         Ok(message.formatted())
     }
 
     fn is_delivered(&self, id: &str, to: &str) -> bool {
-        let delivered = self.delivered.lock().unwrap_or_else(PoisonError::into_inner);
+        let delivered = lock(&self.delivered);
         delivered.iter().any(|(cached, recipient)| cached == id && recipient == to)
     }
 
     fn record_delivery(&self, id: &str, to: &str) {
-        let mut delivered = self.delivered.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut delivered = lock(&self.delivered);
         if delivered.len() >= MAX_REMEMBERED_DELIVERIES {
             delivered.pop_front();
         }
@@ -313,26 +313,16 @@ impl Email {
     }
 }
 
-fn header(name: &'static str, value: &str) -> Result<HeaderValue, String> {
-    let name = HeaderName::new_from_ascii(name.to_owned()).map_err(|error| error.to_string())?;
-    Ok(HeaderValue::new(name, value.to_owned()))
+fn header(name: &'static str, value: &str) -> HeaderValue {
+    HeaderValue::new(HeaderName::new_from_ascii_str(name), value.to_owned())
 }
 
-/// Formats an error and its causes on one line.
-fn format_error_chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(inner) = source {
-        let cause = inner.to_string();
-        if !text.contains(&cause) {
-            text = format!("{text}: {cause}");
-        }
-        source = inner.source();
-    }
-    one_line(&text).chars().take(MAX_ERROR_CHARS).collect()
+/// Formats an SMTP error and its causes on one short line.
+fn describe_error(error: &lettre::transport::smtp::Error) -> String {
+    format_error_chain(error).chars().take(MAX_ERROR_CHARS).collect()
 }
 
-impl Notifier for Email {
+impl TryNotifier for Email {
     fn follows_incidents(&self) -> bool {
         true
     }
@@ -342,7 +332,7 @@ impl Notifier for Email {
         let _warmed = self.login(&mut redactor).and_then(|login| self.transport(login)).map(drop);
     }
 
-    async fn deliver(&self, notice: &Notice) -> Result<(), String> {
+    async fn try_deliver(&self, notice: &Notice) -> Result<(), DeliveryError> {
         let mut redactor = Redactor::default();
         let transport = self.transport(self.login(&mut redactor)?)?;
         let (id, message) = (self.message_id(notice), self.message(notice)?);
@@ -353,15 +343,14 @@ impl Notifier for Email {
                 delivered += 1;
                 continue;
             }
-            let envelope = Envelope::new(Some(self.from.email.clone()), vec![to.email.clone()]);
-            let envelope = envelope.map_err(|error| format!("email: {error}"))?;
+            let envelope = Envelope::new(Some(self.from.email.clone()), vec![to.email.clone()])?;
             match transport.send_raw(&envelope, &message).await {
                 Ok(_) => {
                     delivered += 1;
                     self.record_delivery(&id, &address);
                 }
                 Err(error) => {
-                    let reason = redactor.clean(&format!("email to {address}: {}", format_error_chain(&error)));
+                    let reason = redactor.clean(&format!("email to {address}: {}", describe_error(&error)));
                     if error.is_permanent() && error.status().is_some_and(is_recipient_error) {
                         rejected.insert(reason);
                         continue;
@@ -376,9 +365,9 @@ impl Notifier for Email {
             }
         }
         match (retryable_error, rejected.is_empty(), delivered) {
-            (Some(retryable_error), ..) => Err(retryable_error),
+            (Some(retryable_error), ..) => Err(DeliveryError::Smtp(vec![retryable_error])),
             (None, true, _) => Ok(()),
-            (None, false, 0) => Err(rejected.into_iter().collect::<Vec<_>>().join("; ")),
+            (None, false, 0) => Err(DeliveryError::Smtp(rejected.into_iter().collect())),
             (None, false, _) => {
                 for reason in rejected {
                     tracing::error!(subject = %notice.subject, %reason, "undelivered: a recipient was refused for good");

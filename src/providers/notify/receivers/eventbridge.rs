@@ -10,17 +10,18 @@ use serde_json::json;
 
 use crate::Requirements;
 use crate::aws::client::signed::Request;
-use crate::notify::DELIVERY_TIMEOUT;
-use crate::notify::delivery::truncate;
+use crate::notify::delivery::{DELIVERY_TIMEOUT, truncate};
+use crate::notify::error::DeliveryError;
 use crate::notify::lifecycle::kind_name;
 use crate::notify::parameters::{NotifierContext, ReceiverParameters};
+use crate::notify::try_notifier::TryNotifier;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_aws_region, validate_not_empty};
 use crate::sdk::config::values::arn::Arn;
-use crate::sdk::traits::{AnyNotifier, Notifier};
+use crate::sdk::traits::AnyNotifier;
 use kernel::model::{Audience, Notice};
 
 /// Keeps an entry below 256 KB.
@@ -74,8 +75,8 @@ struct Bus {
     clients: Arc<Clients>,
 }
 
-impl Bus {
-    async fn put(&self, notice: &Notice) -> Result<(), Failure> {
+impl TryNotifier for Bus {
+    async fn try_deliver(&self, notice: &Notice) -> Result<(), DeliveryError> {
         let deadline = Instant::now() + DELIVERY_TIMEOUT;
         let mut detail = json!(Notice { body: truncate(&notice.body, MAX_BODY_CHARS), routes: None, ..notice.clone() });
         detail["daemon"] = json!(self.daemon);
@@ -95,15 +96,7 @@ impl Bus {
         if entry["EventId"].is_string() {
             return Ok(());
         }
-        Err(Failure::retryable(format!(
-            "events PutEvents: not taken: {}: {}",
-            entry["ErrorCode"], entry["ErrorMessage"]
-        )))
-    }
-}
-
-impl Notifier for Bus {
-    async fn deliver(&self, notice: &Notice) -> Result<(), String> {
-        self.put(notice).await.map_err(|failure| failure.reason)
+        let reason = format!("events PutEvents: not taken: {}: {}", entry["ErrorCode"], entry["ErrorMessage"]);
+        Err(Failure::retryable(reason).into())
     }
 }

@@ -8,13 +8,15 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::notify::delivery::{Delivery, base_url, truncate};
+use crate::notify::error::DeliveryError;
 use crate::notify::lifecycle::{AlertAction, AlertLevel, alert_action, alert_level, kind_name, pager_dedup_key};
 use crate::notify::parameters::{NotifierContext, ReceiverParameters, validate_api_url, validate_secret_key};
+use crate::notify::try_notifier::TryNotifier;
 use crate::sdk::clients::Clients;
 use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
-use crate::sdk::traits::{AnyNotifier, Notifier};
+use crate::sdk::traits::AnyNotifier;
 use kernel::model::{Audience, Notice, NoticeKind};
 
 /// Opsgenie (Alert API).
@@ -78,7 +80,7 @@ fn priority(notice: &Notice) -> &'static str {
     }
 }
 
-impl Notifier for Opsgenie {
+impl TryNotifier for Opsgenie {
     fn follows_incidents(&self) -> bool {
         true
     }
@@ -87,7 +89,7 @@ impl Notifier for Opsgenie {
         let _warmed = self.clients.http(None);
     }
 
-    async fn deliver(&self, notice: &Notice) -> Result<(), String> {
+    async fn try_deliver(&self, notice: &Notice) -> Result<(), DeliveryError> {
         let mut delivery = Delivery::new(self.provider, &self.clients);
         let headers = [("authorization", format!("GenieKey {}", delivery.read_secret(&self.params.key)?))];
         let alerts_url = format!("{}/v2/alerts", base_url(self.params.url.as_deref(), DEFAULT_API_URL));

@@ -7,13 +7,15 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::notify::delivery::{Delivery, base_url, truncate};
+use crate::notify::error::DeliveryError;
 use crate::notify::lifecycle::{AlertAction, AlertLevel, alert_action, alert_level, kind_name, pager_dedup_key};
 use crate::notify::parameters::{NotifierContext, ReceiverParameters, validate_api_url, validate_secret_key};
+use crate::notify::try_notifier::TryNotifier;
 use crate::sdk::clients::Clients;
 use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
-use crate::sdk::traits::{AnyNotifier, Notifier};
+use crate::sdk::traits::AnyNotifier;
 use kernel::model::{Audience, Notice};
 
 /// A PagerDuty service (Events API v2).
@@ -103,7 +105,7 @@ fn severity(notice: &Notice) -> &'static str {
     }
 }
 
-impl Notifier for Pagerduty {
+impl TryNotifier for Pagerduty {
     fn follows_incidents(&self) -> bool {
         true
     }
@@ -112,7 +114,7 @@ impl Notifier for Pagerduty {
         let _warmed = self.clients.http(None);
     }
 
-    async fn deliver(&self, notice: &Notice) -> Result<(), String> {
+    async fn try_deliver(&self, notice: &Notice) -> Result<(), DeliveryError> {
         let mut delivery = Delivery::new("pagerduty", &self.clients);
         let key = delivery.read_secret(&self.params.routing_key)?;
         let url = format!("{}/v2/enqueue", base_url(self.params.url.as_deref(), DEFAULT_API_URL));

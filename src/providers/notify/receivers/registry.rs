@@ -6,10 +6,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Requirements;
+use crate::notify::Templates;
 use crate::notify::parameters::{NotifierContext, ReceiverParameters};
 use crate::notify::templating::notifier::TemplatedNotifier;
 use crate::notify::templating::renderer::Renderer;
-use crate::notify::{BuildError, Templates};
 use crate::sdk::clients::Clients;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -17,7 +17,7 @@ use crate::sdk::traits::AnyNotifier;
 use kernel::model::Audience;
 
 /// Declares the receiver type with its common fields and one optional field per kind.
-macro_rules! route {
+macro_rules! receivers {
     (
         $(#[$about:meta])* pub struct NotifyRoute { $($own:tt)* }
         $( $kind:ident: $parameters:ident, )+
@@ -28,7 +28,7 @@ macro_rules! route {
             $(
                 #[serde(default)]
                 #[schemars(extend("description" = <super::$kind::$parameters as ReceiverParameters>::ABOUT))]
-                #[allow(missing_docs, reason = "the kind says at its own place what it is")]
+                #[allow(missing_docs, reason = "each kind is documented at its own type")]
                 pub $kind: Option<super::$kind::$parameters>,
             )+
         }
@@ -52,52 +52,53 @@ macro_rules! route {
                 [$( self.$kind.as_ref().map(ReceiverParameters::needs), )+].into_iter().flatten().collect()
             }
 
-            /// Validates the parameters at `at`. Returns the service that delivery depends on, or `None` if the
+            /// Validates the parameters at `path`. Returns the service that delivery depends on, or `None` if the
             /// receiver pages no one.
-            pub fn check(&self, at: &Path, report: &mut Report<'_>) -> Option<String> {
-                let mut through = None;
+            pub fn validate(&self, path: &Path, report: &mut Report<'_>) -> Option<String> {
+                let mut dependency = None;
                 $(
                     if let Some(parameters) = &self.$kind {
-                        through = parameters.check(&at.key(stringify!($kind)), report, self.audience());
+                        dependency = parameters.check(&path.key(stringify!($kind)), report, self.audience());
                     }
                 )+
                 // A public audience is never paged.
-                through.filter(|_| !self.audience().is_public())
+                dependency.filter(|_| !self.audience().is_public())
             }
 
             /// Returns true if the notifier renders notices for its audience itself.
-            fn says_itself(&self) -> bool {
+            fn renders_notices(&self) -> bool {
                 [$( self.$kind.as_ref().is_some_and(ReceiverParameters::says_itself), )+].contains(&true)
             }
 
-            fn built(&self, route: &NotifierContext<'_>) -> Vec<Result<Box<dyn AnyNotifier>, String>> {
-                [$( self.$kind.clone().map(|parameters| parameters.build(route)), )+].into_iter().flatten().collect()
+            /// Builds the notifier of each configured kind.
+            fn build_kinds(&self, context: &NotifierContext<'_>) -> Vec<Result<Box<dyn AnyNotifier>, String>> {
+                [$( self.$kind.clone().map(|parameters| parameters.build(context)), )+].into_iter().flatten().collect()
             }
         }
     };
 }
 
-route! {
-/// A route for notifications. It has exactly one of `sns`, `webhook`, `slack`, `pagerduty`, `opsgenie`, `alertmanager`,
-/// `statuspage`, `email`, `s3`, `teams`, `jsm` and `eventbridge`.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct NotifyRoute {
-    /// Which notices the route gets. `page` (default): only what needs a person now. `info`: everything.
-    #[serde(default)]
-    pub from: Option<NotifyFrom>,
-    /// The one person who reads this route and may approve. Each request for approval carries a signed link (see
-    /// `[links]`), and whoever has the link can answer as this person.
-    #[serde(default)]
-    pub approver: Option<String>,
-    /// Who reads the route. This determines what they are told, and in which words (default `internal`; for a status
-    /// page `status-page`).
-    #[serde(default)]
-    pub audience: Option<Audience>,
-    /// Route that is used in addition if this one has failed several times. `failoverd notices` lists what was not
-    /// delivered.
-    #[serde(default)]
-    pub fallback: Option<String>,
+receivers! {
+    /// A route for notifications. It has exactly one of `sns`, `webhook`, `slack`, `pagerduty`, `opsgenie`, `alertmanager`,
+    /// `statuspage`, `email`, `s3`, `teams`, `jsm` and `eventbridge`.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+    #[serde(deny_unknown_fields)]
+    pub struct NotifyRoute {
+        /// Which notices the route gets. `page` (default): only what needs a person now. `info`: everything.
+        #[serde(default)]
+        pub from: Option<NotifyFrom>,
+        /// The one person who reads this route and may approve. Each request for approval carries a signed link (see
+        /// `[links]`), and whoever has the link can answer as this person.
+        #[serde(default)]
+        pub approver: Option<String>,
+        /// Who reads the route. This determines what they are told, and in which words (default `internal`; for a status
+        /// page `status-page`).
+        #[serde(default)]
+        pub audience: Option<Audience>,
+        /// Route that is used in addition if this one has failed several times. `failoverd notices` lists what was not
+        /// delivered.
+        #[serde(default)]
+        pub fallback: Option<String>,
         /// With `s3`: store the report of each incident when it closes, as Markdown, HTML and JSON, instead of notices.
         #[serde(default)]
         pub reports: bool,
@@ -110,16 +111,16 @@ pub struct NotifyRoute {
         /// Profile of the shared AWS configuration files to use. With `role_arn`, it is the profile that assumes the role.
         #[serde(default)]
         pub profile: Option<String>,
-}
-sns: NotifySns,
-webhook: NotifyWebhook,
-slack: NotifySlack,
-pagerduty: NotifyPagerduty,
-opsgenie: NotifyOpsgenie,
-alertmanager: NotifyAlertmanager,
-statuspage: NotifyStatuspage,
-email: NotifyEmail,
-s3: NotifyS3,
+    }
+    sns: NotifySns,
+    webhook: NotifyWebhook,
+    slack: NotifySlack,
+    pagerduty: NotifyPagerduty,
+    opsgenie: NotifyOpsgenie,
+    alertmanager: NotifyAlertmanager,
+    statuspage: NotifyStatuspage,
+    email: NotifyEmail,
+    s3: NotifyS3,
     teams: NotifyTeams,
     jsm: NotifyJsm,
     eventbridge: NotifyEventbridge,
@@ -153,6 +154,17 @@ pub enum NotifyFrom {
     Page,
 }
 
+/// An error building a receiver. `check` reports it before a notice can be lost.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BuildError {
+    /// The receiver has no kind, or more than one.
+    #[error("a route has exactly one of {}", KINDS.join(", "))]
+    NotOne,
+    /// The parameters contradict each other.
+    #[error("{0}")]
+    Invalid(String),
+}
+
 /// Builds the notifier of a receiver, with the templates for its audience. Performs no I/O.
 ///
 /// # Errors
@@ -165,14 +177,11 @@ pub fn build(
 ) -> Result<Box<dyn AnyNotifier>, BuildError> {
     let renderer = Renderer::new(route.audience(), templates);
     let clients = &Arc::new(clients.acting_as(route.role().as_ref()));
-    let mut built = route.built(&NotifierContext { daemon, words: &renderer, clients });
-    match (built.pop(), built.is_empty()) {
-        (Some(notifier), true) if renderer.is_passthrough() || route.says_itself() => {
-            notifier.map_err(BuildError::Invalid)
-        }
-        (Some(notifier), true) => {
-            Ok(Box::new(TemplatedNotifier::new(renderer, daemon, notifier.map_err(BuildError::Invalid)?)))
-        }
-        _ => Err(BuildError::NotOne),
+    let notifiers = route.build_kinds(&NotifierContext { daemon, words: &renderer, clients });
+    let [notifier] = <[_; 1]>::try_from(notifiers).map_err(|_| BuildError::NotOne)?;
+    let notifier = notifier.map_err(BuildError::Invalid)?;
+    if renderer.is_passthrough() || route.renders_notices() {
+        return Ok(notifier);
     }
+    Ok(Box::new(TemplatedNotifier::new(renderer, daemon, notifier)))
 }

@@ -6,19 +6,21 @@ use std::time::Instant;
 use aws_sdk_s3::primitives::ByteStream;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 
 use crate::Requirements;
 use crate::aws;
 use crate::aws::s3::settings::object_arn;
-use crate::notify::DELIVERY_TIMEOUT;
+use crate::notify::delivery::DELIVERY_TIMEOUT;
+use crate::notify::error::DeliveryError;
 use crate::notify::parameters::{NotifierContext, ReceiverParameters};
+use crate::notify::try_notifier::TryNotifier;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::clients::Clients;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_aws_region, validate_not_empty};
-use crate::sdk::traits::{AnyNotifier, Notifier};
+use crate::sdk::hex;
+use crate::sdk::traits::AnyNotifier;
 use kernel::model::{Audience, Notice};
 
 /// An S3 bucket that stores each notice as a JSON object. It is meant for `[audit]` and notifies nobody.
@@ -80,20 +82,20 @@ impl Bucket {
     }
 
     fn key(&self, notice: &Notice, body: &[u8]) -> String {
-        let digest: String = Sha256::digest(body).iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+        let digest = hex::sha256_prefix(body, 8);
         format!("{}{}-{digest}.json", self.params.prefix.as_deref().unwrap_or_default(), notice.at)
     }
 }
 
-impl Notifier for Bucket {
+impl TryNotifier for Bucket {
     async fn warm(&self) {
         if let Ok(region) = self.clients.aws(&self.params.region, Instant::now() + DELIVERY_TIMEOUT).await {
             region.api(aws_sdk_s3::Client::new);
         }
     }
 
-    async fn deliver(&self, notice: &Notice) -> Result<(), String> {
-        let body = serde_json::to_vec(notice).map_err(|error| error.to_string())?;
+    async fn try_deliver(&self, notice: &Notice) -> Result<(), DeliveryError> {
+        let body = serde_json::to_vec(notice)?;
         self.send(self.key(notice, &body), "application/json", body).await
     }
 }
@@ -104,22 +106,21 @@ impl Bucket {
     /// # Errors
     /// Returns a one-line reason.
     pub async fn put(&self, name: &str, content_type: &str, body: Vec<u8>) -> Result<(), String> {
-        self.send(format!("{}{name}", self.params.prefix.as_deref().unwrap_or_default()), content_type, body).await
+        let key = format!("{}{name}", self.params.prefix.as_deref().unwrap_or_default());
+        self.send(key, content_type, body).await.map_err(|error| error.to_string())
     }
 
-    async fn send(&self, key: String, content_type: &str, body: Vec<u8>) -> Result<(), String> {
+    async fn send(&self, key: String, content_type: &str, body: Vec<u8>) -> Result<(), DeliveryError> {
         let deadline = Instant::now() + DELIVERY_TIMEOUT;
-        let upload = async {
-            let client = self.clients.aws(&self.params.region, deadline).await?;
-            let request = client.api(aws_sdk_s3::Client::new).put_object().bucket(&self.params.bucket).key(key);
-            aws::deliver_without_permit(
-                "s3 PutObject",
-                deadline,
-                request.content_type(content_type).body(ByteStream::from(body)).send(),
-            )
-            .await
-        };
-        upload.await.map(drop).map_err(|failure| failure.reason)
+        let client = self.clients.aws(&self.params.region, deadline).await?;
+        let request = client.api(aws_sdk_s3::Client::new).put_object().bucket(&self.params.bucket).key(key);
+        aws::deliver_without_permit(
+            "s3 PutObject",
+            deadline,
+            request.content_type(content_type).body(ByteStream::from(body)).send(),
+        )
+        .await?;
+        Ok(())
     }
 }
 

@@ -1,23 +1,26 @@
 //! Slack, with one thread per incident (bot token) or single messages (incoming webhook).
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::notify::delivery::{Delivery, base_url, truncate};
+use crate::notify::error::DeliveryError;
 use crate::notify::lifecycle::{AlertAction, AlertLevel, alert_action, alert_level, kind_name};
 use crate::notify::parameters::{
     NotifierContext, ReceiverParameters, validate_api_url, validate_endpoint, validate_secret_key,
 };
+use crate::notify::try_notifier::TryNotifier;
 use crate::sdk::clients::Clients;
 use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::sanitize::escape::slack as escape;
-use crate::sdk::traits::{AnyNotifier, Notifier, Threads};
+use crate::sdk::sync::lock;
+use crate::sdk::traits::{AnyNotifier, Threads};
 use kernel::model::{Audience, IncidentId, Notice, NoticeKind};
 
 /// A Slack channel. Set `token` and `channel` for one thread per incident, or `webhook` for single messages.
@@ -50,8 +53,8 @@ impl ReceiverParameters for NotifySlack {
         Some("Slack".to_owned())
     }
 
-    fn build(self, route: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String> {
-        Slack::new(self, route.display_name(), route.clients()).map(|route| Box::new(route) as _)
+    fn build(self, context: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String> {
+        Ok(Box::new(Slack::new(self, context.display_name(), context.clients())?))
     }
 }
 
@@ -93,7 +96,7 @@ impl Slack {
     }
 
     fn thread(&self, incident: &IncidentId) -> Option<String> {
-        let threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
+        let threads = lock(&self.threads);
         let cached = threads.iter().find(|(id, _)| id == incident).map(|(_, thread)| thread.clone());
         cached.or_else(|| self.thread_store.get()?.thread(incident))
     }
@@ -105,7 +108,7 @@ impl Slack {
         if let Some(store) = self.thread_store.get() {
             store.keep(incident, thread);
         }
-        let mut threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut threads = lock(&self.threads);
         if threads.len() >= MAX_CACHED_THREADS {
             threads.pop_front();
         }
@@ -142,8 +145,8 @@ impl Slack {
         json!({ "text": escape(&notice.subject), "blocks": blocks })
     }
 
-    async fn post_with_token(&self, delivery: &mut Delivery<'_>, notice: &Notice) -> Result<(), String> {
-        let token = delivery.read_secret(self.params.token.as_ref().ok_or("slack has no token")?)?;
+    async fn post_with_token(&self, delivery: &mut Delivery<'_>, notice: &Notice) -> Result<(), DeliveryError> {
+        let token = delivery.read_secret(self.params.token.as_ref().ok_or(DeliveryError::MissingToken)?)?;
         let mut message = self.message(notice);
         message["channel"] = json!(self.params.channel);
         if let Some(thread) = notice.incident.as_ref().and_then(|incident| self.thread(incident)) {
@@ -157,9 +160,9 @@ impl Slack {
         let headers = [("authorization", format!("Bearer {token}"))];
         let response = delivery.post(&url, &headers, &message).await?;
         // Slack reports errors with status 200.
-        let reply: Value = serde_json::from_str(&response.body).map_err(|_| delivery.format_rejection(&response))?;
+        let reply: Value = serde_json::from_str(&response.body).map_err(|_| delivery.rejection(&response))?;
         if reply["ok"] != json!(true) {
-            return Err(delivery.format_rejection(&response));
+            return Err(delivery.rejection(&response));
         }
         if let (Some(incident), Some(thread)) = (&notice.incident, reply["ts"].as_str()) {
             self.store_thread(incident, thread);
@@ -189,7 +192,7 @@ fn heading(notice: &Notice) -> String {
     chars.next().map(|first| first.to_uppercase().chain(chars).collect()).unwrap_or_default()
 }
 
-impl Notifier for Slack {
+impl TryNotifier for Slack {
     fn follows_incidents(&self) -> bool {
         true
     }
@@ -202,7 +205,7 @@ impl Notifier for Slack {
         let _warmed = self.clients.http(None);
     }
 
-    async fn deliver(&self, notice: &Notice) -> Result<(), String> {
+    async fn try_deliver(&self, notice: &Notice) -> Result<(), DeliveryError> {
         let mut delivery = Delivery::new("slack", &self.clients);
         match &self.params.webhook {
             Some(webhook) => {

@@ -11,14 +11,16 @@ use crate::aws;
 use crate::aws::sns::client as sns;
 use crate::aws::sns::client::Message;
 use crate::aws::sns::client::{topic_region, validate_topic};
-use crate::notify::DELIVERY_TIMEOUT;
+use crate::notify::delivery::DELIVERY_TIMEOUT;
+use crate::notify::error::DeliveryError;
 use crate::notify::parameters::{NotifierContext, ReceiverParameters};
+use crate::notify::try_notifier::TryNotifier;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::clients::Clients;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::values::arn::Arn;
-use crate::sdk::traits::{AnyNotifier, Notifier};
+use crate::sdk::traits::AnyNotifier;
 use kernel::model::{Audience, Notice};
 
 /// An Amazon SNS topic.
@@ -53,8 +55,8 @@ impl ReceiverParameters for NotifySns {
         Some(format!("SNS in {}", self.region.as_deref().or(topic_region(&self.topic)).unwrap_or_default()))
     }
 
-    fn build(self, route: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String> {
-        Topic::new(self, route.clients()).map(|route| Box::new(route) as _)
+    fn build(self, context: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String> {
+        Ok(Box::new(Topic::new(self, context.clients())?))
     }
 }
 
@@ -77,22 +79,20 @@ impl Topic {
     }
 }
 
-impl Notifier for Topic {
+impl TryNotifier for Topic {
     async fn warm(&self) {
         if let Ok(region) = self.clients.aws(&self.region, Instant::now() + DELIVERY_TIMEOUT).await {
             region.api(aws_sdk_sns::Client::new);
         }
     }
 
-    async fn deliver(&self, notice: &Notice) -> Result<(), String> {
+    async fn try_deliver(&self, notice: &Notice) -> Result<(), DeliveryError> {
         let deadline = Instant::now() + DELIVERY_TIMEOUT;
         // Repeat the subject: SMS shows only the body, and the SNS subject may have lost characters.
         let body = format!("{}\n\n{}", notice.subject, notice.body);
         let message = Message { topic: &self.topic, subject: Some(&notice.subject), body: body.trim_end() };
-        let publish = async {
-            let request = sns::prepare(&self.clients, &self.region, &message, deadline).await?;
-            aws::deliver_without_permit(sns::OPERATION, deadline, request.send()).await
-        };
-        publish.await.map(drop).map_err(|failure| failure.reason)
+        let request = sns::prepare(&self.clients, &self.region, &message, deadline).await?;
+        aws::deliver_without_permit(sns::OPERATION, deadline, request.send()).await?;
+        Ok(())
     }
 }

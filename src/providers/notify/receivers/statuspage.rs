@@ -8,15 +8,17 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::notify::delivery::{Delivery, ProviderRequest, base_url};
+use crate::notify::error::DeliveryError;
 use crate::notify::lifecycle::{AlertLevel, alert_level, dedup_key};
 use crate::notify::parameters::{NotifierContext, ReceiverParameters, validate_api_url, validate_secret_key};
 use crate::notify::templating::renderer::{Renderer, stage};
+use crate::notify::try_notifier::TryNotifier;
 use crate::sdk::clients::Clients;
 use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_not_empty;
-use crate::sdk::traits::{AnyNotifier, Notifier};
+use crate::sdk::traits::AnyNotifier;
 use kernel::model::{Audience, Notice, NoticeKind, Stage};
 
 /// A public status page (Statuspage API). Customers read it, so it shows only these texts and the message templates for
@@ -120,7 +122,7 @@ impl Statuspage {
         incidents_url: &str,
         headers: &[(&str, String)],
         incident_key: &str,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Option<String>, DeliveryError> {
         for page in 1..=MAX_PAGES {
             let url = if page == 1 {
                 format!("{incidents_url}/unresolved")
@@ -130,16 +132,16 @@ impl Statuspage {
             let response =
                 delivery.send_ok(ProviderRequest { method: Method::GET, url: &url, headers, body: None }).await?;
             if !response.whole {
-                return Err("statuspage: the list of open incidents broke off, or is longer than 8 MiB".into());
+                return Err(DeliveryError::IncidentListTruncated);
             }
             let unresolved: Vec<Value> =
-                serde_json::from_str(&response.body).map_err(|_| delivery.format_rejection(&response))?;
+                serde_json::from_str(&response.body).map_err(|_| delivery.rejection(&response))?;
             let matching = unresolved.iter().find(|incident| incident["metadata"]["failoverd"]["key"] == incident_key);
             if matching.is_some() || unresolved.len() < PER_PAGE {
                 return Ok(matching.and_then(|incident| incident["id"].as_str().map(str::to_owned)));
             }
         }
-        Err(format!("statuspage: {} or more incidents are open; resolve some", MAX_PAGES * PER_PAGE))
+        Err(DeliveryError::TooManyIncidents(MAX_PAGES * PER_PAGE))
     }
 }
 
@@ -151,7 +153,7 @@ fn impact(notice: &Notice) -> &'static str {
     }
 }
 
-impl Notifier for Statuspage {
+impl TryNotifier for Statuspage {
     fn follows_incidents(&self) -> bool {
         true
     }
@@ -160,7 +162,7 @@ impl Notifier for Statuspage {
         let _warmed = self.clients.http(None);
     }
 
-    async fn deliver(&self, notice: &Notice) -> Result<(), String> {
+    async fn try_deliver(&self, notice: &Notice) -> Result<(), DeliveryError> {
         let Some((status, body)) = self.render_update(notice) else { return Ok(()) };
         let mut delivery = Delivery::new("statuspage", &self.clients);
         let headers = [("authorization", format!("OAuth {}", delivery.read_secret(&self.params.key)?))];

@@ -8,12 +8,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::notify::delivery::{Delivery, truncate};
+use crate::notify::error::DeliveryError;
 use crate::notify::parameters::{NotifierContext, ReceiverParameters, validate_endpoint};
+use crate::notify::try_notifier::TryNotifier;
 use crate::sdk::clients::Clients;
 use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
-use crate::sdk::traits::{AnyNotifier, Notifier};
+use crate::sdk::traits::AnyNotifier;
 use kernel::model::{Audience, Importance, Notice};
 
 /// Teams accepts but then drops messages above 28 KB, measured in UTF-16.
@@ -57,12 +59,12 @@ fn text_block(text: &str) -> Value {
     json!({ "type": "RichTextBlock", "spacing": "None", "inlines": [run] })
 }
 
-impl Notifier for Teams {
+impl TryNotifier for Teams {
     async fn warm(&self) {
         let _warmed = self.clients.http(None);
     }
 
-    async fn deliver(&self, notice: &Notice) -> Result<(), String> {
+    async fn try_deliver(&self, notice: &Notice) -> Result<(), DeliveryError> {
         let mut title = text_block(&notice.subject);
         title["inlines"][0]["weight"] = json!("Bolder");
         title["inlines"][0]["color"] =

@@ -10,13 +10,16 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::notify::delivery::{Delivery, ProviderRequest};
+use crate::notify::error::DeliveryError;
 use crate::notify::parameters::{NotifierContext, ReceiverParameters, validate_endpoint, validate_secret_key};
 use crate::notify::templating::renderer::{Renderer, validate_json_template};
+use crate::notify::try_notifier::TryNotifier;
 use crate::sdk::clients::Clients;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::{SecretText, secret_validators};
-use crate::sdk::traits::{AnyNotifier, Notifier};
+use crate::sdk::hex;
+use crate::sdk::traits::AnyNotifier;
 use kernel::model::{Audience, Notice};
 
 /// A webhook. It receives each notice as JSON in a POST request.
@@ -57,8 +60,8 @@ impl ReceiverParameters for NotifyWebhook {
         Some(validate_endpoint(report, &path.key("url"), &self.url))
     }
 
-    fn build(self, route: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String> {
-        Webhook::new(self, route.daemon, route.words.clone(), route.clients()).map(|route| Box::new(route) as _)
+    fn build(self, context: &NotifierContext<'_>) -> Result<Box<dyn AnyNotifier>, String> {
+        Ok(Box::new(Webhook::new(self, context.daemon, context.words.clone(), context.clients())?))
     }
 }
 
@@ -91,10 +94,9 @@ impl Webhook {
 /// Wraps `data` in a CloudEvent. A redelivered notice has the same `id`, so the receiver can deduplicate it.
 /// <https://github.com/cloudevents/spec/blob/v1.0.2/cloudevents/spec.md#required-attributes>
 fn cloud_event(notice: &Notice, daemon: &str, data: &[u8]) -> serde_json::Result<Vec<u8>> {
-    let hash = <sha2::Sha256 as sha2::Digest>::digest(serde_json::to_vec(notice)?);
     let mut event = serde_json::json!({
         "specversion": "1.0",
-        "id": hash.iter().take(16).map(|byte| format!("{byte:02x}")).collect::<String>(),
+        "id": hex::sha256_prefix(serde_json::to_vec(notice)?, 16),
         "source": format!("/failoverd/{}", url::form_urlencoded::byte_serialize(daemon.as_bytes()).collect::<String>()),
         "type": format!("failoverd.{}", serde_json::to_value(notice.kind)?.as_str().unwrap_or_default()),
         "time": notice.at,
@@ -113,26 +115,30 @@ fn signature(secret: &str, seconds: i64, body: &[u8]) -> String {
     let mut context = hmac::Context::with_key(&key);
     context.update(format!("{seconds}.").as_bytes());
     context.update(body);
-    let hex: String = context.sign().as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("t={seconds},v1={hex}")
+    format!("t={seconds},v1={}", hex::encode(context.sign()))
 }
 
-impl Notifier for Webhook {
+impl TryNotifier for Webhook {
     async fn warm(&self) {
         let _warmed = self.clients.http(None);
     }
 
-    async fn deliver(&self, notice: &Notice) -> Result<(), String> {
+    async fn try_deliver(&self, notice: &Notice) -> Result<(), DeliveryError> {
         let mut delivery = Delivery::new("webhook", &self.clients);
         let url = delivery.read_url(&self.params.url)?;
         let body = match &self.params.json {
-            Some(template) => self.renderer.render_json(template, notice, &self.daemon)?.to_string().into_bytes(),
-            None => serde_json::to_vec(notice).map_err(|error| error.to_string())?,
+            Some(template) => self
+                .renderer
+                .render_json(template, notice, &self.daemon)
+                .map_err(DeliveryError::Template)?
+                .to_string()
+                .into_bytes(),
+            None => serde_json::to_vec(notice)?,
         };
         let mut headers = Vec::with_capacity(self.params.headers.len() + 1);
         let body = if self.params.cloudevents {
             headers.push(("content-type", "application/cloudevents+json".to_owned()));
-            cloud_event(notice, &self.daemon, &body).map_err(|error| error.to_string())?
+            cloud_event(notice, &self.daemon, &body)?
         } else {
             body
         };

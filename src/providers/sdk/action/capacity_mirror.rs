@@ -11,8 +11,9 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use super::count::{Count, Like};
-use super::phases::{READ_TIMEOUT, call_deadline, run_blocking};
+use super::phases::{READ_TIMEOUT, call_deadline, percent_of, run_blocking};
 use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::hex;
 use crate::sdk::host::private_file;
 use crate::sdk::traits::{Action, ActionContext, AnyAction, Denied, ParameterError, ReadyContext};
 
@@ -92,7 +93,7 @@ impl MirroredCapacity {
     }
 
     fn peaks_file(&self) -> Option<PathBuf> {
-        let hash = crate::sdk::hex::sha256_prefix(self.name(), 12);
+        let hash = hex::sha256_prefix(self.name(), 12);
         Some(self.clients.home().capacity.as_ref()?.join(format!("{hash}.json")))
     }
 
@@ -147,7 +148,7 @@ impl MirroredCapacity {
 }
 
 fn scaled_count(like: &Like, peak: i32) -> i32 {
-    let scaled = (u64::from(peak.unsigned_abs()) * u64::from(like.percent.unwrap_or(100))).div_ceil(100);
+    let scaled = percent_of(peak, like.percent.unwrap_or(100));
     i32::try_from(scaled.max(like.at_least.unwrap_or(1).into())).unwrap_or(i32::MAX)
 }
 

@@ -1,4 +1,4 @@
-//! The family of actions of one service, declared with `actions!` in the service's folder.
+//! The family of actions of one provider, declared with `actions!` in the provider's folder.
 
 use crate::{Output, Parameters, Requirements};
 
@@ -19,9 +19,9 @@ pub struct Kind {
     pub regional: bool,
 }
 
-/// The actions of one service.
+/// The actions of one provider.
 pub trait Family {
-    /// A one-line description of the service.
+    /// A one-line description of the provider.
     const ABOUT: &'static str;
     /// The kinds of action in this family.
     const KINDS: &'static [Kind];
@@ -39,7 +39,7 @@ pub trait Family {
     fn needs(&self) -> Requirements;
 }
 
-/// Declares the actions of a service, each with the type of its parameters.
+/// Declares the actions of a provider, each with the type of its parameters.
 macro_rules! actions {
     (
         $(#[doc = $about:literal])+

@@ -3,8 +3,7 @@
 //!
 //! Rules for every action:
 //! - `observe` and `verify` change nothing. If `apply` or `compensate` makes several changes, an observation can
-//!   resume after any of them. [`ActionContext::permit`](crate::sdk::traits::ActionContext::permit) is called immediately
-//!   before each.
+//!   resume after any of them. Each change consumes a [`Permit`](crate::sdk::traits::Permit).
 //! - An action holds no state that a later phase needs: it may be rebuilt for each call, or by
 //!   another process after a crash.
 //! - Each call is bounded by the context's deadline and by its own timeout, so that a hung call

@@ -117,6 +117,11 @@ pub fn is_enough(actual: i32, desired: i32, exact: bool) -> bool {
     actual == desired || (actual > desired && desired > 0 && !exact)
 }
 
+/// Returns `percent` percent of `count`, rounded up.
+pub(crate) fn percent_of(count: i32, percent: impl Into<u64>) -> u64 {
+    (u64::from(count.unsigned_abs()) * percent.into()).div_ceil(100)
+}
+
 /// Converts an observation to a verification result, for actions that use the same read for both.
 pub fn as_verified(observed: Observed) -> Verified {
     match observed {

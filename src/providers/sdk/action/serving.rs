@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use super::phases::percent_of;
 use crate::aws::client::read_request::ReadRequest;
 use crate::aws::client::signed::items;
 use crate::sdk::clients::{Clients, Failure};
@@ -10,7 +11,7 @@ use crate::sdk::config::path::Path;
 
 /// Returns the number of instances out of `desired` that must serve for the step to be done, rounded up.
 pub(crate) fn required_count(desired: i32, percent: Option<u8>) -> i32 {
-    let share = (u64::from(desired.unsigned_abs()) * u64::from(percent.unwrap_or(100).clamp(1, 100))).div_ceil(100);
+    let share = percent_of(desired, percent.unwrap_or(100).clamp(1, 100));
     i32::try_from(share).unwrap_or(desired)
 }
 

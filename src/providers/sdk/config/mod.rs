@@ -2,7 +2,7 @@
 //!
 //! This module has layers, key paths, diagnostics with file, line and column, secret references, and the validators
 //! that many parameters share. It defines no table of the configuration file: each table is next to the code that uses
-//! it, or else in `config`.
+//! it, or else in the daemon's `config` module.
 
 pub mod diagnostics;
 pub mod fields;

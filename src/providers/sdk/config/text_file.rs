@@ -19,11 +19,21 @@ pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
     decode(&bytes).map_err(|reason| io::Error::new(io::ErrorKind::InvalidData, reason))
 }
 
-fn decode(bytes: &[u8]) -> Result<String, String> {
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum DecodeError {
+    #[error("it begins as UTF-16, and does not go on so: save it as UTF-8")]
+    InvalidUtf16,
+    #[error("line {line} is not UTF-8, and its code page cannot be guessed: save the file as UTF-8")]
+    InvalidUtf8 { line: usize },
+    #[error("it looks like UTF-16 without a byte order mark, or UTF-32: save it as UTF-8")]
+    UnmarkedWideEncoding,
+}
+
+fn decode(bytes: &[u8]) -> Result<String, DecodeError> {
     let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, remainder) = rest.as_chunks();
         let text = char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>();
-        text.ok().filter(|_| remainder.is_empty()).ok_or("it begins as UTF-16, and does not go on so: save it as UTF-8")
+        text.ok().filter(|_| remainder.is_empty()).ok_or(DecodeError::InvalidUtf16)
     };
     let text = match bytes {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
@@ -31,13 +41,13 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
         _ => {
             let text = std::str::from_utf8(bytes).map_err(|error| {
                 let line = bytes[..error.valid_up_to()].split(|byte| *byte == b'\n').count();
-                format!("line {line} is not UTF-8, and its code page cannot be guessed: save the file as UTF-8")
+                DecodeError::InvalidUtf8 { line }
             });
             text?.replace('\u{feff}', "")
         }
     };
     if text.bytes().take(4).filter(|byte| *byte == 0).count() >= 2 {
-        return Err("it looks like UTF-16 without a byte order mark, or UTF-32: save it as UTF-8".into());
+        return Err(DecodeError::UnmarkedWideEncoding);
     }
     Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
 }
@@ -55,7 +65,7 @@ mod tests {
         {
             assert_eq!(decode(&encoded).as_deref(), Ok("a\né"));
         }
-        assert!(decode(b"a\n\xe9").unwrap_err().starts_with("line 2 is not UTF-8"));
-        assert!(decode(&utf16("secret", u16::to_le_bytes)).unwrap_err().contains("UTF-16"));
+        assert!(decode(b"a\n\xe9").unwrap_err().to_string().starts_with("line 2 is not UTF-8"));
+        assert!(decode(&utf16("secret", u16::to_le_bytes)).unwrap_err().to_string().contains("UTF-16"));
     }
 }

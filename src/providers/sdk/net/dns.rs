@@ -11,6 +11,7 @@ use tokio::net::{TcpStream, UdpSocket};
 
 use crate::sdk::clients::CONNECT_TIMEOUT;
 use crate::sdk::failure::Failure;
+use crate::sdk::traits::ParameterError;
 
 /// Interval after which an unanswered query is sent again.
 pub const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(400);
@@ -21,12 +22,43 @@ const MAX_UDP_PAYLOAD: u16 = 1232;
 /// Maximum number of system resolvers that are queried.
 const MAX_RESOLVERS: usize = 4;
 
+/// A string that is not a domain name.
+#[derive(Debug, thiserror::Error)]
+#[error("`{text}` is not a domain name: {reason}")]
+pub struct InvalidName {
+    text: String,
+    reason: hickory_resolver::proto::ProtoError,
+}
+
+impl From<InvalidName> for Failure {
+    fn from(error: InvalidName) -> Self {
+        Self::refused(error.to_string())
+    }
+}
+
+impl From<InvalidName> for ParameterError {
+    fn from(error: InvalidName) -> Self {
+        Self::provider(error)
+    }
+}
+
+/// The reason that this host's resolvers are not known.
+#[derive(Debug, thiserror::Error)]
+pub enum ResolvConfError {
+    /// The file cannot be read or parsed.
+    #[error("/etc/resolv.conf: {0}")]
+    Unreadable(Box<dyn std::error::Error + Send + Sync>),
+    /// The file lists no resolver.
+    #[error("no resolver is configured in /etc/resolv.conf")]
+    Empty,
+}
+
 /// Parses a fully qualified domain name. The search list never applies.
 ///
 /// # Errors
-/// Returns a message if `text` is not a domain name.
-pub fn parse_name(text: &str) -> Result<Name, String> {
-    let mut name = Name::from_str_relaxed(text).map_err(|error| format!("`{text}` is not a domain name: {error}"))?;
+/// Fails if `text` is not a domain name.
+pub fn parse_name(text: &str) -> Result<Name, InvalidName> {
+    let mut name = Name::from_str_relaxed(text).map_err(|reason| InvalidName { text: text.to_owned(), reason })?;
     name.set_fqdn(true);
     Ok(name)
 }
@@ -49,17 +81,17 @@ pub fn normalize_text(text: &str) -> String {
 /// Returns this host's resolvers. The file is read on every call, since it is small and changes with the network.
 ///
 /// # Errors
-/// Returns a message if `/etc/resolv.conf` cannot be read or lists no resolver.
-pub fn system_resolvers() -> Result<Vec<SocketAddr>, String> {
+/// Fails if `/etc/resolv.conf` cannot be read or lists no resolver.
+pub fn system_resolvers() -> Result<Vec<SocketAddr>, ResolvConfError> {
     let (config, _) =
-        hickory_resolver::system_conf::read_system_conf().map_err(|error| format!("/etc/resolv.conf: {error}"))?;
+        hickory_resolver::system_conf::read_system_conf().map_err(|error| ResolvConfError::Unreadable(error.into()))?;
     let servers: Vec<SocketAddr> = config
         .name_servers()
         .iter()
         .take(MAX_RESOLVERS)
         .map(|server| (server.ip, server.connections.first().map_or(53, |connection| connection.port)).into())
         .collect();
-    if servers.is_empty() { Err("no resolver is configured in /etc/resolv.conf".to_owned()) } else { Ok(servers) }
+    if servers.is_empty() { Err(ResolvConfError::Empty) } else { Ok(servers) }
 }
 
 /// Builds a query for the records of `name`.

@@ -4,6 +4,30 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+/// A way in which a body differs from what is expected.
+#[derive(Debug, thiserror::Error)]
+pub enum BodyMismatch {
+    /// The body lacks this text.
+    #[error("the body does not contain `{0}`")]
+    MissingText(String),
+    /// The body is not JSON.
+    #[error("the body is not JSON: {0}")]
+    NotJson(#[from] serde_json::Error),
+    /// There is no value at this pointer.
+    #[error("there is no {0} in the body")]
+    MissingValue(String),
+    /// The value at a pointer is not the expected one.
+    #[error("{pointer} is {actual}, not {expected}")]
+    WrongValue {
+        /// The JSON pointer.
+        pointer: String,
+        /// The value found, abbreviated.
+        actual: String,
+        /// The expected value.
+        expected: Value,
+    },
+}
+
 /// Returns true if `body` contains `text`. Linear in the body size for the short strings found in a configuration.
 pub fn contains(body: &[u8], text: &[u8]) -> bool {
     text.is_empty() || body.windows(text.len()).any(|window| window == text)
@@ -12,17 +36,23 @@ pub fn contains(body: &[u8], text: &[u8]) -> bool {
 /// Checks that the JSON body has the expected value at each JSON pointer (RFC 6901).
 ///
 /// # Errors
-/// Returns a one-line description of the first mismatch.
-pub fn check_json(body: &[u8], expectations: &BTreeMap<String, Value>) -> Result<(), String> {
+/// Returns the first mismatch.
+pub fn check_json(body: &[u8], expectations: &BTreeMap<String, Value>) -> Result<(), BodyMismatch> {
     if expectations.is_empty() {
         return Ok(());
     }
-    let value: Value = serde_json::from_slice(body).map_err(|error| format!("the body is not JSON: {error}"))?;
+    let value: Value = serde_json::from_slice(body)?;
     for (pointer, expected) in expectations {
         match value.pointer(pointer) {
             Some(actual) if json_equal(actual, expected) => {}
-            Some(actual) => return Err(format!("{pointer} is {}, not {expected}", abbreviate(actual))),
-            None => return Err(format!("there is no {pointer} in the body")),
+            Some(actual) => {
+                return Err(BodyMismatch::WrongValue {
+                    pointer: pointer.clone(),
+                    actual: abbreviate(actual),
+                    expected: expected.clone(),
+                });
+            }
+            None => return Err(BodyMismatch::MissingValue(pointer.clone())),
         }
     }
     Ok(())

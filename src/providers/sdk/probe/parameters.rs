@@ -8,7 +8,8 @@ use crate::sdk::traits::AnyProbe;
 use crate::{CauseRow, Requirements};
 use kernel::model::HumanDuration;
 
-/// The parameters of a kind of probe.
+/// The parameters of a kind of probe. Implement it next to the probe, so that the file of the parameters does not import
+/// the probe.
 pub trait ProbeParameters {
     /// A one-line description of the kind.
     const ABOUT: &'static str;

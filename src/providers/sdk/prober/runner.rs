@@ -23,6 +23,10 @@
 //!   within 10 ms, together with others. Everything else is delivered immediately.
 //! - **Backpressure.** Reports wait in a bounded queue. The oldest are dropped and counted.
 
+pub(super) mod attempt;
+mod schedule;
+mod spec;
+
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -33,7 +37,8 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
 
-use super::schedule::{Schedule, Slot, SlotId};
+use self::schedule::{Schedule, Slot, SlotId};
+pub use self::spec::{Pace, ProbeSpec};
 use crate::sdk::traits::AnyProbe;
 use kernel::model::{CauseKind, Health, HumanDuration, Observation, ProbeName};
 
@@ -64,32 +69,6 @@ const MAX_REPORT_DELAY: Duration = Duration::from_millis(10);
 
 /// Minimum capacity of the queue of unread reports. The capacity is eight per probe if that is more.
 const MIN_BACKLOG_CAPACITY: usize = 1024;
-
-/// A probe and its timing.
-#[derive(Clone)]
-pub struct ProbeSpec {
-    /// The name of the probe.
-    pub name: ProbeName,
-    /// The caller's index of the probe, returned in each report.
-    pub index: usize,
-    /// The time between starts.
-    pub interval: Duration,
-    /// The time between starts at [`Pace::Fast`].
-    pub fast_interval: Duration,
-    /// The timeout of a whole attempt.
-    pub timeout: Duration,
-    /// The probe. Passing the same instance to [`RunnerHandle::replace`] preserves its connection.
-    pub probe: Arc<dyn AnyProbe>,
-}
-
-/// Selects the interval at which a probe starts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pace {
-    /// Every `interval`.
-    Normal,
-    /// Every `fast_interval`.
-    Fast,
-}
 
 /// The result and timing of one attempt.
 #[derive(Clone, Debug, PartialEq)]
@@ -441,7 +420,7 @@ impl ProbeRunner {
             let probe = Arc::clone(&probe);
             async move {
                 let started = Instant::now();
-                let observation = super::attempt(&*probe, timeout).await;
+                let observation = attempt::attempt(&*probe, timeout).await;
                 (started, Instant::now(), observation)
             }
         };

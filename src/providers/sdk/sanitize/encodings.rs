@@ -19,7 +19,7 @@ pub(super) fn encodings(secret: &str) -> Vec<(Vec<u8>, bool)> {
     for offset in 0..3 {
         patterns.extend(base64_fragments(bytes, offset).map(|fragment| (fragment, true)));
     }
-    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = crate::sdk::hex::encode(bytes);
     patterns.push((hex.to_uppercase().into_bytes(), true));
     patterns.push((hex.into_bytes(), true));
     patterns.sort();

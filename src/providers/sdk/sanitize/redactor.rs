@@ -4,6 +4,7 @@
 use percent_encoding::percent_decode_str;
 use url::Url;
 
+use crate::sdk::failure::Failure;
 use crate::sdk::sanitize::SecretSet;
 
 /// Shorter values are not redacted: they are common words, and redacting them would reveal more than it hides.
@@ -59,6 +60,11 @@ impl Redactor {
     /// Returns `text` with the values redacted.
     pub fn clean(&self, text: &str) -> String {
         self.secrets.clean(text).into_owned()
+    }
+
+    /// Redacts the reason of a failure.
+    pub(crate) fn clean_failure(&self, failure: Failure) -> Failure {
+        Failure { reason: self.clean(&failure.reason), ..failure }
     }
 }
 

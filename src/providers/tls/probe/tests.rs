@@ -1,5 +1,6 @@
 use serde_json::json;
 
+use super::*;
 use crate::sdk::probe::tests::certificates::{Authority, DAY};
 use crate::sdk::probe::tests::*;
 
@@ -107,4 +108,18 @@ fn build_error_names_invalid_parameter() {
     assert!(
         build_error(json!({ "tls": { "address": "h:1", "ca_file": "/nonexistent.pem" } })).contains("/nonexistent.pem")
     );
+}
+
+#[test]
+fn expiry_threshold_is_exact() {
+    let evaluate =
+        |remaining: i64, days: u32| evaluate_expiry(Duration::ZERO, 1_800_000_000, 1_800_000_000 - remaining, days);
+    assert_eq!(evaluate(14 * SECONDS_PER_DAY + 1, 14).cause(), None);
+    let detail = |remaining: i64, days: u32| {
+        evaluate(remaining, days).cause().map(|cause| cause.detail.clone()).unwrap_or_default()
+    };
+    assert_eq!(detail(14 * SECONDS_PER_DAY, 14), "the certificate ends in 14 days, on 2027-01-15T08:00:00Z");
+    assert!(detail(SECONDS_PER_DAY, 14).contains("in 1 day,"));
+    assert!(detail(SECONDS_PER_DAY - 1, 14).contains("within a day"));
+    assert_eq!(evaluate(1, 0).cause(), None, "0 days never warns");
 }

@@ -1,8 +1,5 @@
 //! The TLS probe, which checks a certificate's chain, name and remaining validity.
 
-#[cfg(test)]
-mod server_tests;
-
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -13,18 +10,44 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
 
 use super::TlsProbe;
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
 use crate::sdk::net::tls::VerifyMode;
+use crate::sdk::probe::causes::{CONNECTION, LOCAL, degraded, down};
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::dial::dial_any;
 use crate::sdk::prober::resolver::NameResolver;
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::tls::{handshake, server_name};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::Probe;
+use crate::sdk::traits::{AnyProbe, Probe};
 use crate::tcp::probe::split_host_port;
-use kernel::model::{CauseKind, Observation};
+use crate::{CauseRow, ProbeParameters};
+use kernel::model::{CauseKind, HumanDuration, Observation};
 
 const SECONDS_PER_DAY: i64 = 24 * 3600;
+
+const TLS_CAUSES: &[CauseRow] = &[
+    down(
+        CauseKind::Tls,
+        "the TLS handshake failed, or the certificate has expired, is for another name or is not trusted",
+    ),
+    degraded(CauseKind::CertificateExpiring, "the certificate expires within `days_left` days"),
+    down(CauseKind::Protocol, "the response is not TLS"),
+];
+
+impl ProbeParameters for TlsProbe {
+    const ABOUT: &'static str = "Checks the certificate of a TLS server.";
+    const CAUSES: &'static [&'static [CauseRow]] = &[TLS_CAUSES, CONNECTION, LOCAL];
+
+    fn check(&self, path: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        self.validate(path, report);
+    }
+
+    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        Ok(Box::new(Tls::new(self, context)?))
+    }
+}
 
 /// See [`TlsProbe`].
 pub struct Tls {
@@ -109,20 +132,4 @@ impl Probe for Tls {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn expiry_threshold_is_exact() {
-        let evaluate =
-            |remaining: i64, days: u32| evaluate_expiry(Duration::ZERO, 1_800_000_000, 1_800_000_000 - remaining, days);
-        assert_eq!(evaluate(14 * SECONDS_PER_DAY + 1, 14).cause(), None);
-        let detail = |remaining: i64, days: u32| {
-            evaluate(remaining, days).cause().map(|cause| cause.detail.clone()).unwrap_or_default()
-        };
-        assert_eq!(detail(14 * SECONDS_PER_DAY, 14), "the certificate ends in 14 days, on 2027-01-15T08:00:00Z");
-        assert!(detail(SECONDS_PER_DAY, 14).contains("in 1 day,"));
-        assert!(detail(SECONDS_PER_DAY - 1, 14).contains("within a day"));
-        assert_eq!(evaluate(1, 0).cause(), None, "0 days never warns");
-    }
-}
+mod tests;

@@ -3,9 +3,6 @@
 //! Each attempt opens and closes its own socket, so an abandoned attempt leaves nothing behind and a permission change
 //! takes effect immediately.
 
-#[cfg(test)]
-mod server_tests;
-
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -17,13 +14,17 @@ use futures::stream::FuturesUnordered;
 use surge_ping::{Client, Config, ICMP, IcmpPacket, PingIdentifier, PingSequence, SurgeError};
 
 use super::IcmpProbe;
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::probe::causes::{LOCAL, down, unknown};
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::dial::classify_connect;
 use crate::sdk::prober::resolver::NameResolver;
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::Probe;
-use kernel::model::{CauseKind, Observation};
+use crate::sdk::traits::{AnyProbe, Probe};
+use crate::{CauseRow, ProbeParameters};
+use kernel::model::{CauseKind, HumanDuration, Observation};
 
 /// The echo payload, the same size as that of ping(8).
 const PAYLOAD: [u8; 56] = *b"failoverd probes this host with one echo for each look..";
@@ -33,6 +34,29 @@ const NO_DEADLINE: Duration = Duration::from_secs(24 * 3600);
 
 /// Maximum number of echo requests per address. An informational reply, such as a redirect, causes another request.
 const MAX_ECHOES: usize = 4;
+
+const ICMP_CAUSES: &[CauseRow] = &[
+    down(CauseKind::Timeout, "the host did not answer within `timeout`"),
+    down(
+        CauseKind::Unreachable,
+        "the network reported the host as unreachable, or the packet's time to live ran out (routing loop)",
+    ),
+    down(CauseKind::NameNotFound, "the host name does not exist (NXDOMAIN) or has no address"),
+    unknown(CauseKind::LocalPermission, "failoverd may not open an ICMP socket"),
+];
+
+impl ProbeParameters for IcmpProbe {
+    const ABOUT: &'static str = "Pings a host.";
+    const CAUSES: &'static [&'static [CauseRow]] = &[ICMP_CAUSES, LOCAL];
+
+    fn check(&self, path: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        self.validate(path, report);
+    }
+
+    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        Ok(Box::new(Icmp::new(self, context)?))
+    }
+}
 
 /// See [`IcmpProbe`].
 pub struct Icmp {
@@ -165,31 +189,4 @@ fn send_error(address: IpAddr, error: &SurgeError) -> ProbeError {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn classifies_icmp_types() {
-        assert_eq!((classify_v4(0), classify_v6(129)), (ReplyKind::EchoReply, ReplyKind::EchoReply));
-        assert_eq!(
-            (classify_v4(5), classify_v4(4), classify_v6(137)),
-            (ReplyKind::Other, ReplyKind::Other, ReplyKind::Other)
-        );
-        for reply in [classify_v4(3), classify_v4(11), classify_v6(1), classify_v6(3)] {
-            assert!(matches!(reply, ReplyKind::Unreachable(_)), "{reply:?}");
-        }
-        // Echo reply types of the other address family.
-        assert_eq!((classify_v4(129), classify_v6(0)), (ReplyKind::Other, ReplyKind::Other));
-    }
-
-    #[test]
-    fn socket_errors_are_local() {
-        let denied = socket_error(&io::Error::from_raw_os_error(13));
-        assert!(denied.ours && denied.kind == CauseKind::LocalPermission, "{denied}");
-        assert!(denied.detail.contains("ping_group_range") && denied.detail.contains("CAP_NET_RAW"), "{denied}");
-        for errno in [97, 93, 24] {
-            let exhausted = socket_error(&io::Error::from_raw_os_error(errno));
-            assert!(exhausted.ours && exhausted.kind == CauseKind::LocalResource, "{exhausted}");
-        }
-    }
-}
+mod tests;

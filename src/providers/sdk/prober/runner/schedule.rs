@@ -9,7 +9,7 @@ use std::collections::{BinaryHeap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::runner::{Pace, ProbeSpec};
+use super::spec::{Pace, ProbeSpec};
 use kernel::model::ProbeName;
 
 /// Normal-pace starts within one slice share a wake-up, which costs more than the start itself. Fast-pace starts are

@@ -14,6 +14,7 @@ use tonic::{Code, Status};
 use tonic_health::ServingStatus;
 use tower_service::Service;
 
+use super::*;
 use crate::sdk::probe::tests::certificates::{Authority, DAY};
 use crate::sdk::probe::tests::*;
 
@@ -246,5 +247,36 @@ fn build_error_names_invalid_parameter() {
         ["orders.example:443", "ftp://orders.example", "https://orders.example/health", "https://u@orders.example"]
     {
         assert!(build_error(json!({ "grpc": { "url": url } })).starts_with("url:"), "{url}");
+    }
+}
+
+#[test]
+fn maps_statuses_to_causes() {
+    for (status, expected) in [
+        (0, Some(CauseKind::NotServing)),
+        (1, None),
+        (2, Some(CauseKind::NotServing)),
+        (3, Some(CauseKind::NotFound)),
+        (9, Some(CauseKind::Protocol)),
+    ] {
+        assert_eq!(
+            evaluate(status).err().map(|probe_error| (probe_error.kind, probe_error.ours)),
+            expected.map(|kind| (kind, false))
+        );
+    }
+    for (code, is_local, kind) in [
+        (Code::NotFound, false, CauseKind::NotFound),
+        (Code::Unavailable, false, CauseKind::NotServing),
+        (Code::DeadlineExceeded, false, CauseKind::Timeout),
+        (Code::Unimplemented, false, CauseKind::Protocol),
+        (Code::Internal, false, CauseKind::QueryFailed),
+        (Code::Unknown, false, CauseKind::QueryFailed),
+        (Code::Unauthenticated, true, CauseKind::AuthenticationFailed),
+        (Code::PermissionDenied, true, CauseKind::AuthenticationFailed),
+        (Code::ResourceExhausted, true, CauseKind::LocalThrottled),
+    ] {
+        let probe_error = classify_status(&Status::new(code, "why\nnot"));
+        assert_eq!((probe_error.ours, probe_error.kind), (is_local, kind), "{probe_error}");
+        assert!(probe_error.detail.contains("why not"), "{probe_error}");
     }
 }

@@ -4,9 +4,6 @@
 //! attempt. After a failure or timeout it is closed together with its tasks, so that a black-holed connection never
 //! affects the next attempt.
 
-#[cfg(test)]
-mod server_tests;
-
 use std::error::Error;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -32,8 +29,11 @@ use url::Url;
 
 use super::GrpcProbe;
 use crate::http::transport::parse_url;
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
 use crate::sdk::failure::one_line;
 use crate::sdk::net::tls::VerifyMode;
+use crate::sdk::probe::causes::{CONNECTION, LOCAL, down, unknown};
 use crate::sdk::prober::classify::{ProbeError, classify_chain_or};
 use crate::sdk::prober::connection_cache::{CachedConnection, ConnectionCache};
 use crate::sdk::prober::dial::dial_any;
@@ -41,8 +41,9 @@ use crate::sdk::prober::resolver::NameResolver;
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::tls::{handshake, server_name};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::Probe;
-use kernel::model::{CauseKind, Observation};
+use crate::sdk::traits::{AnyProbe, Probe};
+use crate::{CauseRow, ProbeParameters};
+use kernel::model::{CauseKind, HumanDuration, Observation};
 
 /// Maximum size of a response, which holds only one number.
 const MAX_RESPONSE_BYTES: usize = 4096;
@@ -51,6 +52,31 @@ const MAX_RESPONSE_BYTES: usize = 4096;
 const MAX_HEADER_BYTES: u32 = 16 * 1024;
 
 type Body = tonic::body::Body;
+
+const GRPC_CAUSES: &[CauseRow] = &[
+    down(CauseKind::NotServing, "the health service answered NOT_SERVING or UNKNOWN, or the status is UNAVAILABLE"),
+    down(CauseKind::NotFound, "the server does not know the service (SERVICE_UNKNOWN, NOT_FOUND)"),
+    down(CauseKind::QueryFailed, "the call failed with another gRPC status, such as INTERNAL or CANCELLED"),
+    down(CauseKind::HttpStatus, "the HTTP status is not 200: a proxy answered instead of the server"),
+    down(CauseKind::Timeout, "there was no complete answer within `timeout`, or the status is DEADLINE_EXCEEDED"),
+    down(CauseKind::Tls, "the TLS handshake failed, or the certificate is not valid"),
+    down(CauseKind::Protocol, "the server has no health service (UNIMPLEMENTED), or does not speak HTTP/2"),
+    unknown(CauseKind::AuthenticationFailed, "the server requires credentials (UNAUTHENTICATED, PERMISSION_DENIED)"),
+    unknown(CauseKind::LocalThrottled, "the server limits the request rate (RESOURCE_EXHAUSTED, or HTTP status 429)"),
+];
+
+impl ProbeParameters for GrpcProbe {
+    const ABOUT: &'static str = "Checks a gRPC server through the standard health service.";
+    const CAUSES: &'static [&'static [CauseRow]] = &[GRPC_CAUSES, CONNECTION, LOCAL];
+
+    fn check(&self, path: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        self.validate(path, report);
+    }
+
+    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        Ok(Box::new(Grpc::new(self, context)?))
+    }
+}
 
 /// See [`GrpcProbe`].
 pub struct Grpc {
@@ -281,37 +307,4 @@ async fn drive(connection: impl Future, mut spawned: UnboundedReceiver<Task>) {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn maps_statuses_to_causes() {
-        for (status, expected) in [
-            (0, Some(CauseKind::NotServing)),
-            (1, None),
-            (2, Some(CauseKind::NotServing)),
-            (3, Some(CauseKind::NotFound)),
-            (9, Some(CauseKind::Protocol)),
-        ] {
-            assert_eq!(
-                evaluate(status).err().map(|probe_error| (probe_error.kind, probe_error.ours)),
-                expected.map(|kind| (kind, false))
-            );
-        }
-        for (code, is_local, kind) in [
-            (Code::NotFound, false, CauseKind::NotFound),
-            (Code::Unavailable, false, CauseKind::NotServing),
-            (Code::DeadlineExceeded, false, CauseKind::Timeout),
-            (Code::Unimplemented, false, CauseKind::Protocol),
-            (Code::Internal, false, CauseKind::QueryFailed),
-            (Code::Unknown, false, CauseKind::QueryFailed),
-            (Code::Unauthenticated, true, CauseKind::AuthenticationFailed),
-            (Code::PermissionDenied, true, CauseKind::AuthenticationFailed),
-            (Code::ResourceExhausted, true, CauseKind::LocalThrottled),
-        ] {
-            let probe_error = classify_status(&Status::new(code, "why\nnot"));
-            assert_eq!((probe_error.ours, probe_error.kind), (is_local, kind), "{probe_error}");
-            assert!(probe_error.detail.contains("why not"), "{probe_error}");
-        }
-    }
-}
+mod tests;

@@ -1,0 +1,43 @@
+//! The form of [`Notifier`] that receivers implement, whose errors are typed.
+
+use std::future::ready;
+use std::sync::Arc;
+
+use futures::TryFutureExt;
+
+use super::error::DeliveryError;
+use crate::sdk::traits::{Notifier, Threads};
+use kernel::model::Notice;
+
+/// A [`Notifier`] that fails with a [`DeliveryError`]. See [`Notifier`] for the contract of each method.
+pub(crate) trait TryNotifier: Send + Sync {
+    fn try_deliver(&self, notice: &Notice) -> impl Future<Output = Result<(), DeliveryError>> + Send;
+
+    fn follows_incidents(&self) -> bool {
+        false
+    }
+
+    fn keep_threads(&self, _threads: Arc<dyn Threads>) {}
+
+    fn warm(&self) -> impl Future<Output = ()> + Send {
+        ready(())
+    }
+}
+
+impl<N: TryNotifier> Notifier for N {
+    fn deliver(&self, notice: &Notice) -> impl Future<Output = Result<(), String>> + Send {
+        self.try_deliver(notice).map_err(|error| error.to_string())
+    }
+
+    fn follows_incidents(&self) -> bool {
+        TryNotifier::follows_incidents(self)
+    }
+
+    fn keep_threads(&self, threads: Arc<dyn Threads>) {
+        TryNotifier::keep_threads(self, threads);
+    }
+
+    fn warm(&self) -> impl Future<Output = ()> + Send {
+        TryNotifier::warm(self)
+    }
+}
