@@ -22,7 +22,7 @@ pub mod correlate {
     pub use kernel::plan::correlation_budget;
 }
 pub mod drill {
-    pub use kernel::run::drills::start::is_or_comes_from;
+    pub use kernel::model::execution::drill::is_or_comes_from;
     pub use kernel::run::drills::substitutes::{real_plans, touches_production};
 }
 pub mod event {
@@ -89,7 +89,7 @@ pub mod tape {
     pub use kernel::engine::recording::codec::{Frame, Writer, read};
 }
 pub mod told {
-    pub use kernel::journal::notifications::state::DutyLedger;
+    pub use kernel::journal::notifications::DutyLedger;
 }
 pub mod values {
     pub use kernel::model::template::{render_template as fill, template_identifier as plain};

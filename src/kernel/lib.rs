@@ -9,9 +9,9 @@
 //! | [`event`] | the engine's inputs and outputs |
 //! | [`plan`] | values derived from the settings alone: order, critical path, detection budget |
 //! | [`detect`] | `Monitor`: turns observations into votes, verdicts and conditions |
-//! | [`journal`] | `Journal`: the replayed state and the pending output; the lease |
+//! | [`journal`] | `Journal`: the replayed state; `DaemonStatus`: membership and doubt; the lease |
 //! | [`report`] | reports derived from the journal alone |
-//! | [`notify`] | notices, escalation, tasks, follow-ups |
+//! | [`notify`] | `Notifier`: notices, escalation, tasks, follow-ups |
 //! | [`decide`] | `Decider`: incidents, guards, predicted loss, authorization, decisions |
 //! | [`run`] | `Runs`: pre-failover check, steps, undo, drills |
 //! | [`engine`] | [`Engine`]: evaluation order, commands, views, cluster membership |

@@ -45,5 +45,5 @@ pub mod run {
     pub use crate::journal::state::run::{DrillResult as Judged, RunLedger, StepLedger, StepState};
 }
 pub mod told {
-    pub use crate::journal::notifications::state::{DutyLedger, NotificationState};
+    pub use crate::journal::notifications::{DutyLedger, NotificationState};
 }

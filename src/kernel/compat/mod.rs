@@ -82,7 +82,7 @@ pub mod report {
 }
 pub mod run {
     pub mod drill {
-        pub use crate::run::drills::start::is_or_comes_from;
+        pub use crate::model::execution::drill::is_or_comes_from;
     }
     pub mod given {
         pub use crate::run::parameters::{

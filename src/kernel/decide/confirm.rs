@@ -55,7 +55,7 @@ fn notify_unknown(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, sc
 
 /// Sends one page when a scenario starts waiting for a flapping probe, instead of one per incident. Sends another
 /// when the flapping ends while an incident remains.
-pub(crate) fn notify_flapping(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, scenario: &ScenarioSettings) {
+fn notify_flapping(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, scenario: &ScenarioSettings) {
     let flapping = cx.monitor.flapping_probe(now.mono, scenario);
     let is_met = cx.decider.scenarios[index].truth == Truth::True;
     let notices = cx.notifier.scenario_mut(index);

@@ -6,6 +6,7 @@ use crate::decide::drills::stop_drill;
 use crate::decide::guards::correlate::better_scenario;
 use crate::decide::location::regional_event;
 use crate::decide::new_side::serving_since;
+use crate::decide::outlook::incident_objectives;
 use crate::decide::replication::evidence::record_replication;
 use crate::decide::replication::loss::record_loss;
 use crate::decide::replication::two_primaries::notify_two_primaries;
@@ -84,7 +85,7 @@ fn open_incident(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, sce
     }
     let outage_start = cx.monitor.outage_start(&scenario.when, now.mono).unwrap_or(now.mono);
     let extent = cx.monitor.extent(&scenario.when, now.mono);
-    let mut objectives = crate::decide::outlook::objectives(cx.settings, scenario);
+    let mut objectives = incident_objectives(cx.settings, scenario);
     objectives.event = regional_event(cx.settings, cx.journal.ledger(), now, scenario, objectives.region.as_ref());
     let extent_note = extent.as_ref().map(|extent| format!("; {extent}")).unwrap_or_default();
     let entry = Entry::IncidentOpened {
@@ -175,7 +176,7 @@ fn close_with_reason(
 
 /// Records that the outage has widened. Shrinking is not recorded: only the maximum extent matters, and a flapping
 /// target must not fill the journal.
-pub(crate) fn record_extent(cx: &mut DecideContext<'_>, now: Now, scenario: &ScenarioSettings) {
+fn record_extent(cx: &mut DecideContext<'_>, now: Now, scenario: &ScenarioSettings) {
     let Some(incident) = cx.journal.ledger().open_incident(&scenario.name) else { return };
     let recorded = incident.extent.as_ref();
     if recorded.is_some_and(|recorded| matches!(recorded.reach, Reach::Region { .. })) {

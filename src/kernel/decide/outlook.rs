@@ -5,7 +5,7 @@ use crate::decide::policy::plan_duration;
 use crate::model::{HumanDuration, IncidentId, Now, Objectives, Outlook, ScenarioSettings, Settings};
 
 /// Returns the objectives that an incident of this scenario is measured against.
-pub(crate) fn objectives(settings: &Settings, scenario: &ScenarioSettings) -> Objectives {
+pub(crate) fn incident_objectives(settings: &Settings, scenario: &ScenarioSettings) -> Objectives {
     let service = settings.services.iter().find(|service| service.name == scenario.service);
     Objectives {
         service: scenario.service.clone(),

@@ -43,8 +43,8 @@ impl ScenarioState {
     }
 
     /// Applies the condition's current value.
-    pub(crate) fn confirm(&mut self, now: MonoTime, Outage { truth, lacks_quorum: is_alone }: Outage) {
-        if std::mem::replace(&mut self.lacks_quorum, is_alone) && !is_alone {
+    pub(crate) fn confirm(&mut self, now: MonoTime, Outage { truth, lacks_quorum }: Outage) {
+        if std::mem::replace(&mut self.lacks_quorum, lacks_quorum) && !lacks_quorum {
             // Restart the confirmation, so that all of it is backed by a quorum.
             self.met_since = None;
         }
@@ -63,8 +63,8 @@ impl ScenarioState {
 
     /// Resets the decision state and retains the observed state.
     pub(crate) fn forget_decisions(&mut self) {
-        let Self { truth, lacks_quorum: is_alone, met_since: held_since, .. } = *self;
-        *self = Self { truth, lacks_quorum: is_alone, met_since: held_since, ..Self::default() };
+        let Self { truth, lacks_quorum, met_since, .. } = *self;
+        *self = Self { truth, lacks_quorum, met_since, ..Self::default() };
     }
 }
 

@@ -1,5 +1,9 @@
 //! The engine: events and `now` go in, effects come out.
 //!
+//! [`Engine`] owns the kernel's parts, and no part refers to another. A function that reads one or two of them takes
+//! them as arguments. Any other borrows the context of its layer: `NotifyContext`, `DecideContext` or `RunContext` to
+//! change state, and `Inputs` to read it.
+//!
 //! This module holds the order of evaluation (`evaluate`), operator commands (`commands`), status views (`views`),
 //! cluster membership (`cluster`), and recordings (`recording`).
 

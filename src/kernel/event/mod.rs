@@ -10,8 +10,8 @@ mod reply;
 pub use command::Command;
 pub use effect::Effect;
 pub use input::{Event, ReceivedVote};
-pub(crate) use reply::refuse;
 pub use reply::{Answer, Refusal};
+pub(crate) use reply::{RefusalCode, refuse};
 
 #[doc(hidden)]
 pub use crate::compat::event::*;

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use super::{Command, Refusal, refuse};
+use super::{Command, Refusal, RefusalCode, refuse};
 use crate::model::access::{Role, is_same_person};
 
 /// The permissions that a command requires.
@@ -101,7 +101,7 @@ impl<'a> Authorized<'a> {
         }
         let reason = elevation_reason.map(|reason| format!(": {reason}")).unwrap_or_default();
         let fix = format!("ask one, or have the name added to `{}` under [control] and reload", needed.list());
-        Err(refuse("role", format!("{by} is {role}; this needs {needed}{reason}; {fix}")))
+        Err(refuse(RefusalCode::Role, format!("{by} is {role}; this needs {needed}{reason}; {fix}")))
     }
 
     /// Returns the user's identity.

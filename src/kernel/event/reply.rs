@@ -25,6 +25,71 @@ pub struct Refusal {
     pub message: String,
 }
 
-pub(crate) fn refuse(code: &str, message: impl Into<String>) -> Refusal {
-    Refusal { code: code.to_owned(), message: message.into() }
+/// The values of [`Refusal::code`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RefusalCode {
+    /// The command names something that does not exist.
+    NotFound,
+    /// The command does not apply in the current state.
+    NotNow,
+    /// This member is not the leader.
+    NotLeading,
+    /// The caller's role is insufficient.
+    Role,
+    /// A guard blocks the command.
+    Guard,
+    /// The run can no longer be aborted.
+    PointOfNoReturn,
+    /// Several runs are active, and the command names none.
+    SeveralRuns,
+    /// Some of the responses were accepted and others refused.
+    InPart,
+    /// The note is invalid.
+    BadNote,
+    /// The plan's parameters are invalid.
+    BadParameters,
+    /// A name or description is invalid.
+    BadText,
+    /// A time or duration is out of range.
+    BadTime,
+    /// The journal did not accept the record.
+    State,
+    /// The command reached the wrong handler.
+    Internal,
+}
+
+impl RefusalCode {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::NotFound => "not_found",
+            Self::NotNow => "not_now",
+            Self::NotLeading => "not_leading",
+            Self::Role => "role",
+            Self::Guard => "guard",
+            Self::PointOfNoReturn => "point_of_no_return",
+            Self::SeveralRuns => "several_runs",
+            Self::InPart => "in_part",
+            Self::BadNote => "bad_note",
+            Self::BadParameters => "bad_parameters",
+            Self::BadText => "bad_text",
+            Self::BadTime => "bad_time",
+            Self::State => "state",
+            Self::Internal => "internal",
+        }
+    }
+}
+
+pub(crate) fn refuse(code: RefusalCode, message: impl Into<String>) -> Refusal {
+    Refusal { code: code.as_str().to_owned(), message: message.into() }
+}
+
+impl Answer {
+    pub(crate) fn new(text: impl Into<String>) -> Self {
+        Self { text: text.into(), run: None }
+    }
+
+    /// Creates the reply to a command that started or affected `run`.
+    pub(crate) fn for_run(text: impl Into<String>, run: RunId) -> Self {
+        Self { text: text.into(), run: Some(run) }
+    }
 }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::journal::cluster::status::DaemonStatus;
 use crate::journal::state::incident::{ApprovalRequest, Incident};
 use crate::journal::state::ledger::Ledger;
 use crate::journal::times::MonotonicTimes;
@@ -30,10 +29,4 @@ pub(crate) fn has_active_run(ledger: &Ledger, incident: &Incident) -> bool {
 /// True if the run or the whole daemon is paused.
 pub(crate) fn is_paused(ledger: &Ledger, run: &RunId) -> bool {
     ledger.paused.is_some() || ledger.runs.get(run).is_some_and(|run| run.paused.is_some())
-}
-
-/// True if the run must neither start nor time out anything now: it is paused, the state is in doubt, or the daemon
-/// is shutting down.
-pub(crate) fn is_suspended(ledger: &Ledger, status: &DaemonStatus, run: &RunId) -> bool {
-    is_paused(ledger, run) || status.doubt().is_some() || status.is_shutting_down()
 }

@@ -110,6 +110,11 @@ impl Settings {
     pub fn probe(&self, name: &ProbeName) -> Option<&ProbeSettings> {
         find_by_name(&self.probes, name, |probe| &probe.name)
     }
+
+    /// Returns the most severe scenario that names the plan.
+    pub fn scenario_of_plan(&self, plan: &PlanName) -> Option<&ScenarioSettings> {
+        self.scenarios.iter().find(|scenario| scenario.plan.as_ref() == Some(plan))
+    }
 }
 
 /// Finds an item by name. The configuration's tables are sorted by name, with some extra items appended, so a binary

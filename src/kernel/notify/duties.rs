@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::journal::notifications::state::DutyLedger;
+use crate::journal::notifications::DutyLedger;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
 use crate::model::time_format::format_dated;
@@ -27,7 +27,7 @@ pub(crate) fn assign_duties(cx: &mut NotifyContext<'_>, now: Now, severity: &Sev
 }
 
 /// Returns the incidents with open duties.
-fn incidents_with_open_duties<'a>(ledger: &'a Ledger) -> impl Iterator<Item = &'a Incident> {
+fn incidents_with_open_duties(ledger: &Ledger) -> impl Iterator<Item = &Incident> {
     ledger.index.incidents_with_duties().map(|id| &ledger.incidents[id])
 }
 

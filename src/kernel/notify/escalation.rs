@@ -21,7 +21,7 @@ use crate::notify::inputs::NotifyInputs;
 use crate::notify::notices::build_notice;
 use crate::notify::public_status::update_public;
 use crate::notify::receivers::{incident_receivers, severity_settings};
-use crate::notify::situation::{next_update, summarize};
+use crate::notify::situation::{incident_stage, next_update, summarize};
 
 /// Maximum interval between checks of wall-clock deadlines, because the wall clock may be adjusted.
 pub(crate) const RECHECK_INTERVAL: Duration = Duration::from_secs(600);
@@ -78,7 +78,7 @@ pub(crate) fn is_escalating(settings: &Settings, ledger: &Ledger, incident: &Inc
     match severity_settings(settings, incident).map(|severity| severity.escalate_until) {
         Some(EscalateUntil::Recovered) => {
             let run = ledger.newest_run_of(incident);
-            super::situation::stage(incident, run) < Stage::Monitoring
+            incident_stage(incident, run) < Stage::Monitoring
         }
         _ => incident.told.answered.is_none(),
     }

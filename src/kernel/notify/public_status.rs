@@ -15,6 +15,7 @@ use crate::notify::context::{Emitter, NotifyContext};
 use crate::notify::inputs::NotifyInputs;
 use crate::notify::notices::build_notice;
 use crate::notify::receivers::severity_settings;
+use crate::notify::situation::incident_stage;
 
 /// Time after recovery until an outage is resolved, unless its severity sets an update interval, which is then used.
 const SETTLED_AFTER: Duration = Duration::from_secs(30 * 60);
@@ -176,7 +177,7 @@ fn outage_stage(settings: &Settings, ledger: &Ledger, outage: &Outage<'_>) -> St
             return Stage::Investigating;
         }
         let run = ledger.newest_run_of(incident);
-        let stage = super::situation::stage(incident, run);
+        let stage = incident_stage(incident, run);
         let furthest = services.entry(incident.service(run)).or_insert(stage);
         *furthest = stage.max(*furthest);
     }

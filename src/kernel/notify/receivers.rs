@@ -56,7 +56,7 @@ pub(crate) fn is_customer_facing(settings: &Settings, ledger: &Ledger, kind: Not
 }
 
 /// True if the recovery has already been announced. Further updates are for operators only.
-pub(crate) fn is_recovery_announced(settings: &Settings, ledger: &Ledger, incident: &Incident) -> bool {
+fn is_recovery_announced(settings: &Settings, ledger: &Ledger, incident: &Incident) -> bool {
     let run = ledger.newest_run_of(incident);
     let interval = severity_settings(settings, incident).and_then(|severity| severity.update_every);
     let recovered_after = run.and_then(RunLedger::recovered_at).map(|at| at.since(incident.opened));

@@ -18,7 +18,7 @@ pub(crate) fn summarize(inputs: NotifyInputs<'_>, now: Now, incident: &Incident)
     let age = incident_age(inputs.times, now, incident);
     let due = next_update(inputs.settings, incident).filter(|_| incident.closed.is_none());
     Situation {
-        stage: stage(incident, run),
+        stage: incident_stage(incident, run),
         outage_start: incident.outage_start,
         opened: incident.opened,
         answered_by: incident.told.answered.as_ref().map(|(_, by)| by.clone()),
@@ -62,7 +62,7 @@ fn describe_outage(settings: &Settings, now: Now, incident: &Incident) -> String
 }
 
 /// Returns the incident's status-page stage.
-pub(super) fn stage(incident: &Incident, run: Option<&RunLedger>) -> Stage {
+pub(crate) fn incident_stage(incident: &Incident, run: Option<&RunLedger>) -> Stage {
     match run {
         _ if incident.closed.is_some() => Stage::Resolved,
         Some(run) if run.ended.is_some_and(|(result, _)| result == RunResult::Aborted) => Stage::Investigating,

@@ -23,7 +23,7 @@ pub(crate) fn check_budgets(cx: &mut RunContext<'_>, now: Now) {
     };
     let ledger = cx.journal.ledger();
     let updated: Vec<Budget> =
-        settings.scenarios.iter().filter(is_stale).filter_map(|scenario| budget(&settings, ledger, scenario)).collect();
+        settings.scenarios.iter().filter(is_stale).filter_map(|scenario| budget(settings, ledger, scenario)).collect();
     if refresh_all {
         cx.runs.budgets.all = updated.clone();
     }

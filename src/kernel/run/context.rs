@@ -5,8 +5,9 @@ use crate::decide::decider::Decider;
 use crate::detect::monitor::Monitor;
 use crate::event::buffer::Effects;
 use crate::journal::cluster::status::DaemonStatus;
+use crate::journal::queries::is_paused;
 use crate::journal::writer::Journal;
-use crate::model::Settings;
+use crate::model::{RunId, Settings};
 use crate::notify::context::{Emitter, NotifyContext};
 use crate::notify::notifier::Notifier;
 use crate::run::runs::Runs;
@@ -24,6 +25,12 @@ pub(crate) struct RunContext<'a> {
 }
 
 impl RunContext<'_> {
+    /// True if the run must neither start nor time out anything now: it is paused, the state is in doubt, or the daemon
+    /// is shutting down.
+    pub(crate) fn is_suspended(&self, run: &RunId) -> bool {
+        is_paused(self.journal.ledger(), run) || self.status.doubt().is_some() || self.status.is_shutting_down()
+    }
+
     pub(crate) fn inputs(&self) -> Inputs<'_> {
         let Self { settings, monitor, journal, status, notifier, decider, .. } = self;
         Inputs { settings, monitor, ledger: journal.ledger(), times: journal.times(), status, notifier, decider }

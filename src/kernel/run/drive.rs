@@ -3,7 +3,6 @@
 //! A step is observe → (journal intent) → apply → (journal outcome) → verify. State that must survive a crash is in the
 //! ledger. The state of a driver can be recovered by observing.
 
-use crate::journal::queries::is_suspended;
 use crate::journal::state::run::StepState;
 use crate::model::indexes::StepIndex;
 use crate::model::{CallId, CallOutcome, Decision, Entry, Gate, HoldReason, Now, Phase, RunResult};
@@ -61,10 +60,7 @@ fn drive_once(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> bool {
         // Announce each task to its owner, even if no other step is left.
         let is_unannounced =
             |index: &StepIndex| run.is_follow_up_task(*index) && driver.steps[*index].state == ActivityState::Idle;
-        let unannounced = run
-            .step_indexes()
-            .find(is_unannounced)
-            .filter(|_| !is_suspended(cx.journal.ledger(), cx.status, &driver.run));
+        let unannounced = run.step_indexes().find(is_unannounced).filter(|_| !cx.is_suspended(&driver.run));
         if unannounced.is_some_and(|index| begin_step(cx, now, driver, index)) {
             return true;
         }
@@ -101,7 +97,7 @@ fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: Ste
         }
         StepState::Pending | StepState::Intended | StepState::Applied(_) => {}
     }
-    let paused = is_suspended(cx.journal.ledger(), cx.status, &driver.run);
+    let paused = cx.is_suspended(&driver.run);
     if matches!(driver.steps[index].state, ActivityState::Ready { .. }) && (paused || !driver.precheck.is_open()) {
         // The observations made at the gate will be stale by the time the step continues.
         driver.steps[index].gate = None;
@@ -132,16 +128,16 @@ fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: Ste
             let (before, gate) = (before.clone(), driver.gates.get(index.0).copied().flatten());
             match gate.map_or(GateResult::Open, |gate| pass_gate(cx, now, driver, index, gate)) {
                 GateResult::Open => apply_step(cx, now, driver, index, before),
-                passage => passage == GateResult::Stopped,
+                result => result == GateResult::Stopped,
             }
         }
         ActivityState::Promoted { end } => {
             let end = end.clone();
-            let passage = pass_gate(cx, now, driver, index, Gate::AfterPromotion);
-            if passage == GateResult::Open {
+            let result = pass_gate(cx, now, driver, index, Gate::AfterPromotion);
+            if result == GateResult::Open {
                 end_step(cx, now, driver, index, end);
             }
-            passage != GateResult::Waiting
+            result != GateResult::Waiting
         }
         ActivityState::Backoff { until } if now.mono >= *until && !paused => {
             dispatch_call(cx, now, driver, index, Phase::Observe);

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::journal::queries::is_suspended;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::time_format::format_span;
@@ -30,7 +29,7 @@ pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driv
     let due = time_left.filter(|time_left| !time_left.is_zero()).map(|time_left| now.mono + time_left);
     let has_passed = std::mem::replace(&mut driver.overdue.is_ahead, due.is_some()) && due.is_none();
     let slowest = first_overrun(run, driver).filter(|_| !driver.overdue.has_warned);
-    let warn_at = slowest.filter(|_| !is_suspended(cx.journal.ledger(), cx.status, &run.id)).map(|(at, _)| match due {
+    let warn_at = slowest.filter(|_| !cx.is_suspended(&run.id)).map(|(at, _)| match due {
         // Warn early enough to leave an operator a quarter of the RTO.
         Some(due) if at <= now.mono => at.max(due.minus(remaining_estimate(run) + run.rto.get() / 4)),
         _ => at,

@@ -21,19 +21,19 @@ pub(crate) struct Runs {
     /// The drivers of the active runs, in start order.
     pub(super) drivers: Vec<Driver>,
     /// The resources that the active runs change.
-    pub(super) touched: ResourceIndex,
+    resources: ResourceIndex,
     /// The steps whose result another run has reused. They are no longer compensated.
     pub(super) relied_on: BTreeSet<(RunId, StepIndex)>,
     /// The id of the newest call.
-    pub(super) next_call: u64,
+    next_call: u64,
     /// The recovery budget of each scenario.
     pub(super) budgets: Budgets,
-    /// The drill schedule.
-    pub(super) drill_clock: DrillScheduler,
+
+    pub(super) drill_schedule: DrillScheduler,
     /// Metadata about action kinds.
     pub(super) facts: ActionFacts,
     /// The changes that require several approvers.
-    pub(super) guarded: ApprovalRequirements,
+    approvals: ApprovalRequirements,
 }
 
 impl Runs {
@@ -41,20 +41,20 @@ impl Runs {
     pub(crate) fn new(last_record_at: Option<WallTime>) -> Self {
         Self {
             drivers: Vec::new(),
-            touched: ResourceIndex::default(),
+            resources: ResourceIndex::default(),
             relied_on: BTreeSet::new(),
             next_call: 0,
             // Measurements from earlier processes count from the start.
             budgets: Budgets::unknown(),
-            drill_clock: DrillScheduler::new(last_record_at),
+            drill_schedule: DrillScheduler::new(last_record_at),
             facts: ActionFacts::default(),
-            guarded: ApprovalRequirements::default(),
+            approvals: ApprovalRequirements::default(),
         }
     }
 
     /// Returns the times at which a timer expires.
     pub(crate) fn wakeups(&self) -> impl Iterator<Item = MonoTime> {
-        self.drivers.iter().filter_map(Driver::earliest_wake).chain(self.drill_clock.wake)
+        self.drivers.iter().filter_map(Driver::earliest_wake).chain(self.drill_schedule.wake)
     }
 
     /// Returns the driver of a run, if the run is active.
@@ -89,18 +89,18 @@ impl Runs {
 
     /// Recomputes which changes require several approvers. Returns the scenarios that require more than they configure.
     pub(crate) fn update_approval_requirements(&mut self, settings: &Settings) -> HashMap<ScenarioName, u32> {
-        self.guarded = ApprovalRequirements::new(settings, &self.facts);
-        self.guarded.raised_scenarios(settings, &self.facts)
+        self.approvals = ApprovalRequirements::new(settings, &self.facts);
+        self.approvals.raised_scenarios(settings, &self.facts)
     }
 
     /// Returns the number of approvers required to run a plan, at least 1.
     pub(crate) fn required_approvers(&self, plan: &Plan) -> u32 {
-        self.guarded.required_approvers(plan, &self.facts)
+        self.approvals.required_approvers(plan, &self.facts)
     }
 
     /// Discards the values derived from the former settings.
     pub(crate) fn reconfigure(&mut self) {
-        self.drill_clock.invalidate();
+        self.drill_schedule.invalidate();
         self.invalidate_budgets();
     }
 
@@ -113,17 +113,21 @@ impl Runs {
 
     /// Restarts the drill schedule from a time at which a leader was known to be alive.
     pub(crate) fn restart_drill_schedule(&mut self, alive_at: WallTime) {
-        self.drill_clock = DrillScheduler::new(Some(alive_at));
+        self.drill_schedule = DrillScheduler::new(Some(alive_at));
     }
 
     pub(crate) fn snapshot(&self) -> RunsSnapshot {
-        RunsSnapshot { drill_clock: self.drill_clock.clone(), budgets: self.budgets.clone(), next_call: self.next_call }
+        RunsSnapshot {
+            drill_schedule: self.drill_schedule.clone(),
+            budgets: self.budgets.clone(),
+            next_call: self.next_call,
+        }
     }
 
     /// Restores the state that a checkpoint saved.
     pub(crate) fn restore(&mut self, drivers: Vec<Driver>, saved: RunsSnapshot) {
         self.drivers = drivers;
-        (self.drill_clock, self.budgets, self.next_call) = (saved.drill_clock, saved.budgets, saved.next_call);
+        (self.drill_schedule, self.budgets, self.next_call) = (saved.drill_schedule, saved.budgets, saved.next_call);
     }
 
     /// Marks all budgets as stale, because the settings that they are compared with have changed.
@@ -144,17 +148,17 @@ impl Runs {
     /// Registers a starting run's resources and returns the steps that it shares with active runs.
     pub(crate) fn register_shared_steps(&mut self, ledger: &Ledger, run: &RunLedger) -> Vec<SharedStep> {
         if self.drivers.is_empty() {
-            self.touched = ResourceIndex::default();
+            self.resources = ResourceIndex::default();
         }
         let touches = self.facts.touched_by(&run.plan);
         let mut shared = Vec::new();
         for (step, touch) in &touches {
-            let earlier = self.touched.overlaps(touch);
+            let earlier = self.resources.overlaps(touch);
             shared.extend(
                 earlier.map(|(_, run, other_step)| SharedStep { step: *step, with: (run.clone(), *other_step) }),
             );
         }
-        touches.into_iter().for_each(|(step, touch)| self.touched.insert(touch, &run.id, step));
+        touches.into_iter().for_each(|(step, touch)| self.resources.insert(touch, &run.id, step));
         shared.dedup();
         if matches!(run.trigger, Trigger::TwoPrimaries { .. }) {
             // A fence must not wait for a step that comes after one stopped by the two primaries.
@@ -174,7 +178,7 @@ impl Runs {
 
 /// The state that a checkpoint saves in addition to the drivers.
 pub(crate) struct RunsSnapshot {
-    pub(crate) drill_clock: DrillScheduler,
+    pub(crate) drill_schedule: DrillScheduler,
     pub(crate) budgets: Budgets,
     pub(crate) next_call: u64,
 }

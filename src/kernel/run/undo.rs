@@ -169,6 +169,6 @@ fn next_to_undo(run: &RunLedger, relied_on: &BTreeSet<(RunId, StepIndex)>) -> Op
 
 /// True if a drill may compensate a step in this state automatically. Skipped steps stay as they are, and failed
 /// compensations wait for an operator.
-pub(crate) fn may_undo_in_drill(state: &StepState) -> bool {
+fn may_undo_in_drill(state: &StepState) -> bool {
     !matches!(state, StepState::Parked { .. } | StepState::Ended(StepEnd::Skipped { .. }))
 }

@@ -7,11 +7,11 @@ use crate::config::raw::{DrillTable, File};
 use crate::config::validate::Names;
 use crate::config::validate::detection::conditions::Resolver;
 use kernel::ActionFacts;
+use kernel::model::execution::drill::is_or_comes_from;
 use kernel::model::{
     Arguments, BlackoutWindow, DrillPart, DrillSettings, DrillTerms, Drills, EffectKind, Health, HumanDuration, Plan,
     ScenarioSettings, Schedule,
 };
-use kernel::run::drills::start::is_or_comes_from;
 use kernel::run::drills::substitutes::{real_plans, touches_production};
 use providers::registry::touches;
 use providers::sdk::config::diagnostics::report::Report;

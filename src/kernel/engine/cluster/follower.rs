@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::event::{Refusal, refuse};
+use crate::event::{Refusal, RefusalCode, refuse};
 use crate::journal::cluster::status::DaemonStatus;
 use crate::model::{Entry, Importance, Membership, NoticeKind, Now, Record, Settings};
 use crate::notify::context::Emitter;
@@ -33,7 +33,7 @@ pub(crate) fn not_leading(settings: &Settings, status: &DaemonStatus) -> Refusal
             _ if status.store_error().is_some() => "nobody leads now, since etcd cannot be used: `failoverd failover SCENARIO --without-cluster` works without it".to_owned(),
 _ => "nobody leads now: wait until a member does, or see `failoverd members`".to_owned(),
         };
-    refuse("not_leading", format!("{} does not lead; {hint}", settings.name))
+    refuse(RefusalCode::NotLeading, format!("{} does not lead; {hint}", settings.name))
 }
 
 /// Applies the records that the leader wrote.

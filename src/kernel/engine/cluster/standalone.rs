@@ -1,9 +1,9 @@
-//! Standalone mode: authorizes and starts leading without the cluster.
+//! Standalone mode: authorizes leading without the cluster.
 
 use crate::decide::incident::track_incident;
 use crate::engine::commands::two_person_rule::{ChangeRequest, collect_approval, plan_change};
 use crate::event::permissions::Authorized;
-use crate::event::{Answer, Command, Refusal, refuse};
+use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
 use crate::journal::state::incident::Incident;
 use crate::model::access::Role;
 use crate::model::indexes::ScenarioIndex;
@@ -14,7 +14,7 @@ use crate::run::context::RunContext;
 pub(crate) fn authorize_standalone(cx: &mut RunContext<'_>, now: Now, caller: (&str, Role)) -> Result<Answer, Refusal> {
     let caller = Authorized::check(caller, &Command::LeadWithoutCluster, None)?;
     if cx.status.store_error().is_none() {
-        return Err(refuse("not_now", "etcd answered a moment ago: repeat the command after `etcd.ttl`"));
+        return Err(refuse(RefusalCode::NotNow, "etcd answered a moment ago: repeat the command after `etcd.ttl`"));
     }
     // A new run checks its own approvers.
     let active = cx.journal.ledger().active_runs().filter_map(|run| {
@@ -27,10 +27,8 @@ pub(crate) fn authorize_standalone(cx: &mut RunContext<'_>, now: Now, caller: (&
         plan: None,
     };
     match collect_approval(cx, now, caller, &change, &Command::LeadWithoutCluster)? {
-        Ok(approvers) => {
-            Ok(Answer { text: format!("{name} leads without the cluster, for {}", approvers.into_names()), run: None })
-        }
-        Err(pending) => Err(refuse("not_now", pending.text)),
+        Ok(approvers) => Ok(Answer::new(format!("{name} leads without the cluster, for {}", approvers.into_names()))),
+        Err(pending) => Err(refuse(RefusalCode::NotNow, pending.text)),
     }
 }
 

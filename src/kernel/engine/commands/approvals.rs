@@ -2,7 +2,7 @@
 
 use crate::engine::commands::lookup::{require_open, require_scenario};
 use crate::event::permissions::Authorized;
-use crate::event::{Refusal, refuse};
+use crate::event::{Refusal, RefusalCode, refuse};
 use crate::model::{Entry, Epoch, HumanDuration, IncidentId, Now, PlanHash, ScenarioSettings};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -21,24 +21,25 @@ pub(crate) fn record_response(
     if incident.declared.is_some() {
         let message =
             format!("{id} was declared: nothing waits for an answer; `failoverd execute PLAN --incident {id}`");
-        return Err(refuse("not_now", message));
+        return Err(refuse(RefusalCode::NotNow, message));
     }
-    let scenario = require_scenario(cx.monitor, &incident.scenario)?;
+    let scenario = require_scenario(cx.settings, &incident.scenario)?;
     let plan_hash = cx.decider.plan_hash(&scenario).cloned();
-    let plan_hash = plan_hash.ok_or_else(|| refuse("guard", format!("scenario {} names no plan", scenario.name)))?;
+    let plan_hash =
+        plan_hash.ok_or_else(|| refuse(RefusalCode::Guard, format!("scenario {} names no plan", scenario.name)))?;
     if let Some(shown) = shown.filter(|shown| *shown != plan_hash) {
         return Err(refuse(
-            "guard",
+            RefusalCode::Guard,
             format!("the plan is {} now, not {}: look at it again", plan_hash.short(), shown.short()),
         ));
     }
     if let Some(epoch) = epoch.filter(|epoch| !cx.journal.ledger().is_epoch_current(&scenario.service, *epoch)) {
         let message = format!("it was asked under epoch {epoch}, and a run of {} was started since", scenario.service);
-        return Err(refuse("guard", message));
+        return Err(refuse(RefusalCode::Guard, message));
     }
     if let Some(run) = cx.journal.ledger().runs_of(id).find(|run| run.counts()) {
         let hint = if run.ended.is_none() { "; `failoverd abort` stops it" } else { "" };
-        return Err(refuse("not_now", format!("run {} was started for {id}{hint}", run.id)));
+        return Err(refuse(RefusalCode::NotNow, format!("run {} was started for {id}{hint}", run.id)));
     }
     let loss_shown = cx.monitor.loss_shown(&scenario, now.mono);
     cx.commit(

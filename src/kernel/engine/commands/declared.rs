@@ -4,7 +4,7 @@
 use crate::decide::drills::stop_drill;
 use crate::engine::commands::lookup::require_open;
 use crate::event::permissions::Authorized;
-use crate::event::{Answer, Command, Refusal, refuse};
+use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
 use crate::model::{Declaration, Entry, Importance, IncidentId, NoticeKind, Now, Settings, Severity, text};
 use crate::notify::context::Emitter;
 use crate::notify::duties::assign_duties;
@@ -22,27 +22,27 @@ pub(crate) fn declare(
     command: &Command,
 ) -> Result<Answer, Refusal> {
     let Command::Declare { severity, what: description, since, public } = command else {
-        return Err(refuse("internal", "nothing is declared"));
+        return Err(refuse(RefusalCode::Internal, "nothing is declared"));
     };
     validate_severity(cx.settings, severity)?;
     let description = text::escape_line(description.trim()).into_owned();
     match description.chars().count() {
-        0 => return Err(refuse("bad_text", "say in a few words what has happened")),
+        0 => return Err(refuse(RefusalCode::BadText, "say in a few words what has happened")),
         length if length > MAX_DESCRIPTION_CHARS => {
             let message =
                 format!("it has {length} characters, and at most {MAX_DESCRIPTION_CHARS} are told: shorten it");
-            return Err(refuse("bad_text", message));
+            return Err(refuse(RefusalCode::BadText, message));
         }
         _ => {}
     }
     let outage_start = since.unwrap_or(now.wall);
     if outage_start > now.wall {
-        return Err(refuse("bad_time", format!("{outage_start} is still to come")));
+        return Err(refuse(RefusalCode::BadTime, format!("{outage_start} is still to come")));
     }
     // Configured scenario names contain no spaces, so this name cannot collide.
     let name = if description.contains(' ') { description.clone() } else { format!("{description} (declared)") };
     if let Some(open) = cx.journal.ledger().open_incident(&name.as_str().into()) {
-        return Err(refuse("not_now", format!("{} is open, and says the same", open.id)));
+        return Err(refuse(RefusalCode::NotNow, format!("{} is open, and says the same", open.id)));
     }
     let id = cx.journal.ledger().next_incident(now.wall);
     let entry = Entry::IncidentOpened {
@@ -57,7 +57,7 @@ pub(crate) fn declare(
         declared: Some(Declaration { by: by.to_string(), what: description, public: *public }),
     };
     if !cx.commit(now, entry) {
-        return Err(refuse("state", "the journal cannot be written: nothing was declared"));
+        return Err(refuse(RefusalCode::State, "the journal cannot be written: nothing was declared"));
     }
     stop_drill(&mut cx.decide_context(), now, &format!("incident {id} was declared"));
     assign_duties(&mut cx.notify_context(), now, severity, &id);
@@ -65,7 +65,7 @@ pub(crate) fn declare(
     let subject = format!("{severity} {name}: declared by {by}");
     cx.notify(now, NoticeKind::IncidentOpened, Importance::Page, incident.as_ref(), subject);
     let text = format!("{id} is open; `failoverd execute PLAN --incident {id}`, and `failoverd close {id}` at the end");
-    Ok(Answer { text, run: None })
+    Ok(Answer::new(text))
 }
 
 fn validate_severity(settings: &Settings, severity: &Severity) -> Result<(), Refusal> {
@@ -73,7 +73,7 @@ fn validate_severity(settings: &Settings, severity: &Severity) -> Result<(), Ref
     if defined.is_empty() || defined.contains(&severity.0.as_str()) {
         return Ok(());
     }
-    Err(refuse("not_found", format!("there is no severity {severity}; there are: {}", defined.join(", "))))
+    Err(refuse(RefusalCode::NotFound, format!("there is no severity {severity}; there are: {}", defined.join(", "))))
 }
 
 /// Handles `failoverd close`.
@@ -87,19 +87,22 @@ pub(crate) fn close_declared(
     let incident = require_open(cx.journal.ledger(), id)?;
     if incident.declared.is_none() {
         let message = format!("{id} closes by itself as soon as {} holds no longer", incident.scenario);
-        return Err(refuse("not_now", message));
+        return Err(refuse(RefusalCode::NotNow, message));
     }
     if let Some(run) = incident.run.as_ref().filter(|run| cx.journal.ledger().is_active(run)) {
-        return Err(refuse("not_now", format!("run {run} is carried out for it: wait for its end, or abort it")));
+        return Err(refuse(
+            RefusalCode::NotNow,
+            format!("run {run} is carried out for it: wait for its end, or abort it"),
+        ));
     }
-    text::validate_note(note).map_err(|reason| refuse("bad_note", reason))?;
+    text::validate_note(note).map_err(|reason| refuse(RefusalCode::BadNote, reason))?;
     let note = note.map(|note| format!(": {}", text::escape_line(note))).unwrap_or_default();
     let reason = format!("by {by}{note}");
     if !cx.commit(now, Entry::IncidentClosed { incident: id.clone(), why: reason }) {
-        return Err(refuse("state", "the journal cannot be written: it is still open"));
+        return Err(refuse(RefusalCode::State, "the journal cannot be written: it is still open"));
     }
     let subject = format!("{} {} is over", incident.severity, incident.scenario);
     cx.notify(now, NoticeKind::IncidentClosed, Importance::Info, Some(&incident), subject);
     close_public(&mut cx.notify_context(), now, id);
-    Ok(Answer { text: format!("{id} is closed"), run: None })
+    Ok(Answer::new(format!("{id} is closed")))
 }

@@ -8,17 +8,16 @@ use crate::engine::commands::failback::fail_back;
 use crate::engine::commands::hand_over::hand_over;
 use crate::engine::commands::incidents::{ack, complete_duty, grade_incident};
 use crate::engine::commands::lookup::{require_scenario, require_step};
-use crate::engine::commands::manual_run::{execute, fail_over};
+use crate::engine::commands::manual_run::{execute, fail_over, start_manual_drill};
 use crate::engine::commands::permissions::{authorize, set_mode};
-use crate::engine::commands::runs::{abort, abort_all, pause, pause_run, resume, resume_run, text_answer};
+use crate::engine::commands::runs::{abort, abort_all, pause, pause_run, resume, resume_run};
 use crate::engine::commands::steps::{overrule_guard, step_approve, step_done, step_retry, step_retry_all, step_skip};
 use crate::engine::commands::tokens::{create_token, revoke_token};
 use crate::event::permissions::Authorized;
-use crate::event::{Answer, Command, Refusal, refuse};
+use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
 use crate::model::access::Role;
 use crate::model::{Entry, Epoch, HumanDuration, IncidentId, Now, PlanHash};
 use crate::notify::context::Emitter;
-use crate::run::drills::start::start_manual_drill;
 
 impl Engine {
     /// Executes a command. It is recorded in the journal whatever the result (S13).
@@ -68,7 +67,7 @@ impl Engine {
             Command::Deny { incident } => self.respond(now, by, &incident, false, (None, None), None),
             Command::Failover { .. } => fail_over(&mut self.run_context(), now, by, &command),
             Command::Failback { scenario, .. } => {
-                let scenario = require_scenario(&self.monitor, &scenario)?;
+                let scenario = require_scenario(&self.settings, &scenario)?;
                 fail_back(&mut self.run_context(), now, by, &scenario, &command)
             }
             Command::Execute { .. } => execute(&mut self.run_context(), now, by, &command),
@@ -94,7 +93,7 @@ impl Engine {
                 create_token(&mut self.run_context(), now, by, name, (role, expires), hash)
             }
             Command::TokenRevoke { name } => revoke_token(&mut self.run_context(), now, by, name),
-            Command::LeadWithoutCluster => Ok(text_answer(format!("{} leads already", self.settings().name))),
+            Command::LeadWithoutCluster => Ok(Answer::new(format!("{} leads already", self.settings().name))),
             Command::HandOver { to } => hand_over(&mut self.run_context(), to),
             Command::Grade { incident, grade, note } => {
                 grade_incident(&mut self.run_context(), now, by, &incident, grade, note)
@@ -155,8 +154,10 @@ impl Engine {
             format!("{} denied", accepted.len())
         };
         match refused.first() {
-            None => Ok(Answer { text, run: None }),
-            Some(first) => Err(refuse("in_part", format!("{text}; {} refused, the first is {first}", refused.len()))),
+            None => Ok(Answer::new(text)),
+            Some(first) => {
+                Err(refuse(RefusalCode::InPart, format!("{text}; {} refused, the first is {first}", refused.len())))
+            }
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::detect::replication::lineage::UnknownLoss;
 use crate::engine::commands::lookup::require_open_for_scenario;
 use crate::engine::commands::two_person_rule::{collect_approval, plan_change};
 use crate::event::permissions::Authorized;
-use crate::event::{Answer, Command, Refusal};
+use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
 use crate::model::indexes::ScenarioIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::time_format::{format_allowance, format_span};
@@ -35,7 +35,7 @@ struct DivergenceCheck {
 }
 
 fn guard_refusal(message: impl Into<String>) -> Refusal {
-    Refusal { code: "guard".to_owned(), message: message.into() }
+    refuse(RefusalCode::Guard, message)
 }
 
 /// Handles `failoverd failback`.
@@ -107,7 +107,7 @@ pub(crate) fn start_failback(
     let trigger = Trigger::Failback { by, discards: divergence_check.discards, allow_data_loss: allowed };
     let new = NewRun { scenario: &reversed, incident: incident.as_ref(), trigger, plan, kind };
     match start_plan(cx, now, new) {
-        Some(run) => Ok(Answer { text: format!("run {run} started; {}", divergence_check.summary), run: Some(run) }),
+        Some(run) => Ok(Answer::for_run(format!("run {run} started; {}", divergence_check.summary), run)),
         None => Err(guard_refusal("the run could not be started; see `failoverd explain`")),
     }
 }

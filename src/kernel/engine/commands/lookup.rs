@@ -1,39 +1,30 @@
 //! Looks up what a command names, or refuses the command.
 
-use crate::detect::monitor::Monitor;
-use crate::event::{Refusal, refuse};
+use crate::event::{Refusal, RefusalCode, refuse};
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
 use crate::model::indexes::StepIndex;
-use crate::model::{IncidentId, RunId, ScenarioName, ScenarioSettings, Settings, StepName};
+use crate::model::{IncidentId, Plan, PlanName, RunId, ScenarioName, ScenarioSettings, Settings, StepName};
 use crate::notify::tasks::open_tasks;
-
-pub(crate) fn require_scenario(monitor: &Monitor, name: &ScenarioName) -> Result<ScenarioSettings, Refusal> {
-    monitor.settings().scenario(name).cloned().ok_or_else(|| {
-        let scenario_names: Vec<&str> =
-            monitor.settings().scenarios.iter().map(|scenario| scenario.name.as_str()).collect();
-        refuse("not_found", format!("there is no scenario {name}; there are: {}", scenario_names.join(", ")))
-    })
-}
 
 pub(crate) fn require_active_run(ledger: &Ledger, run: Option<RunId>) -> Result<RunId, Refusal> {
     let Some(run) = run else {
         let mut active = ledger.active_runs();
-        let first = active.next().ok_or_else(|| refuse("not_now", "no run is active"))?;
+        let first = active.next().ok_or_else(|| refuse(RefusalCode::NotNow, "no run is active"))?;
         if active.next().is_none() {
             return Ok(first.id.clone());
         }
         let labels: Vec<String> = ledger.active_runs().map(|run| format!("{} ({})", run.id, run.scenario)).collect();
         let message = format!("{} runs are active: name one, or say --all: {}", labels.len(), labels.join(", "));
-        return Err(refuse("several_runs", message));
+        return Err(refuse(RefusalCode::SeveralRuns, message));
     };
     match ledger.runs.get(&run) {
         Some(_) if ledger.is_active(&run) => Ok(run),
         Some(existing) if existing.ended.is_none() => {
-            Err(refuse("not_now", format!("drill {run} gave way; it cleans up once the other run is over")))
+            Err(refuse(RefusalCode::NotNow, format!("drill {run} gave way; it cleans up once the other run is over")))
         }
-        Some(_) => Err(refuse("not_now", format!("run {run} has ended"))),
-        None => Err(refuse("not_found", format!("there is no run {run}"))),
+        Some(_) => Err(refuse(RefusalCode::NotNow, format!("run {run} has ended"))),
+        None => Err(refuse(RefusalCode::NotFound, format!("there is no run {run}"))),
     }
 }
 
@@ -45,9 +36,10 @@ pub(crate) fn require_step(
     let id = require_active_run(ledger, run)?;
     let run = &ledger.runs[&id];
     if run.aborting.is_some() && !run.is_drill() {
-        return Err(refuse("not_now", format!("run {id} is aborting")));
+        return Err(refuse(RefusalCode::NotNow, format!("run {id} is aborting")));
     }
-    let index = run.step_index(name).ok_or_else(|| refuse("not_found", format!("run {id} has no step {name}")))?;
+    let index =
+        run.step_index(name).ok_or_else(|| refuse(RefusalCode::NotFound, format!("run {id} has no step {name}")))?;
     Ok((id, index))
 }
 
@@ -56,7 +48,7 @@ pub(crate) fn require_step(
 pub(crate) fn find_task_run(ledger: &Ledger, run: Option<RunId>, name: &StepName) -> Result<RunId, Refusal> {
     if let Some(run) = run {
         let exists = ledger.runs.contains_key(&run);
-        return if exists { Ok(run) } else { Err(refuse("not_found", format!("there is no run {run}"))) };
+        return if exists { Ok(run) } else { Err(refuse(RefusalCode::NotFound, format!("there is no run {run}"))) };
     }
     let active = ledger.active_runs().filter(|run| run.step_index(name).is_some()).map(|run| run.id.clone());
     let mut active_ids: Vec<RunId> = active.collect();
@@ -65,17 +57,16 @@ pub(crate) fn find_task_run(ledger: &Ledger, run: Option<RunId>, name: &StepName
     match (active_ids.len(), open.len()) {
         (1, _) => Ok(active_ids.remove(0)),
         (0, 1) => Ok(open.remove(0)),
-        (0, 0) => Err(refuse("not_found", format!("no task {name} is open"))),
-        _ => Err(refuse("not_found", format!("several runs left a task {name} open: name one with --run"))),
+        (0, 0) => Err(refuse(RefusalCode::NotFound, format!("no task {name} is open"))),
+        _ => Err(refuse(RefusalCode::NotFound, format!("several runs left a task {name} open: name one with --run"))),
     }
 }
 
 /// Returns the incident, or a refusal if it does not exist or is closed.
 pub(crate) fn require_open(ledger: &Ledger, id: &IncidentId) -> Result<Incident, Refusal> {
-    let incident = ledger.incidents.get(id);
-    let incident = incident.ok_or_else(|| refuse("not_found", format!("there is no incident {id}")))?;
+    let incident = require_incident(ledger, id)?;
     if incident.closed.is_some() {
-        return Err(refuse("not_now", format!("incident {id} is closed")));
+        return Err(refuse(RefusalCode::NotNow, format!("incident {id} is closed")));
     }
     Ok(incident.clone())
 }
@@ -92,7 +83,25 @@ pub(crate) fn require_open_for_scenario(
     let has_plan = settings.scenario(&incident.scenario).is_some_and(|scenario| scenario.plan.is_some());
     if incident.declared.is_none() && incident.scenario != *scenario && has_plan {
         let message = format!("{id} is of scenario {}, which has another plan", incident.scenario);
-        return Err(refuse("not_now", message));
+        return Err(refuse(RefusalCode::NotNow, message));
     }
     Ok(incident)
+}
+
+pub(crate) fn require_incident<'a>(ledger: &'a Ledger, id: &IncidentId) -> Result<&'a Incident, Refusal> {
+    ledger.incidents.get(id).ok_or_else(|| refuse(RefusalCode::NotFound, format!("there is no incident {id}")))
+}
+
+pub(crate) fn require_plan<'a>(settings: &'a Settings, name: &PlanName) -> Result<&'a Plan, Refusal> {
+    settings.plan(name).ok_or_else(|| {
+        let names: Vec<&str> = settings.plans.iter().map(|plan| plan.name.as_str()).collect();
+        refuse(RefusalCode::NotFound, format!("there is no plan {name}; there are: {}", names.join(", ")))
+    })
+}
+
+pub(crate) fn require_scenario(settings: &Settings, name: &ScenarioName) -> Result<ScenarioSettings, Refusal> {
+    settings.scenario(name).cloned().ok_or_else(|| {
+        let scenario_names: Vec<&str> = settings.scenarios.iter().map(|scenario| scenario.name.as_str()).collect();
+        refuse(RefusalCode::NotFound, format!("there is no scenario {name}; there are: {}", scenario_names.join(", ")))
+    })
 }

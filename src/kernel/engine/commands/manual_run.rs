@@ -1,4 +1,4 @@
-//! The commands that start a run: `failover` and `execute`.
+//! The commands that start a run: `failover`, `execute` and `drill`.
 
 use crate::decide::failback::{Direction, scenario_moved_by};
 use crate::decide::guards::evaluate::base_guards;
@@ -7,16 +7,16 @@ use crate::decide::guards::target::{data_loss_hold, target_guards};
 use crate::decide::policy::effective_mode;
 use crate::engine::cluster::standalone::standalone_incident;
 use crate::engine::commands::failback::start_failback;
-use crate::engine::commands::lookup::{require_open_for_scenario, require_scenario};
+use crate::engine::commands::lookup::{require_open_for_scenario, require_plan, require_scenario};
 use crate::engine::commands::two_person_rule::{collect_approval, plan_change};
 use crate::event::permissions::Authorized;
-use crate::event::{Answer, Command, Refusal, refuse};
+use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
 use crate::model::{
-    Arguments, HoldReason, HumanDuration, Mode, Now, Plan, RunKind, ScenarioSettings, ServiceName, Settings, Step,
-    Trigger,
+    Arguments, DrillSettings, DrillTarget, HoldReason, HumanDuration, Mode, Now, Plan, PlanName, RunKind,
+    ScenarioSettings, ServiceName, Settings, Step, Trigger,
 };
 use crate::run::context::RunContext;
-use crate::run::drills::start::synthetic_scenario;
+use crate::run::drills::start::{start_drill, synthetic_scenario};
 use crate::run::parameters::bind_parameters;
 use crate::run::runs::Runs;
 use crate::run::start::{NewRun, start_plan};
@@ -29,11 +29,13 @@ pub(crate) fn fail_over(
     by: Authorized<'_>,
     command: &Command,
 ) -> Result<Answer, Refusal> {
-    let Command::Failover { scenario: name, .. } = command else { return Err(refuse("internal", "no failover")) };
-    let scenario = require_scenario(cx.monitor, name)?;
+    let Command::Failover { scenario: name, .. } = command else {
+        return Err(refuse(RefusalCode::Internal, "no failover"));
+    };
+    let scenario = require_scenario(cx.settings, name)?;
     let plan = scenario.plan.as_ref().and_then(|plan| cx.settings.plan(plan));
-    let plan = plan.ok_or_else(|| refuse("guard", format!("scenario {name} names no plan")))?;
-    let plan = plan.bind(&Arguments::new()).map_err(|reason| refuse("guard", reason))?;
+    let plan = plan.ok_or_else(|| refuse(RefusalCode::Guard, format!("scenario {name} names no plan")))?;
+    let plan = plan.bind(&Arguments::new()).map_err(|reason| refuse(RefusalCode::Guard, reason))?;
     start_manual_run(cx, now, by, &scenario, plan, command)
 }
 
@@ -46,13 +48,11 @@ pub(crate) fn execute(
     command: &Command,
 ) -> Result<Answer, Refusal> {
     let Command::Execute { plan: name, parameters, allow_data_loss, .. } = command else {
-        return Err(refuse("internal", "no plan to carry out"));
+        return Err(refuse(RefusalCode::Internal, "no plan to carry out"));
     };
-    let Some(plan) = cx.settings.plan(name) else {
-        let plan_names: Vec<&str> = cx.settings.plans.iter().map(|plan| plan.name.as_str()).collect();
-        return Err(refuse("not_found", format!("there is no plan {name}; there are: {}", plan_names.join(", "))));
-    };
-    let plan = bind_parameters(plan, parameters, cx.runs.facts()).map_err(|reason| refuse("bad_parameters", reason))?;
+    let plan = require_plan(cx.settings, name)?;
+    let plan = bind_parameters(plan, parameters, cx.runs.facts())
+        .map_err(|reason| refuse(RefusalCode::BadParameters, reason))?;
     let scenario = match scenario_moved_by(cx.settings, cx.journal.ledger(), &plan) {
         Some((scenario, Direction::Back)) => return start_failback(cx, now, by, &scenario, plan, command),
         Some((scenario, Direction::Away)) => Some(scenario),
@@ -63,11 +63,11 @@ pub(crate) fn execute(
     if scenario.is_none() && allow_data_loss.is_none() && plan.steps.iter().any(promotes) {
         let reason = "no scenario names it, so that nobody knows what would be lost";
         let message = format!("plan {name} promotes a replica, and {reason} (--allow-data-loss DURATION accepts it)");
-        return Err(refuse("guard", message));
+        return Err(refuse(RefusalCode::Guard, message));
     }
     let scenario = scenario.unwrap_or_else(|| ScenarioSettings {
         service: owning_service(cx.settings, cx.runs, &plan),
-        ..synthetic_scenario(cx.monitor, &plan)
+        ..synthetic_scenario(cx.settings, &plan)
     });
     start_manual_run(cx, now, by, &scenario, plan, command)
 }
@@ -99,7 +99,7 @@ fn start_manual_run(
     };
     if effective_mode(cx.settings, cx.journal.ledger(), scenario) == Mode::AlertOnly {
         let message = "alert-only: `failoverd mode approve` first, or change the mode in the configuration";
-        return Err(refuse("guard", message));
+        return Err(refuse(RefusalCode::Guard, message));
     }
     let incident = match command {
         Command::Execute { incident: Some(id), .. } => {
@@ -124,7 +124,7 @@ fn start_manual_run(
             }
             _ => "",
         };
-        return Err(refuse("guard", format!("{reason}{hint}")));
+        return Err(refuse(RefusalCode::Guard, format!("{reason}{hint}")));
     }
     let by = match collect_approval(cx, now, by, &plan_change(cx.decider, cx.runs, scenario, &plan), command)? {
         Ok(approvers) => approvers.into_names(),
@@ -134,7 +134,49 @@ fn start_manual_run(
     let trigger = Trigger::Manual { by, allow_data_loss: allow_data_loss.map(HumanDuration::get) };
     let new = NewRun { scenario, incident: incident.as_ref(), trigger, plan, kind };
     match start_plan(cx, now, new) {
-        Some(run) => Ok(Answer { text: format!("run {run} started"), run: Some(run) }),
-        None => Err(refuse("guard", "the run could not be started; see `failoverd explain`")),
+        Some(run) => Ok(Answer::for_run(format!("run {run} started"), run)),
+        None => Err(refuse(RefusalCode::Guard, "the run could not be started; see `failoverd explain`")),
     }
+}
+
+/// Handles `failoverd drill`.
+pub(crate) fn start_manual_drill(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    plan: &PlanName,
+    target: Option<&DrillTarget>,
+) -> Result<Answer, Refusal> {
+    let drill = choose_drill(cx.settings, plan, target)?;
+    let run = start_drill(cx, now, by.name(), drill)?;
+    let text = format!("run {run} started: a drill of {plan} on {}", drill.terms.target);
+    Ok(Answer::for_run(text, run))
+}
+
+fn choose_drill<'a>(
+    settings: &'a Settings,
+    plan: &PlanName,
+    target: Option<&DrillTarget>,
+) -> Result<&'a DrillSettings, Refusal> {
+    let drills = &settings.drills;
+    require_plan(settings, plan)?;
+    let targets: Vec<&str> = drills.for_plan(plan).map(|drill| drill.terms.target.as_str()).collect();
+    let chosen = match (target, targets.as_slice()) {
+        (Some(target), _) => drills.find(plan, target),
+        (None, [_]) => drills.for_plan(plan).next(),
+        (None, _) => None,
+    };
+    chosen.ok_or_else(|| match (target, targets.is_empty()) {
+        (_, true) => {
+            let message = format!("plan {plan} has no drill: add [plans.{plan}.drills.NAME] to the configuration");
+            refuse(RefusalCode::NotFound, message)
+        }
+        (Some(target), false) => {
+            let message = format!("plan {plan} has no drill on {target}; there is: {}", targets.join(", "));
+            refuse(RefusalCode::NotFound, message)
+        }
+        (None, false) => {
+            refuse(RefusalCode::Guard, format!("name one of its targets with --target: {}", targets.join(", ")))
+        }
+    })
 }

@@ -105,5 +105,5 @@ pub(crate) fn set_mode(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, mo
     if !open.is_empty() && daemon_mode(cx.settings, cx.journal.ledger()) == Mode::Auto {
         text.push_str(&format!("; this answers no question that is open: failoverd approve {}", open.join(", ")));
     }
-    Answer { text, run: None }
+    Answer::new(text)
 }

@@ -3,65 +3,61 @@
 use crate::decide::drills::record_drill_verdict;
 use crate::engine::commands::lookup::require_active_run;
 use crate::event::permissions::Authorized;
-use crate::event::{Answer, Refusal, refuse};
+use crate::event::{Answer, Refusal, RefusalCode, refuse};
 use crate::model::{DrillVerdict, Entry, Now, RunId, StepName};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
 
-pub(crate) fn text_answer(text: impl Into<String>) -> Answer {
-    Answer { text: text.into(), run: None }
-}
-
 pub(crate) fn pause(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>) -> Result<Answer, Refusal> {
     if let Some(operator) = &cx.journal.ledger().paused {
-        return Ok(text_answer(format!("already paused by {operator}")));
+        return Ok(Answer::new(format!("already paused by {operator}")));
     }
     cx.commit(now, Entry::Paused { by: by.to_string() });
-    Ok(text_answer("paused: no run and no step is started until `failoverd resume`; a step that is under way finishes"))
+    Ok(Answer::new("paused: no run and no step is started until `failoverd resume`; a step that is under way finishes"))
 }
 
 pub(crate) fn pause_run(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, run: RunId) -> Result<Answer, Refusal> {
     let run = require_active_run(cx.journal.ledger(), Some(run))?;
     if cx.status.serial_runs_only() {
         let message = "a member of an older version could not read it: upgrade it, or `failoverd pause` without --run";
-        return Err(refuse("not_now", message));
+        return Err(refuse(RefusalCode::NotNow, message));
     }
     if let Some(operator) = &cx.journal.run(&run).paused {
-        return Ok(Answer { text: format!("run {run} is already paused by {operator}"), run: Some(run) });
+        return Ok(Answer::for_run(format!("run {run} is already paused by {operator}"), run));
     }
     cx.commit(now, Entry::RunPaused { run: run.clone(), by: by.to_string() });
     let text = format!("run {run} is paused: a step that is under way finishes, and no other is started");
-    Ok(Answer { text, run: Some(run) })
+    Ok(Answer::for_run(text, run))
 }
 
 pub(crate) fn resume(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>) -> Result<Answer, Refusal> {
     if cx.journal.ledger().paused.is_none() {
-        return Ok(text_answer("not paused"));
+        return Ok(Answer::new("not paused"));
     }
     cx.commit(now, Entry::Resumed { by: by.to_string() });
     cx.runs.drivers_mut().iter_mut().for_each(|driver| restart_timeouts(now, driver));
-    Ok(text_answer("resumed"))
+    Ok(Answer::new("resumed"))
 }
 
 pub(crate) fn resume_run(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, run: RunId) -> Result<Answer, Refusal> {
     let run = require_active_run(cx.journal.ledger(), Some(run))?;
     if cx.journal.run(&run).paused.is_none() {
-        return Ok(Answer { text: format!("run {run} is not paused"), run: Some(run) });
+        return Ok(Answer::for_run(format!("run {run} is not paused"), run));
     }
     cx.commit(now, Entry::RunResumed { run: run.clone(), by: by.to_string() });
     if let Some(driver) = cx.runs.driver_mut(&run) {
         restart_timeouts(now, driver);
     }
-    Ok(Answer { text: format!("run {run} goes on"), run: Some(run) })
+    Ok(Answer::for_run(format!("run {run} goes on"), run))
 }
 
 /// Restarts the timeouts of waiting steps, because a pause does not count against them.
 fn restart_timeouts(now: Now, driver: &mut Driver) {
-    let is_waiting = |doing: &ActivityState| {
+    let is_waiting = |state: &ActivityState| {
         matches!(
-            doing,
+            state,
             ActivityState::Unclear { .. }
                 | ActivityState::Ready { .. }
                 | ActivityState::Backoff { .. }
@@ -90,7 +86,7 @@ pub(crate) fn abort(
     let id = require_active_run(cx.journal.ledger(), run)?;
     let run = cx.journal.run(&id);
     if run.aborting.is_some() {
-        return Ok(Answer { text: format!("run {id} is aborting already"), run: Some(id) });
+        return Ok(Answer::for_run(format!("run {id} is aborting already"), id));
     }
     if run.is_drill() {
         return Ok(abort_drill(cx, now, by, id));
@@ -104,7 +100,7 @@ pub(crate) fn abort(
     if run.past_no_return() || observed_past {
         let step = run.plan.point_of_no_return.as_ref().map_or("", StepName::as_str);
         return Err(refuse(
-            "point_of_no_return",
+            RefusalCode::PointOfNoReturn,
             format!(
                 "run {id} is past its point of no return (step {step}): it can only go forward. \
                      `failoverd pause` stops it at the next step"
@@ -112,7 +108,7 @@ pub(crate) fn abort(
         ));
     }
     cx.commit(now, Entry::RunAborting { run: id.clone(), by: by.to_string(), compensate: true });
-    Ok(Answer { text: format!("aborting run {id}: what was done is undone, in the reverse order"), run: Some(id) })
+    Ok(Answer::for_run(format!("aborting run {id}: what was done is undone, in the reverse order"), id))
 }
 
 /// Applies `action` to each run. The command is refused only if it is refused for every run.
@@ -129,11 +125,11 @@ pub(crate) fn for_each_run(
         }
     }
     match (messages.is_empty(), refused.first()) {
-        (true, None) => Err(refuse("not_now", empty_message)),
+        (true, None) => Err(refuse(RefusalCode::NotNow, empty_message)),
         (true, Some(first)) if refused.len() == 1 => Err(first.clone()),
         (true, Some(first)) => Err(Refusal { code: first.code.clone(), message: join_messages(&refused) }),
-        (false, None) => Ok(text_answer(messages.join("\n"))),
-        (false, Some(_)) => Ok(text_answer(format!("{}\nrefused: {}", messages.join("\n"), join_messages(&refused)))),
+        (false, None) => Ok(Answer::new(messages.join("\n"))),
+        (false, Some(_)) => Ok(Answer::new(format!("{}\nrefused: {}", messages.join("\n"), join_messages(&refused)))),
     }
 }
 
@@ -142,20 +138,20 @@ fn join_messages(refused: &[Refusal]) -> String {
 }
 
 /// Ends a stopped run that is past its point of no return, without undoing anything.
-pub(crate) fn abandon_run(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, run: RunId) -> Answer {
+fn abandon_run(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, run: RunId) -> Answer {
     cx.commit(now, Entry::RunAborting { run: run.clone(), by: by.to_string(), compensate: false });
     let text = format!(
         "run {run} is given up as it stands: it is past its point of no return, so nothing is undone. If it has \
              promoted a server, fence that one or make it follow the primary"
     );
-    Answer { text, run: Some(run) }
+    Answer::for_run(text, run)
 }
 
 /// Aborts a drill at an operator's request. A drill changes only substitutes, so it has no point of no return.
-pub(crate) fn abort_drill(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, id: RunId) -> Answer {
+fn abort_drill(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, id: RunId) -> Answer {
     if record_drill_verdict(&mut cx.decide_context(), now, &id, DrillVerdict::Aborted { reason: format!("by {by}") }) {
         let text = format!("aborting drill {id}: it cleans up now");
-        return Answer { text, run: Some(id) };
+        return Answer::for_run(text, id);
     }
-    Answer { text: format!("drill {id} is over, and cleans up"), run: Some(id) }
+    Answer::for_run(format!("drill {id} is over, and cleans up"), id)
 }

@@ -4,7 +4,7 @@ use crate::engine::commands::lookup::{find_task_run, require_step};
 use crate::engine::commands::runs::for_each_run;
 use crate::engine::commands::two_person_rule::{ChangeRequest, collect_approval, plan_change};
 use crate::event::permissions::Authorized;
-use crate::event::{Answer, Command, Effect, Refusal, refuse};
+use crate::event::{Answer, Command, Effect, Refusal, RefusalCode, refuse};
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::{Entry, Now, Phase, RunId, StepEnd, StepName, Work};
@@ -49,7 +49,7 @@ fn interrupt(
         _ => Some("is not parked, and does not wait for its target"),
     };
     if let Some(objection) = objection {
-        return Err(refuse("not_now", format!("step {step} {objection}")));
+        return Err(refuse(RefusalCode::NotNow, format!("step {step} {objection}")));
     }
     if let Some(ActivityState::Calling { call, .. }) =
         activity.map(|activity| std::mem::replace(&mut activity.state, ActivityState::Idle))
@@ -76,7 +76,7 @@ pub(crate) fn step_retry(
     if let Some(driver) = cx.runs.driver_mut(&id) {
         driver.steps[index] = Activity::idle();
     }
-    Ok(Answer { text: format!("step {name} is tried again: it looks first"), run: Some(id) })
+    Ok(Answer::for_run(format!("step {name} is tried again: it looks first"), id))
 }
 
 pub(crate) fn step_skip(
@@ -90,7 +90,7 @@ pub(crate) fn step_skip(
     interrupt(cx, now, by, (&id, index))?;
     let end = StepEnd::Skipped { by: by.to_string() };
     end_step_manually(cx, now, &id, index, name, end);
-    Ok(Answer { text: format!("step {name} skipped; the run goes on without it"), run: Some(id) })
+    Ok(Answer::for_run(format!("step {name} skipped; the run goes on without it"), id))
 }
 
 pub(crate) fn step_approve(
@@ -105,10 +105,10 @@ pub(crate) fn step_approve(
     let is_approval = matches!(run.plan.steps[index].work, Work::Approval { .. });
     let is_waiting = matches!(run.steps[index].state, StepState::Pending | StepState::Parked { .. });
     if !is_approval || !is_waiting || !run.is_step_ready(index) {
-        return Err(refuse("not_now", format!("step {name} does not wait for an approval")));
+        return Err(refuse(RefusalCode::NotNow, format!("step {name} does not wait for an approval")));
     }
     end_step_manually(cx, now, &id, index, name, done(format!("approved by {by}"), false));
-    Ok(Answer { text: format!("step {name} approved"), run: Some(id) })
+    Ok(Answer::for_run(format!("step {name} approved"), id))
 }
 
 /// Marks a task as done, also if its run has finished.
@@ -123,16 +123,16 @@ pub(crate) fn step_done(
     let id = find_task_run(cx.journal.ledger(), run, name)?;
     let run = cx.journal.run(&id);
     let Some(index) = run.step_index(name) else {
-        return Err(refuse("not_found", format!("run {id} has no step {name}")));
+        return Err(refuse(RefusalCode::NotFound, format!("run {id} has no step {name}")));
     };
     let is_waiting = matches!(run.steps[index].state, StepState::Pending | StepState::Parked { .. });
     if !matches!(run.plan.steps[index].work, Work::Task { .. }) || !is_waiting || !run.is_step_ready(index) {
-        return Err(refuse("not_now", format!("step {name} is no task that waits for somebody")));
+        return Err(refuse(RefusalCode::NotNow, format!("step {name} is no task that waits for somebody")));
     }
-    crate::model::text::validate_note(note).map_err(|reason| refuse("bad_note", reason))?;
+    crate::model::text::validate_note(note).map_err(|reason| refuse(RefusalCode::BadNote, reason))?;
     let note = note.map(|note| format!(": {note}")).unwrap_or_default();
     end_step_manually(cx, now, &id, index, name, done(format!("done by {by}{note}"), false));
-    Ok(Answer { text: format!("task {name} of run {id} is done"), run: Some(id) })
+    Ok(Answer::for_run(format!("task {name} of run {id} is done"), id))
 }
 
 fn end_step_manually(cx: &mut RunContext<'_>, now: Now, run: &RunId, index: StepIndex, step: &StepName, end: StepEnd) {
@@ -172,5 +172,5 @@ pub(crate) fn overrule_guard(
     if let Some(driver) = cx.runs.driver_mut(id) {
         driver.steps[index] = Activity::idle();
     }
-    Ok(Answer { text, run: Some(id.clone()) })
+    Ok(Answer::for_run(text, id.clone()))
 }

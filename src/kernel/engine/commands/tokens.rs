@@ -1,7 +1,7 @@
 //! Creates and revokes API tokens.
 
 use crate::event::permissions::Authorized;
-use crate::event::{Answer, Refusal, refuse};
+use crate::event::{Answer, Refusal, RefusalCode, refuse};
 use crate::model::access::Role;
 use crate::model::token::{Token, TokenChange};
 use crate::model::{HumanDuration, Now};
@@ -23,21 +23,27 @@ pub(crate) fn create_token(
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     if !(1..=MAX_NAME_LEN).contains(&name.len()) || !name.chars().all(is_allowed) {
         let message = format!("the name of a token is 1 to {MAX_NAME_LEN} letters, digits, `-`, `_` and `.`");
-        return Err(refuse("bad_text", message));
+        return Err(refuse(RefusalCode::BadText, message));
     }
     if hash.len() != 64 || !hash.bytes().all(|c| matches!(c, b'0'..=b'9' | b'a'..=b'f')) {
-        return Err(refuse("bad_text", "the hash of a token is its SHA-256: 64 hexadecimal digits in lower case"));
+        return Err(refuse(
+            RefusalCode::BadText,
+            "the hash of a token is its SHA-256: 64 hexadecimal digits in lower case",
+        ));
     }
     if lifetime.get().is_zero() || lifetime > HumanDuration::secs(MAX_LIFETIME_DAYS * 86_400) {
-        return Err(refuse("bad_time", format!("a token expires after more than 0s and at most {MAX_LIFETIME_DAYS}d")));
+        return Err(refuse(
+            RefusalCode::BadTime,
+            format!("a token expires after more than 0s and at most {MAX_LIFETIME_DAYS}d"),
+        ));
     }
     let valid = || cx.journal.ledger().tokens.values().filter(|token| now.wall < token.expires);
     if let Some(Token { name, .. }) = valid().find(|token| token.name == name || token.hash == hash) {
         let message = format!("token {name} exists: choose another name, or `failoverd token revoke {name}`");
-        return Err(refuse("not_now", message));
+        return Err(refuse(RefusalCode::NotNow, message));
     }
     if valid().count() >= MAX_TOKENS {
-        return Err(refuse("not_now", format!("there are {MAX_TOKENS} tokens already: revoke one first")));
+        return Err(refuse(RefusalCode::NotNow, format!("there are {MAX_TOKENS} tokens already: revoke one first")));
     }
     let expires = now.wall + lifetime.get();
     let text = format!("token {name} created: role {role}, expires on {}", expires.day());
@@ -52,7 +58,7 @@ pub(crate) fn revoke_token(
     name: String,
 ) -> Result<Answer, Refusal> {
     if !cx.journal.ledger().tokens.contains_key(&name) {
-        return Err(refuse("not_found", "there is no token of this name: see `failoverd token list`"));
+        return Err(refuse(RefusalCode::NotFound, "there is no token of this name: see `failoverd token list`"));
     }
     let text = format!("token {name} revoked");
     change_tokens(cx, now, by, &TokenChange::Revoked(name), text)
@@ -66,7 +72,7 @@ fn change_tokens(
     text: String,
 ) -> Result<Answer, Refusal> {
     match cx.commit(now, change.to_entry(by.name())) {
-        true => Ok(Answer { text, run: None }),
-        false => Err(refuse("not_now", "the journal did not take it: see `failoverd status`")),
+        true => Ok(Answer::new(text)),
+        false => Err(refuse(RefusalCode::NotNow, "the journal did not take it: see `failoverd status`")),
     }
 }

@@ -5,7 +5,7 @@ use crate::decide::approval::pending::PendingCommand;
 use crate::decide::decider::Decider;
 use crate::engine::commands::command_line::to_command_line;
 use crate::event::permissions::{ApprovalQuorum, Authorized, join_names};
-use crate::event::{Answer, Command, Refusal};
+use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
 use crate::model::access::{is_listed, is_same_person};
 use crate::model::{Importance, NoticeKind, Now, Plan, PlanHash, ScenarioSettings};
 use crate::notify::context::Emitter;
@@ -57,7 +57,7 @@ pub(crate) fn collect_approval(
             change.description,
             to_command_line(command)
         );
-        return Err(Refusal { code: "guard".to_owned(), message });
+        return Err(refuse(RefusalCode::Guard, message));
     }
     let ledger = cx.journal.ledger();
     let epoch = ledger.epoch.next();
@@ -95,5 +95,5 @@ pub(crate) fn collect_approval(
     let prefix = scenario.map_or_else(String::new, |scenario| format!("{} {}: ", scenario.severity, scenario.name));
     let subject = format!("{prefix}{}, by hand: {text}", change.description);
     cx.notify(now, NoticeKind::ApprovalAsked, Importance::Page, incident.as_ref(), subject);
-    Ok(Err(Answer { text, run: None }))
+    Ok(Err(Answer::new(text)))
 }

@@ -76,7 +76,8 @@ struct VolatileState {
     pending_approval: Option<PendingCommand>,
     #[serde(rename = "telling")]
     notification_schedule: NotificationSchedule,
-    drill_clock: DrillScheduler,
+    #[serde(rename = "drill_clock")]
+    drill_schedule: DrillScheduler,
     #[serde(rename = "evidence")]
     budgets: Budgets,
     #[serde(rename = "attentive")]
@@ -196,7 +197,7 @@ impl Engine {
             reminders: self.notifier.reminders().clone(),
             pending_approval: decider.pending_command().cloned(),
             notification_schedule: self.notifier.schedule().clone(),
-            drill_clock: runs.drill_clock,
+            drill_schedule: runs.drill_schedule,
             budgets: runs.budgets,
             needs_every_observation: self.needs_every_observation,
             is_pending: self.is_pending,
@@ -240,7 +241,8 @@ impl Engine {
         engine.status.set_serial_runs_only(saved.serial_runs_only);
         // These effects were emitted before the checkpoint.
         engine.effects.clear();
-        let runs = RunsSnapshot { drill_clock: saved.drill_clock, budgets: saved.budgets, next_call: saved.next_call };
+        let runs =
+            RunsSnapshot { drill_schedule: saved.drill_schedule, budgets: saved.budgets, next_call: saved.next_call };
         engine.runs.restore(saved.driver.into_iter().chain(saved.more_drivers).collect(), runs);
         engine.leader_visibility = saved.visibility;
 

@@ -79,12 +79,12 @@ fn step_view(ledger: &Ledger, runs: &Runs, now: Now, run: &RunLedger, index: Ste
         Work::Approval { message } | Work::Task { message, .. } => {
             run.render_message(index, message).unwrap_or_else(|_| message.clone())
         }
-        Work::Gather { of: healths, .. } if healths.is_empty() => {
+        Work::Gather { of: members, .. } if members.is_empty() => {
             "whether its condition holds, for all that follow".into()
         }
-        Work::Gather { of: healths, minimum: 0 } if healths.len() == 1 => "1 step".into(),
-        Work::Gather { of: healths, minimum: 0 } => format!("{} steps", healths.len()),
-        Work::Gather { of: healths, minimum } => format!("{minimum} of {} steps", healths.len()),
+        Work::Gather { of: members, minimum: 0 } if members.len() == 1 => "1 step".into(),
+        Work::Gather { of: members, minimum: 0 } => format!("{} steps", members.len()),
+        Work::Gather { of: members, minimum } => format!("{minimum} of {} steps", members.len()),
         Work::VerifyProbe { probe, hold } if hold.get().is_zero() => probe.to_string(),
         Work::VerifyProbe { probe, hold } => format!("{probe} for {hold}"),
     };

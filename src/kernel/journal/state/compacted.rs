@@ -77,8 +77,8 @@ impl<V: Keyed> Pack<V> {
 
     /// Returns the values, oldest first.
     fn unpack(&self) -> Vec<V> {
-        let text = lz4_flex::decompress_size_prepended(&self.packed).expect("packed by `of`, or read by `read`");
-        serde_json::from_slice(&text).expect("read once by either")
+        let text = lz4_flex::decompress_size_prepended(&self.packed).expect("checked by `compress` or `decode`");
+        serde_json::from_slice(&text).expect("checked by `compress` or `decode`")
     }
 
     fn cached_values(&self) -> &[V] {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::journal::notifications::state::{NotificationState, is_allowed_after_close};
+use crate::journal::notifications::{NotificationState, is_allowed_after_close};
 use crate::journal::state::compacted::Keyed;
 use crate::journal::state::error::RecordError;
 use crate::journal::state::grades::{Graded, WouldAct};

@@ -104,3 +104,15 @@ impl fmt::Display for DrillVerdict {
         }
     }
 }
+
+impl DrillSettings {
+    /// True if the step is listed in `as_is` as harmless, or was expanded from such a step.
+    pub fn is_as_is(&self, step: &StepName) -> bool {
+        self.as_is.iter().any(|name| is_or_comes_from(step, name.as_str()))
+    }
+}
+
+/// True if `step` is the step `name` or was expanded from it (`for_each`, `run_plan`).
+pub fn is_or_comes_from(step: &StepName, name: &str) -> bool {
+    step.as_str().strip_prefix(name).is_some_and(|suffix| suffix.is_empty() || suffix.starts_with('.'))
+}

@@ -9,7 +9,6 @@
 
 use crate::decide::drills::{record_drill_verdict, stop_drill};
 use crate::event::Effect;
-use crate::journal::queries::is_suspended;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::StepState;
 use crate::model::{
@@ -41,7 +40,7 @@ pub(crate) fn drive_drill(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver
             DrillVerdict::Aborted { reason },
         ));
     }
-    if !run.is_rehearsed() || is_suspended(cx.journal.ledger(), cx.status, &driver.run) {
+    if !run.is_rehearsed() || cx.is_suspended(&driver.run) {
         return None;
     }
     let missing = terms.outcome.iter().find(|condition| cx.monitor.truth(condition, now.mono) != Truth::True).cloned();

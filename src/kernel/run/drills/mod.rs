@@ -2,5 +2,5 @@
 
 pub(crate) mod lifecycle;
 pub(crate) mod schedule;
-pub mod start;
+pub(crate) mod start;
 pub mod substitutes;

@@ -24,21 +24,21 @@ pub(crate) fn run_scheduled_drills(cx: &mut RunContext<'_>, now: Now) {
     let settings = cx.settings;
     let drills = &settings.drills.all;
     if cx.status.is_shutting_down() || drills.iter().all(|drill| drill.schedule.is_none()) {
-        cx.runs.drill_clock.wake = None;
+        cx.runs.drill_schedule.wake = None;
         return;
     }
-    if cx.runs.drill_clock.next.len() != drills.len() {
+    if cx.runs.drill_schedule.next.len() != drills.len() {
         let due = |drill: &DrillSettings| NextDrill { at: next_due(drill, now.wall), is_announced: false };
-        cx.runs.drill_clock.next = drills.iter().map(due).collect();
+        cx.runs.drill_schedule.next = drills.iter().map(due).collect();
     }
     for (index, drill) in drills.iter().enumerate() {
-        let due = cx.runs.drill_clock.next[index];
+        let due = cx.runs.drill_schedule.next[index];
         let Some(at) = due.at else { continue };
         if at <= now.wall {
-            cx.runs.drill_clock.next[index] = NextDrill { at: next_due(drill, now.wall), is_announced: false };
+            cx.runs.drill_schedule.next[index] = NextDrill { at: next_due(drill, now.wall), is_announced: false };
             start_due_drill(cx, now, drill, at);
         } else if !due.is_announced && !drill.announce.get().is_zero() && at.minus(drill.announce.get()) <= now.wall {
-            cx.runs.drill_clock.next[index].is_announced = true;
+            cx.runs.drill_schedule.next[index].is_announced = true;
             let duration = HumanDuration(expected_duration(drill));
             let subject = format!(
                 "a drill of {} on {} begins at {at}, and is expected to take {duration}",
@@ -49,12 +49,12 @@ pub(crate) fn run_scheduled_drills(cx: &mut RunContext<'_>, now: Now) {
             notify_of_drill(cx, now, drill, Importance::Info, subject);
         }
     }
-    let wakeups = drills.iter().zip(&cx.runs.drill_clock.next).filter_map(|(drill, due)| {
+    let wakeups = drills.iter().zip(&cx.runs.drill_schedule.next).filter_map(|(drill, due)| {
         let at = due.at?;
         let announced = at.minus(drill.announce.get());
         Some(if due.is_announced || announced <= now.wall { at } else { announced })
     });
-    cx.runs.drill_clock.wake = wakeups.min().map(|at| now.mono_of(at));
+    cx.runs.drill_schedule.wake = wakeups.min().map(|at| now.mono_of(at));
 }
 
 fn start_due_drill(cx: &mut RunContext<'_>, now: Now, drill: &DrillSettings, due: WallTime) {
@@ -72,7 +72,7 @@ fn start_due_drill(cx: &mut RunContext<'_>, now: Now, drill: &DrillSettings, due
 
 /// Reports the drills that were due while no daemon was running.
 pub(crate) fn report_missed_drills(cx: &mut RunContext<'_>, now: Now) {
-    let Some(since) = cx.runs.drill_clock.last_record_at.take() else { return };
+    let Some(since) = cx.runs.drill_schedule.last_record_at.take() else { return };
     let settings = cx.settings;
     for drill in &settings.drills.all {
         let (mut count, mut last) = (0, None);

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use crate::event::Effect;
-use crate::journal::queries::is_suspended;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::{Entry, Gate, Importance, NoticeKind, Now, ProbeName, StopReason};
@@ -88,11 +87,11 @@ pub(crate) fn pass_gate(
 pub(crate) fn watch_guards(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> bool {
     let run = cx.journal.run(&driver.run);
     let pending = driver.pending_change.take();
-    let watched = watched_step(run, driver).filter(|_| !is_suspended(cx.journal.ledger(), cx.status, &run.id));
-    let Some((step, gate, occasion)) = watched else { return false };
+    let watched = watched_step(run, driver).filter(|_| !cx.is_suspended(&run.id));
+    let Some((step, gate, context)) = watched else { return false };
     let Some(guards) = RunGuards::new(cx.inputs(), now, run, (step, gate)) else { return false };
-    let objection = guards.objection(occasion);
-    let grace = match (&objection, occasion) {
+    let objection = guards.objection(context);
+    let grace = match (&objection, context) {
         (Some(objection), CheckContext::Between) => objection.grace,
         (None, CheckContext::Stopped(_)) if guards.unread_target(now.mono.minus(guards.grace())).is_none() => {
             guards.grace()
@@ -133,10 +132,10 @@ fn watched_step(run: &RunLedger, driver: &Driver) -> Option<(StepIndex, Gate, Ch
 fn stop_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, objection: &Objection) {
     let run = driver.run.clone();
     let step = cx.journal.run(&run).plan.steps[index].name.clone();
-    let Objection { stop, problem, cost_to_continue: going_on, cost_to_stay: staying, .. } = objection;
+    let Objection { stop, problem, cost_to_continue, cost_to_stay, .. } = objection;
     let reason = format!(
-        "{problem}. Go on (`failoverd step approve {step} --run {run}`): {going_on}. Stay (`failoverd abort {run}`): \
-             {staying}"
+        "{problem}. Go on (`failoverd step approve {step} --run {run}`): {cost_to_continue}. Stay (`failoverd abort \
+         {run}`): {cost_to_stay}"
     );
     driver.steps[index].state = ActivityState::Idle;
     let subject = format!("run {run} is parked at step {step}: {reason}");

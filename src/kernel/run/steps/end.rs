@@ -47,7 +47,7 @@ pub(crate) fn fail_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, 
 
 /// Fails or stops a step. `recheck` is the phase to repeat while it is stopped, so that it can resume
 /// automatically.
-pub(crate) fn fail_or_stop(
+fn fail_or_stop(
     cx: &mut RunContext<'_>,
     now: Now,
     driver: &mut Driver,
@@ -123,13 +123,7 @@ pub(crate) fn time_out(
 
 /// Fails the drill, instead of waiting for an operator, because a rehearsed step cannot be done. Returns `false` if
 /// the step is not a rehearsed step of a drill.
-pub(crate) fn fail_drill(
-    cx: &mut RunContext<'_>,
-    now: Now,
-    driver: &mut Driver,
-    index: StepIndex,
-    reason: &str,
-) -> bool {
+fn fail_drill(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, reason: &str) -> bool {
     let run = cx.journal.run(&driver.run);
     if !run.is_drill() || run.judged.is_some() {
         return false;

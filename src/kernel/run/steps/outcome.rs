@@ -1,9 +1,8 @@
-//! Handles the outcomes of calls.
+//! Handles the outcomes of a step's calls, and checks the target of a stopped step so that it can resume.
 
 use std::time::Duration;
 
 use crate::event::Effect;
-use crate::journal::queries::is_suspended;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::StepState;
 use crate::model::indexes::StepIndex;
@@ -70,8 +69,7 @@ fn on_observed(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: St
     if run.is_stopped(index) {
         return;
     }
-    let (attempts, is_suspended) =
-        (run.steps[index].attempts, is_suspended(cx.journal.ledger(), cx.status, &driver.run));
+    let (attempts, is_suspended) = (run.steps[index].attempts, cx.is_suspended(&driver.run));
     match observed {
         // A change that is observed as done must still be verified: a promoted database may not accept writes (S6).
         Observed::Done { .. } | Observed::InProgress { .. } => {
@@ -163,13 +161,7 @@ fn back_off_before_retry(ledger: &Ledger, now: Now, driver: &mut Driver, index: 
     activity.back_off(now, wait, activity.deadline);
 }
 
-pub(crate) fn on_verified(
-    cx: &mut RunContext<'_>,
-    now: Now,
-    driver: &mut Driver,
-    index: StepIndex,
-    verified: Verified,
-) {
+fn on_verified(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, verified: Verified) {
     let run = cx.journal.run(&driver.run);
     if run.is_stopped(index) {
         return;
@@ -185,9 +177,7 @@ pub(crate) fn on_verified(
             }
         }
         // A verification that timed out during a pause is repeated afterwards.
-        Verified::NotYet { .. } if is_suspended(cx.journal.ledger(), cx.status, &driver.run) => {
-            driver.observe_again(now, index)
-        }
+        Verified::NotYet { .. } if cx.is_suspended(&driver.run) => driver.observe_again(now, index),
         Verified::NotYet { evidence } => {
             let reason = format!("not seen from outside in time: {evidence}");
             time_out(cx, now, driver, index, Phase::Verify, reason);
@@ -216,8 +206,7 @@ const MAX_AUTO_RESUME_AGE: Duration = Duration::from_secs(12 * 3600);
 /// Checks the target of a stopped step, without changing it.
 pub(crate) fn recheck_target(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex) {
     let run = cx.journal.run(&driver.run);
-    let is_due =
-        !is_suspended(cx.journal.ledger(), cx.status, &run.id) && now.wall.since(run.started) < MAX_AUTO_RESUME_AGE;
+    let is_due = !cx.is_suspended(&run.id) && now.wall.since(run.started) < MAX_AUTO_RESUME_AGE;
     let activity = &mut driver.steps[index];
     match (run.recheck_phase(index).filter(|_| is_due), &activity.state) {
         (None, _) => activity.state = ActivityState::Idle,
@@ -232,22 +221,13 @@ pub(crate) fn recheck_target(cx: &mut RunContext<'_>, now: Now, driver: &mut Dri
 }
 
 /// Handles the outcome of a recheck. The guards are evaluated again before the step changes anything.
-pub(crate) fn on_recheck_outcome(
-    cx: &mut RunContext<'_>,
-    now: Now,
-    driver: &mut Driver,
-    index: StepIndex,
-    outcome: CallOutcome,
-) {
+fn on_recheck_outcome(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, outcome: CallOutcome) {
     let is_responding = match &outcome {
         CallOutcome::Observed(observed) => !matches!(observed, Observed::Unknown { .. }),
         CallOutcome::Verified(verified) => !matches!(verified, Verified::NotYet { .. } | Verified::Failed { .. }),
         _ => false,
     };
-    if !is_responding
-        || is_suspended(cx.journal.ledger(), cx.status, &driver.run)
-        || cx.journal.run(&driver.run).is_stopped(index)
-    {
+    if !is_responding || cx.is_suspended(&driver.run) || cx.journal.run(&driver.run).is_stopped(index) {
         return;
     }
     let started = driver.steps[index].started;

@@ -1,3 +1,0 @@
-//! Notification state of incidents, and the schedule of reminders.
-
-pub mod state;
