@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use failoverd::api::client::Client;
 
-use crate::fleet::moto::{Fault, FaultKind, Moto};
+use crate::fleet::aws::moto::{Fault, FaultKind, Moto};
 use crate::fleet::process::Failoverd;
 use crate::fleet::{eventually, scratch_dir};
 use crate::harness;
@@ -30,7 +30,7 @@ pub async fn bench() -> Result<()> {
     let zone = moto.create_zone("shop.example").await?;
     for service in 0..SERVICES {
         let record =
-            crate::fleet::aws::record_xml(&format!("s{service}.shop.example"), "CNAME", 60, "main.shop.example");
+            crate::fleet::aws::api::record_xml(&format!("s{service}.shop.example"), "CNAME", 60, "main.shop.example");
         moto.change_records(&zone, &[("CREATE", &record)]).await?;
     }
     moto.inject_fault(Fault::new(FaultKind::Throttle).service("route53").above_rate(REQUESTS_PER_SECOND)).await?;

@@ -11,10 +11,10 @@ use kernel::model::Health;
 use kernel::model::Record;
 use kernel::report::view::{MembershipView, StatusView};
 
-use super::etcd::Etcd;
-use super::netns::NamespacedNetwork;
+use super::inject::netns::NamespacedNetwork;
+use super::inject::proxy::{Endpoint, Mode, Proxy};
 use super::process::{Failoverd, ProcessOutput, RunningProcess};
-use super::proxy::{Endpoint, Mode, Proxy};
+use super::servers::etcd::Etcd;
 use super::world::World;
 use super::{eventually, port};
 

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::eventually;
 use super::load::missing_ids;
-use super::postgres::Postgres;
+use super::servers::postgres::Postgres;
 use super::world::{AliasReader, BACKUP_TARGET, PRIMARY_TARGET, World};
 
 const CLIENT_COUNT: usize = 3;

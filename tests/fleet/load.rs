@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use tokio::task::JoinSet;
 
 use super::eventually;
-use super::postgres::Postgres;
+use super::servers::postgres::Postgres;
 
 const CLIENT_COUNT: u64 = 4;
 

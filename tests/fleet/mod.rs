@@ -14,31 +14,19 @@
 #![allow(dead_code)]
 
 pub mod aws;
-pub mod aws_cbor;
 pub mod canary;
 pub mod child;
 pub mod daemon_cluster;
-pub mod dns;
-pub mod etcd;
 pub mod history;
-pub mod http_app;
+pub mod inject;
 pub mod kube;
 pub mod kube_fake;
 pub mod kube_real;
 pub mod load;
-pub mod mail;
-pub mod moto;
-pub mod moto_fork_server;
-pub mod netns;
 pub mod partitions;
-pub mod postgres;
 pub mod process;
-pub mod prometheus;
-pub mod proxy;
-pub mod redis;
+pub mod servers;
 pub mod services;
-pub mod slow_disk;
-pub mod wall_clock;
 pub mod world;
 
 use std::fs::{File, OpenOptions};

@@ -53,7 +53,7 @@ impl Failoverd {
         self
     }
 
-    /// Sets environment variables, e.g. [`super::moto::Moto::env`].
+    /// Sets environment variables, e.g. [`super::aws::moto::Moto::env`].
     pub fn envs<K: AsRef<OsStr>, V: AsRef<OsStr>>(mut self, vars: impl IntoIterator<Item = (K, V)>) -> Self {
         self.command.envs(vars);
         self

@@ -7,13 +7,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
-use super::aws::Inbox;
-use super::http_app::{HttpApp, LocalApp};
+use super::aws::api::Inbox;
+use super::aws::moto::Moto;
 use super::kube::Kube;
-use super::moto::Moto;
-use super::postgres::{PgOptions, Postgres, StandbyOptions};
 use super::process::Failoverd;
-use super::redis::{Redis, RedisOptions};
+use super::servers::http_app::{HttpApp, LocalApp};
+use super::servers::postgres::{PgOptions, Postgres, StandbyOptions};
+use super::servers::redis::{Redis, RedisOptions};
 
 /// The primary region.
 pub const PRIMARY: &str = "us-east-1";

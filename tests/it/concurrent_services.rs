@@ -4,8 +4,8 @@ use anyhow::{Result, ensure};
 use kernel::model::RunResult;
 
 use crate::fixture::{Daemon, DaemonFixture, WAIT_TIMEOUT};
+use crate::fleet::aws::moto::{Fault, FaultKind};
 use crate::fleet::eventually;
-use crate::fleet::moto::{Fault, FaultKind};
 
 const BILLING: &str = r#"[scenarios.billing]
 service = "billing"

@@ -8,9 +8,9 @@ use anyhow::{Result, ensure};
 use kernel::report::view::{RunView, StatusView};
 
 use crate::fleet::eventually;
+use crate::fleet::inject::proxy::{Mode, Proxy};
 use crate::fleet::load::WriteLoad;
-use crate::fleet::postgres::{PgOptions, Postgres, StandbyOptions};
-use crate::fleet::proxy::{Mode, Proxy};
+use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 use crate::operations::shop::{SOON, Shop, ShopOptions};
 
 const RPO: Duration = Duration::from_secs(2);

@@ -4,8 +4,8 @@ use anyhow::{Context, Result, ensure};
 use kernel::report::view::{ScenarioView, StatusView};
 
 use crate::fleet::eventually;
-use crate::fleet::postgres::{PgOptions, Postgres, StandbyOptions};
-use crate::fleet::proxy::{Mode, Proxy};
+use crate::fleet::inject::proxy::{Mode, Proxy};
+use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 use crate::operations::shop::{SOON, Shop, ShopOptions, assert_contains};
 
 const CONFIG: &str = r#"

@@ -11,8 +11,8 @@ use kernel::report::view::{ProbeView, StatusView};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::fleet::http_app::HttpApp;
 use crate::fleet::process::{Failoverd, ProcessOutput, RunningProcess};
+use crate::fleet::servers::http_app::HttpApp;
 use crate::fleet::{eventually, http_client, port, scratch_dir};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 
+use crate::fleet::aws::moto::Moto;
 use crate::fleet::kube::Kube;
-use crate::fleet::moto::Moto;
 use crate::fleet::{child, port, scratch_dir, venv_bin};
 
 async fn run_script(name: &str, prepare: impl FnOnce(&mut Command) -> &mut Command) -> Result<()> {

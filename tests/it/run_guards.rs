@@ -7,7 +7,7 @@ use kernel::model::{RunResult, StopReason};
 use kernel::report::protection::Reason;
 use kernel::report::view::{RunView, StatusView};
 
-use crate::fleet::postgres::{PgOptions, Postgres, StandbyOptions};
+use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 use crate::operations::shop::{Shop, ShopOptions, assert_contains};
 
 /// The approval step simulates a slow step between the promotion and the traffic change.

@@ -12,7 +12,7 @@ use kernel::model::{Entry, Record, WallTime};
 use providers::sdk::traits::Journal;
 
 /// The maximum accepted exposure score, in tenths (0 is best, 100 worst). The remaining exposure is essential: the
-/// network, Unix sockets, and callers that keep their identity. `operations::sandbox` tests that all of these work in
+/// network, Unix sockets, and callers that keep their identity. `operations::security::sandbox` tests that all of these work in
 /// the sandbox.
 const MAX_EXPOSURE: &str = "11";
 

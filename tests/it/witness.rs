@@ -11,9 +11,9 @@ use kernel::model::{Decision, Health};
 use kernel::report::view::{ProbeView, RunView, StatusView};
 use tempfile::TempDir;
 
-use crate::fleet::http_app::HttpApp;
+use crate::fleet::inject::proxy::{Mode, Proxy};
 use crate::fleet::process::{Failoverd, ProcessOutput, RunningProcess};
-use crate::fleet::proxy::{Mode, Proxy};
+use crate::fleet::servers::http_app::HttpApp;
 use crate::fleet::{eventually, http_client, port, scratch_dir};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 
 use super::{epochs, leaders, other_members, prepare_cluster, wait_for_notice, wait_for_single_failover};
 use crate::fleet::daemon_cluster::{DaemonCluster, MEMBER_NAMES};
-use crate::fleet::wall_clock::WallClock;
+use crate::fleet::inject::wall_clock::WallClock;
 
 const HOUR_SECS: i64 = 3600;
 const DETECT_TIMEOUT: Duration = Duration::from_secs(20);

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 
 use super::{epochs, leaders, start_cluster, wait_for_outage, wait_for_single_failover};
 use crate::fleet::daemon_cluster::MEMBER_NAMES;
-use crate::fleet::slow_disk::SlowDisk;
+use crate::fleet::inject::slow_disk::SlowDisk;
 
 /// A disk delay that is longer than the timeouts involved.
 const DISK_DELAY: Duration = Duration::from_secs(5);

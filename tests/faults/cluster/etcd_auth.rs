@@ -4,8 +4,8 @@ use anyhow::{Result, ensure};
 
 use super::{wait_for_notice, wait_for_single_failover};
 use crate::fleet::daemon_cluster::DaemonCluster;
-use crate::fleet::etcd::{Etcd, USER};
 use crate::fleet::kube::Kube;
+use crate::fleet::servers::etcd::{Etcd, USER};
 
 /// Prepares a cluster whose members have a client certificate and the given password. No daemon is started.
 async fn prepare_secured_cluster(password: &str) -> Result<DaemonCluster> {

@@ -10,7 +10,7 @@ use super::{
     wait_for_single_failover,
 };
 use crate::fleet::daemon_cluster::{DaemonCluster, LEASE_TTL, MEMBER_NAMES};
-use crate::fleet::proxy::Mode;
+use crate::fleet::inject::proxy::Mode;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make faults"]

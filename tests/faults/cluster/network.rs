@@ -7,8 +7,8 @@ use kernel::model::{Entry, Record};
 use super::{WAIT_TIMEOUT, epochs, leaders, other_members, wait_for_notice};
 use crate::fleet::daemon_cluster::{DaemonCluster, MEMBER_NAMES};
 use crate::fleet::eventually;
+use crate::fleet::inject::netns::Direction;
 use crate::fleet::kube::Kube;
-use crate::fleet::netns::Direction;
 
 const BOTH_DIRECTIONS: &[Direction] = &[Direction::ToStore, Direction::FromStore];
 

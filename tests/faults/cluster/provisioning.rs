@@ -7,8 +7,8 @@ use anyhow::{Context, Result, ensure};
 
 use super::{WAIT_TIMEOUT, prepare_cluster, start_cluster, wait_for_notice};
 use crate::fleet::daemon_cluster::MEMBER_NAMES;
-use crate::fleet::etcd::Etcd;
 use crate::fleet::process::Failoverd;
+use crate::fleet::servers::etcd::Etcd;
 use crate::fleet::{eventually, port};
 
 /// Runs the output of `cluster init` on three loopback addresses, changing only its directories.

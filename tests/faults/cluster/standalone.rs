@@ -6,8 +6,8 @@ use kernel::model::{Decision, Entry, HoldReason};
 use super::{WAIT_TIMEOUT, epochs, start_cluster, wait_for_notice, wait_for_outage, wait_for_single_failover};
 use crate::fleet::daemon_cluster::{DaemonCluster, MEMBER_NAMES};
 use crate::fleet::eventually;
+use crate::fleet::inject::proxy::Mode;
 use crate::fleet::process::ProcessOutput;
-use crate::fleet::proxy::Mode;
 
 async fn standalone_failover(cluster: &DaemonCluster, index: usize) -> Result<ProcessOutput> {
     let args = ["failover", "regional-outage", "--yes", "--without-cluster", "--allow-data-loss", "5m"];

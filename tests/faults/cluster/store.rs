@@ -14,7 +14,7 @@ use super::{
 };
 use crate::fleet::daemon_cluster::{DaemonCluster, MEMBER_NAMES};
 use crate::fleet::eventually;
-use crate::fleet::proxy::Mode;
+use crate::fleet::inject::proxy::Mode;
 
 /// Waits until every member reports that it is not the leader.
 pub(super) async fn wait_for_no_leader(cluster: &mut DaemonCluster) -> Result<()> {

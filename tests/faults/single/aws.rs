@@ -9,7 +9,7 @@ use kernel::report::view::StepStateView;
 use super::{ensure_unchanged, retry, wait_for_failover, wait_for_page, wait_for_stop};
 use crate::deploy::shipped_policy_actions;
 use crate::fixture::{DaemonFixture, WAIT_TIMEOUT, find_step};
-use crate::fleet::moto::{Call, Fault, FaultKind};
+use crate::fleet::aws::moto::{Call, Fault, FaultKind};
 use crate::fleet::wait_until;
 use crate::fleet::world::{BACKUP, PRIMARY};
 

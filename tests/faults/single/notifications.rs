@@ -4,7 +4,7 @@
 use kernel::model::RunResult;
 
 use crate::fixture::{DaemonFixture, WAIT_TIMEOUT};
-use crate::fleet::http_app::MockResponse;
+use crate::fleet::servers::http_app::MockResponse;
 use crate::fleet::wait_until;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use super::fault::Rule;
 use super::topology::Node;
 use crate::fleet::child::{Proc, command, run};
-use crate::fleet::netns::Namespace;
+use crate::fleet::inject::netns::Namespace;
 use crate::fleet::{START_TIMEOUT, scratch_dir};
 
 /// The router and its links. Everything is removed on drop, or when the test process dies.

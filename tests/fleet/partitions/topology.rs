@@ -1,5 +1,5 @@
 //! The test topology: the nodes, each in its own network namespace, and the sites that fail together. Cluster tests use
-//! a separate network ([`super::super::netns`]).
+//! a separate network ([`super::super::inject::netns`]).
 
 use std::net::Ipv4Addr;
 

@@ -16,8 +16,8 @@ use super::{
     expect_unobservable, secret_file,
 };
 use crate::actions::expect_not_yet;
-use crate::fleet::dns::{Dns, TsigKey};
 use crate::fleet::merged;
+use crate::fleet::servers::dns::{Dns, TsigKey};
 
 const RECORD_NAME: &str = "api.shop.example";
 const SENTINEL_NAME: &str = "_failoverd.api.shop.example";

@@ -15,10 +15,10 @@ use super::{
     ActionUnderTest, aws_clients, clients, expect_accepted, expect_impossible, expect_refused, expect_unknown,
     secret_file,
 };
+use crate::fleet::aws::moto::Moto;
 use crate::fleet::merged;
-use crate::fleet::moto::Moto;
-use crate::fleet::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions};
-use crate::fleet::redis::{Redis, RedisOptions};
+use crate::fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions};
+use crate::fleet::servers::redis::{Redis, RedisOptions};
 
 type PauseHook = Box<dyn Fn() -> LocalBoxFuture<'static, Result<()>> + Send + Sync>;
 
@@ -233,7 +233,7 @@ async fn stale_epoch_cannot_change_tagged_rds_instance() -> Result<()> {
     moto.create_db("us-east-1", "alone").await?;
     let clients = aws_clients(moto.port());
     let tag = async |region: &str, id: &str| {
-        let arn = crate::fleet::aws::db_arn(region, id);
+        let arn = crate::fleet::aws::api::db_arn(region, id);
         let tags = [("ResourceName", arn.as_str()), ("Tags.Tag.1.Key", "failoverd:epoch"), ("Tags.Tag.1.Value", "7")];
         moto.query("rds", region, "AddTagsToResource", &tags).await.map(drop)
     };
@@ -253,7 +253,7 @@ async fn stale_epoch_cannot_change_tagged_rds_instance() -> Result<()> {
     let newer =
         ActionUnderTest::new("rds.stop", json!({ "region": "us-east-1", "instance": "alone" }), &clients).at_epoch(8);
     expect_accepted(newer.apply().await)?;
-    let arn = crate::fleet::aws::db_arn("us-east-1", "alone");
+    let arn = crate::fleet::aws::api::db_arn("us-east-1", "alone");
     let tags = moto.cli("us-east-1", &["rds", "list-tags-for-resource", "--resource-name", &arn]).await?;
     assert_eq!(tags["TagList"], json!([{ "Key": "failoverd:epoch", "Value": "8" }]));
     Ok(())

@@ -12,8 +12,8 @@ use super::{
     ActionUnderTest, CANARY, clients, expect_accepted, expect_done, expect_not_done, expect_refused, expect_unknown,
     expect_unobservable, secret_file,
 };
+use crate::fleet::inject::proxy::{Mode, Proxy};
 use crate::fleet::merged;
-use crate::fleet::proxy::{Mode, Proxy};
 use crate::fleet::{serve, serve_at_url};
 
 const KIND: &str = "http.request";

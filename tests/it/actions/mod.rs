@@ -2,39 +2,17 @@
 //! scanned for secrets (S14).
 
 mod address;
-mod arc;
-mod aurora;
-mod aws_call;
-mod aws_chaos;
-mod aws_credentials;
-mod aws_signing;
+pub mod aws;
 pub mod cloudflare;
-mod compute;
 mod dns;
-mod elasticache;
 mod exec;
 mod fencing;
 mod health_switch;
 mod http;
-mod iam;
 pub mod kube;
 mod notifications;
-mod postgres;
-mod postgres_fence;
-mod postgres_follow;
-mod postgres_restore;
-pub mod postgres_sql;
-mod rds_fence;
-mod rds_instance;
-mod rds_promote;
-mod rds_restore;
-mod redis_commands;
-mod redis_promote;
-mod route53;
-mod route53_batches;
-mod route53_policies;
-mod s3;
-mod secretsmanager;
+pub mod postgres;
+pub mod redis;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -47,7 +25,7 @@ use providers::sdk::config::Limits;
 use providers::sdk::traits::{ActionContext, AnyAction, Authority, Denied, ReadyContext, ReadyLimits};
 use serde_json::{Value, json};
 
-use crate::fleet::{moto, postgres as pg};
+use crate::fleet::{aws::moto, servers::postgres as pg};
 use kernel::model::{ActionSpec, Applied, EffectKind, Epoch, Observed, Outputs, Repeat, Verified};
 
 /// The secret that these tests use wherever a secret can appear.

@@ -10,7 +10,7 @@ use kernel::report::view::StepStateView;
 
 use super::effects::{ObservedEffects, baseline_effects, finish_and_collect};
 use crate::fixture::{Daemon, DaemonFixture, WAIT_TIMEOUT, find_step};
-use crate::fleet::moto::{Fault, FaultKind, HOLD};
+use crate::fleet::aws::moto::{Fault, FaultKind, HOLD};
 use crate::fleet::{eventually, wait_until};
 
 /// A random number generator whose seed differs per test run and is printed on failure.

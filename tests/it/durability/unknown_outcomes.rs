@@ -6,7 +6,7 @@ use kernel::model::{Applied, Entry};
 
 use super::effects::{baseline_effects, finish_and_collect};
 use crate::fixture::{DaemonFixture, Edit};
-use crate::fleet::moto::{Fault, FaultKind};
+use crate::fleet::aws::moto::{Fault, FaultKind};
 
 /// Short timeouts, so that a missing response is given up on quickly.
 const SHORT_TIMEOUTS: &[Edit] = &[

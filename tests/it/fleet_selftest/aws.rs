@@ -5,11 +5,11 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 
 use super::WAIT_TIMEOUT;
-use crate::fleet::aws::{alias_xml, db_arn, record_xml};
-use crate::fleet::dns::Dns;
+use crate::fleet::aws::api::{alias_xml, db_arn, record_xml};
+use crate::fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
 use crate::fleet::eventually;
-use crate::fleet::moto::{Fault, FaultKind, HOLD, Moto};
-use crate::fleet::postgres::{PgOptions, Postgres, StandbyOptions};
+use crate::fleet::servers::dns::Dns;
+use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 
 const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";

@@ -8,7 +8,7 @@ use kernel::report::view::StatusView;
 
 use super::shop::{SOON, Shop, ShopOptions};
 use crate::fleet::eventually;
-use crate::fleet::http_app::LocalApp;
+use crate::fleet::servers::http_app::LocalApp;
 
 const PROBES: usize = 1000;
 const INTERVAL: Duration = Duration::from_secs(2);

@@ -8,8 +8,8 @@ use kernel::report::view::StepStateView;
 
 use super::shop::{SOON, Shop, ShopOptions, assert_contains};
 use crate::fleet::eventually;
-use crate::fleet::http_app::MockResponse;
-use crate::fleet::prometheus::Prometheus;
+use crate::fleet::servers::http_app::MockResponse;
+use crate::fleet::servers::prometheus::Prometheus;
 
 /// Asserts that `promtool check metrics` reports nothing.
 fn lint(metrics: &str) -> Result<()> {

@@ -1,34 +1,12 @@
 //! Operational tests that run real daemon processes against small environments.
 
-mod alert_only;
-mod archive;
 mod aws_accounts;
-mod concurrent_runs;
-mod config_edits;
-mod declared_incidents;
-mod disk_full;
-mod drills;
-mod execute;
-mod file_permissions;
-mod first_use;
 mod health_switch;
-mod hostile_clients;
+mod incidents;
+mod lifecycle;
 mod logs;
 mod many_probes;
 mod metrics;
-mod notifications;
-mod on_call;
 mod readiness;
-mod regional_events;
-mod report_replay;
-mod roles;
-mod run_control;
-mod sandbox;
-mod scorecard;
-mod secret_canaries;
+mod security;
 pub mod shop;
-mod signals;
-mod signed_links;
-mod startup;
-mod systemd;
-mod watch;

@@ -12,8 +12,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::fleet::canary;
-use crate::fleet::http_app::{LocalApp, MockResponse};
 use crate::fleet::process::{Failoverd, ProcessOutput, RunningProcess};
+use crate::fleet::servers::http_app::{LocalApp, MockResponse};
 use crate::fleet::{eventually, port, scratch_dir};
 
 /// The binary under test.

@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 
 use super::{LONG_TIMEOUT, SHORT_TIMEOUT, assert_observed, observe, parse_kind};
 use crate::actions::{CANARY, WAIT_TIMEOUT, aws_clients};
-use crate::fleet::aws::db_arn;
-use crate::fleet::aws_cbor::AwsCbor;
+use crate::fleet::aws::api::db_arn;
+use crate::fleet::aws::cbor::AwsCbor;
+use crate::fleet::aws::moto::{Fault, FaultKind, Moto, SECRET_KEY};
 use crate::fleet::merged;
-use crate::fleet::moto::{Fault, FaultKind, Moto, SECRET_KEY};
 use crate::fleet::port;
 use kernel::model::{CauseKind, Health, Observation};
 

@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 
 use super::{LONG_TIMEOUT, assert_observed, expect_facts, observe, parse_kind};
 use crate::actions::aws_clients;
-use crate::fleet::aws_cbor::AwsCbor;
-use crate::fleet::moto::Moto;
-use crate::fleet::postgres::{PgOptions, Postgres, StandbyOptions};
+use crate::fleet::aws::cbor::AwsCbor;
+use crate::fleet::aws::moto::Moto;
 use crate::fleet::serve;
+use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 use kernel::model::{CauseKind, Health, Role};
 
 const WEST: &str = "us-west-2";

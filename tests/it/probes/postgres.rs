@@ -11,8 +11,8 @@ use super::{
     probe_context,
 };
 use crate::fleet::eventually;
-use crate::fleet::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions};
-use crate::fleet::proxy::{Mode, Proxy};
+use crate::fleet::inject::proxy::{Mode, Proxy};
+use crate::fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions};
 use kernel::model::{CauseKind, Follower, Health, Lag, Role};
 
 /// Crash recovery replays the server's own WAL, as a standby replays its primary's. The probe must not mistake that for
@@ -314,7 +314,8 @@ async fn hanging_commits_are_degraded() -> Result<()> {
     primary.sql("ALTER SYSTEM SET synchronous_standby_names = 'gone'").await?;
     primary.sql("SELECT pg_reload_conf()").await?;
     let url = primary.url();
-    let writer = tokio::spawn(async move { crate::fleet::postgres::query(&url, "INSERT INTO t VALUES (1)").await });
+    let writer =
+        tokio::spawn(async move { crate::fleet::servers::postgres::query(&url, "INSERT INTO t VALUES (1)").await });
     let on_primary = build_probe(json!({ "postgres": { "url": primary.url() } }));
     eventually(LONG_TIMEOUT, "it to be degraded", async || {
         let observation = observe(&on_primary).await;

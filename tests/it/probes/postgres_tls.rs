@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::{LONG_TIMEOUT, assert_observed, build_probe, expect_facts, observe};
 use crate::fleet::child::unprivileged_ids;
-use crate::fleet::postgres::{PASSWORD, PgOptions, Postgres};
+use crate::fleet::servers::postgres::{PASSWORD, PgOptions, Postgres};
 use kernel::model::{CauseKind, Health};
 
 /// A query that fails if the session is not encrypted.

@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use super::{LONG_TIMEOUT, SHORT_TIMEOUT, assert_observed, build_probe, observe};
 use crate::actions::{CANARY, secret_file};
 use crate::fleet::eventually;
-use crate::fleet::http_app::{LocalApp, MockResponse};
+use crate::fleet::inject::proxy::{Mode, Proxy};
 use crate::fleet::merged;
-use crate::fleet::prometheus::Prometheus;
-use crate::fleet::proxy::{Mode, Proxy};
+use crate::fleet::servers::http_app::{LocalApp, MockResponse};
+use crate::fleet::servers::prometheus::Prometheus;
 use kernel::model::{CauseKind, Health};
 
 fn metrics_response(text: &str) -> Option<MockResponse> {

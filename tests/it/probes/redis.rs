@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::{LONG_TIMEOUT, assert_observed, assert_times_out, build_probe, expect_facts, observe};
 use crate::fleet::eventually;
-use crate::fleet::redis::{Redis, RedisOptions};
+use crate::fleet::servers::redis::{Redis, RedisOptions};
 use kernel::model::{CauseKind, Health, Role};
 
 #[tokio::test]

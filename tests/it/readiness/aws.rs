@@ -5,7 +5,7 @@ use kernel::model::Aspect;
 
 use super::{check_finding, evaluate_readiness, evaluate_with_baseline, get_finding};
 use crate::actions::aws_clients;
-use crate::fleet::moto::{Fault, FaultKind, Moto};
+use crate::fleet::aws::moto::{Fault, FaultKind, Moto};
 
 const PROMOTE_STEP: &str =
     r#"promote.rds.promote_read_replica = { region = "us-west-2", instance = "shop-replica", replica_of = "shop" }"#;
@@ -106,7 +106,7 @@ async fn zone_record_and_target_must_exist() -> Result<()> {
     let moto = Moto::start().await?;
     let zone = moto.create_zone("shop.example").await?;
     moto.upsert_alias(&zone, "api.shop.example", "east.elb.example", "Z1").await?;
-    let backup = crate::fleet::http_app::LocalApp::start("backup").await?;
+    let backup = crate::fleet::servers::http_app::LocalApp::start("backup").await?;
     let port = url::Url::parse(&backup.url())?.port().unwrap_or_default();
     let clients = aws_clients(moto.port());
     let step = |zone: &str, name: &str| {
@@ -143,7 +143,7 @@ async fn zone_record_and_target_must_exist() -> Result<()> {
 async fn dependency_on_failed_region_is_reported() -> Result<()> {
     let moto = setup_replica().await?;
     let clients = aws_clients(moto.port());
-    let hooks = crate::fleet::http_app::LocalApp::start("hooks").await?;
+    let hooks = crate::fleet::servers::http_app::LocalApp::start("hooks").await?;
     let steps = format!(
         "{PROMOTE_STEP}\nroute.route53.upsert_alias = {{ zone = \"Z1\", name = \"api.shop.example\", values = [\"127.0.0.1\"] }}\n\
          route.after = [\"promote\"]\ntell.http.request = {{ url = \"{}\", idempotent = true }}\n\

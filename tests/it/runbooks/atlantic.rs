@@ -12,14 +12,14 @@ use serde_json::{Value, json};
 use super::example_env::{ExampleEnv, FinishedRun, TcpSink, assert_done_except};
 use super::external::received_values;
 use super::external::{make_executable, psql};
-use crate::fleet::aws_cbor::AwsCbor;
+use crate::fleet::aws::cbor::AwsCbor;
+use crate::fleet::aws::moto::Moto;
 use crate::fleet::child::command;
 use crate::fleet::eventually;
-use crate::fleet::http_app::{LocalApp, MockResponse};
 use crate::fleet::kube::{BACKUP_CONTEXT, Kube};
-use crate::fleet::moto::Moto;
-use crate::fleet::postgres::{PASSWORD, PgOptions, Postgres, bin_dir};
-use crate::fleet::redis::{Redis, RedisOptions};
+use crate::fleet::servers::http_app::{LocalApp, MockResponse};
+use crate::fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, bin_dir};
+use crate::fleet::servers::redis::{Redis, RedisOptions};
 
 const EAST: &str = "us-east-1";
 /// The region of the SNS topics.

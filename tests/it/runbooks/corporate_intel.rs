@@ -10,14 +10,14 @@ use serde_json::Value;
 
 use super::example_env::{ExampleEnv, assert_done_except};
 use super::external::{make_executable, psql, psql_with};
+use crate::fleet::aws::moto::Moto;
 use crate::fleet::child::command;
-use crate::fleet::dns::Dns;
 use crate::fleet::eventually;
-use crate::fleet::http_app::{LocalApp, MockResponse};
 use crate::fleet::kube::{BACKUP_CONTEXT, Kube, deployment};
-use crate::fleet::moto::Moto;
-use crate::fleet::postgres::{PgOptions, Postgres, StandbyOptions, bin_dir, query};
-use crate::fleet::redis::{Redis, RedisOptions};
+use crate::fleet::servers::dns::Dns;
+use crate::fleet::servers::http_app::{LocalApp, MockResponse};
+use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions, bin_dir, query};
+use crate::fleet::servers::redis::{Redis, RedisOptions};
 
 const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";

@@ -15,10 +15,10 @@ use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 
 use super::example_env::ExampleEnv;
+use crate::fleet::aws::moto::Moto;
 use crate::fleet::child::command;
 use crate::fleet::kube::{BACKUP_CONTEXT, Kube};
-use crate::fleet::moto::Moto;
-use crate::fleet::postgres::bin_dir;
+use crate::fleet::servers::postgres::bin_dir;
 use crate::fleet::venv_bin;
 
 /// Interval at which a test double polls for work.
@@ -257,7 +257,7 @@ pub async fn start_cron_job(
 }
 
 /// Returns the string at `key` in the JSON body of each request that `app` received.
-pub fn received_values(app: &crate::fleet::http_app::LocalApp, key: &str) -> Result<Vec<String>> {
+pub fn received_values(app: &crate::fleet::servers::http_app::LocalApp, key: &str) -> Result<Vec<String>> {
     let requests = app.recorded_requests();
     let bodies = requests.iter().filter(|requests| !requests.body.is_empty());
     bodies

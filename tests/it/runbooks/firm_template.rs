@@ -11,12 +11,12 @@ use tokio::net::TcpListener;
 use super::example_env::{ExampleEnv, FinishedRun, TcpSink, assert_done_except};
 use super::external::received_values;
 use super::external::{make_executable, psql};
+use crate::fleet::aws::moto::Moto;
 use crate::fleet::child::{Proc, command};
-use crate::fleet::dns::Dns;
-use crate::fleet::http_app::{LocalApp, MockResponse};
-use crate::fleet::moto::Moto;
-use crate::fleet::postgres::{PASSWORD, PgOptions, Postgres, bin_dir};
-use crate::fleet::prometheus::Prometheus;
+use crate::fleet::servers::dns::Dns;
+use crate::fleet::servers::http_app::{LocalApp, MockResponse};
+use crate::fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, bin_dir};
+use crate::fleet::servers::prometheus::Prometheus;
 use crate::fleet::{eventually, scratch_dir};
 
 const EAST: &str = "us-east-1";

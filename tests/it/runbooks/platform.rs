@@ -13,13 +13,13 @@ use super::external::{
     aws_cli, create_node, create_service, create_velero_backup, install_script, jsonpath, kubeconfig, kubectl, psql,
     read_secret, received_values, restored_backups, start_cron_job, start_velero, upload_backup,
 };
-use crate::fleet::dns::Dns;
+use crate::fleet::aws::moto::{Fault, FaultKind, Moto};
 use crate::fleet::eventually;
-use crate::fleet::http_app::{LocalApp, MockResponse};
 use crate::fleet::kube::{BACKUP_CONTEXT, Kube, deployment};
-use crate::fleet::moto::{Fault, FaultKind, Moto};
-use crate::fleet::postgres::{PgOptions, Postgres, StandbyOptions};
-use crate::fleet::prometheus::Prometheus;
+use crate::fleet::servers::dns::Dns;
+use crate::fleet::servers::http_app::{LocalApp, MockResponse};
+use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
+use crate::fleet::servers::prometheus::Prometheus;
 
 const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";

@@ -1,0 +1,6 @@
+//! Fault injection into networks, disks and clocks.
+
+pub mod netns;
+pub mod proxy;
+pub mod slow_disk;
+pub mod wall_clock;

@@ -1,0 +1,277 @@
+//! A TCP proxy that injects network faults, which can be switched while it runs.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::Context;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::sync::watch;
+
+use crate::fleet::START_TIMEOUT;
+use crate::fleet::inject::netns::Namespace;
+
+/// The proxy's treatment of connections. A change also applies to open connections.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Mode {
+    /// Forward everything.
+    Pass,
+    /// Delay each chunk by this much in each direction.
+    Latency(Duration),
+    /// Accept connections, but silently forward nothing in either direction.
+    Blackhole,
+    /// Forward requests but not responses, so the client cannot know the outcome.
+    DropResponses,
+    /// Reset every connection, including open ones.
+    Reset,
+    /// Close the listener and reset open connections.
+    Refuse,
+    /// Forward one byte per second to the client: alive, but unusable.
+    Drip,
+    /// Close a connection after this many bytes towards the client.
+    DropAfter(usize),
+}
+
+/// An address and its network namespace. `None` means the namespace of this process.
+#[derive(Clone)]
+pub struct Endpoint {
+    pub namespace: Option<Namespace>,
+    pub addr: SocketAddr,
+}
+
+impl Endpoint {
+    /// Returns the endpoint for a port on 127.0.0.1 in `net`.
+    pub fn local(net: Option<Namespace>, port: u16) -> Self {
+        Self { namespace: net, addr: ([127, 0, 0, 1], port).into() }
+    }
+
+    /// Creates a socket in the endpoint's namespace. It stays in that namespace whichever thread uses it.
+    fn socket(&self) -> std::io::Result<TcpSocket> {
+        match &self.namespace {
+            None => TcpSocket::new_v4(),
+            Some(net) => net.enter(TcpSocket::new_v4),
+        }
+    }
+
+    /// Binds with SO_REUSEADDR, so that lingering connections do not block the port.
+    fn listen(&self) -> std::io::Result<TcpListener> {
+        let socket = self.socket()?;
+        socket.set_reuseaddr(true)?;
+        socket.bind(self.addr)?;
+        socket.listen(128)
+    }
+
+    async fn connect(&self) -> std::io::Result<TcpStream> {
+        self.socket()?.connect(self.addr).await
+    }
+}
+
+/// A running proxy; dropping it closes everything.
+pub struct Proxy {
+    addr: SocketAddr,
+    mode: watch::Sender<Mode>,
+    /// True while the listener is open, as reported by the accept loop.
+    listening: watch::Receiver<bool>,
+    task: tokio::task::JoinHandle<()>,
+}
+
+impl Proxy {
+    /// Starts forwarding a fresh port to `target`.
+    pub async fn start(target: SocketAddr) -> anyhow::Result<Self> {
+        // Reserve the port, because `Refuse` closes the listener for a while.
+        Self::between(Endpoint::local(None, crate::fleet::port()?), Endpoint { namespace: None, addr: target }).await
+    }
+
+    /// Starts forwarding from one endpoint to another.
+    pub async fn between(from: Endpoint, target: Endpoint) -> anyhow::Result<Self> {
+        let addr = from.addr;
+        let (mode, mode_rx) = watch::channel(Mode::Pass);
+        let (listening_tx, listening) = watch::channel(false);
+        let task = tokio::spawn(accept_loop(from, target, mode_rx, listening_tx));
+        let this = Self { addr, mode, listening, task };
+        this.wait_listening(true).await?;
+        Ok(this)
+    }
+
+    /// Starts forwarding to a port on 127.0.0.1.
+    pub async fn to_port(port: u16) -> anyhow::Result<Self> {
+        Self::start(([127, 0, 0, 1], port).into()).await
+    }
+
+    /// Returns the address that clients connect to.
+    pub fn addr(&self) -> SocketAddr {
+        self.addr
+    }
+
+    /// Returns the port that clients connect to.
+    pub fn port(&self) -> u16 {
+        self.addr.port()
+    }
+
+    /// Switches the mode and waits until the listener is in the new state.
+    pub async fn set(&self, mode: Mode) -> anyhow::Result<()> {
+        self.mode.send_replace(mode);
+        self.wait_listening(mode != Mode::Refuse).await
+    }
+
+    async fn wait_listening(&self, expected: bool) -> anyhow::Result<()> {
+        let mut listening = self.listening.clone();
+        tokio::time::timeout(START_TIMEOUT, listening.wait_for(|current| *current == expected))
+            .await
+            .context("the proxy did not switch")?
+            .context("the proxy has ended")?;
+        Ok(())
+    }
+}
+
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+async fn accept_loop(
+    from: Endpoint,
+    target: Endpoint,
+    mut mode: watch::Receiver<Mode>,
+    listening: watch::Sender<bool>,
+) {
+    // Aborting this task drops the set, and with it every connection.
+    let mut connections = tokio::task::JoinSet::new();
+    loop {
+        if wait_for_mode(&mut mode, |m| m != Mode::Refuse).await.is_none() {
+            return;
+        }
+        let Ok(listener) = from.listen() else {
+            return;
+        };
+        listening.send_replace(true);
+        loop {
+            tokio::select! {
+                changed = wait_for_mode(&mut mode, |m| m == Mode::Refuse) => {
+                    if changed.is_none() { return; }
+                    break;
+                }
+                accepted = listener.accept() => {
+                    if let Ok((client, _)) = accepted {
+                        connections.spawn(serve(client, target.clone(), mode.clone()));
+                    }
+                }
+                Some(_) = connections.join_next() => {}
+            }
+        }
+        drop(listener);
+        listening.send_replace(false);
+    }
+}
+
+/// Waits until the mode satisfies `predicate`. Returns `None` if the proxy was dropped.
+async fn wait_for_mode(mode: &mut watch::Receiver<Mode>, predicate: impl Fn(Mode) -> bool) -> Option<Mode> {
+    mode.wait_for(|m| predicate(*m)).await.ok().map(|m| *m)
+}
+
+async fn serve(mut client: TcpStream, target: Endpoint, mut mode: watch::Receiver<Mode>) {
+    let _ = client.set_nodelay(true);
+    if relay(&mut client, &target, &mut mode).await.is_none() {
+        // Closing with a zero linger time sends RST instead of FIN.
+        let _ = client.set_zero_linger();
+    }
+}
+
+/// Relays one connection until it closes cleanly. Returns `None` if it must be reset.
+async fn relay(client: &mut TcpStream, target: &Endpoint, mode: &mut watch::Receiver<Mode>) -> Option<()> {
+    let was_blackholed = *mode.borrow() == Mode::Blackhole;
+    let current = wait_for_mode(mode, |m| m != Mode::Blackhole).await?;
+    if current == Mode::Reset {
+        return None;
+    }
+    // A client that gave up during the black hole would never have reached the server.
+    let buffered = if was_blackholed { read_buffered(client)? } else { Vec::new() };
+    let mut server = target.connect().await.ok()?;
+    let _ = server.set_nodelay(true);
+    server.write_all(&buffered).await.ok()?;
+    let (client_read, client_write) = client.split();
+    let (server_read, server_write) = server.split();
+    let up = pump(client_read, server_write, mode.clone(), false);
+    let down = pump(server_read, client_write, mode.clone(), true);
+    // If either direction fails, fail both, so that the break is visible.
+    let both = async { tokio::try_join!(up, down) };
+    tokio::select! {
+        result = both => result.ok().map(|_| ()),
+        _ = wait_for_mode(mode, |m| matches!(m, Mode::Reset | Mode::Refuse)) => None,
+    }
+}
+
+/// Returns the bytes that the client has sent so far, or `None` if it has disconnected.
+fn read_buffered(client: &TcpStream) -> Option<Vec<u8>> {
+    let mut sent = Vec::new();
+    loop {
+        match client.try_read_buf(&mut sent) {
+            Ok(0) => return None,
+            Ok(_) => {}
+            Err(e) if e.kind() == std::io::ErrorKind::WouldBlock => return Some(sent),
+            Err(_) => return None,
+        }
+    }
+}
+
+/// The connection broke, or was cut on purpose.
+struct ConnectionBroken;
+
+impl From<std::io::Error> for ConnectionBroken {
+    fn from(_: std::io::Error) -> Self {
+        Self
+    }
+}
+
+/// Copies one direction under the current mode until the sender closes it.
+async fn pump(
+    mut from: ReadHalf<'_>,
+    mut to: WriteHalf<'_>,
+    mut mode: watch::Receiver<Mode>,
+    to_client: bool,
+) -> Result<(), ConnectionBroken> {
+    let mut forwarded = 0usize;
+    let mut buffer = vec![0; 16 * 1024];
+    loop {
+        let read = from.read(&mut buffer).await?;
+        let is_flowing = |m: Mode| match m {
+            Mode::Blackhole => false,
+            Mode::DropResponses => !to_client,
+            _ => true,
+        };
+        // Data that arrives during a black hole is delivered afterwards, like a TCP retransmission.
+        let current = wait_for_mode(&mut mode, is_flowing).await.ok_or(ConnectionBroken)?;
+        if read == 0 {
+            return Ok(to.shutdown().await?);
+        }
+        let chunk = &buffer[..read];
+        match current {
+            Mode::Latency(delay) => {
+                tokio::time::sleep(delay).await;
+                to.write_all(chunk).await?;
+            }
+            Mode::Drip if to_client => drip(chunk, &mut to, &mut mode).await?,
+            Mode::DropAfter(limit) if to_client && forwarded + read >= limit => {
+                to.write_all(&chunk[..limit.saturating_sub(forwarded)]).await?;
+                to.shutdown().await?;
+                return Err(ConnectionBroken);
+            }
+            _ => to.write_all(chunk).await?,
+        }
+        forwarded += read;
+    }
+}
+
+async fn drip(chunk: &[u8], to: &mut WriteHalf<'_>, mode: &mut watch::Receiver<Mode>) -> Result<(), ConnectionBroken> {
+    for (i, byte) in chunk.iter().enumerate() {
+        to.write_all(&[*byte]).await?;
+        let changed = wait_for_mode(mode, |m| m != Mode::Drip);
+        if let Ok(changed) = tokio::time::timeout(Duration::from_secs(1), changed).await {
+            changed.ok_or(ConnectionBroken)?;
+            return Ok(to.write_all(&chunk[i + 1..]).await?);
+        }
+    }
+    Ok(())
+}

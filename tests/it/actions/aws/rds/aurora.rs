@@ -1,0 +1,360 @@
+//! `rds.failover_cluster`, `rds.failover_global_cluster` and `rds.switchover_global_cluster`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use providers::sdk::clients::Clients;
+use serde_json::{Value, json};
+
+use crate::actions::{
+    ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_in_progress, expect_not_done,
+    expect_refused, expect_unknown, expect_unobservable,
+};
+use crate::fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
+use crate::fleet::merged;
+
+const EAST: &str = "us-east-1";
+const WEST: &str = "us-west-2";
+
+fn cluster_arn(region: &str, name: &str) -> String {
+    format!("arn:aws:rds:{region}:123456789012:cluster:{name}")
+}
+
+async fn create_cluster(moto: &Moto, region: &str, name: &str, extra: &[(&str, &str)]) -> Result<()> {
+    let mut params = vec![("DBClusterIdentifier", name), ("Engine", "aurora-postgresql")];
+    params.extend_from_slice(extra);
+    moto.query("rds", region, "CreateDBCluster", &params).await?;
+    moto.query("rds", region, "DescribeDBClusters", &[("DBClusterIdentifier", name)]).await.map(drop)
+}
+
+async fn add_instance(moto: &Moto, cluster: &str, name: &str) -> Result<()> {
+    add_instance_in(moto, (EAST, "aurora-postgresql"), cluster, name).await
+}
+
+async fn add_instance_in(moto: &Moto, (region, engine): (&str, &str), cluster: &str, name: &str) -> Result<()> {
+    let params = [
+        ("DBInstanceIdentifier", name),
+        ("DBClusterIdentifier", cluster),
+        ("DBInstanceClass", "db.r6g.large"),
+        ("Engine", engine),
+    ];
+    moto.query("rds", region, "CreateDBInstance", &params).await.map(drop)
+}
+
+const MASTER_USER: [(&str, &str); 2] = [("MasterUsername", "postgres"), ("MasterUserPassword", "rds-s3cret-password")];
+
+async fn setup_cluster() -> Result<(Moto, ActionUnderTest)> {
+    let moto = Moto::start().await?;
+    create_cluster(&moto, EAST, "shop", &MASTER_USER).await?;
+    for name in ["shop-1", "shop-2"] {
+        add_instance(&moto, "shop", name).await?;
+    }
+    moto.query("rds", EAST, "DescribeDBClusters", &[("DBClusterIdentifier", "shop")]).await?;
+    moto.set_delay("rds_cluster_failover", Duration::ZERO).await?;
+    let params = json!({ "region": EAST, "cluster": "shop", "instance": "shop-2" });
+    let action = ActionUnderTest::new("rds.failover_cluster", params, &aws_clients(moto.port()));
+    Ok((moto, action))
+}
+
+/// RDS can only promote a whole cluster.
+#[tokio::test]
+async fn cluster_member_cannot_be_promoted_individually() -> Result<()> {
+    let (moto, _) = setup_cluster().await?;
+    let params = json!({ "region": EAST, "instance": "shop-2" });
+    let action = ActionUnderTest::new("rds.promote_read_replica", params, &aws_clients(moto.port()));
+    let reason = expect_impossible(action.observe().await)?;
+    ensure!(reason.contains("a member of the cluster shop"), "{reason}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn cluster_fails_over_to_chosen_instance_once() -> Result<()> {
+    let (moto, action) = setup_cluster().await?;
+    moto.set_delay("rds_cluster_failover", HOLD).await?;
+    assert_eq!(expect_not_done(action.observe().await)?["writer"], "shop-1");
+    moto.inject_fault(Fault::new(FaultKind::SuccessThenReset).action("FailoverDBCluster")).await?;
+    expect_unknown(action.apply().await)?;
+    let reason = expect_unobservable(action.observe().await)?;
+    ensure!(reason.contains("failing-over"), "{reason}");
+    moto.set_delay("rds_cluster_failover", Duration::ZERO).await?;
+    let (_, outputs) = action.verify_with_outputs().await?;
+    ensure!(outputs["endpoint"].starts_with("shop.cluster-") && outputs["port"] == "5432", "{outputs:?}");
+    expect_done(action.observe().await)?;
+    expect_refused(action.apply().await, true)?;
+    assert_eq!(moto.calls_of("FailoverDBCluster").await?.len(), 1);
+    let described = moto.cli(EAST, &["rds", "describe-db-clusters", "--db-cluster-identifier", "shop"]).await?;
+    let members = described["DBClusters"][0]["DBClusterMembers"].as_array().cloned().unwrap_or_default();
+    let writers: Vec<_> = members.iter().filter(|m| m["IsClusterWriter"] == true).collect();
+    assert_eq!(writers.len(), 1);
+    assert_eq!(writers[0]["DBInstanceIdentifier"], "shop-2");
+    Ok(())
+}
+
+#[tokio::test]
+async fn invalid_cluster_failover_changes_nothing() -> Result<()> {
+    let (moto, action) = setup_cluster().await?;
+    let clients = aws_clients(moto.port());
+    for (cluster, instance, expected) in [("shop", "other", "not a member"), ("none", "shop-2", "NotFound")] {
+        let params = json!({ "region": EAST, "cluster": cluster, "instance": instance });
+        let action = ActionUnderTest::new("rds.failover_cluster", params, &clients);
+        let reason = expect_impossible(action.observe().await)?;
+        ensure!(reason.contains(expected), "{reason}");
+        expect_refused(action.apply().await, false)?;
+    }
+    ensure!(moto.calls_of("FailoverDBCluster").await?.is_empty(), "a failover was asked for");
+    moto.set_cluster_status(EAST, "shop", "backtracking").await?;
+    expect_unobservable(action.observe().await)?;
+    let reason = expect_refused(action.apply().await, true)?;
+    ensure!(reason.contains("InvalidDBClusterState"), "{reason}");
+    moto.set_cluster_status(EAST, "shop", "available").await?;
+    action.overtaken().apply().await.expect_err("the epoch was overtaken");
+    Ok(())
+}
+
+async fn setup_global() -> Result<(Moto, Arc<Clients>)> {
+    let (moto, clients) = setup_headless_global().await?;
+    add_instance_in(&moto, (WEST, "aurora-postgresql"), "shop-west", "shop-west-1").await?;
+    Ok((moto, clients))
+}
+
+/// Creates a global database whose secondary has no instance.
+async fn setup_headless_global() -> Result<(Moto, Arc<Clients>)> {
+    let moto = Moto::start().await?;
+    let version = ("EngineVersion", "16.6");
+    let params = [("GlobalClusterIdentifier", "world"), ("Engine", "aurora-postgresql"), version];
+    moto.query("rds", EAST, "CreateGlobalCluster", &params).await?;
+    let membership = ("GlobalClusterIdentifier", "world");
+    create_cluster(&moto, EAST, "shop-east", &[MASTER_USER[0], MASTER_USER[1], membership, version]).await?;
+    create_cluster(&moto, WEST, "shop-west", &[membership, version]).await?;
+    moto.set_delay("rds_global", Duration::ZERO).await?;
+    let clients = aws_clients(moto.port());
+    Ok((moto, clients))
+}
+
+fn global_action(clients: &Arc<Clients>, kind: &str, extra: Value) -> ActionUnderTest {
+    let params =
+        merged(json!({ "region": WEST, "global_cluster": "world", "cluster": cluster_arn(WEST, "shop-west") }), extra);
+    ActionUnderTest::new(kind, params, clients)
+}
+
+async fn global_writer(moto: &Moto) -> Result<Value> {
+    let described =
+        moto.cli(WEST, &["rds", "describe-global-clusters", "--global-cluster-identifier", "world"]).await?;
+    let members = described["GlobalClusters"][0]["GlobalClusterMembers"].as_array().cloned().unwrap_or_default();
+    Ok(members.into_iter().find(|m| m["IsWriter"] == true).map(|m| m["DBClusterArn"].clone()).unwrap_or_default())
+}
+
+#[tokio::test]
+async fn global_database_fails_over_with_primary_down() -> Result<()> {
+    let (moto, clients) = setup_global().await?;
+    moto.set_cluster_status(EAST, "shop-east", "inaccessible-encryption-credentials").await?;
+    moto.set_delay("rds_global", HOLD).await?;
+    let action = global_action(&clients, "rds.failover_global_cluster", json!({ "allow_data_loss": true }));
+    assert_eq!(expect_not_done(action.observe().await)?["writer"], cluster_arn(EAST, "shop-east"));
+    moto.inject_fault(Fault::new(FaultKind::SuccessThen500).action("FailoverGlobalCluster")).await?;
+    expect_unknown(action.apply().await)?;
+    expect_in_progress(action.observe().await)?;
+    moto.set_delay("rds_global", Duration::ZERO).await?;
+    let (_, outputs) = action.verify_with_outputs().await?;
+    ensure!(outputs["endpoint"].starts_with("shop-west.cluster-"), "{outputs:?}");
+    expect_done(action.observe().await)?;
+    let calls = moto.calls_of("FailoverGlobalCluster").await?;
+    assert_eq!(calls.len(), 1);
+    assert_eq!(calls[0].params["AllowDataLoss"], "true");
+    assert_eq!(calls[0].region.as_deref(), Some(WEST), "the lost region is not asked");
+    assert_eq!(global_writer(&moto).await?, cluster_arn(WEST, "shop-west").as_str());
+    Ok(())
+}
+
+#[tokio::test]
+async fn global_database_switches_over_when_healthy() -> Result<()> {
+    let (moto, clients) = setup_global().await?;
+    let action = global_action(&clients, "rds.switchover_global_cluster", json!({}));
+    moto.set_cluster_status(EAST, "shop-east", "backing-up").await?;
+    let reason = expect_refused(action.apply().await, true)?;
+    ensure!(reason.contains("InvalidDBClusterState"), "{reason}");
+    moto.set_cluster_status(EAST, "shop-east", "available").await?;
+    action.run().await?;
+    expect_done(action.observe().await)?;
+    assert_eq!(global_writer(&moto).await?, cluster_arn(WEST, "shop-west").as_str());
+    let calls = moto.calls_of("SwitchoverGlobalCluster").await?;
+    assert_eq!(calls[0].region.as_deref(), Some(EAST), "the old primary begins it");
+    // Verification also requires the new primary cluster to be writable before traffic moves.
+    moto.set_cluster_status(WEST, "shop-west", "maintenance").await?;
+    let described = format!("{:?}", action.verify_once().await);
+    ensure!(described.contains("NotYet") && described.contains("maintenance"), "{described}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn invalid_global_failover_changes_nothing() -> Result<()> {
+    let (moto, clients) = setup_global().await?;
+    let lossy_failover = |extra: Value| global_action(&clients, "rds.failover_global_cluster", extra);
+    let cases = [
+        (json!({ "allow_data_loss": true, "cluster": cluster_arn(WEST, "other") }), "not a member"),
+        (json!({ "allow_data_loss": true, "global_cluster": "nowhere" }), "NotFound"),
+    ];
+    for (extra, expected) in cases {
+        let action = lossy_failover(extra);
+        let reason = expect_impossible(action.observe().await)?;
+        ensure!(reason.contains(expected), "{reason}");
+        expect_refused(action.apply().await, false)?;
+    }
+    lossy_failover(json!({ "allow_data_loss": true })).overtaken().apply().await.expect_err("the epoch was overtaken");
+    ensure!(moto.calls_of("FailoverGlobalCluster").await?.is_empty(), "a failover was asked for");
+    // A failover that another caller started is waited for.
+    moto.set_delay("rds_global", HOLD).await?;
+    let east = json!({ "allow_data_loss": true, "cluster": cluster_arn(EAST, "shop-east"), "region": EAST });
+    expect_accepted(lossy_failover(json!({ "allow_data_loss": true })).apply().await)?;
+    expect_done(lossy_failover(east).observe().await)?;
+    expect_refused(lossy_failover(json!({ "allow_data_loss": true })).apply().await, true)?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn failover_with_rds_chosen_writer_is_requested_once() -> Result<()> {
+    let (moto, _) = setup_cluster().await?;
+    moto.query(
+        "rds",
+        EAST,
+        "CreateDBCluster",
+        &[("DBClusterIdentifier", "my"), ("Engine", "mysql"), MASTER_USER[0], MASTER_USER[1]],
+    )
+    .await?;
+    for name in ["my-1", "my-2", "my-3"] {
+        add_instance_in(&moto, (EAST, "mysql"), "my", name).await?;
+    }
+    for (cluster, instance) in [("shop", None), ("my", Some("my-3"))] {
+        let step = || {
+            ActionUnderTest::new(
+                "rds.failover_cluster",
+                json!({ "region": EAST, "cluster": cluster, "instance": instance }),
+                &aws_clients(moto.port()),
+            )
+        };
+        step().run().await?;
+        ensure!(expect_done(step().observe().await)?.contains(&format!("its writer is {cluster}-2")));
+        expect_refused(step().apply().await, true)?;
+    }
+    assert_eq!(moto.calls_of("FailoverDBCluster").await?.len(), 2);
+    Ok(())
+}
+
+#[tokio::test]
+async fn secondary_and_replica_clusters_are_promoted() -> Result<()> {
+    let (moto, clients) = setup_headless_global().await?;
+    create_cluster(
+        &moto,
+        WEST,
+        "copy",
+        &[MASTER_USER[0], MASTER_USER[1], ("ReplicationSourceIdentifier", &cluster_arn(EAST, "shop-east"))],
+    )
+    .await?;
+    let step = |name: &str, global: Option<&str>| {
+        ActionUnderTest::new(
+            "rds.promote_cluster",
+            json!({ "region": WEST, "cluster": name, "global_cluster": global }),
+            &clients,
+        )
+    };
+    for (name, global, api_call) in
+        [("shop-west", Some("world"), "RemoveFromGlobalCluster"), ("copy", None, "PromoteReadReplicaDBCluster")]
+    {
+        let action = step(name, global);
+        ensure!(expect_impossible(action.observe().await)?.contains("no instance"));
+        add_instance_in(&moto, (WEST, "aurora-postgresql"), name, &format!("{name}-1")).await?;
+        if global.is_some() {
+            ensure!(expect_impossible(step(name, None).observe().await)?.contains("global_cluster = "));
+        }
+        expect_not_done(action.observe().await)?;
+        moto.inject_fault(Fault::new(FaultKind::SuccessThenReset).action(api_call)).await?;
+        expect_unknown(action.apply().await)?;
+        ensure!(action.verify_with_outputs().await?.1["endpoint"].starts_with(name));
+        expect_done(action.observe().await)?;
+        expect_refused(action.apply().await, true)?;
+        assert_eq!(moto.calls_of(api_call).await?.len(), 1);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn cluster_is_restored_once_with_a_writer() -> Result<()> {
+    let (moto, _) = setup_cluster().await?;
+    moto.query(
+        "rds",
+        EAST,
+        "CreateDBClusterSnapshot",
+        &[("DBClusterIdentifier", "shop"), ("DBClusterSnapshotIdentifier", "nightly")],
+    )
+    .await?;
+    let step = |name: &str, key: &str, value: &str| {
+        let params = json!({
+            "region": EAST, "cluster": name, "source": "shop", key: value, "security_groups": [],
+            "class": "db.serverless", "capacity": [0.5, 16],
+        });
+        ActionUnderTest::new("rds.restore_cluster", params, &aws_clients(moto.port()))
+    };
+    for (key, value, api_call) in [
+        ("snapshot", "newest", "RestoreDBClusterFromSnapshot"),
+        ("restore_time", "latest", "RestoreDBClusterToPointInTime"),
+    ] {
+        let action = step(value, key, value);
+        expect_not_done(action.observe().await)?;
+        moto.inject_fault(Fault::new(FaultKind::SuccessThenReset).action(api_call)).await?;
+        expect_unknown(action.apply().await)?;
+        action.run().await?;
+        expect_done(action.observe().await)?;
+        let calls = moto.calls_of(api_call).await?;
+        assert_eq!(calls.len(), 1);
+        assert_eq!(calls[0].params["ServerlessV2ScalingConfiguration.MinCapacity"], "0.5");
+    }
+    assert_eq!(moto.calls_of("CreateDBInstance").await?.len(), 2);
+    ensure!(expect_impossible(step("shop", "snapshot", "newest").observe().await)?.contains("did not make it"));
+    ensure!(
+        expect_impossible(step("new", "restore_time", "2001-01-01T00:00:00Z").observe().await)?
+            .contains("can be restored from")
+    );
+    Ok(())
+}
+
+#[tokio::test]
+async fn secondary_readiness_requires_instance_and_matching_version() -> Result<()> {
+    let (moto, clients) = setup_headless_global().await?;
+    let action = global_action(&clients, "rds.failover_global_cluster", json!({ "allow_data_loss": true }));
+    ensure!(action.not_ready_reasons().await.contains("has no DB instance"));
+    expect_impossible(action.observe().await)?;
+    let scale =
+        json!({ "region": WEST, "cluster": "shop-west", "instances": ["shop-west-1"], "class": "db.r6g.large" });
+    ActionUnderTest::new("rds.scale_cluster", scale, &clients).run().await?;
+    assert_eq!(action.not_ready_reasons().await, "");
+    moto.control("/_rds_cluster_version", &json!({ "region": WEST, "id": "shop-west", "version": "16.4" })).await?;
+    ensure!(action.not_ready_reasons().await.contains("16.4, and the primary 16.6"));
+    expect_not_done(action.observe().await).map(drop)
+}
+
+#[tokio::test]
+async fn cluster_is_scaled_once_and_its_capacity_is_not_lowered() -> Result<()> {
+    let (moto, _) = setup_cluster().await?;
+    let scale = |mut params: Value| {
+        (params["region"], params["cluster"]) = (json!(EAST), json!("shop"));
+        ActionUnderTest::new("rds.scale_cluster", params, &aws_clients(moto.port()))
+    };
+    let action = scale(json!({ "instances": ["shop-2", "shop-3"], "class": "db.r6g.4xlarge", "capacity": [8, 64] }));
+    moto.clear_calls().await?;
+    moto.inject_fault(Fault::error(400, "InsufficientDBInstanceCapacity").action("CreateDBInstance").times(1)).await?;
+    ensure!(expect_unknown(action.apply().await)?.contains("2 of 3 changes"));
+    action.run().await?;
+    ensure!(expect_done(action.observe().await)?.contains("shop-3 is available as db.r6g.4xlarge"));
+    for api_call in ["ModifyDBCluster", "ModifyDBInstance"] {
+        assert_eq!(moto.calls_of(api_call).await?.len(), 1, "{api_call}");
+    }
+    moto.set_db_status(EAST, "shop-2", "modifying").await?;
+    expect_in_progress(action.observe().await)?;
+    expect_done(scale(json!({ "capacity": [2, 16] })).observe().await)?;
+    expect_not_done(scale(json!({ "capacity": [2, 16], "exact": true })).observe().await)?;
+    moto.create_db(EAST, "billing").await?;
+    let foreign = scale(json!({ "instances": ["billing"], "class": "db.r6g.large" }));
+    ensure!(expect_refused(foreign.apply().await, false)?.contains("not a member"));
+    Ok(())
+}

@@ -1,0 +1,7 @@
+//! The RDS and Aurora actions.
+
+mod aurora;
+pub mod fence;
+mod instance;
+pub mod promote;
+mod restore;

@@ -1,0 +1,5 @@
+//! The Route 53 actions.
+
+mod batches;
+mod policies;
+mod upsert;

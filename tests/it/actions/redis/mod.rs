@@ -1,0 +1,4 @@
+//! The Redis actions, against real servers.
+
+mod commands;
+mod promote;

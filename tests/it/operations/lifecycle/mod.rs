@@ -1,0 +1,9 @@
+//! Startup, reloads, signals and storage of the daemon.
+
+mod archive;
+mod config_edits;
+mod disk_full;
+mod first_use;
+mod signals;
+mod startup;
+mod systemd;

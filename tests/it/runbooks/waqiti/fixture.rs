@@ -1,0 +1,237 @@
+//! The servers and the configuration that the Waqiti tests share.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use serde_json::json;
+
+use crate::actions::CANARY;
+use crate::actions::cloudflare::MockCloudflare;
+use crate::fleet::aws::moto::Moto;
+use crate::fleet::kube::{Kube, deployment};
+use crate::fleet::servers::http_app::{LocalApp, MockResponse};
+use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
+use crate::fleet::servers::redis::{Redis, RedisOptions};
+use crate::runbooks::example_env::{ExampleEnv, TcpSink};
+use crate::runbooks::external::{database_url, psql};
+
+pub const EAST: &str = "us-east-1";
+pub const WEST: &str = "us-west-2";
+pub const NAMESPACE: &str = "waqiti";
+pub const TIMEOUT: Duration = Duration::from_secs(90);
+/// No RPO covers a manual failback, so the operator must state the acceptable loss.
+pub const ALLOW_LOSS: [&str; 2] = ["--allow-data-loss", "1s"];
+pub const SERVICES: [&str; 12] = [
+    "payment-service",
+    "wallet-service",
+    "transaction-service",
+    "security-service",
+    "user-service",
+    "auth-service",
+    "core-api",
+    "analytics-service",
+    "reporting-service",
+    "social-service",
+    "marketing-service",
+    "integration-service",
+];
+
+pub const SCHEMA: &str = "
+    CREATE TABLE health_check (timestamp timestamptz NOT NULL, status text NOT NULL);
+    CREATE TABLE ledger (payment int, amount int, booked_at timestamptz DEFAULT now());
+    CREATE TABLE payments (id int);
+    CREATE TABLE wallets (id int);
+    INSERT INTO ledger SELECT i, a FROM generate_series(1, 100) i, (VALUES (1), (-1)) AS of (a);
+    INSERT INTO payments SELECT generate_series(1, 100);
+    INSERT INTO wallets SELECT generate_series(1, 10)";
+
+/// The fixture that all Waqiti tests share.
+pub struct Waqiti {
+    pub example: ExampleEnv,
+    pub api: LocalApp,
+    pub dr_api: LocalApp,
+    pub status_page: LocalApp,
+    pub slack: LocalApp,
+    pub stripe: LocalApp,
+    pub zones: [Option<TcpSink>; 3],
+    pub cluster: Option<TcpSink>,
+    pub dr_cluster: TcpSink,
+    /// The target of the probes that no plan uses: backups, metrics and AWS Health.
+    pub monitoring: TcpSink,
+    pub db: Postgres,
+    pub standby: Postgres,
+    pub dr: Postgres,
+    pub cache: Redis,
+    pub replica: Redis,
+    pub dr_cache: Redis,
+    pub cloudflare: MockCloudflare,
+    pub moto: Moto,
+}
+
+impl Waqiti {
+    pub async fn start() -> Result<Self> {
+        let db = Postgres::primary(PgOptions::default()).await?;
+        psql(&db.url(), SCHEMA)?;
+        // The order matters: a copy of a primary with synchronous commit would wait for a standby too.
+        let dr = db.standby(StandbyOptions { name: Some("dr".into()), ..StandbyOptions::default() }).await?;
+        let standby = db.standby(StandbyOptions { synchronous: true, ..StandbyOptions::default() }).await?;
+        let cache = Redis::primary(RedisOptions::default()).await?;
+        let (replica, dr_cache) = (cache.replica().await?, cache.replica().await?);
+        let listen = TcpSink::bind;
+        let record = json!([{ "id": "r1", "type": "CNAME", "name": "api.waqiti.example", "ttl": 60,
+            "content": "lb.us-east-1.waqiti.example", "proxied": false, "comment": "" }]);
+        let waqiti = Self {
+            example: ExampleEnv::load("waqiti")?,
+            api: LocalApp::start(EAST).await?,
+            dr_api: LocalApp::start(WEST).await?,
+            status_page: LocalApp::start("status").await?,
+            slack: LocalApp::start("slack").await?,
+            stripe: LocalApp::start("stripe").await?,
+            zones: [Some(listen().await?), Some(listen().await?), Some(listen().await?)],
+            cluster: Some(listen().await?),
+            dr_cluster: listen().await?,
+            monitoring: listen().await?,
+            db,
+            standby,
+            dr,
+            cache,
+            replica,
+            dr_cache,
+            cloudflare: MockCloudflare::start(record).await?,
+            moto: Moto::start().await?,
+        };
+        waqiti.configure().await
+    }
+
+    pub async fn configure(mut self) -> Result<Self> {
+        let example = &mut self.example;
+        example.replace("https://api.waqiti.example", &self.api.url_for(""))?;
+        example.replace("https://dr.waqiti.example", &self.dr_api.url_for(""))?;
+        example.replace("https://status.example.com/api", &self.status_page.url_for("/api"))?;
+        example.replace("https://api.cloudflare.com/client/v4", &self.cloudflare.url)?;
+        for provider in [
+            "api.stripe.com",
+            "production.plaid.com",
+            "api.twilio.com",
+            "waqiti.auth0.com",
+            "api.sendgrid.com",
+            "api.datadoghq.com",
+            "events.pagerduty.com",
+        ] {
+            example.replace(&format!("https://{provider}"), &self.stripe.url_for(""))?;
+        }
+        // The user journey in staging, where the login returns a token.
+        example.replace("https://api.staging.waqiti.example", &self.slack.url_for(""))?;
+        self.slack.set_path(
+            "/auth/login",
+            Some(MockResponse { body: r#"{"token":"drill"}"#.into(), ..MockResponse::status(200) }),
+        );
+        example.write_file("/etc/failoverd/staging.password", "drill")?;
+        let monitoring = self.monitoring.address();
+        for kind in ["promql", "velero_age", "aws_health"] {
+            example.replace(&format!("{kind} = {{"), &format!("tcp = {{ address = \"{monitoring}\" }} # {{"))?;
+        }
+        example.replace("causes = { provider_event = \"down\" }", "")?;
+        example.replace("s3_age = { region = \"us-west-2\"", "# {")?;
+        example.replace(".s3_age = {", &format!(".tcp.address = \"{monitoring}\" # {{"))?;
+        example.replace(".s3_age.max_age = ", &format!(".tcp.address = \"{monitoring}\" # "))?;
+        for (zone, listener) in ["a", "b", "c"].into_iter().zip(&self.zones) {
+            let listener = listener.as_ref().context("it is there")?;
+            example.replace(&format!("us-east-1{zone}.ingress.waqiti.example:443"), listener.address())?;
+        }
+        let cluster = self.cluster.as_ref().context("it is there")?;
+        example.replace("kubernetes.us-east-1.waqiti.example:6443", cluster.address())?;
+        example.replace("kubernetes.us-west-2.waqiti.example:6443", self.dr_cluster.address())?;
+        // The plans write these hosts into the files from which the probes read their addresses.
+        for (name, port) in [
+            ("postgres-primary", self.db.port()),
+            ("postgres-dr", self.dr.port()),
+            ("postgres-dr-new", self.dr.port()),
+            ("redis-primary", self.cache.port()),
+            ("redis-dr", self.dr_cache.port()),
+        ] {
+            example.replace(&format!("\"{name}.waqiti.example\""), &format!("\"{}\"", local_address(port)))?;
+        }
+        // The new, empty servers are simulated by databases on the existing ones.
+        example.write_file("/etc/failoverd/postgres-standby.url", &self.standby.url())?;
+        example.write_file("/etc/failoverd/postgres-dr-new.url", &database_url(&self.dr.url(), "dr_new"))?;
+        example.write_file("/etc/failoverd/redis-replica.url", &self.replica.url())?;
+        example.write_file("/etc/failoverd/slack.url", &self.slack.url())?;
+        example.write_file("/var/lib/failoverd/postgres-new.url", &database_url(&self.db.url(), "new"))?;
+        example.replace_pagerduty("arn:aws:sns:us-west-2:123456789012:pagerduty")?;
+        example.write_file("/etc/failoverd/status-page.authorization", "Bearer canary")?;
+        example.write_file("/etc/failoverd/cloudflare.token", &format!("{CANARY}-token"))?;
+        // The environment does not speed up scenarios and steps that are generated for each name.
+        example.replace("for = \"10s\"", "for = \"100ms\"")?;
+        example.replace(
+            "confirm_for = \"1m\"\nplan = \"evacuate-zone\"",
+            "confirm_for = \"200ms\"\nplan = \"evacuate-zone\"",
+        )?;
+        example.env(self.moto.env());
+        example.speed_up();
+        for topic in ["in-app", "pagerduty"] {
+            self.moto.cli(WEST, &["sns", "create-topic", "--name", topic]).await?;
+        }
+        let location = format!("LocationConstraint={WEST}");
+        let bucket = ["s3api", "create-bucket", "--bucket", "waqiti-audit", "--create-bucket-configuration", &location];
+        self.moto.cli(WEST, &bucket).await?;
+        // Nothing is deployed in the DR region during normal operation, and a provider requires an API key.
+        self.dr_api.set(Some(MockResponse::status(503)));
+        self.stripe.set(Some(MockResponse::status(401)));
+        self.reset_addresses()?;
+        Ok(self)
+    }
+
+    /// Resets the addresses that plans change to their values before the first failover.
+    pub fn reset_addresses(&self) -> Result<()> {
+        for (name, url) in [
+            ("postgres-primary", self.db.url()),
+            ("postgres-dr", self.dr.url()),
+            ("redis-primary", self.cache.url()),
+            ("redis-dr", self.dr_cache.url()),
+        ] {
+            self.example.write_file(&format!("/var/lib/failoverd/{name}.url"), &url)?;
+        }
+        Ok(())
+    }
+
+    pub fn use_clusters(&mut self, prod: &Kube, dr: &Kube) -> Result<()> {
+        // Staging has its own context but shares the production server, because API servers are expensive to start.
+        self.example.kubeconfig(&[("waqiti-prod", prod), ("waqiti-dr", dr), ("waqiti-staging", prod)])?;
+        let manifests = self.example.path("/etc/failoverd/manifests/dr");
+        std::fs::create_dir_all(&manifests)?;
+        let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": NAMESPACE } });
+        std::fs::write(manifests.join("namespace.json"), namespace.to_string())?;
+        for name in SERVICES {
+            let mut manifest = serde_json::to_value(deployment(name, 1))?;
+            manifest["metadata"]["namespace"] = NAMESPACE.into();
+            // The manifest omits the replica count, because the plan scales the deployment.
+            manifest["spec"].as_object_mut().context("a spec")?.remove("replicas");
+            std::fs::write(manifests.join(format!("{name}.json")), manifest.to_string())?;
+        }
+        Ok(())
+    }
+
+    /// Writes the configuration, dry-runs `plans`, and starts the daemon.
+    pub async fn start_daemon(&mut self, plans: &[&str]) -> Result<crate::fleet::process::RunningProcess> {
+        self.example.write_config().await?;
+        for plan in plans {
+            self.example.dry_run(plan, &[]).await.with_context(|| (*plan).to_owned())?;
+        }
+        self.example.start_with(&["dr-payments"]).await
+    }
+
+    /// Marks all open tasks as done.
+    pub async fn complete_tasks(&self) -> Result<()> {
+        let open = self.example.client()?.status().await?.tasks;
+        for task in open {
+            self.example.run_ok(&["step", "done", task.step.as_str(), "--note", "done in the test"]).await?;
+        }
+        self.example.wait_for_status("no open task", |status| status.tasks.is_empty()).await.map(drop)
+    }
+}
+
+/// Returns the `host:port` of a local test server.
+pub fn local_address(port: u16) -> String {
+    format!("127.0.0.1:{port}")
+}
