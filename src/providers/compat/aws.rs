@@ -1,4 +1,4 @@
-//! Former AWS calls that take no permit.
+//! Former AWS calls that take no permit, and former methods of AWS types.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -74,5 +74,21 @@ impl Failover {
     #[deprecated = "use `ActionConfig::build`"]
     pub fn new(params: ElasticacheFailover, clients: Arc<Clients>) -> Result<Self, String> {
         Self::try_new(params, clients).map_err(|error| error.to_string())
+    }
+}
+
+#[doc(hidden)]
+impl crate::aws::cloudwatch::CloudwatchProbe {
+    #[deprecated = "use `window_size`"]
+    pub fn of(&self) -> u32 {
+        self.window_size()
+    }
+}
+
+#[doc(hidden)]
+impl crate::aws::secretsmanager::SecretsmanagerPut {
+    #[deprecated = "use `ActionConfig::errors`"]
+    pub fn one_way(&self) -> Result<(), String> {
+        self.validate().map_err(|error| error.to_string())
     }
 }

@@ -55,7 +55,7 @@ pub struct SecretsmanagerPut {
 
 /// The reason why the parameters do not specify the new value in exactly one way.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ValueError {
+pub(crate) enum ValueError {
     #[error("`{0}` is in `set` and in `hosts`")]
     DuplicateKey(String),
     #[error("nothing is to be written")]
@@ -66,7 +66,7 @@ pub(super) enum ValueError {
 
 impl SecretsmanagerPut {
     /// Checks that the parameters specify the new value in exactly one way.
-    pub(super) fn validate(&self) -> Result<(), ValueError> {
+    pub(crate) fn validate(&self) -> Result<(), ValueError> {
         let has_keys = !self.set.is_empty() || !self.hosts.is_empty();
         if let Some(key) = self.set.keys().find(|key| self.hosts.contains_key(*key)) {
             return Err(ValueError::DuplicateKey(key.clone()));
