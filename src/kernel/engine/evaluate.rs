@@ -10,6 +10,7 @@ use crate::decide::replication::roles::sync_roles;
 use crate::decide::state::ScenarioState;
 use crate::engine::Engine;
 use crate::engine::commands::failback::fence_returned;
+use crate::engine::dependencies::Scope;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{Decision, HoldReason, Now, ScenarioSettings, Truth};
 use crate::notify::context::Emitter;
@@ -28,8 +29,8 @@ impl Engine {
             return self.evaluate_as_follower(now);
         }
         self.monitor.expire_tilt(now.mono);
-        let is_dirty = std::mem::take(&mut self.dirty);
-        self.evaluate_matching(now, |state| is_dirty || !state.is_settled);
+        let scope = std::mem::take(&mut self.dirty);
+        self.evaluate_scope(now, scope);
         run_scheduled_drills(&mut self.run_context(), now);
         // A finished run changes the guards' results, so another run may start. The failover limit ends the loop; the
         // bound guards against a bug.
@@ -57,12 +58,22 @@ impl Engine {
 
     /// Evaluates every scenario, most severe first, because acting on one affects what the next may do.
     pub(crate) fn evaluate(&mut self, now: Now) {
-        self.evaluate_matching(now, |_| true);
+        self.evaluate_scope(now, Scope::All);
     }
 
-    /// Evaluates the scenarios that match `filter`. Renewed votes and call outcomes do not affect a settled scenario,
-    /// and evaluating thousands of them many times a second would be wasted.
-    fn evaluate_matching(&mut self, now: Now, filter: impl Fn(&ScenarioState) -> bool) {
+    fn is_in_scope(&self, scope: Scope, index: ScenarioIndex, scenario: &ScenarioSettings) -> bool {
+        // A watcher wakes when the journal says that its side serves, without any change of a verdict.
+        let is_awake_watcher = || scenario.watches_after.is_some() && !is_dormant(self.journal.ledger(), scenario);
+        match scope {
+            _ if !self.decider.state(index).is_settled => true,
+            Scope::Unsettled => false,
+            Scope::Affected => !self.dependencies.is_idle(index) || is_awake_watcher(),
+            Scope::All => true,
+        }
+    }
+
+    /// Evaluates the scenarios in `scope`. Evaluating the others would change nothing, and there may be thousands.
+    fn evaluate_scope(&mut self, now: Now, scope: Scope) {
         // The next process decides. A shutdown is no reason to page.
         if self.status.is_shutting_down() {
             return;
@@ -70,12 +81,18 @@ impl Engine {
         sync_roles(&mut self.decide_context());
         close_orphans(&mut self.decide_context(), now);
         self.monitor.begin_evaluation(now.mono);
+        let is_refreshed = scope != Scope::Unsettled;
+        if is_refreshed {
+            self.dependencies.refresh(&self.monitor, now.mono);
+        }
         let settings = Arc::clone(&self.settings);
         let mut cleared = Vec::new();
         for (index, scenario) in ScenarioIndex::enumerate(&settings.scenarios) {
-            if !filter(self.decider.state(index)) {
+            if !self.is_in_scope(scope, index, scenario) {
                 continue;
             }
+            self.scenario_evaluations += 1;
+            self.dependencies.set_idle(index, false);
             // 1. Evaluate the condition and its quorum.
             let outage = evaluate_condition(self.inputs(), now, scenario);
             // 2. Track how long it has been met. Notify if it is unknown or flapping.
@@ -110,6 +127,8 @@ impl Engine {
             close_incident(&mut self.decide_context(), now, index, scenario);
             // Retry if the record could not be written.
             self.decider.state_mut(index).is_settled &= self.journal.ledger().open_incident(&scenario.name).is_none();
+            let is_idle = self.decider.state(index).is_settled && scenario.replication.is_empty();
+            self.dependencies.set_idle(index, is_idle && is_refreshed);
         }
     }
 }

@@ -9,6 +9,7 @@
 
 pub(crate) mod cluster;
 pub(crate) mod commands;
+mod dependencies;
 pub(crate) mod evaluate;
 pub(crate) mod observe;
 pub mod recording;
@@ -25,6 +26,7 @@ use crate::detect::voting::quorum::PeerVote;
 use crate::engine::cluster::follower::{not_leading, on_store_status, replicate};
 use crate::engine::cluster::standalone::authorize_standalone;
 use crate::engine::cluster::visibility::Visibility;
+use crate::engine::dependencies::{Dependencies, Scope};
 use crate::event::buffer::Effects;
 use crate::event::{Command, Effect, Event};
 use crate::journal::cluster::status::DaemonStatus;
@@ -58,8 +60,10 @@ pub struct Engine {
     needs_every_observation: bool,
     /// True if an ingested event still needs an evaluation.
     is_pending: bool,
-    /// True if more has changed than renewed votes or the outcome of a run's call.
-    dirty: bool,
+    /// The scenarios that the events since the last evaluation may have changed.
+    dirty: Scope,
+    dependencies: Dependencies,
+    scenario_evaluations: u64,
     wake: Option<MonoTime>,
 }
 
@@ -75,8 +79,10 @@ impl Engine {
     /// Creates an engine from a replayed ledger. `last` is the time of the journal's last record.
     pub fn from_ledger(settings: Settings, ledger: Ledger, last: Option<WallTime>, now: Now) -> Self {
         let settings = Arc::new(settings);
+        let monitor = Monitor::new(Arc::clone(&settings), now);
         let mut engine = Self {
-            monitor: Monitor::new(Arc::clone(&settings), now),
+            dependencies: Dependencies::new(&settings, &monitor),
+            monitor,
             decider: Decider::new(Arc::clone(&settings), &ledger),
             journal: Journal::new(ledger, now),
             status: DaemonStatus::default(),
@@ -87,7 +93,8 @@ impl Engine {
             leader_visibility: Visibility::Never,
             needs_every_observation: true,
             is_pending: false,
-            dirty: true,
+            dirty: Scope::All,
+            scenario_evaluations: 0,
             wake: Some(now.mono),
         };
         sync_roles(&mut engine.decide_context());
@@ -153,7 +160,9 @@ impl Engine {
                 | Event::Tick
                 | Event::Outcome { .. }
         );
-        self.dirty |= !sets_dirty_itself;
+        if !sets_dirty_itself {
+            self.dirty = Scope::All;
+        }
         sync_roles(&mut self.decide_context());
         match event {
             Event::Observed { probe, started, observation } => self.on_observation(now, &probe, started, observation),
@@ -164,7 +173,7 @@ impl Engine {
             }
             Event::Ballot { vantage, domain, votes } => self.on_ballot(now, vantage, &domain, votes),
             Event::Tick => {
-                self.dirty |= self.wake.is_some_and(|wake| wake <= now.mono);
+                self.mark_affected(self.wake.is_some_and(|wake| wake <= now.mono));
                 true
             }
             Event::Outcome { call, outcome } => {
@@ -235,6 +244,18 @@ impl Engine {
         }
     }
 
+    /// Widens the next evaluation if verdicts may have changed.
+    fn mark_affected(&mut self, has_changed: bool) {
+        if has_changed {
+            self.dirty = self.dirty.max(Scope::Affected);
+        }
+    }
+
+    /// Returns how often this engine has evaluated a scenario while in charge, as a measure of its work.
+    pub fn scenario_evaluations(&self) -> u64 {
+        self.scenario_evaluations
+    }
+
     /// Returns the latest time at which [`Event::Tick`] is needed.
     pub fn next_wake(&self) -> Option<MonoTime> {
         self.wake
@@ -260,6 +281,7 @@ impl Engine {
     fn reload(&mut self, settings: Settings) {
         let old = std::mem::replace(&mut self.settings, Arc::new(settings));
         self.monitor.reconfigure(Arc::clone(&self.settings));
+        self.dependencies = Dependencies::new(&self.settings, &self.monitor);
         self.notifier.reconfigure(&old, &self.settings);
         self.decider.reconfigure(Arc::clone(&self.settings), self.journal.ledger());
         self.runs.reconfigure();

@@ -50,13 +50,13 @@ impl Engine {
             }
         }
         record_precheck_result(&mut self.run_context(), index, started, health);
-        self.dirty |= change == Change::Changed;
+        self.mark_affected(change == Change::Changed);
         change == Change::Changed || self.needs_every_observation
     }
 
     pub(crate) fn on_peer_vote(&mut self, probe: &ProbeName, vote: PeerVote) -> bool {
         let change = self.monitor.record_peer_vote(probe, vote);
-        self.dirty |= change == Change::Changed;
+        self.mark_affected(change == Change::Changed);
         change == Change::Changed || (change == Change::Same && self.needs_every_observation)
     }
 
@@ -70,7 +70,7 @@ impl Engine {
         votes: Vec<ReceivedVote>,
     ) -> bool {
         let changed = self.monitor.record_ballot(now.mono, &vantage, domain, votes);
-        self.dirty |= changed;
+        self.mark_affected(changed);
         changed || self.needs_every_observation
     }
 

@@ -13,6 +13,7 @@ use crate::detect::monitor::MonitorState;
 use crate::detect::voting::quorum::PeerVote;
 use crate::engine::Engine;
 use crate::engine::cluster::visibility::Visibility;
+use crate::engine::dependencies::Scope;
 use crate::journal::state::ledger::IllegalRecord;
 use crate::journal::times::MonotonicTimes;
 use crate::model::{IncidentId, Membership, MonoTime, Now, ProbeName, Record, Settings, Truth, VantageId};
@@ -201,7 +202,7 @@ impl Engine {
             budgets: runs.budgets,
             needs_every_observation: self.needs_every_observation,
             is_pending: self.is_pending,
-            dirty: self.dirty,
+            dirty: self.dirty != Scope::Unsettled,
             next_call: runs.next_call,
             wake: self.wake,
         };
@@ -248,7 +249,7 @@ impl Engine {
 
         engine.needs_every_observation = saved.needs_every_observation;
         engine.is_pending = saved.is_pending;
-        engine.dirty = saved.dirty;
+        engine.dirty = if saved.dirty { Scope::All } else { Scope::Unsettled };
         engine.wake = saved.wake;
         Ok(engine)
     }

@@ -12,6 +12,7 @@ mod detection;
 mod drills;
 mod duties;
 mod escalation;
+mod evaluation_cost;
 mod extent;
 mod failback;
 mod failover_limits;
