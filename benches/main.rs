@@ -5,6 +5,8 @@
 //! `FAILOVERD_BENCH_ROUNDS` sets the number of rounds. No measurement fails the run, because timing assertions do not
 //! belong in tests.
 
+#![allow(clippy::disallowed_methods, reason = "fixtures write to their own Kubernetes cluster without a permit")]
+
 #[path = "../tests/fleet/mod.rs"]
 mod fleet;
 

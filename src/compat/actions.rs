@@ -19,10 +19,13 @@ pub mod kubernetes {
     }
     pub mod cluster {
         pub use providers::kubernetes::api::cluster::{
-            Cluster, MAX_CHANGED_OBJECTS as MOST, MAX_LISTED_OBJECTS as MOST_SEEN, ObjectRef as Place,
-            WriteResult as Changed, abbreviate_list as some, conditions, deployments, integer_at as number, resource,
+            Cluster, MAX_CHANGED_OBJECTS as MOST, MAX_LISTED_OBJECTS as MOST_SEEN,
+        };
+        pub use providers::kubernetes::api::object::{
+            ObjectRef as Place, abbreviate_list as some, conditions, deployments, integer_at as number, resource,
             value_at as at,
         };
+        pub type Changed<T> = Result<Result<T, providers::sdk::failure::Failure>, providers::sdk::traits::Denied>;
     }
     pub mod contended {
         pub use providers::kubernetes::api::conflict_retry::{RetryOnConflict as Contended, Versioned};

@@ -156,9 +156,12 @@ pub mod kubernetes {
     pub mod cluster {
         pub use providers::kubernetes::api::cluster::{
             AccessAttributes as Asked, Cluster, MAX_CHANGED_OBJECTS as MOST, MAX_LISTED_OBJECTS as MOST_SEEN,
-            ObjectRef as Place, WriteResult as Changed, abbreviate_list as some, conditions, deployments,
-            integer_at as number, resource, value_at as at,
         };
+        pub use providers::kubernetes::api::object::{
+            ObjectRef as Place, abbreviate_list as some, conditions, deployments, integer_at as number, resource,
+            value_at as at,
+        };
+        pub type Changed<T> = Result<Result<T, providers::sdk::failure::Failure>, providers::sdk::traits::Denied>;
     }
     pub mod contended {
         pub use providers::kubernetes::api::conflict_retry::{RetryOnConflict as Contended, Versioned};

@@ -4,6 +4,8 @@
 //! primary region with SIGKILL, and then checks the result externally. Prints the recovery time and the lost writes in
 //! one line, or else the differences from the expected state.
 
+#![allow(clippy::disallowed_methods, reason = "fixtures write to their own Kubernetes cluster without a permit")]
+
 #[path = "../fleet/mod.rs"]
 mod fleet;
 mod region;

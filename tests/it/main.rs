@@ -1,4 +1,7 @@
 //! Integration tests that need a real server or process. `tests/fleet` provides the fixtures.
+
+#![allow(clippy::disallowed_methods, reason = "fixtures write to their own Kubernetes cluster without a permit")]
+
 #[path = "../fleet/mod.rs"]
 mod fleet;
 

@@ -7,13 +7,13 @@ use serde_json::{Value, json};
 
 use super::{AddressRead, AddressSet};
 use crate::sdk::action::phases::{
-    READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, refuse_read_only, run_blocking, sanitize_output,
+    READ_TIMEOUT, WRITE_TIMEOUT, as_verified, call_deadline, refuse_read_only, run_blocking, sanitize_output,
 };
 use crate::sdk::clients::Failure;
 use crate::sdk::config::values::server_name::{HostPort, read_url_file};
-use crate::sdk::host::private_file::replace;
+use crate::sdk::host::private_file::replace_target;
 use crate::sdk::net::url_host::with_host;
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Outputs, Verified};
 
 /// Replaces the host of a URL in a file. The URL may contain a password, so messages show only its host.
@@ -44,21 +44,13 @@ impl Set {
         run_blocking(deadline, move || Self::plan_change(&path, &host)).await?
     }
 
-    async fn write(&self, context: &ActionContext, host: &str) -> Result<Applied, Denied> {
+    async fn write(&self, context: &ActionContext, host: &str) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let change = match self.read_change(host, deadline).await {
-            Ok(change) => change,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
+        let change = self.read_change(host, deadline).await?;
         let (path, text) = (self.params.file.clone(), format!("{}\n", change.desired_url));
-        context.permit()?;
-        Ok(match run_blocking(deadline, move || replace(&path, text.as_bytes())).await {
-            Ok(Ok(())) => Applied::Accepted { evidence: self.describe(&change.to) },
-            Ok(Err(error)) => {
-                Failure::refused(format!("cannot write {}: {error}", self.params.file.display())).into_applied()
-            }
-            Err(failure) => failure.into_applied(),
-        })
+        let permit = context.acquire_permit()?;
+        replace_target(permit, path, text.into_bytes(), deadline).await?;
+        Ok(Applied::Accepted { evidence: self.describe(&change.to) })
     }
 
     fn describe(&self, address: &str) -> String {
@@ -66,32 +58,27 @@ impl Set {
     }
 }
 
-impl Action for Set {
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        match self.read_change(&self.params.host, call_deadline(context, READ_TIMEOUT)).await {
-            Ok(change) if change.current_url == change.desired_url => {
+impl TryAction for Set {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        Ok(match self.read_change(&self.params.host, call_deadline(context, READ_TIMEOUT)).await? {
+            change if change.current_url == change.desired_url => {
                 Observed::Done { evidence: self.describe(&change.to) }
             }
-            Ok(change) => {
+            change => {
                 Observed::NotDone { evidence: self.describe(&change.from), before: json!({ "host": change.from }) }
             }
-            Err(failure) => failure.into_observed(),
-        }
+        })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         self.write(context, &self.params.host).await
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.read_change(&self.params.host, call_deadline(context, READ_TIMEOUT)).await {
-            Ok(change) if change.current_url == change.desired_url => Verified::yes(self.describe(&change.to)),
-            Ok(change) => Verified::NotYet { evidence: self.describe(&change.from) },
-            Err(failure) => failure.into_verified(),
-        }
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        self.try_observe(context).await.map(as_verified)
     }
 
-    async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
+    async fn try_compensate(&self, context: &ActionContext, before: &Value) -> ActionResult<Applied> {
         match before["host"].as_str() {
             Some(host) => self.write(context, host).await,
             None => Ok(Applied::Refused { reason: "the former host is not known".into(), again: false }),
@@ -107,18 +94,18 @@ pub(crate) struct Read {
 impl Read {
     async fn read_server(&self, context: &ActionContext) -> Result<(HostPort, Outputs), Failure> {
         let params = self.params.clone();
-        run_blocking(call_deadline(context, READ_TIMEOUT), move || read_address(&params))
-            .await?
-            .map_err(Failure::refused)
+        run_blocking(call_deadline(context, READ_TIMEOUT), move || read_address(&params)).await?
     }
 }
 
-fn read_address(AddressRead { file, begins }: &AddressRead) -> Result<(HostPort, Outputs), String> {
-    let server = HostPort::from_url(&read_url_file(file)?).map_err(|reason| format!("{} {reason}", file.display()))?;
+fn read_address(AddressRead { file, begins }: &AddressRead) -> Result<(HostPort, Outputs), Failure> {
+    let url = read_url_file(file).map_err(Failure::refused)?;
+    let server = HostPort::from_url(&url).map_err(|reason| Failure::refused(format!("{} {reason}", file.display())))?;
     let name = server.name().map(sanitize_output);
     let rest = name.as_ref().and_then(|name| name.strip_prefix(begins.as_str())).map(str::to_owned);
     if rest.is_none() && !begins.is_empty() {
-        return Err(format!("{} leads to {server}, whose name does not begin with {begins}", file.display()));
+        let reason = format!("{} leads to {server}, whose name does not begin with {begins}", file.display());
+        return Err(Failure::refused(reason));
     }
     let port = server.port.map(|port| port.to_string());
     let entries =
@@ -127,24 +114,18 @@ fn read_address(AddressRead { file, begins }: &AddressRead) -> Result<(HostPort,
     Ok((server, outputs))
 }
 
-impl Action for Read {
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        match self.read_server(context).await {
-            Ok((server, _)) => Observed::InProgress { evidence: format!("it leads to {server}") },
-            Err(failure) => failure.into_observed(),
-        }
+impl TryAction for Read {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let (server, _) = self.read_server(context).await?;
+        Ok(Observed::InProgress { evidence: format!("it leads to {server}") })
     }
 
-    async fn apply(&self, _context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, _context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         Ok(refuse_read_only())
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.read_server(context).await {
-            Ok((server, outputs)) => {
-                Verified::Yes { evidence: format!("{} leads to {server}", self.params.file.display()), outputs }
-            }
-            Err(failure) => failure.into_verified(),
-        }
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        let (server, outputs) = self.read_server(context).await?;
+        Ok(Verified::Yes { evidence: format!("{} leads to {server}", self.params.file.display()), outputs })
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
-use crate::sdk::traits::AnyAction;
+use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use settings::{AddressRead, AddressSet};
 
@@ -22,7 +22,7 @@ actions! {
 }
 
 /// Builds an `address.*` action.
-pub fn build(action: AddressAction, _clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+pub(crate) fn build(action: AddressAction, _clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, ParameterError> {
     match action {
         AddressAction::Set(params) => Ok(Box::new(file::Set { params })),
         AddressAction::Read(params) => Ok(Box::new(file::Read { params })),

@@ -10,13 +10,12 @@ use serde_json::{Value, json};
 
 use super::CloudflareDns;
 use super::settings::DEFAULT_API_URL;
-use crate::dns::RouteRecordType;
-use crate::dns::sentinel;
-use crate::sdk::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, fenced_message};
+use crate::dns::{RouteRecordType, sentinel};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind, Redactor};
 use crate::sdk::net::dns;
 use crate::sdk::net::http::{HttpResponse, send};
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// The default TTL of a new record, in seconds.
@@ -97,12 +96,21 @@ struct Paging {
     total_count: usize,
 }
 
+/// The reason that the parameters do not describe a usable record.
+#[derive(Debug, thiserror::Error)]
+enum RecordError {
+    #[error("`{0}` cannot be the content of such a record")]
+    Content(String),
+    #[error("`base_url` is no address: {0}")]
+    BaseUrl(url::ParseError),
+}
+
 impl SetRecord {
     /// Creates the action.
     ///
     /// # Errors
     /// Fails if the record would point nowhere (S6), or the zone ID or API URL is invalid.
-    pub fn new(params: CloudflareDns, clients: Arc<Clients>) -> Result<Self, String> {
+    pub fn new(params: CloudflareDns, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         let record = match params.record {
             RouteRecordType::A => "A",
             RouteRecordType::Aaaa => "AAAA",
@@ -114,13 +122,13 @@ impl SetRecord {
             RouteRecordType::Cname => !params.content.trim().is_empty(),
         };
         if !is_valid {
-            return Err(format!("`{}` cannot be the content of such a record", params.content));
+            return Err(ParameterError::provider(RecordError::Content(params.content)));
         }
         if params.zone.is_empty() || !params.zone.chars().all(|c| c.is_ascii_alphanumeric()) {
-            return Err(format!("`{}` is not the id of a zone", params.zone));
+            return Err(ParameterError::invalid(params.zone, "the id of a zone"));
         }
         let base = params.base_url.as_deref().unwrap_or(DEFAULT_API_URL).trim_end_matches('/').to_owned();
-        url::Url::parse(&base).map_err(|error| format!("`base_url` is no address: {error}"))?;
+        url::Url::parse(&base).map_err(|error| ParameterError::provider(RecordError::BaseUrl(error)))?;
         let (name, content) = (dns::normalize_text(&params.name), dns::normalize_text(&params.content));
         let ttl = params.ttl.map(|ttl| ttl.get().as_secs());
         Ok(Self { params, base_url: base, name, record_type: record, content, ttl, clients })
@@ -196,19 +204,10 @@ impl SetRecord {
     }
 
     /// Fetches the current record, and fails if it was written under a higher epoch than this run's.
-    async fn fetch_unless_fenced(
-        &self,
-        context: &ActionContext,
-        deadline: Instant,
-    ) -> Result<Option<DnsRecord>, FencedReadError> {
+    async fn fetch_unless_fenced(&self, context: &ActionContext, deadline: Instant) -> ActionResult<Option<DnsRecord>> {
         let current = self.fetch_record(deadline).await?;
-        match current.as_ref().and_then(DnsRecord::epoch) {
-            // A dry run has no epoch of its own yet.
-            Some(epoch) if epoch > context.epoch.0 && context.run.is_some() => {
-                Err(FencedReadError::Overtaken(fenced_message(&self.name, epoch, context.epoch.0)))
-            }
-            _ => Ok(current),
-        }
+        context.check_epoch(&self.name, current.as_ref().and_then(DnsRecord::epoch).unwrap_or(0))?;
+        Ok(current)
     }
 
     fn is_desired(&self, existing: &DnsRecord) -> bool {
@@ -249,7 +248,7 @@ impl SetRecord {
         record: &DnsRecord,
         mut fields: Value,
         deadline: Instant,
-    ) -> Result<Applied, Denied> {
+    ) -> ActionResult<Applied> {
         if fields["type"].as_str() == record.record_type.as_deref() {
             return self.send_change(context, Method::PATCH, Some(&record.id), Some(fields), deadline).await;
         }
@@ -268,21 +267,15 @@ impl SetRecord {
         id: Option<&str>,
         body: Option<Value>,
         deadline: Instant,
-    ) -> Result<Applied, Denied> {
-        let prepared = || {
-            let (token, client) = (self.token()?, self.clients.http(None)?);
-            let request = client.request(method.clone(), self.url(id)?);
-            Ok((token, if let Some(body) = &body { request.json(body) } else { request }))
-        };
-        let (token, request) = match prepared() {
-            Ok(prepared) => prepared,
-            Err(failure) => return Ok(Failure::into_not_sent(failure)),
-        };
-        context.permit()?;
-        Ok(match self.call(&format!("cloudflare {method}"), request, &token, deadline).await {
-            Ok(_) => Applied::Accepted { evidence: format!("Cloudflare took the change of {}", self.name) },
-            Err(failure) => failure.into_applied(),
-        })
+    ) -> ActionResult<Applied> {
+        let (token, client) = (self.token()?, self.clients.http(None)?);
+        let mut request = client.request(method.clone(), self.url(id)?);
+        if let Some(body) = &body {
+            request = request.json(body);
+        }
+        let permit = context.acquire_permit()?;
+        permit.send(self.call(&format!("cloudflare {method}"), request, &token, deadline)).await?;
+        Ok(Applied::Accepted { evidence: format!("Cloudflare took the change of {}", self.name) })
     }
 }
 
@@ -311,15 +304,12 @@ fn classify_error(operation: &str, response: &HttpResponse, envelope: Option<&En
     }
 }
 
-impl Action for SetRecord {
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        let current = match self.fetch_unless_fenced(context, call_deadline(context, READ_TIMEOUT)).await {
-            Ok(current) => current,
-            Err(halt) => return halt.into_observed(),
-        };
+impl TryAction for SetRecord {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let current = self.fetch_unless_fenced(context, call_deadline(context, READ_TIMEOUT)).await?;
         let evidence = self.describe(current.as_ref());
         let before = json!({ "record": current });
-        match &current {
+        Ok(match &current {
             Some(existing) if self.is_desired(existing) => {
                 // The epoch marker prevents a run of an older epoch from moving the record.
                 let marked = existing.epoch().is_some_and(|epoch| epoch >= context.epoch.0);
@@ -331,15 +321,12 @@ impl Action for SetRecord {
                 }
             }
             _ => Observed::NotDone { evidence, before },
-        }
+        })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let current = match self.fetch_unless_fenced(context, deadline).await {
-            Ok(current) => current,
-            Err(halt) => return Ok(halt.into_not_sent()),
-        };
+        let current = self.fetch_unless_fenced(context, deadline).await?;
         let body = self.desired_body(context, current.as_ref());
         match &current {
             Some(record) => self.update(context, record, body, deadline).await,
@@ -347,26 +334,22 @@ impl Action for SetRecord {
         }
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.fetch_unless_fenced(context, call_deadline(context, READ_TIMEOUT)).await {
-            Ok(Some(existing)) if self.is_desired(&existing) => {
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        Ok(match self.fetch_unless_fenced(context, call_deadline(context, READ_TIMEOUT)).await? {
+            Some(existing) if self.is_desired(&existing) => {
                 Verified::yes(format!("{}, as the API lists it", self.describe(Some(&existing))))
             }
-            Ok(current) => Verified::NotYet { evidence: self.describe(current.as_ref()) },
-            Err(halt) => halt.into_verified(),
-        }
+            current => Verified::NotYet { evidence: self.describe(current.as_ref()) },
+        })
     }
 
-    async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
+    async fn try_compensate(&self, context: &ActionContext, before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let current = match self.fetch_unless_fenced(context, deadline).await {
-            Ok(current) => current,
-            Err(halt) => return Ok(halt.into_not_sent()),
-        };
+        let current = self.fetch_unless_fenced(context, deadline).await?;
         let recorded =
             before.get("record").and_then(|record| serde_json::from_value::<Option<DnsRecord>>(record.clone()).ok());
         let Some(mut before) = recorded else {
-            return Ok(Failure::refused("it is not known what stood before").into_not_sent());
+            return Err(Failure::refused("it is not known what stood before").into());
         };
         if let Some(before) = &mut before {
             before.record_type.get_or_insert_with(|| self.record_type.to_owned());
@@ -388,7 +371,7 @@ impl Action for SetRecord {
             (current, _) => {
                 let message =
                     format!("somebody else has changed it: {}; it is left alone", self.describe(current.as_ref()));
-                Ok(Failure::refused(message).into_not_sent())
+                Err(Failure::refused(message).into())
             }
         }
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
-use crate::sdk::traits::AnyAction;
+use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use settings::CloudflareDns;
 
@@ -20,7 +20,7 @@ actions! {
 }
 
 /// Builds a `cloudflare.*` action.
-pub fn build(action: CloudflareAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+pub(crate) fn build(action: CloudflareAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, ParameterError> {
     match action {
         CloudflareAction::Dns(params) => dns::SetRecord::new(params, clients).map(|action| Box::new(action) as _),
     }

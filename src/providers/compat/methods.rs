@@ -65,7 +65,7 @@ impl crate::kubernetes::api::cluster::Cluster {
         access: &crate::kubernetes::api::cluster::AccessAttributes<'_>,
         deadline: std::time::Instant,
     ) -> Result<Result<(), String>, crate::sdk::failure::Failure> {
-        self.review_access(access, deadline).await
+        Ok(self.review_access(access, deadline).await?.map_or(Ok(()), Err))
     }
     #[deprecated = "use `take_conflict`"]
     pub fn met_conflict(&self) -> bool {
@@ -84,7 +84,7 @@ impl crate::kubernetes::api::cluster::Cluster {
     pub async fn would_patch(
         &self,
         kind: &kube::core::ApiResource,
-        object_ref: &crate::kubernetes::api::cluster::ObjectRef,
+        object_ref: &crate::kubernetes::api::object::ObjectRef,
         params: &kube::api::PatchParams,
         patch: &kube::api::Patch<serde_json::Value>,
         deadline: std::time::Instant,
@@ -94,7 +94,7 @@ impl crate::kubernetes::api::cluster::Cluster {
 }
 
 #[doc(hidden)]
-impl crate::kubernetes::api::cluster::ObjectRef {
+impl crate::kubernetes::api::object::ObjectRef {
     #[deprecated = "use `from_object`"]
     pub fn of(object: &kube::api::DynamicObject) -> Self {
         Self::from_object(object)
@@ -128,6 +128,14 @@ impl crate::notify::templating::renderer::Renderer {
 
 #[doc(hidden)]
 impl crate::postgres::client::Session {
+    #[deprecated = "use `query`"]
+    pub async fn run(
+        &self,
+        sql: &str,
+        deadline: std::time::Instant,
+    ) -> Result<crate::postgres::client::QueryResult, crate::sdk::failure::Failure> {
+        self.query(sql, deadline).await
+    }
     #[deprecated = "use `query_row`"]
     pub async fn row(
         &self,
@@ -143,6 +151,18 @@ impl crate::postgres::client::Session {
 }
 
 #[doc(hidden)]
+impl crate::postgres::client::programs::Program {
+    #[deprecated = "use `output`"]
+    pub async fn run(
+        self,
+        deadline: std::time::Instant,
+        target: Option<&crate::postgres::client::programs::Target>,
+    ) -> Result<crate::postgres::client::programs::ProcessOutput, crate::sdk::failure::Failure> {
+        self.output(deadline, target).await
+    }
+}
+
+#[doc(hidden)]
 impl crate::postgres::client::dump::Dump {
     #[deprecated = "use `detect_file`"]
     pub fn in_file(path: &std::path::Path) -> Result<Self, crate::sdk::failure::Failure> {
@@ -150,7 +170,7 @@ impl crate::postgres::client::dump::Dump {
     }
     #[deprecated = "use `detect`"]
     pub fn of(head: &[u8]) -> Result<Self, String> {
-        Self::detect(head)
+        Self::detect(head).map_err(|error| error.to_string())
     }
 }
 

@@ -4,6 +4,8 @@
 #![allow(missing_docs, clippy::all, reason = "each item is documented and linted under its present name")]
 
 pub mod aws;
+pub mod health_switch;
+mod kubernetes;
 mod methods;
 
 /// Declares the former `build` function of a family of actions, which returned its error as a string.

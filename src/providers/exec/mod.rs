@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
-use crate::sdk::traits::AnyAction;
+use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use probe_settings::ExecProbe;
 pub use settings::{ExecEffect, ExecRun};
@@ -24,7 +24,7 @@ actions! {
 }
 
 /// Builds an `exec.*` action.
-pub fn build(action: ExecAction, _clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+pub(crate) fn build(action: ExecAction, _clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, ParameterError> {
     match action {
         ExecAction::Run(params) => run::Run::new(params).map(|action| Box::new(action) as _),
     }

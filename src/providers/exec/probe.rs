@@ -6,20 +6,24 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use sha2::{Digest, Sha256};
-
 use super::ExecProbe;
 use super::perfdata::parse_perfdata;
+use super::settings::check_command;
 use crate::sdk::clients::Redactor;
-use crate::sdk::config::SecretText;
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::config::{SecretText, secret_validators};
 use crate::sdk::failure::one_line;
+use crate::sdk::hex::sha256_prefix;
 use crate::sdk::host::process::{DEFAULT_PATH, ExecOutput, Program, Retain, Termination, run};
+use crate::sdk::probe::causes::{LOCAL, degraded, down, unknown};
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, read_secret};
 use crate::sdk::sanitize::redact::redact;
-use crate::sdk::traits::Probe;
-use kernel::model::{Cause, CauseKind, Facts, Observation};
+use crate::sdk::traits::{AnyProbe, Probe};
+use crate::{CauseRow, ProbeParameters};
+use kernel::model::{Cause, CauseKind, Facts, HumanDuration, Observation};
 
 /// Maximum number of bytes retained per output stream.
 const MAX_OUTPUT_BYTES: usize = 64 * 1024;
@@ -45,8 +49,7 @@ impl Exec {
             }
             Some(_) => {}
         }
-        let digest = Sha256::digest(config.command.join("\0"));
-        let digest: String = digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+        let digest = sha256_prefix(config.command.join("\0"), 8);
         Ok(Self {
             command: config.command.clone(),
             environment: config.environment.clone(),
@@ -91,6 +94,35 @@ impl Exec {
         let process =
             result.map_err(|failure| ProbeError::local(CauseKind::LocalResource, redactor.clean(&failure.reason)))?;
         Ok(interpret(&self.command[0], &process, &redactor, started.elapsed()))
+    }
+}
+
+const PLUGIN_CAUSES: &[CauseRow] = &[
+    degraded(CauseKind::PluginWarning, "the plugin reported WARNING (exit code 1)"),
+    down(CauseKind::PluginCritical, "the plugin reported CRITICAL (exit code 2)"),
+    unknown(
+        CauseKind::PluginUnknown,
+        "the plugin reported UNKNOWN (exit code 3), ended with another code or by a signal, or exceeded `timeout`",
+    ),
+    unknown(
+        CauseKind::LocalResource,
+        "the plugin is missing or not executable, or the host has no free process, file descriptor or memory",
+    ),
+];
+
+impl ProbeParameters for ExecProbe {
+    const ABOUT: &'static str = "Runs a monitoring plugin.";
+    const CAUSES: &'static [&'static [CauseRow]] = &[PLUGIN_CAUSES, LOCAL];
+
+    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        check_command(report, &at.key("command"), &self.command);
+        for (name, value) in &self.environment {
+            secret_validators::validate_variable(report, &at.key("environment"), name, value);
+        }
+    }
+
+    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        Ok(Box::new(Exec::new(self, context)?))
     }
 }
 

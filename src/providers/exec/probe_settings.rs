@@ -5,16 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::settings::check_command;
-use crate::sdk::config::diagnostics::report::Report;
-use crate::sdk::config::path::Path;
-use crate::sdk::config::secret_validators;
 use crate::sdk::config::values::secret::SecretText;
-use crate::sdk::probe::causes::{LOCAL, degraded, down, unknown};
-use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::AnyProbe;
-use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration};
 
 /// Runs a monitoring plugin (Nagios, Icinga, Monitoring Plugins) on the host of failoverd. The exit code is the
 /// result: 0 (OK) is up, 1 (WARNING) is degraded (`plugin_warning`), 2 (CRITICAL) is down (`plugin_critical`), and
@@ -41,33 +32,4 @@ pub struct ExecProbe {
     /// Environment variables. Use references for secret values. Default: none.
     #[serde(default)]
     pub environment: BTreeMap<String, SecretText>,
-}
-
-const PLUGIN_CAUSES: &[CauseRow] = &[
-    degraded(CauseKind::PluginWarning, "the plugin reported WARNING (exit code 1)"),
-    down(CauseKind::PluginCritical, "the plugin reported CRITICAL (exit code 2)"),
-    unknown(
-        CauseKind::PluginUnknown,
-        "the plugin reported UNKNOWN (exit code 3), ended with another code or by a signal, or exceeded `timeout`",
-    ),
-    unknown(
-        CauseKind::LocalResource,
-        "the plugin is missing or not executable, or the host has no free process, file descriptor or memory",
-    ),
-];
-
-impl ProbeParameters for ExecProbe {
-    const ABOUT: &'static str = "Runs a monitoring plugin.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[PLUGIN_CAUSES, LOCAL];
-
-    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
-        check_command(report, &at.key("command"), &self.command);
-        for (name, value) in &self.environment {
-            secret_validators::validate_variable(report, &at.key("environment"), name, value);
-        }
-    }
-
-    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
-        Ok(Box::new(super::probe::Exec::new(self, context)?))
-    }
 }

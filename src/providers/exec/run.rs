@@ -5,19 +5,19 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 
 use super::{ExecEffect, ExecRun};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Failure, FailureKind, Redactor};
 use crate::sdk::config::SecretText;
-use crate::sdk::failure::one_line;
+use crate::sdk::failure::{WriteFailure, one_line};
+use crate::sdk::hex::sha256_prefix;
 use crate::sdk::host::process::{
-    CapturedOutput, DEFAULT_PATH, ExecOutput, Program, Retain, TERMINATION_GRACE, Termination, find_marked_processes,
-    lookup_user, run,
+    CapturedOutput, DEFAULT_PATH, ExecOutput, Program, Retain, TERMINATION_GRACE, Termination, execute,
+    find_marked_processes, lookup_user, run,
 };
 use crate::sdk::sanitize::redact::redact;
-use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
+use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// Default number of bytes retained per output stream.
@@ -44,11 +44,11 @@ impl Run {
     ///
     /// # Errors
     /// Fails unless each command starts with an absolute path.
-    pub fn new(params: ExecRun) -> Result<Self, String> {
+    pub fn new(params: ExecRun) -> Result<Self, ParameterError> {
         for argv in std::iter::once(&params.argv).chain(&params.observe) {
             match argv.first() {
-                None => return Err("no program is named".into()),
-                Some(path) if !path.starts_with('/') => return Err(format!("`{path}` is not an absolute path")),
+                None => return Err(ParameterError::Constraint("no program is named")),
+                Some(path) if !path.starts_with('/') => return Err(ParameterError::invalid(path, "an absolute path")),
                 Some(_) => {}
             }
         }
@@ -57,8 +57,7 @@ impl Run {
 
     /// Returns the process marker, which is the same for all attempts of a step and unique to that step.
     fn marker(&self, context: &ActionContext, argv: &[String]) -> String {
-        let digest = Sha256::digest(argv.join("\0"));
-        let digest: String = digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+        let digest = sha256_prefix(argv.join("\0"), 8);
         let run = context.run.as_ref().map_or("dry", |run| run.as_str());
         format!("{run}/{}/{digest}", context.step)
     }
@@ -121,15 +120,13 @@ impl Run {
     }
 
     /// Runs the `observe` program to check whether the change was made. Returns `None` if there is no such program.
-    async fn run_observer(&self, context: &ActionContext) -> Option<Result<(bool, String), Failure>> {
-        let argv = self.params.observe.as_ref()?;
-        Some(self.run_read_only(context, argv, &[0], call_deadline(context, READ_TIMEOUT)).await.and_then(
-            |execution| match execution.ending {
-                Termination::Code(0) => Ok((true, execution.summary)),
-                Termination::Code(1) => Ok((false, execution.summary)),
-                _ => Err(Failure::unknown(format!("observe: {}", execution.summary))),
-            },
-        ))
+    async fn run_observer(&self, context: &ActionContext) -> Result<Option<(bool, String)>, Failure> {
+        let Some(argv) = &self.params.observe else { return Ok(None) };
+        let execution = self.run_read_only(context, argv, &[0], call_deadline(context, READ_TIMEOUT)).await?;
+        match execution.ending {
+            Termination::Code(code @ (0 | 1)) => Ok(Some((code == 0, execution.summary))),
+            _ => Err(Failure::unknown(format!("observe: {}", execution.summary))),
+        }
     }
 
     fn success_codes(&self) -> &[u8] {
@@ -221,9 +218,9 @@ fn output_tail(captured: &CapturedOutput, redactor: &Redactor) -> String {
     if line.is_empty() { line } else { format!("{ellipsis}{}", one_line(&line[start..])) }
 }
 
-impl Action for Run {
+impl TryAction for Run {
     /// Runs no program, not even a read-only one, because the cost of running it every few minutes is unknown.
-    async fn ready(&self, _context: &ReadyContext) -> Vec<Finding> {
+    async fn try_ready(&self, _context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let programs = std::iter::once(&self.params.argv).chain(&self.params.observe);
         let mut findings: Vec<Finding> =
             programs.filter_map(|argv| argv.first()).map(|path| check_program(path)).collect();
@@ -240,35 +237,34 @@ impl Action for Run {
                 findings.push(Finding::not_ready(format!("variable {name}"), Aspect::Exists, error.to_string()));
             }
         }
-        findings
+        Ok(findings)
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         if self.params.effect == ExecEffect::Verify {
             if context.run.is_some() {
-                return Observed::InProgress { evidence: "it only looks; it is run until it succeeds".into() };
+                return Ok(Observed::InProgress { evidence: "it only looks; it is run until it succeeds".into() });
             }
-            return match self
-                .run_read_only(context, &self.params.argv, self.success_codes(), call_deadline(context, READ_TIMEOUT))
-                .await
-            {
-                Ok(Execution { success: true, summary: text, .. }) => Observed::Done { evidence: text },
-                Ok(Execution { summary: text, .. }) => Observed::NotDone { evidence: text, before: Value::Null },
-                Err(failure) => failure.into_observed(),
-            };
+            let deadline = call_deadline(context, READ_TIMEOUT);
+            let Execution { success, summary: evidence, .. } =
+                self.run_read_only(context, &self.params.argv, self.success_codes(), deadline).await?;
+            return Ok(if success {
+                Observed::Done { evidence }
+            } else {
+                Observed::NotDone { evidence, before: Value::Null }
+            });
         }
         if let Some(reason) = self.running_attempt(context) {
-            return Observed::Unknown { reason };
+            return Ok(Observed::Unknown { reason });
         }
-        match self.run_observer(context).await {
+        Ok(match self.run_observer(context).await? {
             None => Observed::Unobservable,
-            Some(Ok((true, evidence))) => Observed::Done { evidence },
-            Some(Ok((false, evidence))) => Observed::NotDone { evidence, before: Value::Null },
-            Some(Err(failure)) => failure.into_observed(),
-        }
+            Some((true, evidence)) => Observed::Done { evidence },
+            Some((false, evidence)) => Observed::NotDone { evidence, before: Value::Null },
+        })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         if self.params.effect == ExecEffect::Verify {
             return Ok(Applied::Refused {
                 reason: "it only looks, and there is nothing to apply".into(),
@@ -277,41 +273,36 @@ impl Action for Run {
         }
         let deadline = self.execution_deadline(context);
         let mut redactor = Redactor::default();
-        let program = match self.prepare(context, &self.params.argv, &mut redactor) {
-            Ok(program) => program,
-            Err(failure) => return Ok(redact_failure(failure, &redactor).into_not_sent()),
-        };
+        let prepared = self.prepare(context, &self.params.argv, &mut redactor);
+        let redact = |failure| redact_failure(failure, &redactor);
+        let program = prepared.map_err(redact)?;
         if let Some(reason) = self.running_attempt(context) {
             return Ok(Applied::Refused { reason, again: true });
         }
-        context.permit()?;
-        Ok(match run(&program, self.success_codes(), deadline).await {
-            Ok(process) => self.to_applied(summarize(&self.params.argv[0], &process, self.success_codes(), &redactor)),
-            Err(failure) => redact_failure(failure, &redactor).into_applied(),
-        })
+        let permit = context.acquire_permit()?;
+        let result = execute(permit, &program, self.success_codes(), deadline).await;
+        let process = result.map_err(|WriteFailure(failure)| WriteFailure(redact(failure)))?;
+        Ok(self.to_applied(summarize(&self.params.argv[0], &process, self.success_codes(), &redactor)))
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         if self.params.effect == ExecEffect::Verify {
-            return match self
-                .run_read_only(context, &self.params.argv, self.success_codes(), self.execution_deadline(context))
-                .await
-            {
+            let deadline = self.execution_deadline(context);
+            return Ok(match self.run_read_only(context, &self.params.argv, self.success_codes(), deadline).await {
                 Ok(Execution { success: true, summary: text, .. }) => Verified::yes(text),
                 Ok(Execution { summary: text, .. }) => Verified::NotYet { evidence: text },
                 Err(failure) if matches!(failure.kind, FailureKind::Refused | FailureKind::Denied) => {
                     Verified::Failed { reason: failure.reason }
                 }
                 Err(failure) => failure.into_verified(),
-            };
+            });
         }
-        match self.run_observer(context).await {
+        Ok(match self.run_observer(context).await? {
             // `verify` is called only after a successful exit code.
             None => Verified::yes("it ended with success; there is nothing to look at"),
-            Some(Ok((true, evidence))) => Verified::yes(evidence),
-            Some(Ok((false, evidence))) => Verified::NotYet { evidence },
-            Some(Err(failure)) => failure.into_verified(),
-        }
+            Some((true, evidence)) => Verified::yes(evidence),
+            Some((false, evidence)) => Verified::NotYet { evidence },
+        })
     }
 
     fn verify_interval(&self) -> Duration {

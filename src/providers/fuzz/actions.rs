@@ -4,7 +4,7 @@ use crate::aws::route53;
 use crate::dns::sentinel;
 use crate::fuzz::input::{choose, lossy_text};
 use crate::kubernetes::actions::manifests;
-use crate::kubernetes::scaling::quota;
+use crate::kubernetes::scaling::quantity;
 use crate::postgres::backup::restore_marker;
 use crate::sdk::net::url_host::with_host;
 use crate::{cloudflare, redis};
@@ -22,9 +22,9 @@ pub fn actions(data: &[u8]) {
             let _epoch = route53::records::parse_epoch(&lossy_text(data));
         },
         |data| restore_marker::fuzz_round_trip(&lossy_text(data)),
-        redis::fuzz_reply,
+        redis::replication::fuzz_reply,
         |data| {
-            let _quantity = quota::parse_quantity(&lossy_text(data));
+            let _quantity = quantity::parse_quantity(&lossy_text(data));
         },
         |data| {
             let _epoch = sentinel::parse_epoch(&lossy_text(data));

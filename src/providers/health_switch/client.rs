@@ -8,8 +8,13 @@ use std::fs::File;
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
+
+use crate::sdk::action::phases::run_blocking;
+use crate::sdk::failure::WriteFailure;
+use crate::sdk::traits::Permit;
 
 /// The default directory for switch files.
 pub const DEFAULT_DIRECTORY: &str = "/var/lib/failoverd/health";
@@ -92,12 +97,23 @@ pub fn read(directory: &Path, name: &str) -> Result<Option<Setting>, SwitchError
         .map_err(|error| SwitchError::Corrupt { path: path.display().to_string(), reason: error.to_string() })
 }
 
+/// Sets a switch on a blocking thread. The outer error means that the disk did not finish in time.
+pub(super) fn store(
+    permit: Permit,
+    directory: PathBuf,
+    name: String,
+    setting: Setting,
+    deadline: Instant,
+) -> impl Future<Output = Result<Result<(), SwitchError>, WriteFailure>> + Send {
+    permit.send(run_blocking(deadline, move || set(&directory, &name, &setting)))
+}
+
 /// Sets a switch and returns once the change is on disk.
 ///
 /// # Errors
 /// Returns [`SwitchError`]. The switch is unchanged, except after a failed sync, when [`read`] shows which state it
 /// has.
-pub fn set(directory: &Path, name: &str, setting: &Setting) -> Result<(), SwitchError> {
+pub(crate) fn set(directory: &Path, name: &str, setting: &Setting) -> Result<(), SwitchError> {
     let path = switch_path(directory, name);
     let failed = |error: std::io::Error| file_error(&path, &error);
     std::fs::create_dir_all(directory).map_err(failed)?;

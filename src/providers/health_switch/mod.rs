@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
-use crate::sdk::traits::AnyAction;
+use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use settings::HealthSwitchSet;
 
@@ -21,7 +21,7 @@ actions! {
 }
 
 /// Builds a `health_switch.*` action.
-pub fn build(action: HealthSwitchAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+pub(crate) fn build(action: HealthSwitchAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, ParameterError> {
     match action {
         HealthSwitchAction::Set(params) => set::SetSwitch::new(params, clients).map(|action| Box::new(action) as _),
     }

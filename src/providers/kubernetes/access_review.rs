@@ -67,8 +67,7 @@ async fn review(cluster: &Cluster, attributes: AccessAttributes<'_>, deadline: I
     let dot = if attributes.group.is_empty() { "" } else { "." };
     let subject = format!("{} {}{dot}{}{object}{scope}", attributes.verb, attributes.resource, attributes.group);
     match cluster.review_access(&attributes, deadline).await {
-        Ok(Ok(())) => Finding::ready(subject, Aspect::Permitted),
-        Ok(Err(reason)) => Finding::not_ready(subject, Aspect::Permitted, reason),
+        Ok(denial) => Finding::from_problem(subject, Aspect::Permitted, denial),
         Err(failure) => Finding::unknown(subject, Aspect::Permitted, failure.reason),
     }
 }

@@ -1,27 +1,41 @@
 //! Kubernetes actions and probes.
 //!
-//! Each action has its own file. [`api::cluster`] sends the requests, [`api::conflict_retry`] retries on write conflicts,
-//! [`creation_tags`] stamps every written object with the epoch, and [`rollout_status`] reads a Deployment's rollout
+//! Each action has its own file. [`api::cluster`] sends the requests, [`api::conflict_retry`] retries on write
+//! conflicts, [`api::markers`] stamps every written object with the epoch, and [`rollout`] reads a Deployment's rollout
 //! status.
 
+pub mod access_review;
 pub mod actions;
 pub mod api;
 pub mod client;
 mod gitops;
+mod pods;
 pub(crate) mod probe;
 pub(crate) mod probe_session;
 mod probe_settings;
+pub mod rollout;
 pub mod scaling;
 pub mod settings;
 
 use std::sync::Arc;
 
+use self::actions::apply::Apply;
+use self::actions::cordon::Cordon;
+use self::actions::create_job::CreateJob;
+use self::actions::delete_pods::DeletePods;
+use self::actions::ready::{EndpointsReady, PodsReady};
+use self::actions::restart::{RolloutRestart, RolloutStatus};
+use self::actions::rollout_undo::RolloutUndo;
+use self::actions::secret::WriteSecret;
+use self::actions::set_env::SetEnv;
+use self::actions::suspend::Suspend;
+use self::actions::wait::Wait;
 use self::api::conflict_retry::RetryOnConflict;
 use self::api::read_only::ReadOnly;
 use crate::sdk::action::capacity_mirror::build_scaling_action;
 use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
-use crate::sdk::traits::AnyAction;
+use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use probe_settings::{KubernetesProbe, NodesReady};
 pub use settings::{
@@ -29,10 +43,6 @@ pub use settings::{
     KubernetesPodsReady, KubernetesRolloutRestart, KubernetesRolloutStatus, KubernetesRolloutUndo, KubernetesScale,
     KubernetesSecret, KubernetesSetEnv, KubernetesSuspend, KubernetesWait,
 };
-
-pub mod access_review;
-mod pods;
-pub mod rollout;
 
 actions! {
     /// Kubernetes.
@@ -74,38 +84,23 @@ actions! {
 ///
 /// # Errors
 /// Fails if the parameters are inconsistent.
-pub fn build(action: KubernetesAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+pub(crate) fn build(action: KubernetesAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, ParameterError> {
+    use KubernetesAction as Kind;
     Ok(api::throttle::retrying(match action {
-        KubernetesAction::Scale(params) => {
-            build_scaling_action(params.replicas.clone(), params, clients).map_err(|error| error.to_string())?
-        }
-        KubernetesAction::Suspend(params) => {
-            Box::new(RetryOnConflict(actions::suspend::Suspend::new(&params, true, clients)?))
-        }
-        KubernetesAction::Resume(params) => {
-            Box::new(RetryOnConflict(actions::suspend::Suspend::new(&params, false, clients)?))
-        }
-        KubernetesAction::SetEnv(params) => Box::new(RetryOnConflict(actions::set_env::SetEnv::new(params, clients)?)),
-        KubernetesAction::RolloutRestart(params) => {
-            Box::new(RetryOnConflict(actions::restart::RolloutRestart::new(params, clients)?))
-        }
-        KubernetesAction::RolloutUndo(params) => {
-            Box::new(RetryOnConflict(actions::rollout_undo::RolloutUndo::new(params, clients)?))
-        }
-        KubernetesAction::RolloutStatus(params) => {
-            Box::new(ReadOnly(actions::restart::RolloutStatus::new(params, clients)?))
-        }
-        KubernetesAction::Secret(params) => {
-            Box::new(RetryOnConflict(actions::secret::WriteSecret::new(params, clients)?))
-        }
-        KubernetesAction::Wait(params) => Box::new(ReadOnly(actions::wait::Wait::new(params, clients)?)),
-        KubernetesAction::PodsReady(params) => Box::new(ReadOnly(actions::ready::PodsReady::new(params, clients))),
-        KubernetesAction::EndpointsReady(params) => {
-            Box::new(ReadOnly(actions::ready::EndpointsReady::new(params, clients)?))
-        }
-        KubernetesAction::CreateJob(params) => Box::new(actions::create_job::CreateJob::new(params, clients)?),
-        KubernetesAction::Apply(params) => Box::new(RetryOnConflict(actions::apply::Apply::new(params, clients))),
-        KubernetesAction::Cordon(params) => Box::new(RetryOnConflict(actions::cordon::Cordon::new(params, clients)?)),
-        KubernetesAction::DeletePods(params) => Box::new(actions::delete_pods::DeletePods::new(params, clients)?),
+        Kind::Scale(params) => build_scaling_action(params.replicas.clone(), params, clients)?,
+        Kind::Suspend(params) => Box::new(RetryOnConflict(Suspend::new(&params, true, clients)?)),
+        Kind::Resume(params) => Box::new(RetryOnConflict(Suspend::new(&params, false, clients)?)),
+        Kind::SetEnv(params) => Box::new(RetryOnConflict(SetEnv::from_params(params, clients)?)),
+        Kind::RolloutRestart(params) => Box::new(RetryOnConflict(RolloutRestart::from_params(params, clients)?)),
+        Kind::RolloutUndo(params) => Box::new(RetryOnConflict(RolloutUndo::from_params(params, clients)?)),
+        Kind::RolloutStatus(params) => Box::new(ReadOnly(RolloutStatus::from_params(params, clients)?)),
+        Kind::Secret(params) => Box::new(RetryOnConflict(WriteSecret::from_params(params, clients)?)),
+        Kind::Wait(params) => Box::new(ReadOnly(Wait::from_params(params, clients)?)),
+        Kind::PodsReady(params) => Box::new(ReadOnly(PodsReady::new(params, clients))),
+        Kind::EndpointsReady(params) => Box::new(ReadOnly(EndpointsReady::from_params(params, clients)?)),
+        Kind::CreateJob(params) => Box::new(CreateJob::from_params(params, clients)?),
+        Kind::Apply(params) => Box::new(RetryOnConflict(Apply::new(params, clients))),
+        Kind::Cordon(params) => Box::new(RetryOnConflict(Cordon::from_params(params, clients)?)),
+        Kind::DeletePods(params) => Box::new(DeletePods::from_params(params, clients)?),
     }))
 }

@@ -5,12 +5,28 @@ use std::time::Instant;
 
 use kube::ResourceExt as _;
 use kube::api::{DynamicObject, ListParams};
+use kube::core::ApiResource;
 use serde_json::Value;
 
-use super::actions::ready::pod_api_resource;
-use super::api::cluster::{Cluster, MAX_LISTED_OBJECTS, conditions, integer_at, items, resource, value_at};
+use super::api::cluster::{Cluster, MAX_LISTED_OBJECTS};
+use super::api::object::{conditions, integer_at, items, resource, value_at};
 use crate::sdk::clients::Failure;
 use crate::sdk::failure::one_line;
+
+/// Returns the resource `pods`.
+pub(crate) fn pod_resource() -> ApiResource {
+    resource("", "v1", "Pod", "pods")
+}
+
+/// Lists the pods that match a label selector.
+pub(crate) async fn list_pods(
+    cluster: &Cluster,
+    namespace: Option<&str>,
+    selector: Option<&str>,
+    deadline: Instant,
+) -> Result<Vec<DynamicObject>, Failure> {
+    cluster.list(&pod_resource(), namespace, selector, MAX_LISTED_OBJECTS, deadline).await
+}
 
 pub(crate) fn is_ready(pod: &DynamicObject) -> bool {
     value_at(pod, "/status/phase") == "Running"
@@ -47,8 +63,7 @@ pub(crate) async fn list_for_workload(
     deadline: Instant,
 ) -> Result<Vec<DynamicObject>, Failure> {
     let (namespace, selector) = (workload.metadata.namespace.as_deref(), selector(workload));
-    let mut workload_pods =
-        cluster.list(&pod_api_resource(), namespace, selector.as_deref(), MAX_LISTED_OBJECTS, deadline).await?;
+    let mut workload_pods = list_pods(cluster, namespace, selector.as_deref(), deadline).await?;
     // Jobs and other workloads may use the same labels.
     let name = workload.name_any();
     workload_pods.retain(|pod| match controller(pod) {

@@ -10,10 +10,18 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
 use super::probe_session::{ListRequest, Session, path_segment};
+use super::settings::{check_namespaced_name, check_selector};
 use super::{KubernetesProbe, NodesReady};
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::config::validators::{
+    validate_at_least_one, validate_exactly_one, validate_file, validate_fraction, validate_nonzero,
+};
+use crate::sdk::probe::causes::{CONNECTION, CONTROL_PLANE, LOCAL, degraded, down, unknown};
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, to_observation};
-use crate::sdk::traits::Probe;
+use crate::sdk::traits::{AnyProbe, Probe};
+use crate::{CauseRow, ProbeParameters, Requirements};
 use kernel::model::{Cause, CauseKind, HumanDuration, Observation};
 
 /// Maximum number of nodes that are checked.
@@ -128,6 +136,88 @@ impl Kubernetes {
                 to_observation(self.check_nodes(required).await.map(|()| None), started.elapsed())
             }
         }
+    }
+}
+
+/// The causes that this probe can report.
+const CAUSES: &[CauseRow] = &[
+    down(CauseKind::NotServing, "`readyz`: the API server is not ready (status 5xx)"),
+    down(CauseKind::Slow, "`readyz`: the response was correct, but took longer than `max_latency`"),
+    down(
+        CauseKind::Unhealthy,
+        "the Deployment has no available replica or has lost most of them, or too few nodes are Ready",
+    ),
+    degraded(CauseKind::Unhealthy, "fewer replicas are available than the Deployment requests"),
+    down(CauseKind::NotFound, "the Deployment does not exist, or no node matches"),
+    down(CauseKind::Tls, "`readyz`: the TLS handshake failed, or the certificate is not valid"),
+    down(CauseKind::Protocol, "`readyz`: the response is not that of an API server"),
+    unknown(CauseKind::QueryFailed, "the API server rejected the request, or there are more than 2000 nodes"),
+    unknown(CauseKind::LocalProxy, "the HTTP proxy between failoverd and the API server failed"),
+];
+
+impl ProbeParameters for KubernetesProbe {
+    const ABOUT: &'static str = "Checks a Kubernetes API server, a Deployment or nodes.";
+    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, CONNECTION, LOCAL, CONTROL_PLANE];
+
+    /// Connection failures count against the target only if the API server itself is the target.
+    fn causes(&self) -> Vec<CauseRow> {
+        if self.readyz { Self::CAUSES.concat() } else { [CAUSES, LOCAL, CONTROL_PLANE].concat() }
+    }
+
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(self, None)
+    }
+
+    fn check(&self, at: &Path, report: &mut Report<'_>, timeout: HumanDuration) {
+        validate_exactly_one(
+            report,
+            at,
+            &[
+                ("readyz", self.readyz),
+                ("deployment", self.deployment.is_some()),
+                ("nodes_ready", self.nodes_ready.is_some()),
+            ],
+        );
+        if let Some(deployment) = &self.deployment {
+            check_namespaced_name(report, &at.key("deployment"), "bad_deployment", "Deployment", deployment);
+        }
+        if let Some(nodes) = &self.nodes_ready {
+            let at = at.key("nodes_ready");
+            validate_exactly_one(
+                report,
+                &at,
+                &[("at_least", nodes.at_least.is_some()), ("share", nodes.share.is_some())],
+            );
+            validate_at_least_one(report, &at.key("at_least"), nodes.at_least);
+            validate_fraction(report, &at.key("share"), nodes.share);
+            check_selector(report, &at.key("selector"), nodes.selector.as_deref());
+        }
+        let at_latency = at.key("max_latency");
+        validate_nonzero(report, &at_latency, self.max_latency);
+        match self.max_latency {
+            Some(_) if !self.readyz => {
+                report.error(
+                    "only_readyz",
+                    &at_latency,
+                    "how long the API server takes says nothing of a Deployment or a node",
+                    "leave it out, or make a probe of its own with `readyz = true`",
+                );
+            }
+            Some(latency) if latency >= timeout => {
+                report.warn(
+                    "never_slow",
+                    &at_latency,
+                    format!("an answer that takes {latency} has already run into the timeout of {timeout}"),
+                    "write a `max_latency` that is shorter than `timeout`",
+                );
+            }
+            _ => {}
+        }
+        validate_file(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
+    }
+
+    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        Ok(Box::new(Kubernetes::new(self, context)?))
     }
 }
 

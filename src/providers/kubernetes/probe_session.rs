@@ -13,8 +13,7 @@ use serde_json::Value;
 use tokio_util::task::AbortOnDropHandle;
 use url::form_urlencoded::Serializer;
 
-use crate::kubernetes::client as kubernetes;
-use crate::kubernetes::client::cache;
+use super::client::{self, CREDENTIALS_REJECTED, cache};
 use crate::sdk::clients::{Api, Clients, Failure};
 use crate::sdk::config::KubernetesCluster;
 use crate::sdk::failure::{find_cause, format_error_chain, one_line};
@@ -238,13 +237,13 @@ impl Session {
 
 async fn connect(cluster: KubernetesCluster, clients: Arc<Clients>) -> Result<Connection, Failure> {
     let files = Arc::new(cache::fingerprint(&cluster)?);
-    let mut config = kubernetes::load_config(&cluster).await?;
+    let mut config = client::load_config(&cluster).await?;
     clients.sign_in_to_eks(&mut config).await?;
     let url = &config.cluster_url;
     let port = url.port_u16().unwrap_or(if url.scheme_str() == Some("http") { 80 } else { 443 });
     let host = url.host().map(|host| (host.trim_matches(['[', ']']).to_owned(), port));
     let proxy = config.proxy_url.as_ref().and_then(ProxyEndpoint::new);
-    let client = kubernetes::build(config).await?;
+    let client = client::build(config).await?;
     Ok(Connection { client, host, proxy, created_at: Instant::now(), files })
 }
 
@@ -306,7 +305,7 @@ fn evaluate_readyz(response: &RawResponse) -> Result<(), ProbeError> {
     let status = response.status;
     match status {
         200..=299 => Ok(()),
-        401 => Err(ProbeError::local(CauseKind::LocalCredentials, kubernetes::CREDENTIALS_REJECTED)),
+        401 => Err(ProbeError::local(CauseKind::LocalCredentials, CREDENTIALS_REJECTED)),
         403 => {
             let text = format!("the API server does not let us ask for /readyz (status {status})");
             Err(ProbeError::local(CauseKind::LocalPermission, text))
@@ -335,7 +334,7 @@ fn parse_object(response: &RawResponse, permission: &str) -> Result<Value, Probe
     let is_api_status = parsed.as_ref().is_some_and(|value| value["kind"] == "Status");
     match (response.status, parsed) {
         (200..=299, Some(value)) => Ok(value),
-        (401, _) => Err(ProbeError::local(CauseKind::LocalCredentials, kubernetes::CREDENTIALS_REJECTED)),
+        (401, _) => Err(ProbeError::local(CauseKind::LocalCredentials, CREDENTIALS_REJECTED)),
         (403, parsed) => {
             Err(ProbeError::local(CauseKind::LocalPermission, format!("{}; {permission} is needed", describe(&parsed))))
         }

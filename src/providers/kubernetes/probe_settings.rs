@@ -5,22 +5,10 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::settings::{check_namespaced_name, check_selector};
-use crate::Requirements;
 use crate::sdk::action::objects::ObjectSelection;
-use crate::sdk::action::requirements::Verb;
-use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
+use crate::sdk::action::requirements::{RequiredPermissions, Requirement, Verb};
 use crate::sdk::config::KubernetesCluster;
-use crate::sdk::config::diagnostics::report::Report;
-use crate::sdk::config::path::Path;
-use crate::sdk::config::validators::{
-    validate_at_least_one, validate_exactly_one, validate_file, validate_fraction, validate_nonzero,
-};
-use crate::sdk::probe::causes::{CONNECTION, CONTROL_PLANE, LOCAL, degraded, down, unknown};
-use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::AnyProbe;
-use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, HumanDuration};
+use kernel::model::HumanDuration;
 
 /// Checks the API server of a Kubernetes cluster (`readyz`), a Deployment (`deployment`) or nodes (`nodes_ready`).
 /// Set exactly one of them.
@@ -80,22 +68,6 @@ pub struct NodesReady {
     pub selector: Option<String>,
 }
 
-/// The causes that this probe can report.
-const CAUSES: &[CauseRow] = &[
-    down(CauseKind::NotServing, "`readyz`: the API server is not ready (status 5xx)"),
-    down(CauseKind::Slow, "`readyz`: the response was correct, but took longer than `max_latency`"),
-    down(
-        CauseKind::Unhealthy,
-        "the Deployment has no available replica or has lost most of them, or too few nodes are Ready",
-    ),
-    degraded(CauseKind::Unhealthy, "fewer replicas are available than the Deployment requests"),
-    down(CauseKind::NotFound, "the Deployment does not exist, or no node matches"),
-    down(CauseKind::Tls, "`readyz`: the TLS handshake failed, or the certificate is not valid"),
-    down(CauseKind::Protocol, "`readyz`: the response is not that of an API server"),
-    unknown(CauseKind::QueryFailed, "the API server rejected the request, or there are more than 2000 nodes"),
-    unknown(CauseKind::LocalProxy, "the HTTP proxy between failoverd and the API server failed"),
-];
-
 impl KubernetesProbe {
     /// Returns the cluster that is probed.
     pub fn cluster(&self) -> KubernetesCluster {
@@ -114,70 +86,4 @@ impl RequiredPermissions for KubernetesProbe {
             probe.nodes_ready.iter().map(|_| all_nodes.clone()).collect()
         }),
     ];
-}
-
-impl ProbeParameters for KubernetesProbe {
-    const ABOUT: &'static str = "Checks a Kubernetes API server, a Deployment or nodes.";
-    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, CONNECTION, LOCAL, CONTROL_PLANE];
-
-    /// Connection failures count against the target only if the API server itself is the target.
-    fn causes(&self) -> Vec<CauseRow> {
-        if self.readyz { Self::CAUSES.concat() } else { [CAUSES, LOCAL, CONTROL_PLANE].concat() }
-    }
-
-    fn needs(&self) -> Requirements {
-        Requirements::for_parameters(self, None)
-    }
-
-    fn check(&self, at: &Path, report: &mut Report<'_>, timeout: HumanDuration) {
-        validate_exactly_one(
-            report,
-            at,
-            &[
-                ("readyz", self.readyz),
-                ("deployment", self.deployment.is_some()),
-                ("nodes_ready", self.nodes_ready.is_some()),
-            ],
-        );
-        if let Some(deployment) = &self.deployment {
-            check_namespaced_name(report, &at.key("deployment"), "bad_deployment", "Deployment", deployment);
-        }
-        if let Some(nodes) = &self.nodes_ready {
-            let at = at.key("nodes_ready");
-            validate_exactly_one(
-                report,
-                &at,
-                &[("at_least", nodes.at_least.is_some()), ("share", nodes.share.is_some())],
-            );
-            validate_at_least_one(report, &at.key("at_least"), nodes.at_least);
-            validate_fraction(report, &at.key("share"), nodes.share);
-            check_selector(report, &at.key("selector"), nodes.selector.as_deref());
-        }
-        let at_latency = at.key("max_latency");
-        validate_nonzero(report, &at_latency, self.max_latency);
-        match self.max_latency {
-            Some(_) if !self.readyz => {
-                report.error(
-                    "only_readyz",
-                    &at_latency,
-                    "how long the API server takes says nothing of a Deployment or a node",
-                    "leave it out, or make a probe of its own with `readyz = true`",
-                );
-            }
-            Some(latency) if latency >= timeout => {
-                report.warn(
-                    "never_slow",
-                    &at_latency,
-                    format!("an answer that takes {latency} has already run into the timeout of {timeout}"),
-                    "write a `max_latency` that is shorter than `timeout`",
-                );
-            }
-            _ => {}
-        }
-        validate_file(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
-    }
-
-    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
-        Ok(Box::new(super::probe::Kubernetes::new(self, context)?))
-    }
 }

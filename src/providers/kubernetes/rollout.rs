@@ -2,8 +2,9 @@
 
 use kube::api::DynamicObject;
 
-use super::api::cluster::{conditions, integer_at, is_status_current, value_at};
+use super::api::object::{ObjectRef, conditions, integer_at, is_status_current, value_at};
 use super::pods::replica_failure;
+use crate::sdk::clients::Failure;
 
 /// The state of a rollout.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,4 +42,9 @@ pub fn rollout_status(deployment: &DynamicObject) -> Rollout {
     } else {
         Rollout::Finished(format!("{available} of {desired} pods are new and available"))
     }
+}
+
+/// Returns the failure of a step that needs a rollout of a paused Deployment.
+pub(crate) fn paused_failure(deployment: &ObjectRef) -> Failure {
+    Failure::refused(format!("{deployment} is paused: kubectl rollout resume deployment/{}", deployment.name))
 }

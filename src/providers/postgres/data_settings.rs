@@ -6,14 +6,14 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::settings::{check_table_name, is_table_name};
+use super::settings::{URL_SCHEMES, check_connection, check_table_name, is_table_name};
 use crate::sdk::action::parameters::display_url;
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
 use crate::sdk::action::touches::{database, file, server};
 use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
-use crate::sdk::config::secret_validators;
-use crate::sdk::config::validators::{validate_at_least_one, validate_file, validate_not_empty};
+use crate::sdk::config::validators::{validate_at_least_one, validate_not_empty};
 use crate::sdk::config::values::secret::SecretText;
 use crate::{Output, Parameters};
 use kernel::model::{EffectKind, HumanDuration, ResourceKind, Touch};
@@ -117,9 +117,10 @@ impl Parameters for PostgresFollow {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        secret_validators::validate_url(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
-        secret_validators::validate_url(report, &at.key("source"), &self.source, &["postgresql", "postgres"]);
-        validate_file(report, &at.key("ca_file"), self.ca_file.as_deref());
+        Fields::new(report, at)
+            .url("url", &self.url, URL_SCHEMES)
+            .url("source", &self.source, URL_SCHEMES)
+            .file("ca_file", self.ca_file.as_deref());
         let dirs = [("data_directory", Some(&self.data_directory)), ("bin_directory", Some(&self.bin_directory))];
         for (key, dir) in dirs.into_iter().chain([("config_directory", self.config_directory.as_ref())]) {
             check_absolute(report, &at.key(key), dir);
@@ -232,8 +233,7 @@ impl Parameters for PostgresRestore {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        secret_validators::validate_url(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
-        validate_file(report, &at.key("ca_file"), self.ca_file.as_deref());
+        check_connection(report, at, &self.url, self.ca_file.as_deref());
         validate_at_least_one(report, &at.key("jobs"), self.jobs);
         check_absolute(report, &at.key("dump"), Some(&self.dump));
         check_absolute(report, &at.key("bin_directory"), Some(&self.bin_directory));
@@ -298,9 +298,7 @@ impl PostgresCompareCounts {
             None => Ok(()),
         }
     }
-}
 
-impl PostgresCompareCounts {
     /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] = &[Output {
         name: "differences",
@@ -338,8 +336,7 @@ impl Parameters for PostgresCompareCounts {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        secret_validators::validate_url(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
-        validate_file(report, &at.key("ca_file"), self.ca_file.as_deref());
+        check_connection(report, at, &self.url, self.ca_file.as_deref());
         if report.overlaps_broken(&at.key("against")) {
             // The parse error in `against` has already been reported.
         } else if self.against.is_empty() == self.file.is_none() {

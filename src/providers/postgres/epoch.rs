@@ -13,12 +13,12 @@
 
 use std::time::Instant;
 
-use super::quote_literal;
+use super::quote::quote_literal;
 use crate::postgres::client::Session;
-use crate::sdk::action::phases::{FencedReadError, fenced_message};
 use crate::sdk::clients::{Failure, FailureKind};
-use crate::sdk::traits::{ActionContext, Denied};
-use kernel::model::Applied;
+use crate::sdk::failure::WriteFailure;
+use crate::sdk::traits::action::fenced_message;
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
 
 /// Selects the highest recorded epoch, or 0 if there is none.
 const NEWEST_EPOCH_QUERY: &str = "SELECT coalesce(max(substring(name from '^failoverd\\.epoch_([0-9]{1,18})$')::bigint), 0) AS newest \
@@ -38,36 +38,8 @@ pub(crate) enum EpochGuard {
     Unavailable(String),
 }
 
-/// The reason why a change was abandoned.
-pub(crate) enum GuardError {
-    /// Reading or recording the epoch failed, or a newer epoch exists.
-    Halted(FencedReadError),
-    /// The permit was refused.
-    Denied(Denied),
-}
-
-impl GuardError {
-    /// Converts the error into the outcome of an action that has changed nothing yet.
-    pub(crate) fn not_sent(self) -> Result<Applied, Denied> {
-        match self {
-            Self::Halted(halt) => Ok(halt.into_not_sent()),
-            Self::Denied(denied) => Err(denied),
-        }
-    }
-}
-
-impl From<Failure> for GuardError {
-    fn from(failure: Failure) -> Self {
-        Self::Halted(FencedReadError::Blind(failure))
-    }
-}
-
 /// Fails if a higher epoch has changed the server. A role that may not read the settings goes unguarded.
-pub(crate) async fn check(
-    context: &ActionContext,
-    session: &Session,
-    deadline: Instant,
-) -> Result<EpochGuard, FencedReadError> {
+pub(crate) async fn check(context: &ActionContext, session: &Session, deadline: Instant) -> ActionResult<EpochGuard> {
     match session.query_value(&format!("SELECT newest::text FROM ({NEWEST_EPOCH_QUERY}) AS marks"), deadline).await {
         Ok(newest) => check_not_overtaken(context, &newest).map(|()| EpochGuard::Active),
         Err(failure) if failure.kind == FailureKind::Denied => Ok(EpochGuard::Unavailable(failure.reason)),
@@ -76,11 +48,7 @@ pub(crate) async fn check(
 }
 
 /// Records this run's epoch, unless a higher one exists.
-pub(crate) async fn record(
-    context: &ActionContext,
-    session: &Session,
-    deadline: Instant,
-) -> Result<EpochGuard, GuardError> {
+pub(crate) async fn record(context: &ActionContext, session: &Session, deadline: Instant) -> ActionResult<EpochGuard> {
     let name = format!("failoverd.epoch_{}", context.epoch);
     let run = quote_literal(context.run.as_ref().map_or("none", |run| run.as_str()));
     // Before PostgreSQL 17, `ALTER SYSTEM` accepts only a setting that the session knows, hence the `SET`. It is sent
@@ -91,15 +59,16 @@ pub(crate) async fn record(
          substring(name from '^failoverd\\.epoch_([0-9]{{1,18}})$')::bigint AS epoch FROM pg_file_settings) AS marks",
         context.epoch
     );
-    let row = match session.run(&sql, deadline).await {
+    let row = match session.query(&sql, deadline).await {
         Ok(result) => result.first.unwrap_or_default(),
         Err(failure) if failure.kind == FailureKind::Denied => return Ok(EpochGuard::Unavailable(failure.reason)),
         Err(failure) => return Err(failure.into()),
     };
     let mut columns = row.into_iter().flatten();
-    check_not_overtaken(context, &columns.next().unwrap_or_default()).map_err(GuardError::Halted)?;
-    context.permit().map_err(GuardError::Denied)?;
-    match session.run(&format!("ALTER SYSTEM SET {name} = {run}"), deadline).await {
+    check_not_overtaken(context, &columns.next().unwrap_or_default())?;
+    let sql = format!("ALTER SYSTEM SET {name} = {run}");
+    let permit = context.acquire_permit()?;
+    match session.execute(permit, &sql, deadline).await.map_err(WriteFailure::preparatory) {
         Ok(_) => {}
         // `Refused` means `allow_alter_system = off` (PostgreSQL 17 or later), used where another tool manages the
         // settings.
@@ -111,21 +80,18 @@ pub(crate) async fn record(
     // Remove older settings so that they do not accumulate with each run.
     let older = columns.next().unwrap_or_default();
     for epoch in older.split_ascii_whitespace().take(MAX_CLEANUP_EPOCHS).filter_map(|text| text.parse::<u64>().ok()) {
-        session.run(&format!("SET failoverd.epoch_{epoch} = ''"), deadline).await?;
-        context.permit().map_err(GuardError::Denied)?;
-        session.run(&format!("ALTER SYSTEM RESET failoverd.epoch_{epoch}"), deadline).await?;
+        session.query(&format!("SET failoverd.epoch_{epoch} = ''"), deadline).await?;
+        let sql = format!("ALTER SYSTEM RESET failoverd.epoch_{epoch}");
+        let permit = context.acquire_permit()?;
+        session.execute(permit, &sql, deadline).await.map_err(WriteFailure::preparatory)?;
     }
     Ok(EpochGuard::Active)
 }
 
 /// Fails if the highest recorded epoch is above this run's.
-fn check_not_overtaken(context: &ActionContext, newest: &str) -> Result<(), FencedReadError> {
+fn check_not_overtaken(context: &ActionContext, newest: &str) -> ActionResult<()> {
     let newest = newest.parse().map_err(|_| Failure::unknown("postgres: an epoch that is not a number"))?;
-    // A dry run has no epoch of its own yet.
-    if context.run.is_some() && newest > context.epoch.0 {
-        return Err(FencedReadError::Overtaken(fenced_message("the server", newest, context.epoch.0)));
-    }
-    Ok(())
+    context.check_epoch("the server", newest)
 }
 
 impl EpochGuard {
@@ -137,7 +103,7 @@ impl EpochGuard {
         session: &Session,
         expression: &str,
         deadline: Instant,
-    ) -> Result<String, GuardError> {
+    ) -> ActionResult<String> {
         let sql = match self {
             Self::Active => format!(
                 "SELECT CASE WHEN newest > {} THEN '{OVERTAKEN_PREFIX}' || newest ELSE ({expression})::text END \
@@ -146,14 +112,10 @@ impl EpochGuard {
             ),
             Self::Unavailable(_) => format!("SELECT ({expression})::text"),
         };
-        context.permit().map_err(GuardError::Denied)?;
-        let result = session.query_value(&sql, deadline).await?;
+        let permit = context.acquire_permit()?;
+        let result = session.execute_value(permit, &sql, deadline).await?;
         match result.strip_prefix(OVERTAKEN_PREFIX).and_then(|newest| newest.parse().ok()) {
-            Some(newest) => Err(GuardError::Halted(FencedReadError::Overtaken(fenced_message(
-                "the server",
-                newest,
-                context.epoch.0,
-            )))),
+            Some(newest) => Err(ActionError::Fenced(fenced_message("the server", newest, context.epoch.0))),
             None => Ok(result),
         }
     }

@@ -7,12 +7,11 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::epoch::GuardError;
-use super::{PostgresFence, check_cluster, epoch, fence_privilege};
-use crate::postgres::client::{Session, connect};
-use crate::sdk::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use super::{PostgresFence, epoch, fence_privilege};
+use crate::postgres::client::{Session, connect, parse_count};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::Failure;
-use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
+use crate::sdk::traits::{Action, ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Finding, Observed, Verified};
 
 /// The SQLSTATE of a write in a read-only transaction.
@@ -63,12 +62,12 @@ impl Fence {
     /// Opens a new session for each check, because an existing one retains its old setting.
     async fn connect(&self, deadline: Instant) -> Result<Session, Failure> {
         let session = connect(&self.params.url, self.params.ca_file.as_deref(), deadline).await?;
-        check_cluster(&session, self.params.system_identifier.as_deref(), deadline).await?;
+        session.check_cluster(self.params.system_identifier.as_deref(), deadline).await?;
         Ok(session)
     }
 
     async fn fetch_state(&self, session: &Session, deadline: Instant) -> Result<FenceState, Failure> {
-        if session.query_value("SELECT pg_is_in_recovery()::text", deadline).await? == "true" {
+        if session.is_in_recovery(deadline).await? {
             return Err(Failure::refused(
                 "in recovery: it is a standby and not the old primary, and fenced it would refuse writes after its promotion",
             ));
@@ -77,8 +76,8 @@ impl Fence {
         let sql = "SELECT (setting = 'on' AND source IN ('configuration file', 'command line'))::text \
                    FROM pg_settings WHERE name = 'default_transaction_read_only'";
         let read_only = session.query_value(sql, deadline).await? == "true";
-        let sessions = query_count(session, &format!("SELECT count(*)::text {OLDER_SESSIONS}"), deadline).await?;
-        let prepared = query_count(session, "SELECT count(*)::text FROM pg_prepared_xacts", deadline).await?;
+        let sessions = session.query_count(&format!("SELECT count(*)::text {OLDER_SESSIONS}"), deadline).await?;
+        let prepared = session.query_count("SELECT count(*)::text FROM pg_prepared_xacts", deadline).await?;
         Ok(FenceState { read_only, older_sessions: sessions, prepared })
     }
 
@@ -101,15 +100,15 @@ impl Fence {
 
     /// Applies the remaining changes. Returns the number of terminated sessions and the epoch guard's note. Sets
     /// `changed` once anything may have been modified.
-    async fn apply_fence(&self, context: &ActionContext, changed: &mut bool) -> Result<(u64, String), GuardError> {
+    async fn apply_fence(&self, context: &ActionContext, changed: &mut bool) -> ActionResult<(u64, String)> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         let session = self.connect(deadline).await?;
         let state = self.fetch_state(&session, deadline).await?;
         let guard = epoch::record(context, &session, deadline).await?;
         if !state.read_only {
-            context.permit().map_err(GuardError::Denied)?;
+            let permit = context.acquire_permit()?;
             *changed = true;
-            session.run("ALTER SYSTEM SET default_transaction_read_only = on", deadline).await?;
+            session.execute(permit, "ALTER SYSTEM SET default_transaction_read_only = on", deadline).await?;
             guard.call_guarded(context, &session, "pg_reload_conf()", deadline).await?;
         }
         drop(session);
@@ -120,8 +119,7 @@ impl Fence {
             "SELECT count(*) FILTER (WHERE ended) FROM (SELECT pg_terminate_backend(pid) AS ended {OLDER_SESSIONS}) AS sessions"
         );
         let terminated = guard.call_guarded(context, &session, &terminated, deadline).await?;
-        let terminated = terminated.parse().map_err(|_| Failure::unknown("postgres: a count that is not a number"))?;
-        Ok((terminated, guard.evidence_suffix()))
+        Ok((parse_count(&terminated)?, guard.evidence_suffix()))
     }
 
     /// Returns a session that started after the server loaded the setting.
@@ -141,8 +139,8 @@ impl Fence {
     /// Attempts a write and returns the server's rejection message.
     async fn prove_write_rejected(&self, deadline: Instant) -> Result<String, Failure> {
         let session = self.connect(deadline).await?;
-        session.run("BEGIN", deadline).await?;
-        match session.run("CREATE TABLE failoverd_fence_proof ()", deadline).await {
+        session.query("BEGIN", deadline).await?;
+        match session.query("CREATE TABLE failoverd_fence_proof ()", deadline).await {
             Err(failure) if failure.code.as_deref() == Some(READ_ONLY_SQL_TRANSACTION) => Ok(failure.reason),
             Err(failure) => Err(failure),
             // The transaction is never committed, because the session is dropped.
@@ -151,83 +149,62 @@ impl Fence {
     }
 
     /// Removes the fence, however much of it was applied.
-    async fn remove_fence(&self, context: &ActionContext) -> Result<(), GuardError> {
+    async fn remove_fence(&self, context: &ActionContext) -> ActionResult<()> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         let session = self.connect(deadline).await?;
         let guard = epoch::record(context, &session, deadline).await?;
-        context.permit().map_err(GuardError::Denied)?;
-        session.run("ALTER SYSTEM RESET default_transaction_read_only", deadline).await?;
+        let permit = context.acquire_permit()?;
+        session.execute(permit, "ALTER SYSTEM RESET default_transaction_read_only", deadline).await?;
         guard.call_guarded(context, &session, "pg_reload_conf()", deadline).await?;
         Ok(())
     }
 }
 
-async fn query_count(session: &Session, sql: &str, deadline: Instant) -> Result<u64, Failure> {
-    let text = session.query_value(sql, deadline).await?;
-    text.parse().map_err(|_| Failure::unknown("postgres: a count that is not a number"))
-}
-
-impl Action for Fence {
-    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
+impl TryAction for Fence {
+    async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let deadline = call_deadline(&context.context, READ_TIMEOUT);
         let observed = match async { fence_privilege::check(&self.connect(deadline).await?, deadline).await }.await {
             Ok(()) => self.observe(&context.context).await,
             Err(failure) => failure.into_observed(),
         };
-        vec![Finding::from_observed(&context.subject, observed)]
+        Ok(vec![Finding::from_observed(&context.subject, observed)])
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        let fetch = async {
-            let session = self.connect(deadline).await?;
-            let state = self.fetch_state(&session, deadline).await?;
-            if !state.is_fenced() {
-                epoch::check(context, &session, deadline).await?;
-            }
-            Ok::<_, FencedReadError>(state)
-        };
-        match fetch.await {
-            Ok(state) if state.is_fenced() => Observed::Done { evidence: state.describe() },
-            Ok(state) => {
-                Observed::NotDone { evidence: state.describe(), before: json!({ "read_only": state.read_only }) }
-            }
-            Err(halt) => halt.into_observed(),
+        let session = self.connect(deadline).await?;
+        let state = self.fetch_state(&session, deadline).await?;
+        if state.is_fenced() {
+            return Ok(Observed::Done { evidence: state.describe() });
         }
+        epoch::check(context, &session, deadline).await?;
+        Ok(Observed::NotDone { evidence: state.describe(), before: json!({ "read_only": state.read_only }) })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let mut changed = false;
         match self.apply_fence(context, &mut changed).await {
             Ok((terminated, guard_note)) => {
                 Ok(Applied::Accepted { evidence: format!("it was set; {terminated} sessions were ended{guard_note}") })
             }
-            Err(error) if !changed => error.not_sent(),
+            Err(error) if !changed => Err(error),
             // The fence may be partly applied. An unknown outcome lets it be observed and undone.
-            Err(GuardError::Denied(denied)) => Ok(Applied::Unknown { reason: denied.to_string() }),
-            Err(GuardError::Halted(FencedReadError::Blind(failure))) => Ok(Applied::Unknown { reason: failure.reason }),
-            Err(GuardError::Halted(FencedReadError::Overtaken(reason))) => Ok(Applied::Unknown { reason }),
+            Err(error) => Ok(Applied::Unknown { reason: error.to_string() }),
         }
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        let fetch = async {
-            let state = self.fetch_state(&self.connect(deadline).await?, deadline).await?;
-            if !state.is_fenced() {
-                return Ok(Verified::NotYet { evidence: state.describe() });
-            }
-            let rejection = self.prove_write_rejected(deadline).await?;
-            Ok::<_, Failure>(Verified::yes(format!("a write was refused: {rejection}; {}", state.describe())))
-        };
-        fetch.await.unwrap_or_else(Failure::into_verified)
+        let state = self.fetch_state(&self.connect(deadline).await?, deadline).await?;
+        if !state.is_fenced() {
+            return Ok(Verified::NotYet { evidence: state.describe() });
+        }
+        let rejection = self.prove_write_rejected(deadline).await?;
+        Ok(Verified::yes(format!("a write was refused: {rejection}; {}", state.describe())))
     }
 
-    async fn compensate(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        match self.remove_fence(context).await {
-            Ok(()) => Ok(Applied::Accepted { evidence: "the fence was lifted: new sessions may write".into() }),
-            Err(GuardError::Halted(FencedReadError::Blind(failure))) => Ok(failure.into_applied()),
-            Err(error) => error.not_sent(),
-        }
+    async fn try_compensate(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        self.remove_fence(context).await.map_err(ActionError::after_write)?;
+        Ok(Applied::Accepted { evidence: "the fence was lifted: new sessions may write".into() })
     }
 }

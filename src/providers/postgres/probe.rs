@@ -20,15 +20,21 @@ use super::probe_errors::{Phase, classify_error};
 use super::replication::facts::{FACTS_QUERY, ROLE_QUERY};
 use super::replication::wal_senders::WalSenderCache;
 use super::replication::{aurora, facts, timeline};
+use super::settings::URL_SCHEMES;
 use crate::postgres::client::conninfo::{Address, ServerEndpoint};
-use crate::sdk::config::SecretText;
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::config::validators::{validate_file, validate_not_empty, warn_lag_on_primary};
+use crate::sdk::config::{SecretText, secret_validators};
 use crate::sdk::net::tls::VerifyMode;
+use crate::sdk::probe::causes::{CONNECTION, LOCAL, degraded, down, unknown};
 use crate::sdk::prober::classify::{ProbeError, classify_io};
 use crate::sdk::prober::connection_cache::{CachedConnection, ConnectionCache};
 use crate::sdk::prober::dial::dial;
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, read_secret};
-use crate::sdk::traits::Probe;
+use crate::sdk::traits::{AnyProbe, Probe};
+use crate::{CauseRow, ProbeParameters};
 use kernel::model::{Cause, CauseKind, Facts, Fork, HumanDuration, Observation, Role};
 
 /// A commit that has waited this long is unlikely to finish soon on its own.
@@ -253,6 +259,49 @@ impl Postgres {
             }
             _ => Ok(()),
         }
+    }
+}
+
+const POSTGRES_CAUSES: &[CauseRow] = &[
+    degraded(
+        CauseKind::CommitsHang,
+        "a commit has waited for a synchronous standby for more than 3 s: writes are blocked",
+    ),
+    down(CauseKind::WrongRole, "the server does not have the role `expect`"),
+    down(CauseKind::LagTooHigh, "the replica lags more than `max_lag` or `max_lag_bytes`"),
+    down(CauseKind::QueryFailed, "`query` failed, or the server reported an error such as a full disk"),
+    down(CauseKind::Tls, "the TLS handshake failed, or the certificate is not valid"),
+    down(CauseKind::Protocol, "the response is not valid PostgreSQL protocol"),
+    unknown(CauseKind::AuthenticationFailed, "the server rejected failoverd's credentials"),
+    unknown(CauseKind::LocalPermission, "the user lacks a privilege, or has reached its own connection limit"),
+    unknown(
+        CauseKind::LocalSettings,
+        "the server rejected the options or the `sslmode` in `url`, or the syntax of `query`",
+    ),
+    unknown(CauseKind::Full, "the server has no free connection. Clients that are connected keep working"),
+];
+
+impl ProbeParameters for PostgresProbe {
+    const ABOUT: &'static str = "Checks a PostgreSQL server, its role and its replication lag.";
+    const CAUSES: &'static [&'static [CauseRow]] = &[POSTGRES_CAUSES, CONNECTION, LOCAL];
+
+    fn url(&self) -> Option<&SecretText> {
+        Some(&self.url)
+    }
+
+    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        secret_validators::validate_url(report, &at.key("url"), &self.url, URL_SCHEMES);
+        if let Some(query) = &self.query {
+            validate_not_empty(report, &at.key("query"), query);
+        }
+        if self.expect == Some(Role::Primary) && (self.max_lag.is_some() || self.max_lag_bytes.is_some()) {
+            warn_lag_on_primary(report, &at.key(if self.max_lag.is_some() { "max_lag" } else { "max_lag_bytes" }));
+        }
+        validate_file(report, &at.key("ca_file"), self.ca_file.as_deref());
+    }
+
+    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        Ok(Box::new(Postgres::new(self, context)?))
     }
 }
 

@@ -9,12 +9,16 @@ use crate::sdk::action::parameters::{display_url, validate_service};
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
 use crate::sdk::action::touches::{database, server};
 use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::secret_validators;
 use crate::sdk::config::validators::{validate_file, validate_nonzero};
 use crate::sdk::config::values::secret::SecretText;
 use crate::{Output, Parameters};
 use kernel::model::{EffectKind, HumanDuration, Repeat, ResourceKind, Syntax, Touch};
+
+/// The schemes of a PostgreSQL URL.
+pub(super) const URL_SCHEMES: &[&str] = &["postgresql", "postgres"];
 
 /// `postgres.promote` promotes a standby. Done when the server is not in recovery and has committed a write.
 ///
@@ -78,7 +82,7 @@ impl Parameters for PostgresPromote {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        secret_validators::validate_url(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
+        secret_validators::validate_url(report, &at.key("url"), &self.url, URL_SCHEMES);
         validate_service(report, at, self.service.as_deref());
         validate_file(report, &at.key("ca_file"), self.ca_file.as_deref());
     }
@@ -257,9 +261,7 @@ impl PostgresSql {
         }
         Ok(())
     }
-}
 
-impl PostgresSql {
     /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] = &[Output {
         name: "value",
@@ -319,8 +321,7 @@ impl Parameters for PostgresSql {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        secret_validators::validate_url(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
-        validate_file(report, &at.key("ca_file"), self.ca_file.as_deref());
+        check_connection(report, at, &self.url, self.ca_file.as_deref());
         validate_nonzero(report, &at.key("statement_timeout"), Some(self.statement_timeout));
         validate_nonzero(report, &at.key("lock_timeout"), Some(self.lock_timeout));
         if let Err((message, fix)) = self.validate() {
@@ -380,8 +381,7 @@ impl Parameters for PostgresVerifyWrite {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        secret_validators::validate_url(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
-        validate_file(report, &at.key("ca_file"), self.ca_file.as_deref());
+        check_connection(report, at, &self.url, self.ca_file.as_deref());
         if let Some(table) = &self.table {
             check_table_name(report, &at.key("table"), table);
         } else if !self.row.is_empty() {
@@ -452,9 +452,18 @@ impl Parameters for PostgresFence {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        secret_validators::validate_url(report, &at.key("url"), &self.url, &["postgresql", "postgres"]);
-        validate_file(report, &at.key("ca_file"), self.ca_file.as_deref());
+        check_connection(report, at, &self.url, self.ca_file.as_deref());
     }
+}
+
+/// Validates the keys `url` and `ca_file`.
+pub(super) fn check_connection(
+    report: &mut Report<'_>,
+    at: &Path,
+    url: &SecretText,
+    ca_file: Option<&std::path::Path>,
+) {
+    Fields::new(report, at).url("url", url, URL_SCHEMES).file("ca_file", ca_file);
 }
 
 /// Validates a name of the form `table` or `schema.table`.

@@ -2,13 +2,15 @@
 
 use std::time::{Duration, Instant};
 
+use futures::TryFutureExt as _;
 use serde_json::Value;
 
 use super::PostgresSql;
 use crate::postgres::client::{QueryResult, Session, connect};
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only, sanitize_output, single_output};
 use crate::sdk::clients::{Failure, FailureKind};
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::failure::WriteFailure;
+use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
 use kernel::model::execution::reference::format_value;
 use kernel::model::{Applied, Observed, Verified, sql_literal};
 
@@ -28,8 +30,8 @@ pub(crate) struct Sql {
 }
 
 impl Sql {
-    pub(crate) fn new(params: PostgresSql) -> Result<Self, String> {
-        params.validate().map_err(|(message, fix)| format!("{message}; {fix}"))?;
+    pub(crate) fn new(params: PostgresSql) -> Result<Self, ParameterError> {
+        params.validate().map_err(ParameterError::rejected)?;
         Ok(Self { params })
     }
 
@@ -42,7 +44,7 @@ impl Sql {
         let begin = format!(
             "BEGIN {mode}; SET LOCAL statement_timeout = '{statement_ms}ms'; SET LOCAL lock_timeout = '{lock_ms}ms'"
         );
-        session.run(&begin, deadline).await?;
+        session.query(&begin, deadline).await?;
         Ok(session)
     }
 
@@ -60,7 +62,7 @@ impl Sql {
         let parameter_count = session.parse(statement, self.statement_deadline(context)).await?;
         let parameters = &self.params.parameters;
         if parameter_count == 0 {
-            return session.run(statement, self.statement_deadline(context)).await;
+            return session.query(statement, self.statement_deadline(context)).await;
         }
         if parameter_count > parameters.len() {
             let reason = format!(
@@ -72,10 +74,11 @@ impl Sql {
         // Use `PREPARE` and `EXECUTE`, because only then is the result returned as text regardless of its type.
         let values: Vec<String> =
             parameters[..parameter_count].iter().map(|value| sql_literal(&format_value(value))).collect();
-        session.run(&format!("PREPARE failoverd AS {statement}"), self.statement_deadline(context)).await?;
-        let result =
-            session.run(&format!("EXECUTE failoverd({})", values.join(", ")), self.statement_deadline(context)).await?;
-        session.run("DEALLOCATE failoverd", self.statement_deadline(context)).await?;
+        session.query(&format!("PREPARE failoverd AS {statement}"), self.statement_deadline(context)).await?;
+        let result = session
+            .query(&format!("EXECUTE failoverd({})", values.join(", ")), self.statement_deadline(context))
+            .await?;
+        session.query("DEALLOCATE failoverd", self.statement_deadline(context)).await?;
         Ok(result)
     }
 
@@ -95,15 +98,12 @@ impl Sql {
     }
 
     /// Evaluates `done_when`. Returns `None` if there is no such query.
-    async fn check_done_when(&self, context: &ActionContext) -> Option<Result<(bool, String), Failure>> {
-        let query = self.params.done_when.as_deref()?;
-        let check = async {
-            let session = self.begin(context, "READ ONLY").await?;
-            let result = self.run_statement(context, &session, query).await?;
-            let first = first_value(&result).unwrap_or_default();
-            Ok((matches!(first, "t" | "true" | "1" | "on"), format!("`done_when` answered {}", summarize(&result))))
-        };
-        Some(check.await)
+    async fn check_done_when(&self, context: &ActionContext) -> Result<Option<(bool, String)>, Failure> {
+        let Some(query) = self.params.done_when.as_deref() else { return Ok(None) };
+        let session = self.begin(context, "READ ONLY").await?;
+        let result = self.run_statement(context, &session, query).await?;
+        let is_done = matches!(first_value(&result), Some("t" | "true" | "1" | "on"));
+        Ok(Some((is_done, format!("`done_when` answered {}", summarize(&result)))))
     }
 
     /// Describes the first expectation that the result does not meet.
@@ -127,34 +127,6 @@ impl Sql {
         let expected = params.rows.filter(|expected| rows != *expected)?;
         Some(format!("{rows} rows, and not {expected}"))
     }
-
-    /// Runs the statements and commits. The inner `Err` describes the failure. The permit is checked before the
-    /// statements and before the commit.
-    async fn run_and_commit(&self, context: &ActionContext) -> Result<Result<String, Failure>, Denied> {
-        let session = match self.begin(context, "").await {
-            Ok(session) => session,
-            Err(failure) => return Ok(Err(Failure { kind: failure.kind.before_sending(), ..failure })),
-        };
-        context.permit()?;
-        // If the response is lost, a function's side effects outside the transaction may still have occurred.
-        let result = match self.run_statements(context, &session).await {
-            Ok(result) => result,
-            Err(failure) => return Ok(Err(classify_rollback(failure))),
-        };
-        if let Some(unmet) = self.unmet_expectation(&result) {
-            return Ok(Err(Failure::refused(format!("rolled back: {unmet}"))));
-        }
-        // The statements may have taken long. If the permit is denied now, everything is rolled back.
-        context.permit()?;
-        let committed = session.run("COMMIT", call_deadline(context, READ_TIMEOUT)).await;
-        Ok(committed.map(|_| format!("committed; {}", summarize(&result))).map_err(|failure| {
-            match failure.code.as_deref() {
-                // A serialization failure or a deferred constraint: the transaction was not committed.
-                Some(code) if code.starts_with("40") => Failure { kind: FailureKind::Again, ..failure },
-                _ => failure,
-            }
-        }))
-    }
 }
 
 /// Classifies a server error before COMMIT, which rolls the transaction back. Some errors are retryable.
@@ -164,6 +136,14 @@ fn classify_rollback(failure: Failure) -> Failure {
         Some(code) if code == "57014" || code.starts_with("40") => Failure { kind: FailureKind::Again, ..failure },
         _ => failure,
     }
+}
+
+/// Makes a serialization failure at COMMIT retryable, since the transaction was not committed.
+fn classify_commit(WriteFailure(failure): WriteFailure) -> WriteFailure {
+    WriteFailure(match failure.code.as_deref() {
+        Some(code) if code.starts_with("40") => Failure { kind: FailureKind::Again, ..failure },
+        _ => failure,
+    })
 }
 
 fn first_value(result: &QueryResult) -> Option<&str> {
@@ -185,40 +165,45 @@ fn summarize(result: &QueryResult) -> String {
     }
 }
 
-impl Action for Sql {
-    async fn observe(&self, context: &ActionContext) -> Observed {
+impl TryAction for Sql {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         if self.params.read_only {
-            return Observed::InProgress { evidence: "looking".into() };
+            return Ok(Observed::InProgress { evidence: "looking".into() });
         }
-        match self.check_done_when(context).await {
+        Ok(match self.check_done_when(context).await? {
             None => Observed::Unobservable,
-            Some(Ok((true, evidence))) => Observed::Done { evidence },
-            Some(Ok((false, evidence))) => Observed::NotDone { evidence, before: Value::Null },
-            Some(Err(failure)) => failure.into_observed(),
-        }
-    }
-
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        if self.params.read_only {
-            return Ok(refuse_read_only());
-        }
-        Ok(match self.run_and_commit(context).await? {
-            Ok(evidence) => Applied::Accepted { evidence },
-            Err(failure) => failure.into_applied(),
+            Some((true, evidence)) => Observed::Done { evidence },
+            Some((false, evidence)) => Observed::NotDone { evidence, before: Value::Null },
         })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        if self.params.read_only {
+            return Ok(refuse_read_only());
+        }
+        let session = self.begin(context, "").await?;
+        let permit = context.acquire_permit()?;
+        // If the response is lost, a function's side effects outside the transaction may still have occurred.
+        let result = permit.send(self.run_statements(context, &session).map_err(classify_rollback)).await?;
+        if let Some(unmet) = self.unmet_expectation(&result) {
+            return Err(Failure::refused(format!("rolled back: {unmet}")).into());
+        }
+        // The statements may have taken long. If the permit is denied now, everything is rolled back.
+        let permit = context.acquire_permit()?;
+        session.execute(permit, "COMMIT", call_deadline(context, READ_TIMEOUT)).await.map_err(classify_commit)?;
+        Ok(Applied::Accepted { evidence: format!("committed; {}", summarize(&result)) })
+    }
+
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         if !self.params.read_only {
-            return match self.check_done_when(context).await {
+            return Ok(match self.check_done_when(context).await? {
                 // `verify` is called only after the commit.
                 None => Verified::yes("committed; there is nothing to look at"),
-                Some(Ok((true, evidence))) => Verified::yes(evidence),
-                Some(Ok((false, evidence))) => Verified::NotYet { evidence },
-                Some(Err(failure)) => failure.into_verified(),
-            };
+                Some((true, evidence)) => Verified::yes(evidence),
+                Some((false, evidence)) => Verified::NotYet { evidence },
+            });
         }
-        match self.query_read_only(context).await {
+        Ok(match self.query_read_only(context).await {
             Ok(result) => match self.unmet_expectation(&result) {
                 None => Verified::Yes {
                     evidence: format!("it answered {}", summarize(&result)),
@@ -231,7 +216,7 @@ impl Action for Sql {
                 Verified::Failed { reason: failure.reason }
             }
             Err(failure) => failure.into_verified(),
-        }
+        })
     }
 
     fn verify_interval(&self) -> Duration {

@@ -59,7 +59,7 @@ pub(crate) async fn describe_blocker(session: &Session, deadline: Instant) -> Re
          round(extract(epoch FROM clock_timestamp() - held.xact_start))::text \
          FROM {REPLAY_BLOCKERS} ORDER BY held.xact_start LIMIT 1"
     );
-    let Some(row) = session.run(&sql, deadline).await?.first else { return Ok(String::new()) };
+    let Some(row) = session.query(&sql, deadline).await?.first else { return Ok(String::new()) };
     let row: Vec<String> = row.into_iter().flatten().collect();
     let [pid, user, seconds] = row.as_slice() else { return Ok(String::new()) };
     Ok(format!(
@@ -91,8 +91,8 @@ pub(crate) async fn terminate_blockers(
         match row.as_slice() {
             [recovering, _] if recovering != "true" => break,
             [_, blockers] if blockers != "0" => {
-                context.permit()?;
-                let Ok(result) = session.run(&statement, deadline).await else { break };
+                let permit = context.acquire_permit()?;
+                let Ok(result) = session.execute(permit, &statement, deadline).await else { break };
                 let count = result.first.into_iter().flatten().flatten().next();
                 terminated += count.and_then(|count| count.parse::<u64>().ok()).unwrap_or_default();
             }
@@ -124,7 +124,7 @@ pub(crate) async fn check_readiness(
         Ok(row) => StatusRow(row),
         Err(failure) => return vec![finding_from_failure(SUBJECT, failure)],
     };
-    let identity = session.query_value("SELECT system_identifier::text FROM pg_control_system()", deadline).await;
+    let identity = session.system_identifier(deadline).await;
     let mut findings = vec![check_identity(&status, identity, system_identifier)];
     if status.get(0) == Some("true") {
         findings.push(check_receiving(&status));

@@ -20,9 +20,10 @@ use tokio_rustls::TlsConnector;
 
 use crate::sdk::clients::CONNECT_TIMEOUT;
 use crate::sdk::config::SecretText;
-use crate::sdk::failure::{Failure, FailureKind, find_cause, one_line};
+use crate::sdk::failure::{Failure, FailureKind, WriteFailure, find_cause, one_line};
 use crate::sdk::net::dial::dial;
 use crate::sdk::net::tls::{TrustStore, VerifyMode};
+use crate::sdk::traits::Permit;
 
 /// Timeout for logging in, which takes one or two round trips.
 const LOGIN_TIMEOUT: Duration = CONNECT_TIMEOUT;
@@ -222,7 +223,7 @@ fn classify_login_error(error: &RedisError) -> Failure {
     Failure::new(kind, format!("redis: cannot log in: {code} {details}")).with_code(Some(&code))
 }
 
-/// Sends one command and waits for the reply until `deadline`.
+/// Sends one command that changes nothing, and waits for the reply until `deadline`.
 ///
 /// # Errors
 /// Returns [`Failure`], which is `Unknown` after a timeout or a broken connection.
@@ -236,6 +237,16 @@ pub async fn query<T: FromRedisValue>(
         Ok(Err(error)) => Err(classify(&error)),
         Err(_) => Err(Failure::unknown("redis: no answer in time")),
     }
+}
+
+/// Sends one command that changes the server. See [`query`].
+pub(crate) fn execute(
+    permit: Permit,
+    connection: &mut MultiplexedConnection,
+    command: &Cmd,
+    deadline: Instant,
+) -> impl Future<Output = Result<redis::Value, WriteFailure>> + Send {
+    permit.send(query(connection, command, deadline))
 }
 
 /// Classifies a command error by its possible effect on the server.

@@ -11,11 +11,11 @@ use super::epoch::WriteOrder;
 use super::{RedisCommand, epoch, permissions};
 use crate::redis::client::{connect, query};
 use crate::sdk::action::phases::{
-    READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, refuse_read_only, sanitize_output, single_output,
+    READ_TIMEOUT, WRITE_TIMEOUT, as_verified, call_deadline, refuse_read_only, sanitize_output, single_output,
 };
 use crate::sdk::clients::{Failure, Redactor};
 use crate::sdk::config::SecretText;
-use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
+use crate::sdk::traits::{Action, ActionContext, ActionError, ActionResult, ParameterError, ReadyContext, TryAction};
 use kernel::model::{Applied, Finding, Observed, Readiness, Verified};
 
 /// Maximum length of a reply in the evidence, in characters.
@@ -56,8 +56,8 @@ impl Arguments {
 }
 
 impl Command {
-    pub(crate) fn new(params: RedisCommand) -> Result<Self, String> {
-        let kind = params.classify().map_err(|(message, fix)| format!("{message}; {fix}"))?;
+    pub(crate) fn new(params: RedisCommand) -> Result<Self, ParameterError> {
+        let kind = params.classify().map_err(ParameterError::rejected)?;
         Ok(Self { params, kind })
     }
 
@@ -167,8 +167,8 @@ fn abbreviate(text: &str) -> String {
     format!("{:?}", sanitize_output(text).chars().take(MAX_REPLY_CHARS).collect::<String>())
 }
 
-impl Action for Command {
-    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
+impl TryAction for Command {
+    async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let mut findings = vec![Finding::from_observed(&context.subject, self.observe(&context.context).await)];
         if let (Ok(args), deadline) = (self.resolve_arguments(), call_deadline(&context.context, READ_TIMEOUT)) {
             let mut finding =
@@ -178,73 +178,52 @@ impl Action for Command {
             }
             findings.push(finding);
         }
-        findings
+        Ok(findings)
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         if self.kind == CommandKind::Read {
-            return Observed::InProgress { evidence: "looking".into() };
+            return Ok(Observed::InProgress { evidence: "looking".into() });
         }
-        match self.check_done(context).await {
-            Ok(true) => Observed::Done { evidence: format!("{}: it is so", self.params.describe()) },
-            Ok(false) => Observed::NotDone {
+        Ok(match self.check_done(context).await? {
+            true => Observed::Done { evidence: format!("{}: it is so", self.params.describe()) },
+            false => Observed::NotDone {
                 evidence: format!("{}: it is not so yet", self.params.describe()),
                 before: Value::Null,
             },
-            Err(failure) => failure.into_observed(),
-        }
+        })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         if self.kind == CommandKind::Read {
             return Ok(refuse_read_only());
         }
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let prepared = async {
-            let args = self.resolve_arguments()?;
-            let connection = connect(&self.params.url, deadline).await?;
-            Ok((args, connection))
-        };
-        let (args, mut connection) = match prepared.await {
-            Ok(prepared) => prepared,
-            Err(failure) => return Ok(Failure::into_not_sent(failure)),
-        };
+        let args = self.resolve_arguments()?;
+        let mut connection = connect(&self.params.url, deadline).await?;
         let result =
-            epoch::run_guarded(context, &mut connection, &[args.to_command()], WriteOrder::Before, deadline).await?;
-        Ok(match result {
-            Ok(epoch_note) => Applied::Accepted {
-                evidence: format!("{}: it was taken{}", self.params.describe(), args.redactor.clean(&epoch_note)),
-            },
-            Err(Applied::Refused { reason, again }) => Applied::Refused { reason: args.redactor.clean(&reason), again },
-            Err(Applied::Unknown { reason }) => Applied::Unknown { reason: args.redactor.clean(&reason) },
-            Err(other) => other,
-        })
+            epoch::run_guarded(context, &mut connection, &[args.to_command()], WriteOrder::Before, deadline).await;
+        let epoch_note = result.map_err(|error| match error {
+            ActionError::Fenced(reason) => ActionError::Fenced(args.redactor.clean(&reason)),
+            error => error.map_failure(|failure| args.redact(failure)),
+        })?;
+        let evidence = format!("{}: it was taken{}", self.params.describe(), args.redactor.clean(&epoch_note));
+        Ok(Applied::Accepted { evidence })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         if self.kind != CommandKind::Read {
-            return match self.check_done(context).await {
-                Ok(true) => Verified::yes(format!("{}: it is so", self.params.describe())),
-                Ok(false) => Verified::NotYet { evidence: format!("{}: it is not so yet", self.params.describe()) },
-                Err(failure) => failure.into_verified(),
-            };
+            return self.try_observe(context).await.map(as_verified);
         }
-        match self.run_read(context).await {
-            Ok((reply, redacted)) => {
-                let is_equal = self.params.expect.as_ref().is_none_or(|expected_value| reply == *expected_value);
-                let contained =
-                    self.params.contains.as_ref().is_none_or(|expected_value| reply.contains(expected_value));
-                if is_equal && contained {
-                    let evidence = format!("{} answered {}", self.params.describe(), abbreviate(&redacted));
-                    Verified::Yes { evidence, outputs: single_output("value", &redacted) }
-                } else {
-                    Verified::NotYet {
-                        evidence: format!("{} answered {}", self.params.describe(), abbreviate(&redacted)),
-                    }
-                }
-            }
-            Err(failure) => failure.into_verified(),
-        }
+        let (reply, redacted) = self.run_read(context).await?;
+        let is_equal = self.params.expect.as_ref().is_none_or(|expected| reply == *expected);
+        let is_contained = self.params.contains.as_ref().is_none_or(|expected| reply.contains(expected));
+        let evidence = format!("{} answered {}", self.params.describe(), abbreviate(&redacted));
+        Ok(if is_equal && is_contained {
+            Verified::Yes { evidence, outputs: single_output("value", &redacted) }
+        } else {
+            Verified::NotYet { evidence }
+        })
     }
 
     fn verify_interval(&self) -> Duration {

@@ -164,9 +164,7 @@ impl RedisCommand {
         }
         words.join(" ")
     }
-}
 
-impl RedisCommand {
     /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] =
         &[Output { name: "value", meaning: "the answer to a read command, at most 1,000 characters", sample: "1" }];

@@ -13,11 +13,9 @@ use std::time::Instant;
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, Value as Reply, cmd};
 
-use crate::redis::client::query;
-use crate::sdk::action::phases::{FencedReadError, fenced_message};
+use crate::redis::client::{execute, query};
 use crate::sdk::clients::{Failure, FailureKind};
-use crate::sdk::traits::{ActionContext, Denied};
-use kernel::model::Applied;
+use crate::sdk::traits::{ActionContext, ActionResult};
 
 /// The epoch key. Its second colon ensures that no key derived from a step name collides with it.
 pub(crate) const EPOCH_KEY: &str = "failoverd:fence:epoch";
@@ -46,19 +44,11 @@ pub(crate) async fn check(
     context: &ActionContext,
     connection: &mut MultiplexedConnection,
     deadline: Instant,
-) -> Result<(), FencedReadError> {
+) -> ActionResult<()> {
     match read_epoch(connection, deadline).await? {
-        StoredEpoch::Value(newest) => check_not_overtaken(context, newest),
+        StoredEpoch::Value(newest) => context.check_epoch("the server", newest),
         StoredEpoch::Unreadable(_) => Ok(()),
     }
-}
-
-fn check_not_overtaken(context: &ActionContext, newest: u64) -> Result<(), FencedReadError> {
-    // A dry run has no epoch of its own yet.
-    if context.run.is_some() && newest > context.epoch.0 {
-        return Err(FencedReadError::Overtaken(fenced_message("the server", newest, context.epoch.0)));
-    }
-    Ok(())
 }
 
 async fn read_epoch(connection: &mut MultiplexedConnection, deadline: Instant) -> Result<StoredEpoch, Failure> {
@@ -75,31 +65,27 @@ async fn read_epoch(connection: &mut MultiplexedConnection, deadline: Instant) -
 }
 
 /// Runs one or more commands atomically, unless a higher epoch has changed the server. Returns the epoch note for the
-/// evidence, or the outcome of a failure. The permit is checked immediately before the command that takes effect.
+/// evidence. The permit is checked immediately before the command that takes effect.
 pub(crate) async fn run_guarded(
     context: &ActionContext,
     connection: &mut MultiplexedConnection,
     commands: &[Cmd],
     order: WriteOrder,
     deadline: Instant,
-) -> Result<Result<String, Applied>, Denied> {
-    let unguarded_reason = match prepare_transaction(context, connection, commands, order, deadline).await {
-        Ok(None) => return exec_transaction(context, connection, order, deadline).await,
-        Ok(Some(unguarded_reason)) => unguarded_reason,
-        Err(halt) => return Ok(Err(halt.into_not_sent())),
+) -> ActionResult<String> {
+    let Some(unguarded_reason) = prepare_transaction(context, connection, commands, order, deadline).await? else {
+        return exec_transaction(context, connection, order, deadline).await;
     };
-    let note = format!("; an older epoch is not kept away: {unguarded_reason}");
-    let [command] = commands else {
-        let multi = [cmd("MULTI")].into_iter().chain(commands.iter().cloned()).collect::<Vec<_>>();
-        if let Err(failure) = queue(connection, &multi, deadline).await {
-            return Ok(Err(failure.into_not_sent()));
-        }
-        context.permit()?;
-        let result = query::<Reply>(connection, &cmd("EXEC"), deadline).await;
-        return Ok(result.map(|_| note).map_err(Failure::into_applied));
+    let command = if let [command] = commands {
+        command
+    } else {
+        query::<Reply>(connection, &cmd("MULTI"), deadline).await?;
+        queue(connection, commands, deadline).await?;
+        &cmd("EXEC")
     };
-    context.permit()?;
-    Ok(query::<Reply>(connection, command, deadline).await.map(|_| note).map_err(Failure::into_applied))
+    let permit = context.acquire_permit()?;
+    execute(permit, connection, command, deadline).await?;
+    Ok(format!("; an older epoch is not kept away: {unguarded_reason}"))
 }
 
 /// Queues the change and the epoch write. Returns `Some` with the reason if the change must proceed unguarded.
@@ -109,14 +95,14 @@ async fn prepare_transaction(
     commands: &[Cmd],
     order: WriteOrder,
     deadline: Instant,
-) -> Result<Option<String>, FencedReadError> {
+) -> ActionResult<Option<String>> {
     match query::<Reply>(connection, cmd("WATCH").arg(EPOCH_KEY), deadline).await {
         Ok(_) => {}
         Err(failure) if failure.kind == FailureKind::Unknown => return Err(failure.into()),
         Err(failure) => return Ok(Some(failure.reason)),
     }
     match read_epoch(connection, deadline).await? {
-        StoredEpoch::Value(newest) => check_not_overtaken(context, newest)?,
+        StoredEpoch::Value(newest) => context.check_epoch("the server", newest)?,
         StoredEpoch::Unreadable(reason) => return Ok(Some(reason)),
     }
     let mut write = cmd("EVAL");
@@ -134,7 +120,7 @@ async fn queue_or_discard(
     connection: &mut MultiplexedConnection,
     commands: &[Cmd],
     deadline: Instant,
-) -> Result<Option<String>, FencedReadError> {
+) -> ActionResult<Option<String>> {
     if let Err(failure) = queue(connection, commands, deadline).await {
         if failure.kind == FailureKind::Unknown {
             return Err(failure.into());
@@ -160,21 +146,15 @@ async fn exec_transaction(
     connection: &mut MultiplexedConnection,
     order: WriteOrder,
     deadline: Instant,
-) -> Result<Result<String, Applied>, Denied> {
-    context.permit()?;
-    let replies = match query::<Reply>(connection, &cmd("EXEC"), deadline).await {
-        Ok(Reply::Array(replies)) => replies,
-        Ok(_) => {
-            // The key was written after it was read, so the transaction was aborted.
-            let newer = check(context, connection, deadline).await.map_err(FencedReadError::into_not_sent);
-            let retry =
-                || Failure::retryable(format!("redis: the key {EPOCH_KEY} was written in between")).into_applied();
-            return Ok(newer.and_then(|()| Err(retry())));
-        }
-        Err(failure) => return Ok(Err(failure.into_applied())),
+) -> ActionResult<String> {
+    let permit = context.acquire_permit()?;
+    let Reply::Array(replies) = execute(permit, connection, &cmd("EXEC"), deadline).await? else {
+        // The key was written after it was read, so the transaction was aborted.
+        check(context, connection, deadline).await?;
+        return Err(Failure::retryable(format!("redis: the key {EPOCH_KEY} was written in between")).into());
     };
     let script_reply = if order == WriteOrder::Before { replies.first() } else { replies.last() };
-    Ok(Ok(match script_reply {
+    Ok(match script_reply {
         Some(Reply::BulkString(script_reply)) if script_reply == b"OK" => String::new(),
         Some(Reply::SimpleString(script_reply)) if script_reply == "OK" => String::new(),
         Some(Reply::Okay) => String::new(),
@@ -183,5 +163,5 @@ async fn exec_transaction(
             format!("; the epoch could not be written down: {script_reply}")
         }
         _ => "; the epoch could not be written down".to_owned(),
-    }))
+    })
 }

@@ -7,11 +7,12 @@ use redis::cmd;
 use serde_json::Value;
 
 use super::epoch::WriteOrder;
-use super::{FlushScope, RedisFlush, Role, epoch, fetch_role};
+use super::replication::{Role, fetch_role};
+use super::{FlushScope, RedisFlush, epoch};
 use crate::redis::client::{connect, count_keys, query};
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, as_verified, call_deadline};
 use crate::sdk::clients::Failure;
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// TTL of the flush marker, in seconds: longer than any run.
@@ -79,24 +80,20 @@ impl Flush {
     }
 }
 
-impl Action for Flush {
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
-            Ok((_, state)) if state.is_done() => Observed::Done { evidence: state.describe() },
-            Ok((_, state)) => Observed::NotDone { evidence: state.describe(), before: Value::Null },
-            Err(failure) => failure.into_observed(),
-        }
+impl TryAction for Flush {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        Ok(match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await? {
+            (_, state) if state.is_done() => Observed::Done { evidence: state.describe() },
+            (_, state) => Observed::NotDone { evidence: state.describe(), before: Value::Null },
+        })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let mut connection = match self.fetch_state(context, deadline).await {
-            Ok((_, state)) if state.is_done() => {
-                return Ok(Applied::Refused { reason: format!("nothing to empty: {}", state.describe()), again: true });
-            }
-            Ok((connection, _)) => connection,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
+        let (mut connection, state) = self.fetch_state(context, deadline).await?;
+        if state.is_done() {
+            return Ok(Applied::Refused { reason: format!("nothing to empty: {}", state.describe()), again: true });
+        }
         let command = match self.params.scope {
             FlushScope::Database => "FLUSHDB",
             FlushScope::All => "FLUSHALL",
@@ -104,18 +101,11 @@ impl Action for Flush {
         let mut set = cmd("SET");
         set.arg(Self::marker_key(context)).arg(context.epoch.0).arg("EX").arg(MARKER_TTL_SECS);
         let commands = [cmd(command).arg("ASYNC").to_owned(), set];
-        let result = epoch::run_guarded(context, &mut connection, &commands, WriteOrder::After, deadline).await?;
-        Ok(match result {
-            Ok(epoch_note) => Applied::Accepted { evidence: format!("{command} ASYNC was taken{epoch_note}") },
-            Err(outcome) => outcome,
-        })
+        let epoch_note = epoch::run_guarded(context, &mut connection, &commands, WriteOrder::After, deadline).await?;
+        Ok(Applied::Accepted { evidence: format!("{command} ASYNC was taken{epoch_note}") })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
-            Ok((_, state)) if state.is_done() => Verified::yes(state.describe()),
-            Ok((_, state)) => Verified::NotYet { evidence: state.describe() },
-            Err(failure) => failure.into_verified(),
-        }
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        self.try_observe(context).await.map(as_verified)
     }
 }

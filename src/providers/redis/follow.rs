@@ -7,11 +7,12 @@ use redis::cmd;
 use serde_json::Value;
 
 use super::epoch::WriteOrder;
-use super::{RedisFollow, Role, epoch, fetch_role, info_field, permissions};
+use super::replication::{Role, fetch_role, info_field};
+use super::{RedisFollow, epoch, permissions};
 use crate::redis::client::{Address, ServerEndpoint, connect, query};
-use crate::sdk::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::Failure;
-use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
+use crate::sdk::traits::{Action, ActionContext, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Finding, Observed, Verified};
 
 /// Makes a server a replica.
@@ -86,82 +87,56 @@ async fn fetch_identity(connection: &mut MultiplexedConnection, deadline: Instan
     })
 }
 
-fn describe_role(role: &Role) -> String {
-    match role {
-        Role::Master { replicas } => format!("it is master of {replicas} replicas"),
-        Role::Replica { host, port, link, offset } => {
-            format!("it follows {host}:{port}; link {link}, offset {offset}")
-        }
-    }
-}
-
-impl Action for Follow {
-    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
+impl TryAction for Follow {
+    async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let mut findings = vec![Finding::from_observed(&context.subject, self.observe(&context.context).await)];
         if let Ok((host, port)) = self.master_address() {
             let command = cmd("REPLICAOF").arg(&host).arg(port).to_owned();
             let deadline = call_deadline(&context.context, READ_TIMEOUT);
             findings.push(permissions::check(&context.subject, &self.params.url, &[command], deadline).await);
         }
-        findings
+        Ok(findings)
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        let fetch = async {
-            let (mut connection, role, is_following) = self.fetch_state(deadline).await?;
-            if !is_following {
-                self.check_can_follow(&mut connection, deadline).await?;
-                epoch::check(context, &mut connection, deadline).await?;
-            }
-            Ok::<_, FencedReadError>((role, is_following))
-        };
-        match fetch.await {
-            Ok((Role::Replica { link, .. }, true)) if link != "connected" => {
+        let (mut connection, role, is_following) = self.fetch_state(deadline).await?;
+        if !is_following {
+            self.check_can_follow(&mut connection, deadline).await?;
+            epoch::check(context, &mut connection, deadline).await?;
+            return Ok(Observed::NotDone { evidence: role.describe(), before: Value::Null });
+        }
+        Ok(match role {
+            Role::Replica { link, .. } if link != "connected" => {
                 Observed::InProgress { evidence: format!("it follows already; link {link}") }
             }
-            Ok((role, true)) => Observed::Done { evidence: describe_role(&role) },
-            Ok((role, false)) => Observed::NotDone { evidence: describe_role(&role), before: Value::Null },
-            Err(halt) => halt.into_observed(),
-        }
-    }
-
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let prepared = async {
-            let (mut connection, role, is_following) = self.fetch_state(deadline).await?;
-            if is_following {
-                return Err(Failure::retryable(describe_role(&role)));
-            }
-            self.check_can_follow(&mut connection, deadline).await?;
-            Ok((connection, self.master_address()?))
-        };
-        let (mut connection, (host, port)) = match prepared.await {
-            Ok(prepared) => prepared,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
-        let command = cmd("REPLICAOF").arg(&host).arg(port).to_owned();
-        let result = epoch::run_guarded(context, &mut connection, &[command], WriteOrder::Before, deadline).await?;
-        Ok(match result {
-            Ok(epoch_note) => Applied::Accepted { evidence: format!("REPLICAOF {host} {port} was taken{epoch_note}") },
-            Err(outcome) => outcome,
+            role => Observed::Done { evidence: role.describe() },
         })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.fetch_state(call_deadline(context, READ_TIMEOUT)).await {
-            Ok((_, role @ Role::Replica { .. }, true)) => match &role {
-                Role::Replica { link, .. } if link == "connected" => Verified::yes(describe_role(&role)),
-                _ => Verified::NotYet {
-                    evidence: format!(
-                        "{} (a password that the master asks for is `masterauth` here)",
-                        describe_role(&role)
-                    ),
-                },
-            },
-            Ok((_, role, _)) => Verified::NotYet { evidence: describe_role(&role) },
-            Err(failure) => failure.into_verified(),
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let (mut connection, role, is_following) = self.fetch_state(deadline).await?;
+        if is_following {
+            return Err(Failure::retryable(role.describe()).into());
         }
+        self.check_can_follow(&mut connection, deadline).await?;
+        let (host, port) = self.master_address()?;
+        let command = cmd("REPLICAOF").arg(&host).arg(port).to_owned();
+        let epoch_note = epoch::run_guarded(context, &mut connection, &[command], WriteOrder::Before, deadline).await?;
+        Ok(Applied::Accepted { evidence: format!("REPLICAOF {host} {port} was taken{epoch_note}") })
+    }
+
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        let (_, role, is_following) = self.fetch_state(call_deadline(context, READ_TIMEOUT)).await?;
+        let evidence = role.describe();
+        Ok(match role {
+            _ if !is_following => Verified::NotYet { evidence },
+            Role::Replica { link, .. } if link == "connected" => Verified::yes(evidence),
+            _ => Verified::NotYet {
+                evidence: format!("{evidence} (a password that the master asks for is `masterauth` here)"),
+            },
+        })
     }
 
     fn verify_interval(&self) -> Duration {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use crate::kubernetes::api::throttle;
 use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
-use crate::sdk::traits::AnyAction;
+use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use probe_settings::VeleroAgeProbe;
 pub use settings::{Existing, VeleroRestore};
@@ -28,6 +28,9 @@ actions! {
 ///
 /// # Errors
 /// Fails if the parameters are inconsistent.
-pub fn build(VeleroAction::Restore(params): VeleroAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+pub(crate) fn build(
+    VeleroAction::Restore(params): VeleroAction,
+    clients: Arc<Clients>,
+) -> Result<Box<dyn AnyAction>, ParameterError> {
     restore::Restore::new(params, clients).map(|action| throttle::retrying(Box::new(action)))
 }

@@ -6,13 +6,18 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use super::VeleroAgeProbe;
+use super::client::{NewestBackup, SCHEDULE_LABEL};
 use crate::kubernetes::probe_session::{ListRequest, Session, path_segment};
+use crate::kubernetes::settings::{check_name, check_selector};
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::config::validators::{validate_file, validate_nonzero};
 use crate::sdk::failure::one_line;
+use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, down, unknown};
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, check_age, to_observation};
-use crate::sdk::traits::Probe;
-use crate::velero::client as velero;
-use crate::velero::client::NewestBackup;
+use crate::sdk::traits::{AnyProbe, Probe};
+use crate::{CauseRow, ProbeParameters, Requirements};
 use kernel::model::{CauseKind, HumanDuration, Observation};
 
 /// Maximum number of Backups that are listed.
@@ -38,7 +43,7 @@ impl VeleroAge {
             (Some(_), Some(_)) => {
                 return Err(ProbeBuildError::new("selector", "stands beside `schedule`: leave one of them out"));
             }
-            (Some(schedule), None) => Some(format!("{}={schedule}", velero::SCHEDULE_LABEL)),
+            (Some(schedule), None) => Some(format!("{SCHEDULE_LABEL}={schedule}")),
             (None, selector) => selector.clone(),
         };
         Ok(Self {
@@ -92,6 +97,45 @@ impl VeleroAge {
 
 fn backup_name(backup: &Value) -> &str {
     backup.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default()
+}
+
+/// The causes that this probe can report.
+const CAUSES: &[CauseRow] = &[
+    down(CauseKind::TooOld, "the newest completed Backup is older than `max_age`"),
+    down(CauseKind::NotFound, "there is no completed Backup, or Velero is not installed"),
+    unknown(CauseKind::QueryFailed, "there are more than 5000 Backups, or the API server rejected the request"),
+    unknown(CauseKind::LocalProxy, "the HTTP proxy between failoverd and the API server failed"),
+];
+
+impl ProbeParameters for VeleroAgeProbe {
+    const ABOUT: &'static str = "Checks the age of the newest Velero backup.";
+    const CAUSES: &'static [&'static [CauseRow]] = &[CAUSES, LOCAL, CONTROL_PLANE];
+
+    fn needs(&self) -> Requirements {
+        Requirements::for_parameters(self, None)
+    }
+
+    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        check_name(report, &at.key("namespace"), "namespace", &self.namespace);
+        if let Some(schedule) = &self.schedule {
+            check_name(report, &at.key("schedule"), "schedule", schedule);
+        }
+        check_selector(report, &at.key("selector"), self.selector.as_deref());
+        if self.schedule.is_some() && self.selector.is_some() {
+            report.error(
+                "not_exactly_one",
+                &at.key("selector"),
+                "`schedule` and `selector` both say which Backups are meant",
+                "leave one of them out; a schedule's label is `velero.io/schedule-name`",
+            );
+        }
+        validate_nonzero(report, &at.key("max_age"), Some(self.max_age));
+        validate_file(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
+    }
+
+    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        Ok(Box::new(VeleroAge::new(self, context)?))
+    }
 }
 
 impl Probe for VeleroAge {

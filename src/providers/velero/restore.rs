@@ -8,13 +8,13 @@ use kube::core::ApiResource;
 use serde_json::{Value, json};
 
 use super::{Existing, VeleroRestore};
-use crate::kubernetes::api::cluster::{Cluster, MAX_LISTED_OBJECTS, ObjectRef, integer_at, resource, value_at};
+use crate::kubernetes::api::cluster::{Cluster, MAX_LISTED_OBJECTS};
 use crate::kubernetes::api::markers;
-use crate::kubernetes::api::markers::{RUN, annotation};
-use crate::sdk::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, check_backup_age};
+use crate::kubernetes::api::object::{ObjectRef, integer_at, resource, value_at};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, check_backup_age};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::one_line;
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
 use crate::velero::client::{NewestBackup, SCHEDULE_LABEL};
 use kernel::model::{Applied, Observed, Outputs, Verified};
 
@@ -41,9 +41,9 @@ impl Restore {
     ///
     /// # Errors
     /// Fails unless exactly one of `schedule` and `backup` is set.
-    pub fn new(params: VeleroRestore, clients: Arc<Clients>) -> Result<Self, String> {
+    pub fn new(params: VeleroRestore, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         if params.schedule.is_some() == params.backup.is_some() {
-            return Err("exactly one of `schedule` and `backup` has to be there".into());
+            return Err(ParameterError::Constraint("exactly one of `schedule` and `backup` has to be there"));
         }
         Ok(Self { cluster: Cluster::new(params.cluster(), clients), params })
     }
@@ -53,17 +53,13 @@ impl Restore {
         ObjectRef::new(&self.params.namespace, &format!("failoverd-{}", markers::short_token(context)))
     }
 
-    async fn fetch_state(&self, context: &ActionContext, deadline: Instant) -> Result<RestoreState, FencedReadError> {
+    async fn fetch_state(&self, context: &ActionContext, deadline: Instant) -> ActionResult<RestoreState> {
         let object_ref = self.restore_ref(context);
         let Some(object) = self.cluster.find(&velero_resource("Restore", "restores"), &object_ref, deadline).await?
         else {
             return Ok(RestoreState::Missing);
         };
-        markers::check_epoch(context, &object)?;
-        let run = context.run.as_ref().map(|run| run.as_str());
-        if run.is_some() && annotation(&object.metadata, RUN) != run {
-            return Err(Failure::refused(format!("Restore {object_ref} is there, and is not of this run")).into());
-        }
+        markers::check_owner(context, "Restore", &object)?;
         let backup = value_at(&object, "/spec/backupName").as_str().unwrap_or_default().to_owned();
         let phase = value_at(&object, "/status/phase").as_str().unwrap_or("New");
         Ok(match phase {
@@ -144,9 +140,7 @@ impl Restore {
         object.metadata.annotations = Some(markers::annotations(context));
         object
     }
-}
 
-impl Restore {
     /// Describes the warnings. Velero only warns about existing objects that it left unchanged.
     fn describe_warnings(&self, context: &ActionContext, warnings: i64) -> String {
         let name = self.restore_ref(context).name;
@@ -177,66 +171,53 @@ fn describe_failure(object_ref: &ObjectRef, backup: &str, phase: &str, restore: 
     )
 }
 
-impl Action for Restore {
+impl TryAction for Restore {
     async fn warm(&self) {
         self.cluster.warm().await;
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        if let Err(failure) = self.check_installed(deadline).await {
-            return failure.into_observed();
-        }
-        match self.fetch_state(context, deadline).await {
-            Err(halt) => halt.into_observed(),
-            Ok(RestoreState::Completed { backup, warnings }) => Observed::Done {
+        self.check_installed(deadline).await?;
+        Ok(match self.fetch_state(context, deadline).await? {
+            RestoreState::Completed { backup, warnings } => Observed::Done {
                 evidence: format!("Backup {backup} is restored{}", self.describe_warnings(context, warnings)),
             },
-            Ok(RestoreState::Failed(reason)) => Observed::Impossible { reason },
-            Ok(RestoreState::Running(evidence)) => Observed::InProgress { evidence },
-            Ok(RestoreState::Missing) => match self.select_backup(deadline).await {
-                Err(failure) => failure.into_observed(),
-                Ok(backup) => {
-                    Observed::NotDone { evidence: format!("Backup {backup} would be restored"), before: Value::Null }
-                }
-            },
-        }
-    }
-
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let object_ref = self.restore_ref(context);
-        match self.fetch_state(context, deadline).await {
-            Err(halt) => return Ok(halt.into_not_sent()),
-            Ok(RestoreState::Missing) => {}
-            Ok(_) => return Ok(Applied::Accepted { evidence: format!("Restore {object_ref} is there already") }),
-        }
-        let backup = match self.select_backup(deadline).await {
-            Ok(backup) => backup,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
-        let object = self.build_restore(context, &backup);
-        Ok(match self.cluster.create(context, &velero_resource("Restore", "restores"), &object, deadline).await? {
-            Ok(_) => Applied::Accepted { evidence: format!("Restore {object_ref} of Backup {backup} was created") },
-            Err(failure) => failure.into_applied(),
+            RestoreState::Failed(reason) => Observed::Impossible { reason },
+            RestoreState::Running(evidence) => Observed::InProgress { evidence },
+            RestoreState::Missing => {
+                let backup = self.select_backup(deadline).await?;
+                Observed::NotDone { evidence: format!("Backup {backup} would be restored"), before: Value::Null }
+            }
         })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
         let object_ref = self.restore_ref(context);
-        match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
-            Err(halt) => halt.into_verified(),
-            Ok(RestoreState::Completed { backup, warnings }) => Verified::Yes {
+        if !matches!(self.fetch_state(context, deadline).await?, RestoreState::Missing) {
+            return Ok(Applied::Accepted { evidence: format!("Restore {object_ref} is there already") });
+        }
+        let backup = self.select_backup(deadline).await?;
+        let object = self.build_restore(context, &backup);
+        self.cluster.create_object(context, &velero_resource("Restore", "restores"), &object, deadline).await?;
+        Ok(Applied::Accepted { evidence: format!("Restore {object_ref} of Backup {backup} was created") })
+    }
+
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        let object_ref = self.restore_ref(context);
+        Ok(match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await? {
+            RestoreState::Completed { backup, warnings } => Verified::Yes {
                 evidence: format!(
                     "Backup {backup} is restored by {object_ref}{}",
                     self.describe_warnings(context, warnings)
                 ),
                 outputs: Outputs::from([("backup".to_owned(), backup), ("restore".to_owned(), object_ref.name)]),
             },
-            Ok(RestoreState::Failed(reason)) => Verified::Failed { reason },
-            Ok(RestoreState::Running(evidence)) => Verified::NotYet { evidence },
-            Ok(RestoreState::Missing) => Verified::NotYet { evidence: format!("Restore {object_ref} is not there") },
-        }
+            RestoreState::Failed(reason) => Verified::Failed { reason },
+            RestoreState::Running(evidence) => Verified::NotYet { evidence },
+            RestoreState::Missing => Verified::NotYet { evidence: format!("Restore {object_ref} is not there") },
+        })
     }
 
     fn verify_interval(&self) -> Duration {

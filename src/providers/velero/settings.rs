@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::kubernetes::settings::{check_name, in_cluster, is_name};
+use crate::kubernetes::settings::{check_name, in_cluster};
 use crate::sdk::action::objects::ObjectSelection;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement, Verb};
 use crate::sdk::config::diagnostics::report::Report;
@@ -65,9 +65,7 @@ impl VeleroRestore {
         Output { name: "backup", meaning: "the Backup that was restored", sample: "daily-20260101030000" },
         Output { name: "restore", meaning: "the name of the Restore", sample: "failoverd-0123456789" },
     ];
-}
 
-impl VeleroRestore {
     fn objects(&self) -> Vec<ObjectSelection> {
         vec![self.cluster().in_namespace(&self.namespace, None)]
     }
@@ -131,8 +129,8 @@ impl Parameters for VeleroRestore {
             );
         }
         for (key, text) in [("schedule", &self.schedule), ("backup", &self.backup)] {
-            if text.as_ref().is_some_and(|text| !is_name(text)) {
-                check_name(report, &at.key(key), key, text.as_deref().unwrap_or_default());
+            if let Some(text) = text {
+                check_name(report, &at.key(key), key, text);
             }
         }
         check_name(report, &at.key("namespace"), "namespace", &self.namespace);

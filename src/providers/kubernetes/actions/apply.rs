@@ -15,13 +15,14 @@ use tokio::sync::Mutex;
 use super::manifests;
 use super::manifests::Manifest;
 use crate::kubernetes::KubernetesApply;
-use crate::kubernetes::api::cluster::{Cluster, ObjectRef, abbreviate_list, resource};
+use crate::kubernetes::api::cluster::Cluster;
 use crate::kubernetes::api::conflict_retry::Versioned;
 use crate::kubernetes::api::markers;
 use crate::kubernetes::api::markers::{EPOCH, Progress, RUN};
-use crate::sdk::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::kubernetes::api::object::{ObjectRef, abbreviate_list, resource};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, as_verified, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// The field manager for server-side apply.
@@ -108,7 +109,7 @@ impl Apply {
         manifests: &[Manifest],
         manifest: &Manifest,
         deadline: Instant,
-    ) -> Result<bool, FencedReadError> {
+    ) -> ActionResult<bool> {
         let Some(target) = self.resolve_target(discovery, manifest, deadline).await? else {
             let group = manifest.api_version.split('/').next().unwrap_or_default();
             if manifests.iter().any(|other| other.defines() == Some((group, &manifest.kind))) {
@@ -132,20 +133,13 @@ impl Apply {
     }
 
     /// Returns the manifests that differ from the cluster, and the total number of manifests.
-    async fn diff_all(
-        &self,
-        context: &ActionContext,
-        deadline: Instant,
-    ) -> Result<(Vec<String>, usize), FencedReadError> {
+    async fn diff_all(&self, context: &ActionContext, deadline: Instant) -> ActionResult<(Vec<String>, usize)> {
         let manifests = self.load_manifests(deadline).await?;
         let discovery = DiscoveryCache::default();
         let diffs = manifests.iter().map(|manifest| {
             let (manifests, discovery) = (&manifests, &discovery);
             async move {
-                Ok::<_, FencedReadError>((
-                    manifest,
-                    self.differs(context, discovery, manifests, manifest, deadline).await?,
-                ))
+                Ok::<_, ActionError>((manifest, self.differs(context, discovery, manifests, manifest, deadline).await?))
             }
         });
         let diffs: Vec<_> = diffs.collect();
@@ -180,7 +174,7 @@ impl Apply {
         discovery: &DiscoveryCache,
         manifest: &Manifest,
         deadline: Instant,
-    ) -> Result<(Target, Patch<Value>), FencedReadError> {
+    ) -> ActionResult<(Target, Patch<Value>)> {
         let target = match self.resolve_target(discovery, manifest, deadline).await {
             Ok(Some(target)) => target,
             _ => self.wait_for_target(manifest, deadline).await?,
@@ -246,7 +240,7 @@ fn add_context(manifest: &Manifest, failure: Failure) -> Failure {
         );
     }
     // A conflict message names fields and managers, but no values.
-    Failure { kind, ..Failure::new(kind, reason) }.with_code(failure.code.as_deref())
+    Failure::new(kind, reason).with_code(failure.code.as_deref())
 }
 
 /// Makes "not found" retryable: a newly defined kind appears in discovery shortly before it is served.
@@ -263,60 +257,43 @@ impl Versioned for Apply {
     }
 }
 
-impl Action for Apply {
+impl TryAction for Apply {
     async fn warm(&self) {
         self.cluster.warm().await;
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        match self.diff_all(context, call_deadline(context, READ_TIMEOUT)).await {
-            Err(halt) => halt.into_observed(),
-            Ok((pending, total)) if pending.is_empty() => {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        Ok(match self.diff_all(context, call_deadline(context, READ_TIMEOUT)).await? {
+            (pending, total) if pending.is_empty() => {
                 Observed::Done { evidence: format!("all {total} objects are as applied") }
             }
-            Ok((pending, total)) => {
+            (pending, total) => {
                 let evidence = format!("{} of {total} objects differ: {}", pending.len(), abbreviate_list(&pending));
                 Observed::NotDone { evidence, before: Value::Null }
             }
-        }
+        })
     }
 
     /// Sends one patch per object, in dependency order. Applying is idempotent, and observing shows which objects
     /// remain.
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let manifests = match self.load_manifests(deadline).await {
-            Ok(manifests) => manifests,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
+        let manifests = self.load_manifests(deadline).await?;
         let discovery = DiscoveryCache::default();
         let mut progress = Progress::new("applied", manifests.len());
         for manifest in &manifests {
-            let (target, patch) = match self.prepare(context, &discovery, manifest, deadline).await {
-                Ok(prepared) => prepared,
-                Err(FencedReadError::Blind(failure)) => return Ok(progress.not_sent(failure)),
-                Err(overtaken) => return Ok(overtaken.into_not_sent()),
-            };
-            let Target { resource, object_ref } = &target;
+            let prepared = self.prepare(context, &discovery, manifest, deadline).await;
+            let (Target { resource, object_ref }, patch) = prepared.map_err(|error| progress.annotate(error))?;
             let patched =
-                self.cluster.patch(context, resource, object_ref, &self.patch_params(), &patch, deadline).await;
-            let patched =
-                patched.map(|patched| patched.map_err(|failure| retry_if_missing(add_context(manifest, failure))));
-            if let Err(outcome) = progress.record(patched) {
-                return outcome;
-            }
+                self.cluster.patch_with(context, &resource, &object_ref, &self.patch_params(), &patch, deadline).await;
+            let explain = |failure| retry_if_missing(add_context(manifest, failure));
+            progress.record(patched.map_err(|error| error.map_failure(explain)))?;
         }
         Ok(Applied::Accepted { evidence: format!("applied {} objects of {}", manifests.len(), self.path.display()) })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.diff_all(context, call_deadline(context, READ_TIMEOUT)).await {
-            Err(halt) => halt.into_verified(),
-            Ok((pending, total)) if pending.is_empty() => Verified::yes(format!("all {total} objects are as applied")),
-            Ok((pending, total)) => Verified::NotYet {
-                evidence: format!("{} of {total} objects differ: {}", pending.len(), abbreviate_list(&pending)),
-            },
-        }
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        self.try_observe(context).await.map(as_verified)
     }
 
     fn verify_interval(&self) -> Duration {

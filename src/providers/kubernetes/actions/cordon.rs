@@ -3,18 +3,19 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use kube::api::{DynamicObject, Patch, PatchParams};
+use kube::api::{DynamicObject, Patch};
 use kube::core::ApiResource;
 use serde_json::{Value, json};
 
 use crate::kubernetes::KubernetesCordon;
-use crate::kubernetes::api::cluster::{Cluster, MAX_CHANGED_OBJECTS, ObjectRef, abbreviate_list, resource, value_at};
+use crate::kubernetes::api::cluster::{Cluster, MAX_CHANGED_OBJECTS};
 use crate::kubernetes::api::conflict_retry::Versioned;
 use crate::kubernetes::api::markers;
-use crate::kubernetes::api::markers::{Progress, RUN, annotation};
-use crate::sdk::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::kubernetes::api::markers::Progress;
+use crate::kubernetes::api::object::{ObjectRef, abbreviate_list, resource, value_at};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, as_verified, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{Action, ActionContext, ActionResult, ParameterError, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// Marks nodes as unschedulable.
@@ -41,22 +42,18 @@ impl Cordon {
     ///
     /// # Errors
     /// Fails unless exactly one of `nodes` and a non-empty `selector` is given.
-    pub fn new(params: KubernetesCordon, clients: Arc<Clients>) -> Result<Self, String> {
+    pub(crate) fn from_params(params: KubernetesCordon, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         if params.nodes.is_empty() == params.selector.is_none() {
-            return Err("exactly one of `nodes` and `selector` has to be there".into());
+            return Err(ParameterError::Constraint("exactly one of `nodes` and `selector` has to be there"));
         }
         if params.selector.as_ref().is_some_and(|selector| selector.trim().is_empty()) {
-            return Err("an empty `selector` means every node".into());
+            return Err(ParameterError::Constraint("an empty `selector` means every node"));
         }
         let cluster = Cluster::new(params.cluster(), clients);
         Ok(Self { cluster, nodes: params.nodes, selector: params.selector })
     }
 
-    async fn fetch_nodes(
-        &self,
-        context: &ActionContext,
-        deadline: Instant,
-    ) -> Result<Vec<DynamicObject>, FencedReadError> {
+    async fn fetch_nodes(&self, context: &ActionContext, deadline: Instant) -> ActionResult<Vec<DynamicObject>> {
         let mut nodes = Vec::new();
         for name in &self.nodes {
             nodes.push(self.cluster.get(&node_resource(), &node_ref(name), deadline).await?);
@@ -79,15 +76,10 @@ impl Cordon {
         node: &DynamicObject,
         unschedulable: bool,
         deadline: Instant,
-    ) -> crate::kubernetes::api::cluster::WriteResult<DynamicObject> {
-        let metadata = match markers::patch_metadata(context, node, &[]) {
-            Ok(metadata) => metadata,
-            Err(failure) => return Ok(Err(Failure { kind: failure.kind.before_sending(), ..failure })),
-        };
+    ) -> ActionResult<DynamicObject> {
+        let metadata = markers::patch_metadata(context, node, &[])?;
         let patch = Patch::Merge(json!({ "metadata": metadata, "spec": { "unschedulable": unschedulable } }));
-        self.cluster
-            .patch(context, &node_resource(), &ObjectRef::from_object(node), &PatchParams::default(), &patch, deadline)
-            .await
+        self.cluster.patch_object(context, &node_resource(), &ObjectRef::from_object(node), &patch, deadline).await
     }
 }
 
@@ -101,77 +93,56 @@ impl Versioned for Cordon {
     }
 }
 
-impl Action for Cordon {
+impl TryAction for Cordon {
     async fn warm(&self) {
         self.cluster.warm().await;
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        let nodes = match self.fetch_nodes(context, call_deadline(context, READ_TIMEOUT)).await {
-            Ok(nodes) => nodes,
-            Err(halt) => return halt.into_observed(),
-        };
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let nodes = self.fetch_nodes(context, call_deadline(context, READ_TIMEOUT)).await?;
         let schedulable: Vec<&DynamicObject> = nodes.iter().filter(|node| !is_cordoned(node)).collect();
         if schedulable.is_empty() {
-            return Observed::Done { evidence: format!("all {} nodes are cordoned", nodes.len()) };
+            return Ok(Observed::Done { evidence: format!("all {} nodes are cordoned", nodes.len()) });
         }
         let schedulable = names(&schedulable);
         let evidence =
             format!("{} of {} nodes take pods: {}", schedulable.len(), nodes.len(), abbreviate_list(&schedulable));
-        Observed::NotDone { evidence, before: json!({ "nodes": schedulable }) }
+        Ok(Observed::NotDone { evidence, before: json!({ "nodes": schedulable }) })
     }
 
     /// Sends one patch per node. Observing shows which nodes remain.
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let nodes = match self.fetch_nodes(context, deadline).await {
-            Ok(nodes) => nodes,
-            Err(halt) => return Ok(halt.into_not_sent()),
-        };
+        let nodes = self.fetch_nodes(context, deadline).await?;
         let schedulable: Vec<&DynamicObject> = nodes.iter().filter(|node| !is_cordoned(node)).collect();
         let mut progress = Progress::new("cordoned", schedulable.len());
         for node in &schedulable {
-            if let Err(outcome) = progress.record(self.set_unschedulable(context, node, true, deadline).await) {
-                return outcome;
-            }
+            progress.record(self.set_unschedulable(context, node, true, deadline).await)?;
         }
         Ok(Applied::Accepted { evidence: format!("cordoned: {}", abbreviate_list(&names(&schedulable))) })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.observe(context).await {
-            Observed::Done { evidence } => Verified::yes(evidence),
-            Observed::NotDone { evidence, .. } | Observed::InProgress { evidence } => Verified::NotYet { evidence },
-            Observed::Impossible { reason } => Verified::Failed { reason },
-            Observed::Unknown { reason } => Verified::NotYet { evidence: reason },
-            Observed::Unobservable => Verified::NotYet { evidence: "the nodes were not seen".into() },
-        }
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        // Unlike most actions, this one fails verification if the nodes are permanently unreadable.
+        Ok(as_verified(self.observe(context).await))
     }
 
     /// Uncordons only the nodes that this run cordoned.
-    async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
+    async fn try_compensate(&self, context: &ActionContext, before: &Value) -> ActionResult<Applied> {
         let Some(listed) = before.get("nodes").and_then(Value::as_array) else {
-            return Ok(Failure::refused("it is not known which nodes took pods before").into_not_sent());
+            return Err(Failure::refused("it is not known which nodes took pods before").into());
         };
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         let mut progress = Progress::new("uncordoned", listed.len());
         for name in listed.iter().filter_map(Value::as_str) {
-            let node = match self.cluster.find(&node_resource(), &node_ref(name), deadline).await {
-                Ok(Some(node)) => node,
-                // A deleted node needs no undo.
-                Ok(None) => continue,
-                Err(failure) => return Ok(progress.not_sent(failure)),
-            };
-            if let Err(halt) = markers::check_epoch(context, &node) {
-                return Ok(halt.into_not_sent());
-            }
-            let run = context.run.as_ref().map(|run| run.as_str());
-            if !is_cordoned(&node) || annotation(&node.metadata, RUN) != run {
+            let found = self.cluster.find(&node_resource(), &node_ref(name), deadline).await;
+            // A deleted node needs no undo.
+            let Some(node) = found.map_err(|failure| progress.annotate(failure))? else { continue };
+            markers::check_epoch(context, &node)?;
+            if !is_cordoned(&node) || !markers::is_of_run(context, &node) {
                 continue;
             }
-            if let Err(outcome) = progress.record(self.set_unschedulable(context, &node, false, deadline).await) {
-                return outcome;
-            }
+            progress.record(self.set_unschedulable(context, &node, false, deadline).await)?;
         }
         Ok(Applied::Accepted { evidence: format!("the {} nodes take pods as before", listed.len()) })
     }

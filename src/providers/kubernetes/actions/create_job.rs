@@ -8,13 +8,13 @@ use kube::core::ApiResource;
 use serde_json::{Value, json};
 
 use crate::kubernetes::KubernetesCreateJob;
-use crate::kubernetes::api::cluster::{Cluster, ObjectRef, conditions, resource, value_at};
+use crate::kubernetes::api::cluster::Cluster;
 use crate::kubernetes::api::markers;
-use crate::kubernetes::api::markers::{RUN, annotation};
-use crate::sdk::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::kubernetes::api::object::{ObjectRef, conditions, integer_at, resource, value_at};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::one_line;
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ParameterError, TryAction};
 use kernel::model::{Applied, Observed, Outputs, Verified};
 
 /// Maximum length of the name prefix. A Job's name becomes a pod label, which is limited to 63 characters.
@@ -42,9 +42,9 @@ impl CreateJob {
     ///
     /// # Errors
     /// Fails if `cron_job` is not `namespace/name`.
-    pub fn new(params: KubernetesCreateJob, clients: Arc<Clients>) -> Result<Self, String> {
+    pub(crate) fn from_params(params: KubernetesCreateJob, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         let cluster = Cluster::new(params.cluster(), clients);
-        Ok(Self { cluster, cron_job: ObjectRef::parse(&params.cron_job)? })
+        Ok(Self { cluster, cron_job: params.cron_job.parse()? })
     }
 
     /// Returns the Job for this run and step. The deterministic name guarantees that there is only one.
@@ -54,16 +54,12 @@ impl CreateJob {
         ObjectRef { namespace: self.cron_job.namespace.clone(), name }
     }
 
-    async fn fetch_state(&self, context: &ActionContext, deadline: Instant) -> Result<JobState, FencedReadError> {
+    async fn fetch_state(&self, context: &ActionContext, deadline: Instant) -> ActionResult<JobState> {
         let job_ref = self.job_ref(context);
         let Some(job) = self.cluster.find(&job_resource(), &job_ref, deadline).await? else {
             return Ok(JobState::Missing);
         };
-        markers::check_epoch(context, &job)?;
-        let run = context.run.as_ref().map(|run| run.as_str());
-        if run.is_some() && annotation(&job.metadata, RUN) != run {
-            return Err(Failure::refused(format!("Job {job_ref} is there, and is not of this run")).into());
-        }
+        markers::check_owner(context, "Job", &job)?;
         let find_condition = |condition_type: &str| {
             conditions(&job).find(|[kind, status, ..]| *kind == condition_type && *status == "True")
         };
@@ -76,8 +72,7 @@ impl CreateJob {
                 one_line(&format!("{reason}: {message}"))
             )));
         }
-        let [active, failed] = ["active", "failed"]
-            .map(|count| crate::kubernetes::api::cluster::integer_at(&job, &format!("/status/{count}")));
+        let [active, failed] = ["active", "failed"].map(|count| integer_at(&job, &format!("/status/{count}")));
         Ok(JobState::Running(format!("Job {job_ref}: {active} pods active, {failed} failed")))
     }
 
@@ -112,57 +107,45 @@ impl CreateJob {
     }
 }
 
-impl Action for CreateJob {
+impl TryAction for CreateJob {
     async fn warm(&self) {
         self.cluster.warm().await;
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        match self.fetch_state(context, deadline).await {
-            Err(halt) => halt.into_observed(),
-            Ok(JobState::Complete) => {
-                Observed::Done { evidence: format!("Job {} has completed", self.job_ref(context)) }
+        Ok(match self.fetch_state(context, deadline).await? {
+            JobState::Complete => Observed::Done { evidence: format!("Job {} has completed", self.job_ref(context)) },
+            JobState::Failed(reason) => Observed::Impossible { reason },
+            JobState::Running(evidence) => Observed::InProgress { evidence },
+            JobState::Missing => {
+                self.fetch_cron_job(deadline).await?;
+                let evidence = format!("Job {} is not there", self.job_ref(context));
+                Observed::NotDone { evidence, before: Value::Null }
             }
-            Ok(JobState::Failed(reason)) => Observed::Impossible { reason },
-            Ok(JobState::Running(evidence)) => Observed::InProgress { evidence },
-            Ok(JobState::Missing) => match self.fetch_cron_job(deadline).await {
-                Err(failure) => failure.into_observed(),
-                Ok(_) => {
-                    let evidence = format!("Job {} is not there", self.job_ref(context));
-                    Observed::NotDone { evidence, before: Value::Null }
-                }
-            },
-        }
-    }
-
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let job_ref = self.job_ref(context);
-        match self.fetch_state(context, deadline).await {
-            Err(halt) => return Ok(halt.into_not_sent()),
-            Ok(JobState::Missing) => {}
-            Ok(_) => return Ok(Applied::Accepted { evidence: format!("Job {job_ref} is there already") }),
-        }
-        let cron_job = match self.fetch_cron_job(deadline).await {
-            Ok(cron_job) => cron_job,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
-        let object = self.build_job(context, &cron_job);
-        Ok(match self.cluster.create(context, &job_resource(), &object, deadline).await? {
-            Ok(_) => Applied::Accepted { evidence: format!("Job {job_ref} was created") },
-            Err(failure) => failure.into_applied(),
         })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
         let job_ref = self.job_ref(context);
-        match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
+        if !matches!(self.fetch_state(context, deadline).await?, JobState::Missing) {
+            return Ok(Applied::Accepted { evidence: format!("Job {job_ref} is there already") });
+        }
+        let cron_job = self.fetch_cron_job(deadline).await?;
+        let object = self.build_job(context, &cron_job);
+        self.cluster.create_object(context, &job_resource(), &object, deadline).await?;
+        Ok(Applied::Accepted { evidence: format!("Job {job_ref} was created") })
+    }
+
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        let job_ref = self.job_ref(context);
+        Ok(match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
             // A Job of this name that belongs to another run is a permanent failure.
-            Err(FencedReadError::Blind(failure)) if failure.kind == FailureKind::Refused => {
+            Err(ActionError::NotSent(failure)) if failure.kind == FailureKind::Refused => {
                 Verified::Failed { reason: failure.reason }
             }
-            Err(halt) => halt.into_verified(),
+            Err(error) => error.into_verified(),
             Ok(JobState::Complete) => Verified::Yes {
                 evidence: format!("Job {job_ref} has completed"),
                 outputs: Outputs::from([("job".to_owned(), job_ref.name)]),
@@ -170,7 +153,7 @@ impl Action for CreateJob {
             Ok(JobState::Failed(reason)) => Verified::Failed { reason },
             Ok(JobState::Running(evidence)) => Verified::NotYet { evidence },
             Ok(JobState::Missing) => Verified::NotYet { evidence: format!("Job {job_ref} is not there") },
-        }
+        })
     }
 
     fn verify_interval(&self) -> Duration {

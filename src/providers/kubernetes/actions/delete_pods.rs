@@ -8,14 +8,16 @@ use kube::api::DynamicObject;
 use kube::core::ApiResource;
 use serde_json::{Value, json};
 
-use super::ready::pod_api_resource;
 use crate::kubernetes::KubernetesDeletePods;
-use crate::kubernetes::api::cluster::{Cluster, MAX_CHANGED_OBJECTS, ObjectRef, abbreviate_list, resource, value_at};
+use crate::kubernetes::api::cluster::{Cluster, MAX_CHANGED_OBJECTS};
 use crate::kubernetes::api::markers;
-use crate::kubernetes::api::markers::{Progress, RUN, annotation};
-use crate::sdk::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::kubernetes::api::markers::Progress;
+use crate::kubernetes::api::object::{ObjectRef, abbreviate_list, resource, value_at};
+use crate::kubernetes::pods::pod_resource;
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::failure::WriteFailure;
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ParameterError, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// Deletes the pods that exist when the step starts.
@@ -49,9 +51,9 @@ impl DeletePods {
     ///
     /// # Errors
     /// Fails if the selector is empty.
-    pub fn new(params: KubernetesDeletePods, clients: Arc<Clients>) -> Result<Self, String> {
+    pub(crate) fn from_params(params: KubernetesDeletePods, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         if params.selector.trim().is_empty() {
-            return Err("an empty `selector` means every pod of the namespace".into());
+            return Err(ParameterError::Constraint("an empty `selector` means every pod of the namespace"));
         }
         let cluster = Cluster::new(params.cluster(), clients);
         Ok(Self { cluster, namespace: params.namespace, selector: params.selector })
@@ -66,13 +68,13 @@ impl DeletePods {
         &self,
         context: &ActionContext,
         deadline: Instant,
-    ) -> Result<Option<BTreeMap<String, String>>, FencedReadError> {
+    ) -> ActionResult<Option<BTreeMap<String, String>>> {
         let object_ref = self.record_ref(context);
         let Some(config_map) = self.cluster.find(&config_map_resource(), &object_ref, deadline).await? else {
             return Ok(None);
         };
         markers::check_epoch(context, &config_map)?;
-        if annotation(&config_map.metadata, RUN) != context.run.as_ref().map(|run| run.as_str()) {
+        if !markers::is_of_run(context, &config_map) {
             return Err(Failure::refused(format!("ConfigMap {object_ref} is there, and is not of this run")).into());
         }
         let text = value_at(&config_map, "/data/pods").as_str().unwrap_or_default();
@@ -81,11 +83,11 @@ impl DeletePods {
         Ok(Some(targets))
     }
 
-    async fn fetch_state(&self, context: &ActionContext, deadline: Instant) -> Result<DeletionState, FencedReadError> {
+    async fn fetch_state(&self, context: &ActionContext, deadline: Instant) -> ActionResult<DeletionState> {
         let recorded = self.read_targets(context, deadline).await?;
         let live_pods = self
             .cluster
-            .list(&pod_api_resource(), Some(&self.namespace), Some(&self.selector), MAX_CHANGED_OBJECTS, deadline)
+            .list(&pod_resource(), Some(&self.namespace), Some(&self.selector), MAX_CHANGED_OBJECTS, deadline)
             .await?;
         let uid = |pod: &DynamicObject| pod.metadata.uid.clone().unwrap_or_default();
         let is_live = |pod: &&DynamicObject| pod.metadata.deletion_timestamp.is_none();
@@ -109,7 +111,7 @@ impl DeletePods {
         context: &ActionContext,
         targets: &BTreeMap<String, String>,
         deadline: Instant,
-    ) -> crate::kubernetes::api::cluster::WriteResult<DynamicObject> {
+    ) -> ActionResult<DynamicObject> {
         let text = serde_json::to_string(targets).unwrap_or_default();
         let object_ref = self.record_ref(context);
         let mut object = DynamicObject::new(&object_ref.name, &config_map_resource())
@@ -118,85 +120,71 @@ impl DeletePods {
         object.metadata.annotations = Some(markers::annotations(context));
         let label = ("app.kubernetes.io/managed-by".to_owned(), "failoverd".to_owned());
         object.metadata.labels = Some(BTreeMap::from([label]));
-        self.cluster.create(context, &config_map_resource(), &object, deadline).await
+        self.cluster.create_object(context, &config_map_resource(), &object, deadline).await
     }
 
-    async fn delete(
-        &self,
-        context: &ActionContext,
-        name: &str,
-        uid: &str,
-        deadline: Instant,
-    ) -> crate::kubernetes::api::cluster::WriteResult<()> {
+    async fn delete(&self, context: &ActionContext, name: &str, uid: &str, deadline: Instant) -> ActionResult<()> {
         let object_ref = ObjectRef::new(&self.namespace, name);
-        Ok(match self.cluster.delete(context, &pod_api_resource(), &object_ref, uid, deadline).await? {
-            Err(failure) if failure.kind == FailureKind::Missing => Ok(()),
-            // The name now belongs to another pod.
-            Err(failure) if failure.code.as_deref() == Some("Conflict") => Ok(()),
+        // A conflict means that the name now belongs to another pod.
+        let is_gone =
+            |failure: &Failure| failure.kind == FailureKind::Missing || failure.code.as_deref() == Some("Conflict");
+        match self.cluster.delete_object(context, &pod_resource(), &object_ref, uid, deadline).await {
+            Err(ActionError::NotSent(failure) | ActionError::Write(WriteFailure(failure))) if is_gone(&failure) => {
+                Ok(())
+            }
             other => other,
-        })
+        }
     }
 }
 
-impl Action for DeletePods {
+impl TryAction for DeletePods {
     async fn warm(&self) {
         self.cluster.warm().await;
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        let state = match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
-            Ok(state) => state,
-            Err(halt) => return halt.into_observed(),
-        };
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let state = self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await?;
         let (total, remaining) = (state.targets.len(), state.remaining.len());
         if remaining > 0 {
             let evidence = format!("{remaining} of {total} pods stand: {}", abbreviate_list(&state.remaining));
-            return Observed::NotDone { evidence, before: Value::Null };
+            return Ok(Observed::NotDone { evidence, before: Value::Null });
         }
         if state.terminating > 0 {
-            return Observed::InProgress {
+            return Ok(Observed::InProgress {
                 evidence: format!("{} of {total} pods are on their way out", state.terminating),
-            };
+            });
         }
-        Observed::Done { evidence: format!("the {total} pods that stood before are gone") }
+        Ok(Observed::Done { evidence: format!("the {total} pods that stood before are gone") })
     }
 
     /// Records the targets, then deletes each one. Observing compares the record with the live pods to find those that
     /// remain.
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let state = match self.fetch_state(context, deadline).await {
-            Ok(state) => state,
-            Err(halt) => return Ok(halt.into_not_sent()),
-        };
-        if !state.is_recorded
-            && let Err(failure) = self.record_targets(context, &state.targets, deadline).await?
-        {
-            return Ok(failure.into_applied());
+        let state = self.fetch_state(context, deadline).await?;
+        if !state.is_recorded {
+            self.record_targets(context, &state.targets, deadline).await?;
         }
         let mut progress = Progress::new("deleted", state.remaining.len());
         for (uid, name) in &state.targets {
             if !state.remaining.iter().any(|object_ref| object_ref.name == *name) {
                 continue;
             }
-            if let Err(outcome) = progress.record(self.delete(context, name, uid, deadline).await) {
-                return outcome;
-            }
+            progress.record(self.delete(context, name, uid, deadline).await)?;
         }
         Ok(Applied::Accepted { evidence: format!("deleted {} pods of {}", state.remaining.len(), self.namespace) })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
-            Err(halt) => halt.into_verified(),
-            Ok(state) if state.is_recorded && state.remaining.is_empty() && state.terminating == 0 => {
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        Ok(match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await? {
+            state if state.is_recorded && state.remaining.is_empty() && state.terminating == 0 => {
                 Verified::yes(format!("the {} pods that stood before are gone", state.targets.len()))
             }
-            Ok(state) => {
+            state => {
                 let (remaining, total) = (state.remaining.len() + state.terminating, state.targets.len());
                 Verified::NotYet { evidence: format!("{remaining} of {total} pods are still there") }
             }
-        }
+        })
     }
 
     fn verify_interval(&self) -> Duration {

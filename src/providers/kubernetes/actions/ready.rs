@@ -4,19 +4,15 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use kube::api::DynamicObject;
-use kube::core::ApiResource;
 
-use crate::kubernetes::api::cluster::{Cluster, MAX_LISTED_OBJECTS, ObjectRef, abbreviate_list, resource, value_at};
+use crate::kubernetes::api::cluster::{Cluster, MAX_LISTED_OBJECTS};
+use crate::kubernetes::api::object::{ObjectRef, abbreviate_list, resource, value_at};
 use crate::kubernetes::api::read_only::ClusterCheck;
-use crate::kubernetes::pods::{is_expected_to_serve, is_ready, pod_problem};
+use crate::kubernetes::pods::{is_expected_to_serve, is_ready, list_pods, pod_problem};
 use crate::kubernetes::{KubernetesEndpointsReady, KubernetesPodsReady};
 use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::traits::ParameterError;
 use kernel::model::Verified;
-
-/// Returns the resource `pods`.
-pub(crate) fn pod_api_resource() -> ApiResource {
-    resource("", "v1", "Pod", "pods")
-}
 
 /// Waits until every pod is Running and Ready.
 pub struct PodsReady {
@@ -40,8 +36,7 @@ impl ClusterCheck for PodsReady {
         let KubernetesPodsReady { namespace, selector, at_least, .. } = &self.params;
         // A blank selector would match everything.
         let selector = selector.as_deref().filter(|selector| !selector.trim().is_empty());
-        let listed =
-            self.cluster.list(&pod_api_resource(), Some(namespace), selector, MAX_LISTED_OBJECTS, deadline).await?;
+        let listed = list_pods(&self.cluster, Some(namespace), selector, deadline).await?;
         let serving: Vec<&DynamicObject> = listed.iter().filter(|pod| is_expected_to_serve(pod)).collect();
         let unready: Vec<&DynamicObject> = serving.iter().copied().filter(|pod| !is_ready(pod)).collect();
         let cause =
@@ -89,12 +84,12 @@ impl EndpointsReady {
     ///
     /// # Errors
     /// Fails unless exactly one of a valid `service` and `namespace` is given.
-    pub fn new(params: KubernetesEndpointsReady, clients: Arc<Clients>) -> Result<Self, String> {
+    pub(crate) fn from_params(params: KubernetesEndpointsReady, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         let cluster = Cluster::new(params.cluster(), clients);
         let selection = match (params.service, params.namespace) {
-            (Some(service), None) => ServiceSelection::Named(ObjectRef::parse(&service)?),
+            (Some(service), None) => ServiceSelection::Named(service.parse()?),
             (None, Some(namespace)) => ServiceSelection::InNamespace(namespace),
-            _ => return Err("exactly one of `service` and `namespace` has to be there".into()),
+            _ => return Err(ParameterError::Constraint("exactly one of `service` and `namespace` has to be there")),
         };
         Ok(Self { cluster, selection })
     }

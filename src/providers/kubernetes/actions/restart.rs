@@ -3,21 +3,20 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kube::api::{DynamicObject, Patch, PatchParams};
+use kube::api::{DynamicObject, Patch};
 use serde_json::{Value, json};
 
-use crate::kubernetes::api::cluster::{
-    Cluster, MAX_CHANGED_OBJECTS, ObjectRef, abbreviate_list, deployments, value_at,
-};
+use crate::kubernetes::api::cluster::{Cluster, MAX_CHANGED_OBJECTS};
 use crate::kubernetes::api::conflict_retry::Versioned;
 use crate::kubernetes::api::markers;
 use crate::kubernetes::api::markers::Progress;
+use crate::kubernetes::api::object::{ObjectRef, abbreviate_list, deployments, value_at};
 use crate::kubernetes::api::read_only::ClusterCheck;
-use crate::kubernetes::rollout::{Rollout, rollout_status};
+use crate::kubernetes::rollout::{Rollout, paused_failure, rollout_status};
 use crate::kubernetes::{KubernetesRolloutRestart, KubernetesRolloutStatus};
-use crate::sdk::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// The pod template annotation that triggers a restart. Its value is `RUN/STEP`.
@@ -35,20 +34,26 @@ impl DeploymentSelection {
         mut deployments: Vec<String>,
         namespace: Option<String>,
         selector: Option<String>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ParameterError> {
         if selector.as_ref().is_some_and(|selector| selector.trim().is_empty()) {
-            return Err("an empty `selector` means everything: leave it out where that is meant".into());
+            return Err(ParameterError::Constraint(
+                "an empty `selector` means everything: leave it out where that is meant",
+            ));
         }
         match (deployment, deployments.is_empty(), namespace) {
             (Some(name), true, None) => deployments.push(name),
             (None, false, None) => {}
             (None, true, Some(namespace)) => return Ok(Self::InNamespace { namespace, selector }),
-            _ => return Err("exactly one of `deployment`, `deployments` and `namespace` has to be there".into()),
+            _ => {
+                return Err(ParameterError::Constraint(
+                    "exactly one of `deployment`, `deployments` and `namespace` has to be there",
+                ));
+            }
         }
         if selector.is_some() {
-            return Err("`selector` goes with `namespace`".into());
+            return Err(ParameterError::Constraint("`selector` goes with `namespace`"));
         }
-        deployments.iter().map(|text| ObjectRef::parse(text)).collect::<Result<_, _>>().map(Self::Named)
+        deployments.iter().map(|text| text.parse()).collect::<Result<_, _>>().map(Self::Named)
     }
 
     async fn fetch(&self, cluster: &Cluster, deadline: Instant) -> Result<Vec<DynamicObject>, Failure> {
@@ -111,14 +116,14 @@ impl RolloutRestart {
     ///
     /// # Errors
     /// Fails unless the parameters select Deployments in exactly one way.
-    pub fn new(params: KubernetesRolloutRestart, clients: Arc<Clients>) -> Result<Self, String> {
+    pub(crate) fn from_params(params: KubernetesRolloutRestart, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         let cluster = Cluster::new(params.cluster(), clients);
         let selection =
             DeploymentSelection::new(params.deployment, params.deployments, params.namespace, params.selector)?;
         Ok(Self { cluster, selection, wait: params.wait })
     }
 
-    async fn fetch_state(&self, context: &ActionContext, deadline: Instant) -> Result<RestartState, FencedReadError> {
+    async fn fetch_state(&self, context: &ActionContext, deadline: Instant) -> ActionResult<RestartState> {
         let objects = self.selection.fetch(&self.cluster, deadline).await?;
         let token = markers::token(context);
         let mut pending = Vec::new();
@@ -130,9 +135,7 @@ impl RolloutRestart {
             }
         }
         if let Some(paused) = pending.iter().find(|object| rollout_status(object) == Rollout::Paused) {
-            let object_ref = ObjectRef::from_object(paused);
-            let reason = format!("{object_ref} is paused: kubectl rollout resume deployment/{}", object_ref.name);
-            return Err(Failure::refused(reason).into());
+            return Err(paused_failure(&ObjectRef::from_object(paused)).into());
         }
         Ok(RestartState { deployments: objects, pending })
     }
@@ -148,16 +151,13 @@ impl Versioned for RolloutRestart {
     }
 }
 
-impl Action for RolloutRestart {
+impl TryAction for RolloutRestart {
     async fn warm(&self) {
         self.cluster.warm().await;
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        let state = match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
-            Ok(state) => state,
-            Err(halt) => return halt.into_observed(),
-        };
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let state = self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await?;
         if !state.pending.is_empty() {
             let names: Vec<ObjectRef> = state.pending.iter().map(ObjectRef::from_object).collect();
             let evidence = format!(
@@ -166,53 +166,45 @@ impl Action for RolloutRestart {
                 state.deployments.len(),
                 abbreviate_list(&names)
             );
-            return Observed::NotDone { evidence, before: Value::Null };
+            return Ok(Observed::NotDone { evidence, before: Value::Null });
         }
-        match self.awaited_rollouts(&state) {
+        Ok(match self.awaited_rollouts(&state) {
             Some(evidence) => Observed::InProgress { evidence },
             None => Observed::Done { evidence: format!("{} were restarted by this step", state.deployments.len()) },
-        }
+        })
     }
 
     /// Sends one patch per Deployment. Each patch includes this step's token, so after a crash an observation shows
     /// which Deployments remain.
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let state = match self.fetch_state(context, deadline).await {
-            Ok(state) => state,
-            Err(halt) => return Ok(halt.into_not_sent()),
-        };
+        let state = self.fetch_state(context, deadline).await?;
         let token = markers::token(context);
         let mut progress = Progress::new("restarted", state.pending.len());
         for object in &state.pending {
-            let metadata = match markers::patch_metadata(context, object, &[]) {
-                Ok(metadata) => metadata,
-                Err(failure) => return Ok(progress.not_sent(failure)),
-            };
+            let metadata =
+                markers::patch_metadata(context, object, &[]).map_err(|failure| progress.annotate(failure))?;
             let template = json!({ "metadata": { "annotations": { RESTART_ANNOTATION: token } } });
             let patch = Patch::Merge(json!({ "metadata": metadata, "spec": { "template": template } }));
-            let (object_ref, params) = (ObjectRef::from_object(object), PatchParams::default());
-            let patched = self.cluster.patch(context, &deployments(), &object_ref, &params, &patch, deadline).await;
-            if let Err(outcome) = progress.record(patched) {
-                return outcome;
-            }
+            let object_ref = ObjectRef::from_object(object);
+            let patched = self.cluster.patch_object(context, &deployments(), &object_ref, &patch, deadline).await;
+            progress.record(patched)?;
         }
         Ok(Applied::Accepted {
             evidence: format!("{} of {} were restarted", state.pending.len(), state.deployments.len()),
         })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
-            Err(halt) => halt.into_verified(),
-            Ok(state) if !state.pending.is_empty() => Verified::NotYet {
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        Ok(match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await? {
+            state if !state.pending.is_empty() => Verified::NotYet {
                 evidence: format!("{} of {} are not restarted", state.pending.len(), state.deployments.len()),
             },
-            Ok(state) => match self.awaited_rollouts(&state) {
+            state => match self.awaited_rollouts(&state) {
                 Some(evidence) => Verified::NotYet { evidence },
                 None => Verified::yes(format!("{} were restarted by this step", state.deployments.len())),
             },
-        }
+        })
     }
 
     fn verify_interval(&self) -> Duration {
@@ -231,7 +223,7 @@ impl RolloutStatus {
     ///
     /// # Errors
     /// Fails unless the parameters select Deployments in exactly one way.
-    pub fn new(params: KubernetesRolloutStatus, clients: Arc<Clients>) -> Result<Self, String> {
+    pub(crate) fn from_params(params: KubernetesRolloutStatus, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         let cluster = Cluster::new(params.cluster(), clients);
         let selection =
             DeploymentSelection::new(params.deployment, params.deployments, params.namespace, params.selector)?;

@@ -3,18 +3,19 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kube::api::{DynamicObject, Patch, PatchParams};
+use kube::api::{DynamicObject, Patch};
 use serde_json::{Value, json};
 
 use crate::kubernetes::KubernetesRolloutUndo;
-use crate::kubernetes::api::cluster::{Cluster, MAX_LISTED_OBJECTS, ObjectRef, deployments, resource, value_at};
+use crate::kubernetes::api::cluster::{Cluster, MAX_LISTED_OBJECTS};
 use crate::kubernetes::api::conflict_retry::Versioned;
 use crate::kubernetes::api::markers;
 use crate::kubernetes::api::markers::annotation;
-use crate::kubernetes::rollout::{Rollout, rollout_status};
-use crate::sdk::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::kubernetes::api::object::{ObjectRef, deployments, resource, value_at};
+use crate::kubernetes::rollout::{Rollout, paused_failure, rollout_status};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, as_verified, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// The Deployment annotation that records which step rolled it back: `RUN/STEP`. The previous revision changes with
@@ -40,29 +41,23 @@ impl RolloutUndo {
     ///
     /// # Errors
     /// Fails if `deployment` is not `namespace/name`, or `to_revision` is 0.
-    pub fn new(params: KubernetesRolloutUndo, clients: Arc<Clients>) -> Result<Self, String> {
+    pub(crate) fn from_params(params: KubernetesRolloutUndo, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         if params.to_revision == Some(0) {
-            return Err("`to_revision` is at least 1".into());
+            return Err(ParameterError::Constraint("`to_revision` is at least 1"));
         }
         Ok(Self {
             cluster: Cluster::new(params.cluster(), clients),
-            object_ref: ObjectRef::parse(&params.deployment)?,
+            object_ref: params.deployment.parse()?,
             to_revision: params.to_revision.map(u64::from),
             wait: params.wait,
         })
     }
 
-    async fn fetch_deployment(
-        &self,
-        context: &ActionContext,
-        deadline: Instant,
-    ) -> Result<DynamicObject, FencedReadError> {
+    async fn fetch_deployment(&self, context: &ActionContext, deadline: Instant) -> ActionResult<DynamicObject> {
         let object = self.cluster.get(&deployments(), &self.object_ref, deadline).await?;
         markers::check_epoch(context, &object)?;
         if rollout_status(&object) == Rollout::Paused {
-            let reason =
-                format!("{0} is paused: kubectl rollout resume deployment/{1}", self.object_ref, self.object_ref.name);
-            return Err(Failure::refused(reason).into());
+            return Err(paused_failure(&self.object_ref).into());
         }
         Ok(object)
     }
@@ -111,62 +106,6 @@ impl RolloutUndo {
         }
         Ok((*number, template))
     }
-
-    async fn observe_state(&self, context: &ActionContext, deadline: Instant) -> Result<Observed, FencedReadError> {
-        let object = self.fetch_deployment(context, deadline).await?;
-        if Self::is_done(context, &object) {
-            return Ok(match rollout_status(&object) {
-                Rollout::Running(text) if self.wait => Observed::InProgress { evidence: text },
-                _ => Observed::Done { evidence: format!("{} was brought back by this step", self.object_ref) },
-            });
-        }
-        if let Some(requested) = self.to_revision.filter(|requested| revision(&object) == Some(*requested)) {
-            let evidence = format!("{} is at revision {requested}", self.object_ref);
-            return Ok(match rollout_status(&object) {
-                Rollout::Running(_) if self.wait => Observed::InProgress { evidence },
-                _ => Observed::Done { evidence },
-            });
-        }
-        let (number, _) = self.target_revision(&object, deadline).await?;
-        let current = revision(&object).unwrap_or(0);
-        let evidence = format!("{} is at revision {current}; {number} would be brought back", self.object_ref);
-        Ok(Observed::NotDone { evidence, before: Value::Null })
-    }
-
-    async fn roll_back(
-        &self,
-        context: &ActionContext,
-        deadline: Instant,
-    ) -> Result<Result<Applied, FencedReadError>, Denied> {
-        let prepared = async {
-            let object = self.fetch_deployment(context, deadline).await?;
-            if Self::is_done(context, &object)
-                || self.to_revision.is_some_and(|requested| revision(&object) == Some(requested))
-            {
-                return Ok(None);
-            }
-            let (number, mut template) = self.target_revision(&object, deadline).await?;
-            // Replace the whole template instead of merging into the current one.
-            template["$patch"] = "replace".into();
-            let metadata = markers::patch_metadata(context, &object, &[(UNDO_ANNOTATION, &markers::token(context))])?;
-            let patch = Patch::Strategic(json!({ "metadata": metadata, "spec": { "template": template } }));
-            Ok(Some((number, patch)))
-        };
-        let (number, patch) = match prepared.await {
-            Ok(Some(prepared)) => prepared,
-            Ok(None) => {
-                let evidence = format!("{} was brought back already", self.object_ref);
-                return Ok(Ok(Applied::Accepted { evidence }));
-            }
-            Err(halt) => return Ok(Err(halt)),
-        };
-        let params = PatchParams::default();
-        let patched = self.cluster.patch(context, &deployments(), &self.object_ref, &params, &patch, deadline).await?;
-        Ok(Ok(match patched {
-            Ok(_) => Applied::Accepted { evidence: format!("{} goes back to revision {number}", self.object_ref) },
-            Err(failure) => failure.into_applied(),
-        }))
-    }
 }
 
 fn revision(object: &DynamicObject) -> Option<u64> {
@@ -195,31 +134,52 @@ impl Versioned for RolloutUndo {
     }
 }
 
-impl Action for RolloutUndo {
+impl TryAction for RolloutUndo {
     async fn warm(&self) {
         self.cluster.warm().await;
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        self.observe_state(context, call_deadline(context, READ_TIMEOUT))
-            .await
-            .unwrap_or_else(FencedReadError::into_observed)
-    }
-
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        Ok(self
-            .roll_back(context, call_deadline(context, WRITE_TIMEOUT))
-            .await?
-            .unwrap_or_else(FencedReadError::into_not_sent))
-    }
-
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.observe_state(context, call_deadline(context, READ_TIMEOUT)).await {
-            Ok(Observed::Done { evidence }) => Verified::yes(evidence),
-            Ok(Observed::InProgress { evidence } | Observed::NotDone { evidence, .. }) => Verified::NotYet { evidence },
-            Ok(_) => Verified::NotYet { evidence: format!("{} was not seen", self.object_ref) },
-            Err(halt) => halt.into_verified(),
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let object = self.fetch_deployment(context, deadline).await?;
+        if Self::is_done(context, &object) {
+            return Ok(match rollout_status(&object) {
+                Rollout::Running(text) if self.wait => Observed::InProgress { evidence: text },
+                _ => Observed::Done { evidence: format!("{} was brought back by this step", self.object_ref) },
+            });
         }
+        if let Some(requested) = self.to_revision.filter(|requested| revision(&object) == Some(*requested)) {
+            let evidence = format!("{} is at revision {requested}", self.object_ref);
+            return Ok(match rollout_status(&object) {
+                Rollout::Running(_) if self.wait => Observed::InProgress { evidence },
+                _ => Observed::Done { evidence },
+            });
+        }
+        let (number, _) = self.target_revision(&object, deadline).await?;
+        let current = revision(&object).unwrap_or(0);
+        let evidence = format!("{} is at revision {current}; {number} would be brought back", self.object_ref);
+        Ok(Observed::NotDone { evidence, before: Value::Null })
+    }
+
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let object = self.fetch_deployment(context, deadline).await?;
+        if Self::is_done(context, &object)
+            || self.to_revision.is_some_and(|requested| revision(&object) == Some(requested))
+        {
+            return Ok(Applied::Accepted { evidence: format!("{} was brought back already", self.object_ref) });
+        }
+        let (number, mut template) = self.target_revision(&object, deadline).await?;
+        // Replace the whole template instead of merging into the current one.
+        template["$patch"] = "replace".into();
+        let metadata = markers::patch_metadata(context, &object, &[(UNDO_ANNOTATION, &markers::token(context))])?;
+        let patch = Patch::Strategic(json!({ "metadata": metadata, "spec": { "template": template } }));
+        self.cluster.patch_object(context, &deployments(), &self.object_ref, &patch, deadline).await?;
+        Ok(Applied::Accepted { evidence: format!("{} goes back to revision {number}", self.object_ref) })
+    }
+
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        self.try_observe(context).await.map(as_verified)
     }
 
     fn verify_interval(&self) -> Duration {

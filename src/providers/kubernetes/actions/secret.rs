@@ -6,18 +6,19 @@ use std::time::Instant;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kube::api::{DynamicObject, Patch, PatchParams};
+use kube::api::{DynamicObject, Patch};
 use kube::core::ApiResource;
 use serde_json::{Value, json};
 
 use crate::kubernetes::KubernetesSecret;
-use crate::kubernetes::api::cluster::{Cluster, ObjectRef, resource};
+use crate::kubernetes::api::cluster::Cluster;
 use crate::kubernetes::api::conflict_retry::Versioned;
 use crate::kubernetes::api::markers;
-use crate::sdk::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::kubernetes::api::object::{ObjectRef, resource};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind, Redactor};
 use crate::sdk::config::values::secret::SecretText;
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// Writes keys of a Secret. It cannot be undone, because the previous values must not be written to the journal.
@@ -55,13 +56,13 @@ impl WriteSecret {
     ///
     /// # Errors
     /// Fails if `secret` is not `namespace/name`, or no key is given.
-    pub fn new(params: KubernetesSecret, clients: Arc<Clients>) -> Result<Self, String> {
+    pub(crate) fn from_params(params: KubernetesSecret, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         if params.data.is_empty() {
-            return Err("`data` names no key".into());
+            return Err(ParameterError::Constraint("`data` names no key"));
         }
         Ok(Self {
             cluster: Cluster::new(params.cluster(), clients),
-            object_ref: ObjectRef::parse(&params.secret)?,
+            object_ref: params.secret.parse()?,
             data: params.data,
         })
     }
@@ -85,7 +86,7 @@ impl WriteSecret {
         context: &ActionContext,
         desired: &DesiredData,
         deadline: Instant,
-    ) -> Result<SecretState, FencedReadError> {
+    ) -> ActionResult<SecretState> {
         let result = self.cluster.find(&secret_resource(), &self.object_ref, deadline).await;
         let object = result.map_err(|failure| desired.redact(failure))?;
         if let Some(object) = &object {
@@ -125,79 +126,53 @@ impl Versioned for WriteSecret {
     }
 }
 
-impl Action for WriteSecret {
+impl TryAction for WriteSecret {
     async fn warm(&self) {
         self.cluster.warm().await;
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        let desired = match self.desired_data() {
-            Ok(desired) => desired,
-            Err(failure) => return failure.into_observed(),
-        };
-        let state = match self.fetch_state(context, &desired, call_deadline(context, READ_TIMEOUT)).await {
-            Ok(state) => state,
-            Err(halt) => return halt.into_observed(),
-        };
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let desired = self.desired_data()?;
+        let state = self.fetch_state(context, &desired, call_deadline(context, READ_TIMEOUT)).await?;
         let evidence = self.evidence(&state);
         if state.differing_keys.is_empty() {
-            return Observed::Done { evidence };
+            return Ok(Observed::Done { evidence });
         }
         if state.object.is_some_and(|object| object.data["immutable"] == true) {
             let reason = format!("{evidence}, and it is immutable: delete it first, or write another one");
-            return Observed::Impossible { reason };
+            return Ok(Observed::Impossible { reason });
         }
-        Observed::NotDone { evidence, before: Value::Null }
+        Ok(Observed::NotDone { evidence, before: Value::Null })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let desired = match self.desired_data() {
-            Ok(desired) => desired,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
-        let state = match self.fetch_state(context, &desired, deadline).await {
-            Ok(state) => state,
-            Err(halt) => return Ok(halt.into_not_sent()),
-        };
+        let desired = self.desired_data()?;
+        let state = self.fetch_state(context, &desired, deadline).await?;
         if state.differing_keys.is_empty() {
             return Ok(Applied::Accepted { evidence: self.evidence(&state) });
         }
-        let result = match &state.object {
+        let kind = secret_resource();
+        let written = match &state.object {
             // A concurrent creation yields 409, after which the Secret is read again.
-            None => {
-                self.cluster
-                    .create(context, &secret_resource(), &self.build_secret(context, &desired), deadline)
-                    .await?
-            }
+            None => self.cluster.create_object(context, &kind, &self.build_secret(context, &desired), deadline).await,
             Some(object) => {
-                let metadata = match markers::patch_metadata(context, object, &[]) {
-                    Ok(metadata) => metadata,
-                    Err(failure) => return Ok(failure.into_not_sent()),
-                };
+                let metadata = markers::patch_metadata(context, object, &[])?;
                 let patch = Patch::Merge(json!({ "metadata": metadata, "data": desired.data }));
-                let params = PatchParams::default();
-                self.cluster.patch(context, &secret_resource(), &self.object_ref, &params, &patch, deadline).await?
+                self.cluster.patch_object(context, &kind, &self.object_ref, &patch, deadline).await
             }
         };
-        Ok(match result {
-            Ok(_) => {
-                let evidence = format!("Secret {}: wrote {}", self.object_ref, state.differing_keys.join(", "));
-                Applied::Accepted { evidence }
-            }
-            Err(failure) => desired.redact(failure).into_applied(),
+        written.map_err(|error| error.map_failure(|failure| desired.redact(failure)))?;
+        Ok(Applied::Accepted {
+            evidence: format!("Secret {}: wrote {}", self.object_ref, state.differing_keys.join(", ")),
         })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        let desired = match self.desired_data() {
-            Ok(desired) => desired,
-            Err(failure) => return failure.into_verified(),
-        };
-        match self.fetch_state(context, &desired, call_deadline(context, READ_TIMEOUT)).await {
-            Err(halt) => halt.into_verified(),
-            Ok(state) if state.differing_keys.is_empty() => Verified::yes(self.evidence(&state)),
-            Ok(state) => Verified::NotYet { evidence: self.evidence(&state) },
-        }
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        let desired = self.desired_data()?;
+        Ok(match self.fetch_state(context, &desired, call_deadline(context, READ_TIMEOUT)).await? {
+            state if state.differing_keys.is_empty() => Verified::yes(self.evidence(&state)),
+            state => Verified::NotYet { evidence: self.evidence(&state) },
+        })
     }
 }

@@ -3,17 +3,18 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kube::api::{DynamicObject, Patch, PatchParams};
+use kube::api::{DynamicObject, Patch};
 use serde_json::{Value, json};
 
 use crate::kubernetes::KubernetesSetEnv;
-use crate::kubernetes::api::cluster::{Cluster, ObjectRef, deployments, value_at};
+use crate::kubernetes::api::cluster::Cluster;
 use crate::kubernetes::api::conflict_retry::Versioned;
 use crate::kubernetes::api::markers;
-use crate::kubernetes::rollout::{Rollout, rollout_status};
-use crate::sdk::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::kubernetes::api::object::{ObjectRef, deployments, value_at};
+use crate::kubernetes::rollout::{Rollout, paused_failure, rollout_status};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, as_verified, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// Sets and removes environment variables of one container, and waits for the resulting rollout. It cannot be undone,
@@ -34,23 +35,24 @@ struct EnvState {
     object: DynamicObject,
 }
 
+/// A variable is named in both `env` and `unset`.
+#[derive(Debug, thiserror::Error)]
+#[error("`{0}` is both set and removed")]
+struct SetAndRemoved(String);
+
 impl SetEnv {
     /// Creates the action.
     ///
     /// # Errors
     /// Fails if `deployment` is not `namespace/name`, or if no variable is given or one is both set and removed.
-    pub fn new(params: KubernetesSetEnv, clients: Arc<Clients>) -> Result<Self, String> {
+    pub(crate) fn from_params(params: KubernetesSetEnv, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         if params.env.is_empty() && params.unset.is_empty() {
-            return Err("neither `env` nor `unset` names a variable".into());
+            return Err(ParameterError::Constraint("neither `env` nor `unset` names a variable"));
         }
         if let Some(conflicting) = params.unset.iter().find(|name| params.env.contains_key(*name)) {
-            return Err(format!("`{conflicting}` is both set and removed"));
+            return Err(ParameterError::provider(SetAndRemoved(conflicting.clone())));
         }
-        Ok(Self {
-            cluster: Cluster::new(params.cluster(), clients),
-            object_ref: ObjectRef::parse(&params.deployment)?,
-            params,
-        })
+        Ok(Self { cluster: Cluster::new(params.cluster(), clients), object_ref: params.deployment.parse()?, params })
     }
 
     /// Returns the spec of the target container.
@@ -75,15 +77,13 @@ impl SetEnv {
     }
 
     /// Reads the Deployment, and fails if it was written under a higher epoch than this run's.
-    async fn fetch_state(&self, context: &ActionContext, deadline: Instant) -> Result<EnvState, FencedReadError> {
+    async fn fetch_state(&self, context: &ActionContext, deadline: Instant) -> ActionResult<EnvState> {
         let object = self.cluster.get(&deployments(), &self.object_ref, deadline).await?;
         markers::check_epoch(context, &object)?;
         let container = self.target_container(&object)?;
         let rollout = rollout_status(&object);
         if self.params.wait && rollout == Rollout::Paused {
-            let reason =
-                format!("{0} is paused: kubectl rollout resume deployment/{1}", self.object_ref, self.object_ref.name);
-            return Err(Failure::refused(reason).into());
+            return Err(paused_failure(&self.object_ref).into());
         }
         let variables = container["env"].as_array().map(Vec::as_slice).unwrap_or_default();
         // If a name occurs more than once, the last entry wins.
@@ -135,57 +135,36 @@ impl Versioned for SetEnv {
     }
 }
 
-impl Action for SetEnv {
+impl TryAction for SetEnv {
     async fn warm(&self) {
         self.cluster.warm().await;
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        let state = match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
-            Ok(state) => state,
-            Err(halt) => return halt.into_observed(),
-        };
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let state = self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await?;
         let evidence = self.evidence(&state);
-        if !state.differing.is_empty() {
+        Ok(if !state.differing.is_empty() {
             Observed::NotDone { evidence, before: Value::Null }
         } else if self.is_rolled_out(&state) {
             Observed::Done { evidence }
         } else {
             Observed::InProgress { evidence }
-        }
-    }
-
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let state = match self.fetch_state(context, deadline).await {
-            Ok(state) => state,
-            Err(halt) => return Ok(halt.into_not_sent()),
-        };
-        if state.differing.is_empty() {
-            return Ok(Applied::Accepted { evidence: self.evidence(&state) });
-        }
-        let patch = match self.build_patch(context, &state) {
-            Ok(patch) => patch,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
-        let params = PatchParams::default();
-        let patched = self.cluster.patch(context, &deployments(), &self.object_ref, &params, &patch, deadline).await?;
-        Ok(match patched {
-            Ok(_) => {
-                Applied::Accepted { evidence: format!("{}: changed {}", self.object_ref, state.differing.join(", ")) }
-            }
-            Err(failure) => failure.into_applied(),
         })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.fetch_state(context, call_deadline(context, READ_TIMEOUT)).await {
-            Err(halt) => halt.into_verified(),
-            Ok(state) if state.differing.is_empty() && self.is_rolled_out(&state) => {
-                Verified::yes(self.evidence(&state))
-            }
-            Ok(state) => Verified::NotYet { evidence: self.evidence(&state) },
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let state = self.fetch_state(context, deadline).await?;
+        if state.differing.is_empty() {
+            return Ok(Applied::Accepted { evidence: self.evidence(&state) });
         }
+        let patch = self.build_patch(context, &state)?;
+        self.cluster.patch_object(context, &deployments(), &self.object_ref, &patch, deadline).await?;
+        Ok(Applied::Accepted { evidence: format!("{}: changed {}", self.object_ref, state.differing.join(", ")) })
+    }
+
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        self.try_observe(context).await.map(as_verified)
     }
 
     fn is_paced(&self) -> bool {

@@ -8,10 +8,12 @@ use kube::core::ApiResource;
 use serde_json::Value;
 
 use crate::kubernetes::KubernetesWait;
-use crate::kubernetes::api::cluster::{Cluster, ObjectRef, conditions, is_status_current, resource, value_at};
+use crate::kubernetes::api::cluster::Cluster;
+use crate::kubernetes::api::object::{ObjectRef, conditions, is_status_current, resource, value_at};
 use crate::kubernetes::api::read_only::ClusterCheck;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::failure::one_line;
+use crate::sdk::traits::ParameterError;
 use kernel::model::Verified;
 
 /// The kinds that need no `api_version`: group, version, kind, plural.
@@ -49,26 +51,29 @@ pub struct Wait {
     expectation: Expectation,
 }
 
+/// A kind that is not built in is named without its `api_version`.
+#[derive(Debug, thiserror::Error)]
+#[error("`{0}` is no kind of Kubernetes itself: write its `api_version`, too")]
+struct MissingApiVersion(String);
+
 impl Wait {
     /// Creates the action.
     ///
     /// # Errors
     /// Fails unless the parameters name an object and either a condition or a value.
-    pub fn new(params: KubernetesWait, clients: Arc<Clients>) -> Result<Self, String> {
+    pub(crate) fn from_params(params: KubernetesWait, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         let cluster = Cluster::new(params.cluster(), clients);
-        let [kind, name] = params.resource.split('/').collect::<Vec<_>>()[..] else {
-            return Err(format!("`{}` is not of the form kind/name", params.resource));
+        let (kind, name) = match params.resource.split('/').collect::<Vec<_>>()[..] {
+            [kind, name] if !kind.is_empty() && !name.is_empty() => (kind, name),
+            _ => return Err(ParameterError::invalid(&params.resource, "of the form kind/name")),
         };
-        if kind.is_empty() || name.is_empty() {
-            return Err(format!("`{}` is not of the form kind/name", params.resource));
-        }
         let builtin = BUILTIN_KINDS
             .iter()
             .filter(|_| params.api_version.is_none())
             .find(|[_, _, builtin, plural]| builtin.eq_ignore_ascii_case(kind) || plural.eq_ignore_ascii_case(kind))
             .map(|[group, version, kind, plural]| resource(group, version, kind, plural));
         if builtin.is_none() && params.api_version.is_none() {
-            return Err(format!("`{kind}` is no kind of Kubernetes itself: write its `api_version`, too"));
+            return Err(ParameterError::provider(MissingApiVersion(kind.to_owned())));
         }
         let expectation = match (params.condition, params.pointer, params.equals) {
             (Some(text), None, None) => {
@@ -76,7 +81,11 @@ impl Wait {
                 Expectation::Condition { name: name.to_owned(), status: status.to_owned() }
             }
             (None, Some(pointer), Some(equals)) if pointer.starts_with('/') => Expectation::Value { pointer, equals },
-            _ => return Err("write either `condition`, or `pointer` (beginning with `/`) and `equals`".into()),
+            _ => {
+                return Err(ParameterError::Constraint(
+                    "write either `condition`, or `pointer` (beginning with `/`) and `equals`",
+                ));
+            }
         };
         let object_ref = ObjectRef { namespace: params.namespace, name: name.to_owned() };
         Ok(Self { cluster, kind: kind.to_owned(), builtin, api_version: params.api_version, object_ref, expectation })

@@ -11,14 +11,15 @@ use kube::api::{DeleteParams, DynamicObject, ListParams, Patch, PatchParams, Pos
 use kube::core::{ApiResource, TypeMeta};
 use serde_json::Value;
 
+use super::object::{ObjectRef, resource, value_at};
 use super::throttle;
 use crate::kubernetes::client::retry_after;
 use crate::kubernetes::client::{FORBIDDEN, call};
 use crate::sdk::action::phases::READ_TIMEOUT;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::config::KubernetesCluster;
-use crate::sdk::failure::one_line;
-use crate::sdk::traits::{ActionContext, Denied};
+use crate::sdk::failure::{WriteFailure, one_line};
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
 
 /// Number of objects per page of a list request.
 const PAGE_SIZE: u32 = 500;
@@ -26,63 +27,8 @@ const PAGE_SIZE: u32 = 500;
 /// Maximum number of objects that a step changes. A larger number is assumed to be a mistake.
 pub const MAX_CHANGED_OBJECTS: usize = 200;
 
-/// Builds an API resource, for example `resource("apps", "v1", "Deployment", "deployments")`.
-pub fn resource(group: &str, version: &str, kind: &str, plural: &str) -> ApiResource {
-    let api_version = if group.is_empty() { version.to_owned() } else { format!("{group}/{version}") };
-    ApiResource {
-        group: group.to_owned(),
-        version: version.to_owned(),
-        api_version,
-        kind: kind.to_owned(),
-        plural: plural.to_owned(),
-    }
-}
-
-/// Returns the resource `deployments.apps`.
-pub fn deployments() -> ApiResource {
-    resource("apps", "v1", "Deployment", "deployments")
-}
-
-/// The namespace and name of an object.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ObjectRef {
-    /// The namespace, or `None` for a cluster-scoped kind.
-    pub namespace: Option<String>,
-    /// The object's name.
-    pub name: String,
-}
-
-impl ObjectRef {
-    /// Creates a reference to a namespaced object.
-    pub fn new(namespace: &str, name: &str) -> Self {
-        Self { namespace: Some(namespace.to_owned()), name: name.to_owned() }
-    }
-
-    /// Parses `namespace/name`.
-    ///
-    /// # Errors
-    /// Fails if the string has another form.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        match text.split('/').collect::<Vec<_>>()[..] {
-            [namespace, name] if !namespace.is_empty() && !name.is_empty() => Ok(Self::new(namespace, name)),
-            _ => Err(format!("`{text}` is not of the form namespace/name")),
-        }
-    }
-
-    /// Returns the reference to a fetched object.
-    pub fn from_object(object: &DynamicObject) -> Self {
-        Self { namespace: object.metadata.namespace.clone(), name: object.metadata.name.clone().unwrap_or_default() }
-    }
-}
-
-impl std::fmt::Display for ObjectRef {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match &self.namespace {
-            Some(namespace) => write!(f, "{namespace}/{}", self.name),
-            None => f.write_str(&self.name),
-        }
-    }
-}
+/// Maximum number of objects that a step reads.
+pub const MAX_LISTED_OBJECTS: usize = 5000;
 
 /// A client for one cluster, with the permissions of its kubeconfig.
 pub struct Cluster {
@@ -90,9 +36,6 @@ pub struct Cluster {
     clients: Arc<Clients>,
     conflict: AtomicBool,
 }
-
-/// The result of a mutating call. `Denied` means that the call was not made because the permit was refused.
-pub type WriteResult<T> = Result<Result<T, Failure>, Denied>;
 
 /// The resource attributes of an access review.
 pub struct AccessAttributes<'a> {
@@ -124,49 +67,50 @@ impl Cluster {
         let _error_reported_on_use = self.clients.kubernetes(&self.config, Instant::now() + READ_TIMEOUT).await;
     }
 
+    /// Returns the client once the rate limit allows a request. No request has been sent if this fails.
     async fn client(&self, deadline: Instant) -> Result<kube::Client, Failure> {
-        let client = self.clients.kubernetes(&self.config, deadline).await?;
-        self.clients.pace(crate::sdk::clients::Api::Kubernetes, deadline).await?;
+        let not_sent = |failure: Failure| Failure { kind: failure.kind.before_sending(), ..failure };
+        let client = self.clients.kubernetes(&self.config, deadline).await.map_err(not_sent)?;
+        self.clients.pace(crate::sdk::clients::Api::Kubernetes, deadline).await.map_err(not_sent)?;
         Ok(client)
     }
 
-    /// Sends a request, and retries after each 429 whose `Retry-After` ends before the deadline. A throttled request
-    /// has changed nothing. With a context the request is a write, and each attempt needs a permit.
-    async fn send<T, F: Future<Output = kube::Result<T>>>(
-        &self,
-        write: Option<&ActionContext>,
-        operation: &str,
-        deadline: Instant,
-        request: impl Fn(kube::Client) -> F,
-    ) -> WriteResult<T> {
-        loop {
-            let client = match self.client(deadline).await {
-                Ok(client) => client,
-                Err(failure) => return Ok(Err(not_sent(failure))),
-            };
-            if let Some(context) = write {
-                context.permit()?;
-            }
-            let mut delay = None;
-            let result =
-                call(operation, deadline, request(client).inspect_err(|error| delay = retry_after::delay(error))).await;
-            match delay {
-                Some(delay) if throttle::wait_for_retry(delay, deadline).await => {}
-                _ => return Ok(result),
-            }
-        }
-    }
-
-    /// Sends a request that changes nothing.
+    /// Sends a request that changes nothing, and retries after each 429 whose `Retry-After` ends before the deadline.
     async fn read<T, F: Future<Output = kube::Result<T>>>(
         &self,
         operation: &str,
         deadline: Instant,
         request: impl Fn(kube::Client) -> F,
     ) -> Result<T, Failure> {
-        self.send(None, operation, deadline, request)
-            .await
-            .unwrap_or_else(|denied| Err(Failure::refused(denied.to_string())))
+        loop {
+            let client = self.client(deadline).await?;
+            if let Some(result) = attempt(operation, deadline, request(client)).await {
+                return result;
+            }
+        }
+    }
+
+    /// Sends a request that changes an object. Every write goes through this function. It retries like [`Self::read`],
+    /// since a throttled request has changed nothing, and each attempt takes its own permit.
+    async fn write<T, F: Future<Output = kube::Result<T>>>(
+        &self,
+        context: &ActionContext,
+        verb: &str,
+        kind: &ApiResource,
+        object_ref: &ObjectRef,
+        deadline: Instant,
+        request: impl Fn(Api<DynamicObject>) -> F,
+    ) -> ActionResult<T> {
+        let operation = describe_request(verb, kind, object_ref);
+        let add_hint = |failure| with_permission_hint(verb, kind, failure);
+        loop {
+            let client = self.client(deadline).await.map_err(add_hint)?;
+            let api = dynamic_api(client, kind, object_ref.namespace.as_deref());
+            let permit = context.acquire_permit()?;
+            if let Some(result) = permit.spend(attempt(&operation, deadline, request(api))).await {
+                return Ok(result.map_err(add_hint).map_err(WriteFailure)?);
+            }
+        }
     }
 
     /// Fetches an object.
@@ -254,10 +198,20 @@ impl Cluster {
 
     /// Patches an object. With a resourceVersion in the patch this is a compare-and-swap, which fails with 409 if the
     /// object has changed.
-    ///
-    /// # Errors
-    /// [`Denied`] if the permit was refused.
-    pub async fn patch(
+    pub(crate) async fn patch_object(
+        &self,
+        context: &ActionContext,
+        kind: &ApiResource,
+        object_ref: &ObjectRef,
+        patch: &Patch<Value>,
+        deadline: Instant,
+    ) -> ActionResult<DynamicObject> {
+        self.patch_with(context, kind, object_ref, &PatchParams::default(), patch, deadline).await
+    }
+
+    /// Patches an object with arbitrary parameters, such as a field manager.
+    #[allow(clippy::disallowed_methods, reason = "sent through `write`")]
+    pub(crate) async fn patch_with(
         &self,
         context: &ActionContext,
         kind: &ApiResource,
@@ -265,20 +219,20 @@ impl Cluster {
         params: &PatchParams,
         patch: &Patch<Value>,
         deadline: Instant,
-    ) -> WriteResult<DynamicObject> {
-        let request = |client| async move {
-            dynamic_api(client, kind, object_ref.namespace.as_deref()).patch(&object_ref.name, params, patch).await
-        };
-        let patched = self.send(Some(context), &describe_request("patch", kind, object_ref), deadline, request).await?;
-        let conflict = |failure: &Failure| failure.code.as_deref() == Some("Conflict");
-        self.conflict.fetch_or(patched.as_ref().is_err_and(conflict), Ordering::Relaxed);
-        Ok(patched.map_err(|failure| with_permission_hint("patch", kind, failure)))
+    ) -> ActionResult<DynamicObject> {
+        let request = |api: Api<_>| async move { api.patch(&object_ref.name, params, patch).await };
+        let patched = self.write(context, "patch", kind, object_ref, deadline, request).await;
+        if let Err(ActionError::Write(WriteFailure(failure))) = &patched {
+            self.conflict.fetch_or(failure.code.as_deref() == Some("Conflict"), Ordering::Relaxed);
+        }
+        patched
     }
 
     /// Returns the object as a patch would leave it, without changing it.
     ///
     /// # Errors
     /// [`Failure`] if the request fails.
+    #[allow(clippy::disallowed_methods, reason = "a dry run changes nothing")]
     pub async fn dry_run_patch(
         &self,
         kind: &ApiResource,
@@ -296,56 +250,45 @@ impl Cluster {
     }
 
     /// Creates an object. Fails with 409 if it exists.
-    ///
-    /// # Errors
-    /// [`Denied`] if the permit was refused.
-    pub async fn create(
+    #[allow(clippy::disallowed_methods, reason = "sent through `write`")]
+    pub(crate) async fn create_object(
         &self,
         context: &ActionContext,
         kind: &ApiResource,
         object: &DynamicObject,
         deadline: Instant,
-    ) -> WriteResult<DynamicObject> {
-        let object_ref = ObjectRef::from_object(object);
-        let namespace = object_ref.namespace.as_deref();
-        let create =
-            |client| async move { dynamic_api(client, kind, namespace).create(&PostParams::default(), object).await };
-        let created =
-            self.send(Some(context), &describe_request("create", kind, &object_ref), deadline, create).await?;
-        Ok(created.map_err(|failure| with_permission_hint("create", kind, failure)))
+    ) -> ActionResult<DynamicObject> {
+        let request = |api: Api<_>| async move { api.create(&PostParams::default(), object).await };
+        self.write(context, "create", kind, &ObjectRef::from_object(object), deadline, request).await
     }
 
     /// Deletes the object with this UID. Another object of the same name is not deleted.
-    ///
-    /// # Errors
-    /// [`Denied`] if the permit was refused.
-    pub async fn delete(
+    #[allow(clippy::disallowed_methods, reason = "sent through `write`")]
+    pub(crate) async fn delete_object(
         &self,
         context: &ActionContext,
         kind: &ApiResource,
         object_ref: &ObjectRef,
         uid: &str,
         deadline: Instant,
-    ) -> WriteResult<()> {
+    ) -> ActionResult<()> {
         let preconditions = Preconditions { uid: Some(uid.to_owned()), resource_version: None };
         let params = &DeleteParams { preconditions: Some(preconditions), ..DeleteParams::default() };
-        let delete = |client| async move {
-            dynamic_api(client, kind, object_ref.namespace.as_deref()).delete(&object_ref.name, params).await
-        };
-        let deleted = self.send(Some(context), &describe_request("delete", kind, object_ref), deadline, delete).await?;
-        Ok(deleted.map(|_| ()).map_err(|failure| with_permission_hint("delete", kind, failure)))
+        let request = |api: Api<DynamicObject>| async move { api.delete(&object_ref.name, params).await };
+        self.write(context, "delete", kind, object_ref, deadline, request).await.map(drop)
     }
 
-    /// Sends an access review, which changes nothing although it is a POST. The inner `Err` holds the reason for a
-    /// denial.
+    /// Sends an access review, which changes nothing although it is a POST. Returns the reason for a denial,
+    /// or `None` if access is allowed.
     ///
     /// # Errors
     /// [`Failure`] if the review fails.
+    #[allow(clippy::disallowed_methods, reason = "an access review changes nothing")]
     pub async fn review_access(
         &self,
         access: &AccessAttributes<'_>,
         deadline: Instant,
-    ) -> Result<Result<(), String>, Failure> {
+    ) -> Result<Option<String>, Failure> {
         let kind = resource("authorization.k8s.io", "v1", "SelfSubjectAccessReview", "selfsubjectaccessreviews");
         let attributes = serde_json::json!({
             "verb": access.verb, "group": access.group, "resource": access.resource,
@@ -359,10 +302,10 @@ impl Cluster {
             |client| async move { dynamic_api(client, kind, None).create(&PostParams::default(), review).await };
         let response = self.read("kubernetes SelfSubjectAccessReview", deadline, create).await?;
         if value_at(&response, "/status/allowed").as_bool() == Some(true) {
-            return Ok(Ok(()));
+            return Ok(None);
         }
         let reason = value_at(&response, "/status/reason").as_str().filter(|reason| !reason.is_empty()).map(one_line);
-        Ok(Err(reason.unwrap_or_else(|| "no rule of the cluster allows it to the kubeconfig's user".to_owned())))
+        Ok(Some(reason.unwrap_or_else(|| "no rule of the cluster allows it to the kubeconfig's user".to_owned())))
     }
 
     /// Returns the resources served under an `apiVersion`, or `None` if it is not served.
@@ -415,6 +358,20 @@ impl Cluster {
     }
 }
 
+/// Sends a request once. Returns `None` if it was throttled and is due for a retry.
+async fn attempt<T>(
+    operation: &str,
+    deadline: Instant,
+    request: impl Future<Output = kube::Result<T>>,
+) -> Option<Result<T, Failure>> {
+    let mut delay = None;
+    let result = call(operation, deadline, request.inspect_err(|error| delay = retry_after::delay(error))).await;
+    match delay {
+        Some(delay) if throttle::wait_for_retry(delay, deadline).await => None,
+        _ => Some(result),
+    }
+}
+
 fn dynamic_api(client: kube::Client, kind: &ApiResource, namespace: Option<&str>) -> Api<DynamicObject> {
     match namespace {
         Some(namespace) => Api::namespaced_with(client, namespace, kind),
@@ -427,11 +384,6 @@ fn describe_request(verb: &str, kind: &ApiResource, object_ref: &ObjectRef) -> S
     format!("kubernetes {verb} {} {object_ref}", kind.kind.to_lowercase())
 }
 
-/// Marks a failure as having occurred before the request was sent, so that its outcome is not in doubt.
-fn not_sent(failure: Failure) -> Failure {
-    Failure { kind: failure.kind.before_sending(), ..failure }
-}
-
 /// Adds the missing permission to a `Forbidden` failure.
 fn with_permission_hint(verb: &str, kind: &ApiResource, failure: Failure) -> Failure {
     if failure.code.as_deref() == Some(FORBIDDEN) {
@@ -440,50 +392,4 @@ fn with_permission_hint(verb: &str, kind: &ApiResource, failure: Failure) -> Fai
         return Failure { reason, ..failure };
     }
     failure
-}
-
-/// Maximum number of objects that a step reads.
-pub const MAX_LISTED_OBJECTS: usize = 5000;
-
-/// Returns the value at a JSON pointer in an object, or null.
-pub fn value_at<'o>(object: &'o DynamicObject, pointer: &str) -> &'o Value {
-    object.data.pointer(pointer).unwrap_or(&Value::Null)
-}
-
-/// Returns the integer at a JSON pointer, or 0 if it is absent, since Go omits zero values.
-pub fn integer_at(object: &DynamicObject, pointer: &str) -> i64 {
-    value_at(object, pointer).as_i64().unwrap_or(0)
-}
-
-/// Returns the elements of an array, or an empty slice for any other value.
-pub(crate) fn items(value: &Value) -> &[Value] {
-    value.as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
-/// False while the status describes an earlier version of the spec. Argo Rollouts writes the number as a string.
-pub(crate) fn is_status_current(object: &DynamicObject) -> bool {
-    let generation = object.metadata.generation.unwrap_or(0);
-    match value_at(object, "/status/observedGeneration") {
-        // Old versions of Argo Rollouts write a hash, which cannot be compared.
-        Value::String(text) => text.parse().ok().is_none_or(|observed: i64| observed >= generation),
-        other => other.as_i64().unwrap_or(0) >= generation,
-    }
-}
-
-/// Returns the status conditions as `(type, status, reason, message)`.
-pub fn conditions(object: &DynamicObject) -> impl Iterator<Item = [&str; 4]> {
-    let conditions = value_at(object, "/status/conditions").as_array().map(Vec::as_slice).unwrap_or_default();
-    conditions.iter().map(|condition| {
-        ["type", "status", "reason", "message"].map(|key| condition.get(key).and_then(Value::as_str).unwrap_or(""))
-    })
-}
-
-/// Formats the first few names on one line, followed by the number of remaining ones.
-pub fn abbreviate_list<T: std::fmt::Display>(names: &[T]) -> String {
-    const MAX_NAMES: usize = 5;
-    let mut text = names.iter().take(MAX_NAMES).map(T::to_string).collect::<Vec<_>>().join(", ");
-    if names.len() > MAX_NAMES {
-        text.push_str(&format!(" and {} more", names.len() - MAX_NAMES));
-    }
-    text
 }

@@ -4,13 +4,11 @@ use std::collections::BTreeMap;
 
 use kube::api::{DynamicObject, ObjectMeta};
 use serde_json::{Map, Value};
-use sha2::{Digest, Sha256};
 
-use super::cluster::{ObjectRef, WriteResult};
-use crate::sdk::action::phases::{FencedReadError, fenced_message};
+use super::object::ObjectRef;
 use crate::sdk::clients::Failure;
-use crate::sdk::traits::{ActionContext, Denied};
-use kernel::model::Applied;
+use crate::sdk::hex::sha256_prefix;
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
 
 /// The annotation that holds the epoch that last wrote.
 pub const EPOCH: &str = "failoverd/epoch";
@@ -32,17 +30,23 @@ pub fn epoch(metadata: &ObjectMeta) -> Result<u64, Failure> {
 }
 
 /// Fails if the object was written under a higher epoch than this run's.
-pub(crate) fn check_epoch(context: &ActionContext, object: &DynamicObject) -> Result<(), FencedReadError> {
-    let object_epoch = epoch(&object.metadata)?;
-    // A dry run has no epoch of its own yet.
-    if context.run.is_some() && object_epoch > context.epoch.0 {
-        return Err(FencedReadError::Overtaken(fenced_message(
-            &ObjectRef::from_object(object).to_string(),
-            object_epoch,
-            context.epoch.0,
-        )));
+pub(crate) fn check_epoch(context: &ActionContext, object: &DynamicObject) -> ActionResult<()> {
+    context.check_epoch(&ObjectRef::from_object(object).to_string(), epoch(&object.metadata)?)
+}
+
+/// Fails if an object with this step's name was created by another run, or written under a higher epoch.
+pub(crate) fn check_owner(context: &ActionContext, kind: &str, object: &DynamicObject) -> ActionResult<()> {
+    check_epoch(context, object)?;
+    if context.run.is_some() && !is_of_run(context, object) {
+        let object_ref = ObjectRef::from_object(object);
+        return Err(Failure::refused(format!("{kind} {object_ref} is there, and is not of this run")).into());
     }
     Ok(())
+}
+
+/// True if this run wrote the object last.
+pub(crate) fn is_of_run(context: &ActionContext, object: &DynamicObject) -> bool {
+    annotation(&object.metadata, RUN) == context.run.as_ref().map(|run| run.as_str())
 }
 
 /// Returns the epoch and run annotations for an object that is being written.
@@ -80,8 +84,7 @@ pub fn token(context: &ActionContext) -> String {
 
 /// Returns a ten-character hash of [`token`], for use in names.
 pub fn short_token(context: &ActionContext) -> String {
-    let hash = Sha256::digest(token(context).as_bytes());
-    hash.iter().take(5).map(|byte| format!("{byte:02x}")).collect()
+    sha256_prefix(token(context), 5)
 }
 
 /// Returns the value of an annotation.
@@ -103,34 +106,19 @@ impl Progress {
         Self { verb, total, completed: 0 }
     }
 
-    /// Records the outcome of one write.
-    ///
-    /// # Errors
-    /// Returns the step's outcome if it must stop. Completed writes remain and are found by the next observation. The
-    /// outcome has the kind of the write that failed.
-    pub fn record<T>(&mut self, result: WriteResult<T>) -> Result<T, Result<Applied, Denied>> {
-        match result {
-            Ok(Ok(value)) => {
-                self.completed += 1;
-                Ok(value)
-            }
-            Ok(Err(failure)) => Err(Ok(self.failed(failure))),
-            // Any earlier writes are found by the next observation.
-            Err(denied) => Err(Err(denied)),
-        }
+    /// Counts a successful write, or adds the progress to its error.
+    pub fn record<T>(&mut self, result: ActionResult<T>) -> ActionResult<T> {
+        let value = result.map_err(|error| self.annotate(error))?;
+        self.completed += 1;
+        Ok(value)
     }
 
-    /// Returns the outcome for a failure that occurred before the next write was sent.
-    pub fn not_sent(&self, failure: Failure) -> Applied {
-        self.failed(Failure { kind: failure.kind.before_sending(), ..failure })
-    }
-
-    /// Returns the outcome for a failed write.
-    fn failed(&self, failure: Failure) -> Applied {
-        if self.completed == 0 {
-            return failure.into_applied();
-        }
-        let reason = format!("{} of {} were {}, then: {}", self.completed, self.total, self.verb, failure.reason);
-        Failure { reason, ..failure }.into_applied()
+    /// Adds the number of completed writes, which remain in effect, to the error that ends the step.
+    pub fn annotate(&self, error: impl Into<ActionError>) -> ActionError {
+        let Self { verb, total, completed } = *self;
+        error.into().map_failure(|failure| match completed {
+            0 => failure,
+            _ => Failure { reason: format!("{completed} of {total} were {verb}, then: {}", failure.reason), ..failure },
+        })
     }
 }

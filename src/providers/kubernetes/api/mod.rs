@@ -3,5 +3,6 @@
 pub mod cluster;
 pub mod conflict_retry;
 pub mod markers;
+pub mod object;
 pub(super) mod read_only;
 pub(crate) mod throttle;

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use super::cluster::Cluster;
-use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
+use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
 use crate::sdk::clients::Failure;
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// A condition in a cluster that a read-only action waits for.
@@ -22,31 +22,33 @@ pub trait ClusterCheck: Send + Sync {
 /// Turns a check into an action. An unmet condition is never [`Observed::NotDone`], so nothing is ever applied.
 pub struct ReadOnly<L>(pub L);
 
-impl<L: ClusterCheck> Action for ReadOnly<L> {
+impl<L: ClusterCheck> TryAction for ReadOnly<L> {
     async fn warm(&self) {
         self.0.cluster().warm().await;
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        match self.0.check(call_deadline(context, READ_TIMEOUT)).await {
-            Ok(Verified::Yes { evidence, .. }) => Observed::Done { evidence },
-            Ok(Verified::NotYet { evidence } | Verified::Lost { reason: evidence }) => {
-                Observed::InProgress { evidence }
-            }
-            Ok(Verified::Failed { reason }) => Observed::Impossible { reason },
-            Err(failure) => failure.into_observed(),
-        }
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        self.try_verify(context).await.map(as_observed)
     }
 
-    async fn apply(&self, _context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        Ok(Applied::Refused { reason: "this action only looks: there is nothing to apply".into(), again: false })
+    async fn try_apply(&self, _context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        Ok(refuse_read_only())
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        self.0.check(call_deadline(context, READ_TIMEOUT)).await.unwrap_or_else(Failure::into_verified)
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        Ok(self.0.check(call_deadline(context, READ_TIMEOUT)).await?)
     }
 
     fn verify_interval(&self) -> Duration {
         Duration::from_millis(500)
+    }
+}
+
+/// Converts the result of a check to an observation, for a step that has nothing left to apply.
+pub(crate) fn as_observed(verified: Verified) -> Observed {
+    match verified {
+        Verified::Yes { evidence, .. } => Observed::Done { evidence },
+        Verified::NotYet { evidence } | Verified::Lost { reason: evidence } => Observed::InProgress { evidence },
+        Verified::Failed { reason } => Observed::Impossible { reason },
     }
 }

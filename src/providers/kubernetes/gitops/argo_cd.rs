@@ -9,7 +9,8 @@ use kube::api::DynamicObject;
 use serde_json::Value;
 
 use super::drift::{Drift, SKIP_RECONCILE, covers, group_and_kind, matches_whole};
-use crate::kubernetes::api::cluster::{Cluster, ObjectRef, items, resource, value_at};
+use crate::kubernetes::api::cluster::Cluster;
+use crate::kubernetes::api::object::{ObjectRef, items, resource, value_at};
 use crate::kubernetes::pods::controller;
 use kernel::model::{Aspect, Finding};
 

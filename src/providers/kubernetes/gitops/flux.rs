@@ -9,7 +9,7 @@ use kube::api::DynamicObject;
 use serde_json::Value;
 
 use super::drift::{Drift, covers, group_and_kind, matches_whole};
-use crate::kubernetes::api::cluster::{items, value_at};
+use crate::kubernetes::api::object::{items, value_at};
 
 fn has_label_or_annotation(object: &DynamicObject, key: &str, value: &str) -> bool {
     let mut marks = [object.labels(), object.annotations()].into_iter().filter_map(|marks| marks.get(key));

@@ -2,4 +2,5 @@
 
 pub(super) mod argo_cd;
 pub(super) mod drift;
-pub(super) mod flux;
+mod flux;
+pub(super) mod reconciler;

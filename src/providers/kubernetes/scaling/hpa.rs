@@ -1,70 +1,26 @@
-//! The HorizontalPodAutoscaler of a workload, and its size in another cluster.
+//! The HorizontalPodAutoscaler of a workload.
 //! <https://kubernetes.io/docs/tasks/run-application/horizontal-pod-autoscale/>
 
-use std::sync::Arc;
 use std::time::Instant;
 
-use futures::future::BoxFuture;
-use kube::api::{DynamicObject, Patch, PatchParams};
+use kube::api::{DynamicObject, Patch};
 use kube::core::ApiResource;
 use serde_json::json;
 
-use super::keda::WithKeda;
-use super::scale::Scale;
-use crate::kubernetes::api::cluster::{MAX_LISTED_OBJECTS, ObjectRef, resource, value_at};
-use crate::kubernetes::api::conflict_retry::RetryOnConflict;
+use super::target::{ScaleTarget, replica_count};
+use crate::kubernetes::access_review;
+use crate::kubernetes::api::cluster::MAX_LISTED_OBJECTS;
 use crate::kubernetes::api::markers;
-use crate::kubernetes::gitops::drift;
+use crate::kubernetes::api::object::{ObjectRef, resource, value_at};
+use crate::kubernetes::gitops::reconciler::check_revert;
 use crate::kubernetes::pods::controller;
-use crate::kubernetes::{KubernetesScale, access_review};
-use crate::sdk::action::autoscaler::{Autoscaler, AutoscalerState, Bounds, WithAutoscalerLimits};
-use crate::sdk::action::capacity_mirror::Scaling;
-use crate::sdk::action::count::Like;
-use crate::sdk::action::phases::FencedReadError;
-use crate::sdk::clients::{Clients, Failure};
-use crate::sdk::traits::{ActionContext, AnyAction, Denied};
+use crate::sdk::action::autoscaler::{Autoscaler, AutoscalerState, Bounds};
+use crate::sdk::clients::{Failure, FailureKind};
+use crate::sdk::traits::{ActionContext, Denied};
 use kernel::model::{Aspect, Finding};
 
 /// The annotation that saves an autoscaler's original limits.
 pub(crate) const LIMITS_ANNOTATION: &str = "failoverd/limits";
-
-impl Scaling for KubernetesScale {
-    fn action(&self, count: i32, clients: &Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
-        let scale = || Scale::new(self, count, clients);
-        let mut action: Box<dyn AnyAction> = Box::new(RetryOnConflict(scale()?));
-        if count == 0 && !self.exact {
-            return Ok(action);
-        }
-        if !self.keep_limits {
-            action = Box::new(WithAutoscalerLimits { action, autoscaler: Hpa(scale()?), count, exact: self.exact });
-        }
-        Ok(Box::new(RetryOnConflict(WithKeda { action, scale: scale()? })))
-    }
-
-    fn source(&self, like: &Like) -> String {
-        let source = self.source_workload(like);
-        let (kind, object_ref) = source.workload();
-        let file = self.kubeconfig.as_ref().map(|path| format!(" of {}", path.display())).unwrap_or_default();
-        format!("{} {object_ref} in {}{file}", kind.kind, like.like)
-    }
-
-    fn wanted_there<'a>(
-        &'a self,
-        like: &'a Like,
-        clients: &'a Arc<Clients>,
-        deadline: Instant,
-    ) -> BoxFuture<'a, Result<i32, Failure>> {
-        Box::pin(async move {
-            let source = Scale::new(&self.source_workload(like), 0, clients).map_err(Failure::refused)?;
-            Ok(replica_count(&source.cluster.get(&source.kind, &source.object_ref, deadline).await?, "/spec/replicas"))
-        })
-    }
-}
-
-/// Reads a replica count. Kubernetes defaults it to 1.
-fn replica_count(object: &DynamicObject, pointer: &str) -> i32 {
-    value_at(object, pointer).as_i64().and_then(|count| count.try_into().ok()).unwrap_or(1)
-}
 
 /// Uses version 1, which old and new clusters serve and which preserves the fields of later versions.
 fn hpa_resource() -> ApiResource {
@@ -76,14 +32,14 @@ fn bounds(autoscaler: &DynamicObject) -> Bounds {
 }
 
 /// Finds the workload's autoscaler. One that KEDA owns is ignored, because the ScaledObject controls its limits.
-async fn find_autoscaler(scale: &Scale, deadline: Instant) -> Result<Option<DynamicObject>, Failure> {
-    let Scale { cluster, kind, object_ref, .. } = scale;
+async fn find_autoscaler(scale: &ScaleTarget, deadline: Instant) -> Result<Option<DynamicObject>, Failure> {
+    let ScaleTarget { cluster, kind, object_ref, .. } = scale;
     let hpas = match cluster
         .list(&hpa_resource(), object_ref.namespace.as_deref(), None, MAX_LISTED_OBJECTS, deadline)
         .await
     {
         // The API group is disabled.
-        Err(failure) if failure.kind == crate::sdk::clients::FailureKind::Missing => return Ok(None),
+        Err(failure) if failure.kind == FailureKind::Missing => return Ok(None),
         hpas => hpas?,
     };
     Ok(hpas.into_iter().find(|hpa| {
@@ -95,7 +51,7 @@ async fn find_autoscaler(scale: &Scale, deadline: Instant) -> Result<Option<Dyna
 }
 
 /// Returns the reason why an autoscaler with these limits would undo the step, if it would.
-pub(crate) async fn limits_conflict(scale: &Scale, (min, max): (i64, i64), deadline: Instant) -> Option<String> {
+pub(crate) async fn limits_conflict(scale: &ScaleTarget, (min, max): (i64, i64), deadline: Instant) -> Option<String> {
     let count = scale.replicas;
     if count > max || (scale.exact && count < min) {
         return Some(format!("it would set {count} replicas back to its limits of {min}-{max}: remove `keep_limits`"));
@@ -109,7 +65,7 @@ pub(crate) async fn limits_conflict(scale: &Scale, (min, max): (i64, i64), deadl
 }
 
 /// Checks whether the autoscaler would undo a step that does not raise its minimum.
-pub(crate) async fn check_autoscaler(scale: &Scale, deadline: Instant) -> Option<Finding> {
+pub(crate) async fn check_autoscaler(scale: &ScaleTarget, deadline: Instant) -> Option<Finding> {
     // An autoscaler is inactive while its workload has no replicas.
     if scale.replicas == 0 || !(scale.keep_limits || scale.exact) {
         return None;
@@ -123,7 +79,8 @@ pub(crate) async fn check_autoscaler(scale: &Scale, deadline: Instant) -> Option
     Some(Finding::from_problem(subject, Aspect::Serves, limits_conflict(scale, limits, deadline).await))
 }
 
-struct Hpa(Scale);
+/// The HorizontalPodAutoscaler of a workload.
+pub(super) struct Hpa(pub(super) ScaleTarget);
 
 impl Autoscaler for Hpa {
     type Handle = DynamicObject;
@@ -147,29 +104,22 @@ impl Autoscaler for Hpa {
         note: &str,
         deadline: Instant,
     ) -> Result<Result<(), Failure>, Denied> {
-        let metadata = match markers::check_epoch(context, hpa)
-            .and_then(|()| Ok(markers::patch_metadata(context, hpa, &[(LIMITS_ANNOTATION, note)])?))
-        {
-            Ok(metadata) => metadata,
-            Err(FencedReadError::Blind(failure)) => return Ok(Err(failure)),
-            Err(FencedReadError::Overtaken(reason)) => return Ok(Err(Failure::refused(reason))),
+        let write = async {
+            markers::check_epoch(context, hpa)?;
+            let metadata = markers::patch_metadata(context, hpa, &[(LIMITS_ANNOTATION, note)])?;
+            let spec = json!({ "minReplicas": to.min, "maxReplicas": to.max });
+            let patch = Patch::Merge(json!({ "metadata": metadata, "spec": spec }));
+            self.0.cluster.patch_object(context, &hpa_resource(), &ObjectRef::from_object(hpa), &patch, deadline).await
         };
-        let patch =
-            Patch::Merge(json!({ "metadata": metadata, "spec": { "minReplicas": to.min, "maxReplicas": to.max } }));
-        Ok(self
-            .0
-            .cluster
-            .patch(context, &hpa_resource(), &ObjectRef::from_object(hpa), &PatchParams::default(), &patch, deadline)
-            .await?
-            .map(drop))
+        write.await.map(|_| Ok(())).or_else(|error| error.into_failure().map(Err))
     }
 
     async fn rivals(&self, hpa: &DynamicObject, deadline: Instant) -> Vec<Finding> {
-        let Scale { cluster, replicas, exact, .. } = &self.0;
+        let ScaleTarget { cluster, replicas, exact, .. } = &self.0;
         let Bounds { min, max } = bounds(hpa);
         let changes = [("minReplicas", *exact || *replicas > min.into()), ("maxReplicas", *replicas > max.into())];
         let fields: Vec<&str> = changes.iter().filter(|(_, changes)| *changes).map(|(field, _)| *field).collect();
         let permission = access_review::check_patch_permission(cluster, &hpa_resource(), hpa, deadline).await;
-        std::iter::once(permission).chain(drift::check_revert(cluster, hpa, &fields, deadline).await).collect()
+        std::iter::once(permission).chain(check_revert(cluster, hpa, &fields, deadline).await).collect()
     }
 }

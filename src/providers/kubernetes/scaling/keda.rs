@@ -6,21 +6,23 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use kube::api::{DynamicObject, Patch, PatchParams};
+use kube::api::{DynamicObject, Patch};
 use kube::core::ApiResource;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::hpa::{LIMITS_ANNOTATION, limits_conflict};
-use super::scale::{AUTOSCALED, Scale};
+
+use super::target::{AUTOSCALED, ScaleTarget};
 use crate::kubernetes::access_review;
-use crate::kubernetes::api::cluster::{Cluster, MAX_LISTED_OBJECTS, ObjectRef, resource, value_at};
+use crate::kubernetes::api::cluster::{Cluster, MAX_LISTED_OBJECTS};
 use crate::kubernetes::api::conflict_retry::Versioned;
 use crate::kubernetes::api::markers;
-use crate::kubernetes::gitops::drift;
-use crate::sdk::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::kubernetes::api::object::{ObjectRef, resource, value_at};
+use crate::kubernetes::gitops::reconciler::check_revert;
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Failure, FailureKind};
-use crate::sdk::traits::{Action, ActionContext, AnyAction, Denied, ReadyContext};
+use crate::sdk::traits::{Action, ActionContext, ActionResult, AnyAction, Denied, ReadyContext};
 use kernel::model::{Applied, Aspect, Finding, Observed, Readiness, Verified};
 
 const PAUSED_REPLICAS: &str = "autoscaling.keda.sh/paused-replicas";
@@ -131,12 +133,12 @@ fn is_tolerable(failure: &Failure) -> bool {
 /// Wraps a scale action so that it also updates the workload's ScaledObject, if there is one.
 pub(crate) struct WithKeda {
     pub(crate) action: Box<dyn AnyAction>,
-    pub(crate) scale: Scale,
+    pub(crate) scale: ScaleTarget,
 }
 
 impl WithKeda {
     async fn find_scaled_object(&self, deadline: Instant) -> Result<Option<ScaledObject>, Failure> {
-        let Scale { cluster, kind, object_ref, .. } = &self.scale;
+        let ScaleTarget { cluster, kind, object_ref, .. } = &self.scale;
         let list = async {
             let installed = cluster
                 .serves(&scaled_object_resource().api_version, deadline.min(Instant::now() + DISCOVERY_TIMEOUT))
@@ -161,7 +163,7 @@ impl WithKeda {
     }
 
     fn desired_limits(&self, scaled_object: &ScaledObject) -> Limits {
-        let Scale { replicas, exact, keep_limits, .. } = self.scale;
+        let ScaleTarget { replicas, exact, keep_limits, .. } = self.scale;
         if keep_limits {
             scaled_object.limits
         } else {
@@ -192,14 +194,9 @@ impl WithKeda {
         context: &ActionContext,
         scaled_object: &ScaledObject,
         desired: Limits,
-    ) -> Result<Result<(), Failure>, Denied> {
-        let metadata = markers::check_epoch(context, &scaled_object.object)
-            .and_then(|()| Ok(markers::patch_metadata(context, &scaled_object.object, &[])?));
-        let mut patch = match metadata {
-            Ok(metadata) => json!({ "metadata": metadata }),
-            Err(FencedReadError::Blind(failure)) => return Ok(Err(failure)),
-            Err(FencedReadError::Overtaken(reason)) => return Ok(Err(Failure::refused(reason))),
-        };
+    ) -> ActionResult<()> {
+        markers::check_epoch(context, &scaled_object.object)?;
+        let mut patch = json!({ "metadata": markers::patch_metadata(context, &scaled_object.object, &[])? });
         let saved = (desired != scaled_object.original)
             .then(|| json!(SavedLimits { original: scaled_object.original, written: desired }).to_string());
         patch["metadata"]["annotations"][LIMITS_ANNOTATION] = json!(saved);
@@ -207,14 +204,9 @@ impl WithKeda {
         for (field, value) in desired.fields() {
             patch["spec"][field] = json!(value);
         }
-        let (kind, object_ref, params) =
-            (scaled_object_resource(), ObjectRef::from_object(&scaled_object.object), PatchParams::default());
-        let patch = Patch::Merge(patch);
-        Ok(self
-            .cluster()
-            .patch(context, &kind, &object_ref, &params, &patch, call_deadline(context, WRITE_TIMEOUT))
-            .await?
-            .map(drop))
+        let (kind, object_ref) = (scaled_object_resource(), ObjectRef::from_object(&scaled_object.object));
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        self.cluster().patch_object(context, &kind, &object_ref, &Patch::Merge(patch), deadline).await.map(drop)
     }
 
     async fn check_readiness(&self, scaled_object: &ScaledObject, deadline: Instant) -> Vec<Finding> {
@@ -245,7 +237,7 @@ impl WithKeda {
             let changed =
                 desired.fields().into_iter().zip(scaled_object.limits.fields()).filter(|(new, old)| new != old);
             let fields: Vec<&str> = changed.map(|((field, _), _)| field).collect();
-            findings.extend(drift::check_revert(self.cluster(), &scaled_object.object, &fields, deadline).await);
+            findings.extend(check_revert(self.cluster(), &scaled_object.object, &fields, deadline).await);
         }
         findings
     }
@@ -280,12 +272,14 @@ impl Action for WithKeda {
     async fn apply(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
         let remark = match self.pending_change(context).await {
             Ok(None) => String::new(),
-            Ok(Some((scaled_object, desired))) => match self.write_limits(context, &scaled_object, desired).await? {
+            Ok(Some((scaled_object, desired))) => match self.write_limits(context, &scaled_object, desired).await {
                 Ok(()) => format!("; {} went from {} to {desired}", scaled_object.name(), scaled_object.limits),
-                Err(failure) if self.can_proceed_after(&failure) => {
-                    format!("; {} may undo it: {failure}", scaled_object.name())
-                }
-                Err(failure) => return Ok(failure.into_applied()),
+                Err(error) => match error.into_failure()? {
+                    failure if self.can_proceed_after(&failure) => {
+                        format!("; {} may undo it: {failure}", scaled_object.name())
+                    }
+                    failure => return Ok(failure.into_applied()),
+                },
             },
             Err(failure) if is_tolerable(&failure) => format!("; KEDA may undo it: {failure}"),
             Err(failure) => return Ok(failure.into_not_sent()),
@@ -304,8 +298,8 @@ impl Action for WithKeda {
         if let Ok([previous, written]) = <[Limits; 2]>::deserialize(&before["keda"]) {
             match self.find_scaled_object(call_deadline(context, READ_TIMEOUT)).await {
                 Ok(Some(scaled_object)) if scaled_object.limits == written => {
-                    if let Err(failure) = self.write_limits(context, &scaled_object, previous).await? {
-                        return Ok(failure.into_applied());
+                    if let Err(error) = self.write_limits(context, &scaled_object, previous).await {
+                        return Ok(error.into_failure()?.into_applied());
                     }
                 }
                 Ok(_) => {}

@@ -1,7 +1,9 @@
 //! `kubernetes.scale`, and the autoscalers and resource quotas that constrain it.
 
-pub(super) mod hpa;
-pub(super) mod keda;
-pub(super) mod pod_resources;
-pub(crate) mod quota;
+mod hpa;
+mod keda;
+mod pod_resources;
+pub(crate) mod quantity;
+mod quota;
 pub mod scale;
+pub(crate) mod target;

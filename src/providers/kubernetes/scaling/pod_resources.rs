@@ -5,8 +5,8 @@
 use kube::api::DynamicObject;
 use serde_json::Value;
 
-use super::quota::json_quantity;
-use crate::kubernetes::api::cluster::{items, value_at};
+use super::quantity::json_quantity;
+use crate::kubernetes::api::object::{items, value_at};
 
 /// The two tables of a container's `resources`.
 #[derive(Clone, Copy, PartialEq, Eq)]

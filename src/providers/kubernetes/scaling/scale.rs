@@ -3,24 +3,30 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kube::api::{DynamicObject, Patch, PatchParams};
-use kube::core::ApiResource;
+use futures::future::BoxFuture;
+use kube::api::{DynamicObject, Patch};
 use serde_json::Value;
 
+use super::hpa::Hpa;
+use super::keda::WithKeda;
+use super::target::{AUTOSCALED, ScaleTarget, replica_count};
 use super::{hpa, quota};
-use crate::kubernetes::api::cluster::{Cluster, ObjectRef, abbreviate_list, integer_at, is_status_current, value_at};
-use crate::kubernetes::api::conflict_retry::Versioned;
+use crate::kubernetes::api::cluster::Cluster;
+use crate::kubernetes::api::conflict_retry::{RetryOnConflict, Versioned};
 use crate::kubernetes::api::markers;
-use crate::kubernetes::gitops::drift;
+use crate::kubernetes::api::object::{ObjectRef, abbreviate_list, integer_at, is_status_current, value_at};
+use crate::kubernetes::api::read_only::as_observed;
+use crate::kubernetes::gitops::reconciler::check_revert;
 use crate::kubernetes::{KubernetesScale, pods};
-use crate::sdk::action::phases::{FencedReadError, READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::autoscaler::WithAutoscalerLimits;
+use crate::sdk::action::capacity_mirror::Scaling;
+use crate::sdk::action::count::Like;
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::readiness::finding_from_failure;
-use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult, AnyAction, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
 
-/// The key in the saved `before` state that indicates that an autoscaler also sets the replicas.
-pub(crate) const AUTOSCALED: &str = "autoscaled";
 /// Diagnosing unready pods takes extra requests, which a scale that finishes within this time avoids.
 const DIAGNOSE_AFTER: Duration = Duration::from_secs(3);
 /// A step with less time left than this is diagnosed at once, so that its final evidence includes the reason.
@@ -30,12 +36,7 @@ const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Sets the replicas of a Deployment, StatefulSet or Rollout, unless a newer epoch has written it.
 /// <https://kubernetes.io/docs/reference/kubernetes-api/workload-resources/deployment-v1/>
 pub struct Scale {
-    pub(crate) cluster: Cluster,
-    pub(crate) kind: ApiResource,
-    pub(crate) object_ref: ObjectRef,
-    pub(crate) replicas: i64,
-    pub(crate) exact: bool,
-    pub(crate) keep_limits: bool,
+    target: ScaleTarget,
     clients: Arc<Clients>,
     created: Instant,
 }
@@ -62,30 +63,20 @@ impl WorkloadState {
 
 impl Scale {
     /// Creates the action.
-    ///
-    /// # Errors
-    /// Fails if the workload is not named as `namespace/name`.
-    pub fn new(params: &KubernetesScale, replicas: i32, clients: &Arc<Clients>) -> Result<Self, String> {
-        let (kind, name) = params.workload();
-        Ok(Self {
-            cluster: Cluster::new(params.cluster(), Arc::clone(clients)),
-            kind,
-            object_ref: ObjectRef::parse(name)?,
-            replicas: i64::from(replicas),
-            exact: params.exact,
-            keep_limits: params.keep_limits,
-            clients: Arc::clone(clients),
-            created: Instant::now(),
-        })
+    pub(crate) fn with_target(target: ScaleTarget, clients: &Arc<Clients>) -> Self {
+        Self { target, clients: Arc::clone(clients), created: Instant::now() }
     }
 
     /// Reads the workload, and fails if it was written under a higher epoch than this run's.
-    async fn fetch(&self, context: &ActionContext, deadline: Instant) -> Result<WorkloadState, FencedReadError> {
-        let object = match self.cluster.get(&self.kind, &self.object_ref, deadline).await {
-            Err(failure) if failure.kind == FailureKind::Unknown && self.kind.group != "apps" => {
+    async fn fetch(&self, context: &ActionContext, deadline: Instant) -> ActionResult<WorkloadState> {
+        let object = match self.target.cluster.get(&self.target.kind, &self.target.object_ref, deadline).await {
+            Err(failure) if failure.kind == FailureKind::Unknown && self.target.kind.group != "apps" => {
                 let reason = "Argo Rollouts is not installed in this cluster";
                 let is_missing = matches!(
-                    self.cluster.resolve_kind(&self.kind.api_version, &self.kind.kind, deadline).await,
+                    self.target
+                        .cluster
+                        .resolve_kind(&self.target.kind.api_version, &self.target.kind.kind, deadline)
+                        .await,
                     Ok(None)
                 );
                 return Err(if is_missing { Failure::new(FailureKind::Missing, reason) } else { failure }.into());
@@ -104,26 +95,28 @@ impl Scale {
 
     /// True if the spec already requests the replicas.
     fn is_requested(&self, state: &WorkloadState) -> bool {
-        if self.exact { state.desired == self.replicas } else { state.desired >= self.replicas }
+        if self.target.exact { state.desired == self.target.replicas } else { state.desired >= self.target.replicas }
     }
 
     /// Describes the running pods in excess of the requested count, or returns `None` if there are none.
     async fn describe_surplus(&self, state: &WorkloadState, deadline: Instant) -> Result<Option<String>, Failure> {
         let terminating = value_at(&state.object, "/status/terminatingReplicas").as_i64();
-        let mut running = match pods::list_for_workload(&self.cluster, &state.object, deadline).await {
+        let mut running = match pods::list_for_workload(&self.target.cluster, &state.object, deadline).await {
             Ok(pods) => pods,
             // Without permission to list pods, rely on the status. For a stop, it is proof only if it counts
             // terminating pods.
             Err(failure)
                 if failure.kind == FailureKind::Denied
-                    && (self.replicas > 0 || terminating.is_some() || self.kind.kind == "StatefulSet") =>
+                    && (self.target.replicas > 0
+                        || terminating.is_some()
+                        || self.target.kind.kind == "StatefulSet") =>
             {
                 Vec::new()
             }
             Err(failure) => return Err(failure),
         };
         running.retain(|pod| !pods::has_terminated(pod));
-        if i64::try_from(running.len()).is_ok_and(|count| count <= self.replicas) {
+        if i64::try_from(running.len()).is_ok_and(|count| count <= self.target.replicas) {
             return Ok(terminating
                 .filter(|count| *count > 0)
                 .map(|count| format!("{count} pods are still terminating")));
@@ -142,11 +135,11 @@ impl Scale {
     ) -> Result<Verified, Failure> {
         let evidence = state.evidence();
         let is_settled = self.is_requested(state) && is_status_current(&state.object);
-        let cause = if state.ready < self.replicas {
+        let cause = if state.ready < self.target.replicas {
             self.unready_cause(context, state, diagnose).await
-        } else if !is_settled || (self.exact && state.total > self.replicas) {
+        } else if !is_settled || (self.target.exact && state.total > self.target.replicas) {
             None
-        } else if self.exact
+        } else if self.target.exact
             && let Some(surplus) = self.describe_surplus(state, call_deadline(context, READ_TIMEOUT)).await?
         {
             Some(surplus)
@@ -161,7 +154,7 @@ impl Scale {
         if !diagnose {
             return pods::replica_failure(&state.object);
         }
-        match pods::diagnose(&self.cluster, &state.object, call_deadline(context, DIAGNOSIS_TIMEOUT)).await {
+        match pods::diagnose(&self.target.cluster, &state.object, call_deadline(context, DIAGNOSIS_TIMEOUT)).await {
             Ok(cause) => {
                 if let Some((key, cause)) = Self::cause_key(context).zip(cause.as_ref()) {
                     self.clients.remember_change(&key, cause);
@@ -189,54 +182,76 @@ impl Scale {
         state: &WorkloadState,
         replicas: i64,
         deadline: Instant,
-    ) -> Result<Applied, Denied> {
-        let metadata = match markers::patch_metadata(context, &state.object, &[]) {
-            Ok(metadata) => metadata,
-            Err(failure) => return Ok(failure.into_not_sent()),
-        };
+    ) -> ActionResult<Applied> {
+        let ScaleTarget { cluster, kind, object_ref, .. } = &self.target;
+        let metadata = markers::patch_metadata(context, &state.object, &[])?;
         let patch = Patch::Merge(serde_json::json!({ "metadata": metadata, "spec": { "replicas": replicas } }));
-        let params = PatchParams::default();
-        let patched = self.cluster.patch(context, &self.kind, &self.object_ref, &params, &patch, deadline).await?;
-        Ok(match patched {
-            Ok(updated) => {
-                let version = updated.metadata.resource_version.unwrap_or_default();
-                Applied::Accepted {
-                    evidence: format!(
-                        "{} set from {} to {replicas} replicas (resourceVersion {version})",
-                        self.object_ref, state.desired
-                    ),
-                }
-            }
-            Err(failure) => failure.into_applied(),
+        let updated = cluster.patch_object(context, kind, object_ref, &patch, deadline).await?;
+        let version = updated.metadata.resource_version.unwrap_or_default();
+        let evidence =
+            format!("{object_ref} set from {} to {replicas} replicas (resourceVersion {version})", state.desired);
+        Ok(Applied::Accepted { evidence })
+    }
+}
+
+impl Scaling for KubernetesScale {
+    fn action(&self, count: i32, clients: &Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+        let target = || ScaleTarget::new(self, count, clients).map_err(|error| error.to_string());
+        let mut action: Box<dyn AnyAction> = Box::new(RetryOnConflict(Scale::with_target(target()?, clients)));
+        if count == 0 && !self.exact {
+            return Ok(action);
+        }
+        if !self.keep_limits {
+            action = Box::new(WithAutoscalerLimits { action, autoscaler: Hpa(target()?), count, exact: self.exact });
+        }
+        Ok(Box::new(RetryOnConflict(WithKeda { action, scale: target()? })))
+    }
+
+    fn source(&self, like: &Like) -> String {
+        let source = self.source_workload(like);
+        let (kind, object_ref) = source.workload();
+        let file = self.kubeconfig.as_ref().map(|path| format!(" of {}", path.display())).unwrap_or_default();
+        format!("{} {object_ref} in {}{file}", kind.kind, like.like)
+    }
+
+    fn wanted_there<'a>(
+        &'a self,
+        like: &'a Like,
+        clients: &'a Arc<Clients>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<i32, Failure>> {
+        Box::pin(async move {
+            let source = ScaleTarget::new(&self.source_workload(like), 0, clients)
+                .map_err(|error| Failure::refused(error.to_string()))?;
+            Ok(replica_count(&source.cluster.get(&source.kind, &source.object_ref, deadline).await?, "/spec/replicas"))
         })
     }
 }
 
 impl Versioned for Scale {
     fn cluster(&self) -> &Cluster {
-        &self.cluster
+        &self.target.cluster
     }
 }
 
-impl Action for Scale {
+impl TryAction for Scale {
     async fn warm(&self) {
-        self.cluster.warm().await;
+        self.target.cluster.warm().await;
     }
 
-    async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
-        let name = format!("{} {}", self.kind.kind, self.object_ref);
+    async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
+        let name = format!("{} {}", self.target.kind.kind, self.target.object_ref);
         let deadline = call_deadline(&context.context, READ_TIMEOUT);
-        let state = match self.fetch(&context.context, deadline).await {
-            Ok(state) => state,
-            Err(FencedReadError::Blind(failure)) => return vec![finding_from_failure(&name, failure)],
-            Err(FencedReadError::Overtaken(reason)) => return vec![Finding::not_ready(name, Aspect::Matches, reason)],
-        };
-        let additional = if self.is_requested(&state) { 0 } else { self.replicas - state.desired };
+        let state = self.fetch(&context.context, deadline).await.map_err(|error| match error {
+            ActionError::NotSent(failure) => finding_from_failure(&name, failure),
+            fenced => Finding::not_ready(&name, Aspect::Matches, fenced.to_string()),
+        })?;
+        let additional = if self.is_requested(&state) { 0 } else { self.target.replicas - state.desired };
         let images = value_at(&state.object, "/spec/template/spec/containers").as_array().into_iter().flatten();
         let images: Vec<&str> = images.filter_map(|container| container["image"].as_str()).collect();
         let mut shortfall = None;
         if state.ready < state.desired {
-            let cause = pods::diagnose(&self.cluster, &state.object, deadline).await.ok().flatten();
+            let cause = pods::diagnose(&self.target.cluster, &state.object, deadline).await.ok().flatten();
             let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
             shortfall = Some(format!("only {} of its {} replicas are ready now{cause}", state.ready, state.desired));
         }
@@ -246,86 +261,71 @@ impl Action for Scale {
             .with_measurement("ready", state.ready);
         let mut findings = vec![
             workload_finding,
-            quota::check_capacity(&self.cluster, &self.object_ref, &state.object, additional, deadline).await,
+            quota::check_capacity(&self.target.cluster, &self.target.object_ref, &state.object, additional, deadline)
+                .await,
         ];
         if additional != 0 {
-            findings.extend(drift::check_revert(&self.cluster, &state.object, &["replicas"], deadline).await);
+            findings.extend(check_revert(&self.target.cluster, &state.object, &["replicas"], deadline).await);
         }
-        findings.extend(hpa::check_autoscaler(self, deadline).await);
-        if self.exact
+        findings.extend(hpa::check_autoscaler(&self.target, deadline).await);
+        if self.target.exact
             && let Err(failure) = self.describe_surplus(&state, deadline).await
         {
             findings.push(finding_from_failure(&format!("pods of {name}"), failure));
         }
-        findings
+        Ok(findings)
     }
 
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        let state = match self.fetch(context, call_deadline(context, READ_TIMEOUT)).await {
-            Ok(state) => state,
-            Err(halt) => return halt.into_observed(),
-        };
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let state = self.fetch(context, call_deadline(context, READ_TIMEOUT)).await?;
         if !self.is_requested(&state) {
             let before = serde_json::json!({ "replicas": state.desired, "resource_version": state.object.metadata.resource_version });
-            return Observed::NotDone { evidence: state.evidence(), before };
+            return Ok(Observed::NotDone { evidence: state.evidence(), before });
         }
-        match self.check_progress(context, &state, true).await {
-            Ok(Verified::Yes { evidence, .. }) => Observed::Done { evidence },
-            Ok(Verified::NotYet { evidence } | Verified::Lost { reason: evidence }) => {
-                Observed::InProgress { evidence }
-            }
-            Ok(Verified::Failed { reason }) => Observed::Impossible { reason },
-            Err(failure) => failure.into_observed(),
-        }
+        Ok(as_observed(self.check_progress(context, &state, true).await?))
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let state = match self.fetch(context, deadline).await {
-            Ok(state) => state,
-            Err(halt) => return Ok(halt.into_not_sent()),
-        };
+        let state = self.fetch(context, deadline).await?;
         if self.is_requested(&state) {
             // Never scale down unless `exact` is set: the higher count may be deliberate.
             return Ok(Applied::Accepted { evidence: format!("{} replicas are asked for already", state.desired) });
         }
-        self.set_replicas(context, &state, self.replicas, deadline).await
+        self.set_replicas(context, &state, self.target.replicas, deadline).await
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let diagnose = self.created.elapsed() >= DIAGNOSE_AFTER || context.remaining() <= DIAGNOSE_WITHIN;
         let verified = match self.fetch(context, call_deadline(context, READ_TIMEOUT)).await {
             Ok(state) => self.check_progress(context, &state, diagnose).await.unwrap_or_else(Failure::into_verified),
-            Err(FencedReadError::Blind(failure)) => {
+            Err(ActionError::NotSent(failure)) => {
                 let cause = self.last_cause(context).map(|cause| format!("{cause}; then ")).unwrap_or_default();
                 Verified::NotYet { evidence: format!("{cause}{failure}") }
             }
-            Err(halt) => halt.into_verified(),
+            Err(error) => error.into_verified(),
         };
         if let (Verified::Yes { .. }, Some(key)) = (&verified, Self::cause_key(context)) {
             self.clients.forget_change(&key);
         }
-        verified
+        Ok(verified)
     }
 
-    async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
+    async fn try_compensate(&self, context: &ActionContext, before: &Value) -> ActionResult<Applied> {
         let Some(replicas) = before.get("replicas").and_then(Value::as_i64) else {
-            return Ok(Failure::refused("it is not known how many replicas there were before").into_not_sent());
+            return Err(Failure::refused("it is not known how many replicas there were before").into());
         };
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let state = match self.fetch(context, deadline).await {
-            Ok(state) => state,
-            Err(halt) => return Ok(halt.into_not_sent()),
-        };
+        let state = self.fetch(context, deadline).await?;
         if state.desired == replicas {
             return Ok(Applied::Accepted { evidence: format!("{replicas} replicas, as before") });
         }
-        if state.desired != self.replicas && before[AUTOSCALED] == true {
+        if state.desired != self.target.replicas && before[AUTOSCALED] == true {
             return Ok(Applied::Accepted { evidence: format!("its autoscaler has set {} replicas", state.desired) });
         }
-        if state.desired != self.replicas {
+        if state.desired != self.target.replicas {
             let reason = format!("somebody else has set it to {} replicas; it is left alone", state.desired);
-            return Ok(Failure::refused(reason).into_not_sent());
+            return Err(Failure::refused(reason).into());
         }
         self.set_replicas(context, &state, replicas, deadline).await
     }

@@ -189,9 +189,7 @@ impl KubernetesCreateJob {
     /// The outputs available to later steps.
     pub const OUTPUTS: &'static [Output] =
         &[Output { name: "job", meaning: "the name of the Job", sample: "data-replay-0123456789" }];
-}
 
-impl KubernetesCreateJob {
     fn objects(&self) -> Vec<ObjectSelection> {
         vec![self.cluster().object(&self.cron_job)]
     }

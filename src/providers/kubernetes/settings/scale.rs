@@ -4,7 +4,7 @@ use kube::core::ApiResource;
 
 use super::{check_namespaced_name, in_cluster};
 use crate::Parameters;
-use crate::kubernetes::api::cluster::{deployments, resource};
+use crate::kubernetes::api::object::{deployments, resource};
 use crate::sdk::action::count::{Count, Like};
 use crate::sdk::action::objects::ObjectSelection;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement, Verb};

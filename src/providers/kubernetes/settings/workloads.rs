@@ -6,6 +6,7 @@ use super::{check_name, check_namespaced_name, check_selector, in_cluster, is_se
 use crate::Parameters;
 use crate::sdk::action::objects::ObjectSelection;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement, Verb};
+use crate::sdk::config::KubernetesCluster;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_at_least_one, validate_exactly_one, validate_file};
@@ -169,80 +170,95 @@ in_cluster! {
     }
 }
 
-/// Describes the selected Deployments for operators.
-fn describe_selection(
-    deployment: Option<&String>,
-    deployments: &[String],
-    namespace: Option<&String>,
-    selector: Option<&String>,
-) -> String {
-    match (deployment, namespace) {
-        (Some(qualified_name), _) => format!("Deployment {qualified_name}"),
-        (None, Some(namespace)) => {
-            let labels = selector.map(|selector| format!(" with {selector}")).unwrap_or_default();
-            format!("all Deployments of {namespace}{labels}")
-        }
-        (None, None) => format!("Deployments {}", deployments.join(", ")),
-    }
+/// The keys with which `kubernetes.rollout_restart` and `kubernetes.rollout_status` select Deployments.
+struct Selection<'a> {
+    cluster: KubernetesCluster,
+    deployment: Option<&'a String>,
+    deployments: &'a [String],
+    namespace: Option<&'a String>,
+    selector: Option<&'a str>,
 }
 
-fn check_selection(
-    report: &mut Report<'_>,
-    at: &Path,
-    deployment: Option<&String>,
-    deployments: &[String],
-    namespace: Option<&String>,
-    labels: Option<&String>,
-) {
-    validate_exactly_one(
-        report,
-        at,
-        &[
-            ("deployment", deployment.is_some()),
-            ("deployments", !deployments.is_empty()),
-            ("namespace", namespace.is_some()),
-        ],
-    );
-    if let Some(qualified_name) = deployment {
-        check_namespaced_name(report, &at.key("deployment"), "bad_deployment", "Deployment", qualified_name);
+impl Selection<'_> {
+    fn objects(&self) -> Vec<ObjectSelection> {
+        let names = self.deployment.into_iter().chain(self.deployments);
+        names.map(|qualified_name| self.cluster.object(qualified_name)).chain(self.namespace_objects()).collect()
     }
-    for (index, qualified_name) in deployments.iter().enumerate() {
-        check_namespaced_name(
-            report,
-            &at.key("deployments").index(index),
-            "bad_deployment",
-            "Deployment",
-            qualified_name,
-        );
+
+    fn namespace_objects(&self) -> Vec<ObjectSelection> {
+        self.namespace.iter().map(|namespace| self.cluster.in_namespace(namespace, self.selector)).collect()
     }
-    if let Some(namespace) = namespace {
-        check_name(report, &at.key("namespace"), "namespace", namespace);
+
+    /// Describes the selected Deployments for operators.
+    fn describe(&self) -> String {
+        let deployments = match (self.deployment, self.namespace) {
+            (Some(qualified_name), _) => format!("Deployment {qualified_name}"),
+            (None, Some(namespace)) => {
+                let labels = self.selector.map(|selector| format!(" with {selector}")).unwrap_or_default();
+                format!("all Deployments of {namespace}{labels}")
+            }
+            (None, None) => format!("Deployments {}", self.deployments.join(", ")),
+        };
+        deployments + &self.cluster.context_suffix()
     }
-    check_selector(report, &at.key("selector"), labels.map(String::as_str));
-    if labels.is_some() && namespace.is_none() {
-        report.error("missing_key", &at.key("selector"), "`selector` goes with `namespace`", "add `namespace`");
+
+    fn check(&self, at: &Path, report: &mut Report<'_>) {
+        let keys = [
+            ("deployment", self.deployment.is_some()),
+            ("deployments", !self.deployments.is_empty()),
+            ("namespace", self.namespace.is_some()),
+        ];
+        validate_exactly_one(report, at, &keys);
+        let single = self.deployment.map(|name| (at.key("deployment"), name));
+        let listed =
+            self.deployments.iter().enumerate().map(|(index, name)| (at.key("deployments").index(index), name));
+        for (at, qualified_name) in single.into_iter().chain(listed) {
+            check_namespaced_name(report, &at, "bad_deployment", "Deployment", qualified_name);
+        }
+        if let Some(namespace) = self.namespace {
+            check_name(report, &at.key("namespace"), "namespace", namespace);
+        }
+        check_selector(report, &at.key("selector"), self.selector);
+        if self.selector.is_some() && self.namespace.is_none() {
+            report.error("missing_key", &at.key("selector"), "`selector` goes with `namespace`", "add `namespace`");
+        }
+        validate_file(report, &at.key("kubeconfig"), self.cluster.kubeconfig.as_deref());
     }
 }
 
 impl KubernetesRolloutRestart {
-    fn objects(&self) -> Vec<ObjectSelection> {
-        let (cluster, names) = (self.cluster(), self.deployment.iter().chain(&self.deployments));
-        names.map(|qualified_name| cluster.object(qualified_name)).chain(self.namespace_objects()).collect()
+    fn selection(&self) -> Selection<'_> {
+        Selection {
+            cluster: self.cluster(),
+            deployment: self.deployment.as_ref(),
+            deployments: &self.deployments,
+            namespace: self.namespace.as_ref(),
+            selector: self.selector.as_deref(),
+        }
     }
+}
 
-    fn namespace_objects(&self) -> Vec<ObjectSelection> {
-        self.namespace
-            .iter()
-            .map(|namespace| self.cluster().in_namespace(namespace, self.selector.as_deref()))
-            .collect()
+impl KubernetesRolloutStatus {
+    fn selection(&self) -> Selection<'_> {
+        Selection {
+            cluster: self.cluster(),
+            deployment: self.deployment.as_ref(),
+            deployments: &self.deployments,
+            namespace: self.namespace.as_ref(),
+            selector: self.selector.as_deref(),
+        }
     }
 }
 
 impl RequiredPermissions for KubernetesRolloutRestart {
     const NEEDS: &'static [Requirement<Self>] = &[
-        Requirement::kubernetes(&[Verb::Get, Verb::Patch], "deployments.apps", Self::objects),
-        Requirement::kubernetes(&[Verb::List], "deployments.apps", Self::namespace_objects)
-            .conditional("with `namespace`"),
+        Requirement::kubernetes(&[Verb::Get, Verb::Patch], "deployments.apps", |params: &Self| {
+            params.selection().objects()
+        }),
+        Requirement::kubernetes(&[Verb::List], "deployments.apps", |params: &Self| {
+            params.selection().namespace_objects()
+        })
+        .conditional("with `namespace`"),
     ];
 }
 
@@ -252,17 +268,11 @@ impl Parameters for KubernetesRolloutRestart {
     }
 
     fn target(&self) -> String {
-        let selection = describe_selection(
-            self.deployment.as_ref(),
-            &self.deployments,
-            self.namespace.as_ref(),
-            self.selector.as_ref(),
-        );
-        format!("restart of {selection}{}", self.cluster().context_suffix())
+        format!("restart of {}", self.selection().describe())
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.objects().iter().flat_map(|objects| objects.touches("deployments.apps")).collect()
+        self.selection().objects().iter().flat_map(|objects| objects.touches("deployments.apps")).collect()
     }
 
     fn estimate(&self) -> HumanDuration {
@@ -270,31 +280,17 @@ impl Parameters for KubernetesRolloutRestart {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        let (deployment, namespace) = (self.deployment.as_ref(), self.namespace.as_ref());
-        check_selection(report, at, deployment, &self.deployments, namespace, self.selector.as_ref());
-        validate_file(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
-    }
-}
-
-impl KubernetesRolloutStatus {
-    fn objects(&self) -> Vec<ObjectSelection> {
-        let (cluster, names) = (self.cluster(), self.deployment.iter().chain(&self.deployments));
-        names.map(|qualified_name| cluster.object(qualified_name)).chain(self.namespace_objects()).collect()
-    }
-
-    fn namespace_objects(&self) -> Vec<ObjectSelection> {
-        self.namespace
-            .iter()
-            .map(|namespace| self.cluster().in_namespace(namespace, self.selector.as_deref()))
-            .collect()
+        self.selection().check(at, report);
     }
 }
 
 impl RequiredPermissions for KubernetesRolloutStatus {
     const NEEDS: &'static [Requirement<Self>] = &[
-        Requirement::kubernetes(&[Verb::Get], "deployments.apps", Self::objects),
-        Requirement::kubernetes(&[Verb::List], "deployments.apps", Self::namespace_objects)
-            .conditional("with `namespace`"),
+        Requirement::kubernetes(&[Verb::Get], "deployments.apps", |params: &Self| params.selection().objects()),
+        Requirement::kubernetes(&[Verb::List], "deployments.apps", |params: &Self| {
+            params.selection().namespace_objects()
+        })
+        .conditional("with `namespace`"),
     ];
 }
 
@@ -304,13 +300,7 @@ impl Parameters for KubernetesRolloutStatus {
     }
 
     fn target(&self) -> String {
-        let selection = describe_selection(
-            self.deployment.as_ref(),
-            &self.deployments,
-            self.namespace.as_ref(),
-            self.selector.as_ref(),
-        );
-        format!("rollout of {selection}{}", self.cluster().context_suffix())
+        format!("rollout of {}", self.selection().describe())
     }
 
     fn touches(&self) -> Vec<Touch> {
@@ -322,9 +312,7 @@ impl Parameters for KubernetesRolloutStatus {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        let (deployment, namespace) = (self.deployment.as_ref(), self.namespace.as_ref());
-        check_selection(report, at, deployment, &self.deployments, namespace, self.selector.as_ref());
-        validate_file(report, &at.key("kubeconfig"), self.kubeconfig.as_deref());
+        self.selection().check(at, report);
     }
 }
 

@@ -9,7 +9,7 @@ use super::row_counts::{CountSnapshot, Counts, count_rows, newest_snapshot};
 use crate::postgres::PostgresCompareCounts;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only, run_blocking, single_output};
 use crate::sdk::clients::Failure;
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// Timeout for counting all tables, which scans each of them completely.
@@ -53,13 +53,12 @@ impl TableCount {
 }
 
 impl CompareCounts {
-    pub(crate) fn new(params: PostgresCompareCounts) -> Result<Self, String> {
+    pub(crate) fn new(params: PostgresCompareCounts) -> Result<Self, ParameterError> {
         if params.against.is_empty() == params.file.is_none() {
-            return Err("exactly one of `against` and `file` has to be there".into());
+            return Err(ParameterError::Constraint("exactly one of `against` and `file` has to be there"));
         }
         if params.file.is_none() {
-            PostgresCompareCounts::validate_counts(&params.against)
-                .map_err(|(message, fix)| format!("{message}; {fix}"))?;
+            PostgresCompareCounts::validate_counts(&params.against).map_err(ParameterError::rejected)?;
         }
         Ok(Self { params })
     }
@@ -67,9 +66,7 @@ impl CompareCounts {
     /// Loads the expected row counts and the time at which they were taken.
     async fn expected_counts(&self, context: &ActionContext) -> Result<CountSnapshot, Failure> {
         let params = self.params.clone();
-        run_blocking(call_deadline(context, READ_TIMEOUT), move || load_expected(&params))
-            .await?
-            .map_err(Failure::refused)
+        run_blocking(call_deadline(context, READ_TIMEOUT), move || load_expected(&params)).await?
     }
 
     async fn count_tables(&self, context: &ActionContext, expected: Counts) -> Result<Vec<TableCount>, Failure> {
@@ -83,18 +80,23 @@ impl CompareCounts {
     }
 }
 
-fn load_expected(params: &PostgresCompareCounts) -> Result<CountSnapshot, String> {
+fn load_expected(params: &PostgresCompareCounts) -> Result<CountSnapshot, Failure> {
     let PostgresCompareCounts { file, before, max_age, .. } = params;
     let Some(path) = file else { return Ok(CountSnapshot { at: None, counts: params.against.clone() }) };
     let before = match before.as_deref() {
         None | Some("latest") => None,
-        Some(text) => Some(text.parse::<Timestamp>().map_err(|_| format!("{text:?} is not a point in time"))?),
+        Some(text) => {
+            Some(text.parse::<Timestamp>().map_err(|_| Failure::refused(format!("{text:?} is not a point in time")))?)
+        }
     };
-    let snapshot = newest_snapshot(path, before)?;
+    let snapshot = newest_snapshot(path, before).map_err(|error| Failure::refused(error.to_string()))?;
     if let (Some(at), Some(max_age)) = (snapshot.at.filter(|_| before.is_none()), max_age) {
         let age = Duration::try_from(Timestamp::now().duration_since(at)).unwrap_or_default();
         if age > max_age.get() {
-            return Err(format!("the newest counts in {} are of {at}, older than {max_age}", path.display()));
+            return Err(Failure::refused(format!(
+                "the newest counts in {} are of {at}, older than {max_age}",
+                path.display()
+            )));
         }
     }
     Ok(snapshot)
@@ -113,31 +115,21 @@ fn describe_all<'a>(tables: impl Iterator<Item = &'a TableCount>) -> String {
     }
 }
 
-impl Action for CompareCounts {
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        match self.expected_counts(context).await {
-            Ok(CountSnapshot { at, counts }) => {
-                Observed::InProgress { evidence: format!("counting {} tables{}", counts.len(), format_as_of(at)) }
-            }
-            Err(failure) => failure.into_observed(),
-        }
+impl TryAction for CompareCounts {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let CountSnapshot { at, counts } = self.expected_counts(context).await?;
+        Ok(Observed::InProgress { evidence: format!("counting {} tables{}", counts.len(), format_as_of(at)) })
     }
 
-    async fn apply(&self, _context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
+    async fn try_apply(&self, _context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         Ok(refuse_read_only())
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        let CountSnapshot { at, counts } = match self.expected_counts(context).await {
-            Ok(expected) => expected,
-            Err(failure) => return failure.into_verified(),
-        };
-        let tables = match self.count_tables(context, counts).await {
-            Ok(tables) => tables,
-            Err(failure) => return failure.into_verified(),
-        };
-        let exceeds_tolerance = |tables: &&TableCount| tables.deviation_percent() > self.params.tolerance_percent;
-        if tables.iter().any(|tables| exceeds_tolerance(&tables)) {
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        let CountSnapshot { at, counts } = self.expected_counts(context).await?;
+        let tables = self.count_tables(context, counts).await?;
+        let exceeds_tolerance = |table: &&TableCount| table.deviation_percent() > self.params.tolerance_percent;
+        if tables.iter().any(|table| exceeds_tolerance(&table)) {
             let (deviating, matching): (Vec<_>, Vec<_>) = tables.iter().partition(exceeds_tolerance);
             let evidence = format!(
                 "{} differ{}: {}; {} do not",
@@ -146,14 +138,14 @@ impl Action for CompareCounts {
                 describe_all(deviating.iter().copied()),
                 matching.len()
             );
-            return Verified::NotYet { evidence };
+            return Ok(Verified::NotYet { evidence });
         }
-        let differences = describe_all(tables.iter().filter(|tables| tables.actual != tables.expected));
+        let differences = describe_all(tables.iter().filter(|table| table.actual != table.expected));
         let differences = if differences.is_empty() { "none" } else { &differences };
-        Verified::Yes {
+        Ok(Verified::Yes {
             evidence: format!("{}{}", describe_all(tables.iter()), format_as_of(at)),
             outputs: single_output("differences", differences),
-        }
+        })
     }
 
     fn verify_interval(&self) -> Duration {

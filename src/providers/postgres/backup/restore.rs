@@ -12,13 +12,15 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use super::restore_marker::RestoreMarker;
+use crate::postgres::PostgresRestore;
 use crate::postgres::client::dump::{Dump, DumpFormat, Unpacked, unpack};
 use crate::postgres::client::programs::{Program, Target};
 use crate::postgres::client::{Session, connect};
-use crate::postgres::{PostgresRestore, quote_identifier, quote_literal};
-use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, fenced_message, run_blocking, single_output};
+use crate::postgres::quote::{quote_identifier, quote_literal};
+use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, run_blocking, single_output};
 use crate::sdk::clients::Failure;
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::traits::action::fenced_message;
+use crate::sdk::traits::{ActionContext, ActionResult, Denied, ParameterError, TryAction};
 use kernel::model::{Applied, Observed, Outputs, Verified};
 
 /// Counts the user tables.
@@ -53,11 +55,11 @@ fn psql_arguments() -> Vec<OsString> {
 }
 
 impl Restore {
-    pub(crate) fn new(params: PostgresRestore) -> Result<Self, String> {
+    pub(crate) fn new(params: PostgresRestore) -> Result<Self, ParameterError> {
         let is_valid = |name: &String| crate::postgres::settings::is_table_name(name);
         match params.tables.iter().find(|name| !is_valid(name)) {
-            Some(name) => Err(format!("`{name}` is not the name of a table")),
-            None if params.jobs == Some(0) => Err("`jobs` must be at least 1".into()),
+            Some(name) => Err(ParameterError::invalid(name, "the name of a table")),
+            None if params.jobs == Some(0) => Err(ParameterError::Constraint("`jobs` must be at least 1")),
             None => Ok(Self { params }),
         }
     }
@@ -80,11 +82,10 @@ impl Restore {
 
     async fn fetch_state(&self, context: &ActionContext, session: &Session) -> Result<RestoreState, Failure> {
         let deadline = call_deadline(context, READ_TIMEOUT);
-        if session.query_value("SELECT pg_is_in_recovery()::text", deadline).await? == "true" {
+        if session.is_in_recovery(deadline).await? {
             return Err(Failure::refused("in recovery: a standby takes no restore"));
         }
-        let count = |text: String| text.parse().map_err(|_| Failure::unknown("postgres: a count that is not a number"));
-        let tables: u64 = count(session.query_value(USER_TABLES_QUERY, deadline).await?)?;
+        let tables = session.query_count(USER_TABLES_QUERY, deadline).await?;
         let (comment, _) = fetch_comment(session, deadline).await?;
         let Some(marker) = RestoreMarker::parse(&comment, &Self::marker_key(context)) else {
             return Ok(RestoreState::NotStarted { tables });
@@ -97,7 +98,7 @@ impl Restore {
         }
         let name = quote_literal(&Self::session_name(context));
         let sql = format!("SELECT count(*)::text FROM pg_stat_activity WHERE application_name = {name}");
-        match count(session.query_value(&sql, deadline).await?)? {
+        match session.query_count(&sql, deadline).await? {
             0 => Ok(RestoreState::Interrupted { last_error: marker.last_error, tables }),
             sessions => Ok(RestoreState::Running { sessions }),
         }
@@ -208,23 +209,7 @@ impl Restore {
         session: &Session,
         finished: bool,
         last_error: &str,
-    ) -> Result<Result<(), Failure>, Denied> {
-        let deadline = call_deadline(context, READ_TIMEOUT);
-        let statement = match self.marker_statement(context, session, finished, last_error).await {
-            Ok(statement) => statement,
-            Err(failure) => return Ok(Err(Failure { kind: failure.kind.before_sending(), ..failure })),
-        };
-        context.permit()?;
-        Ok(session.run(&statement, deadline).await.map(drop))
-    }
-
-    async fn marker_statement(
-        &self,
-        context: &ActionContext,
-        session: &Session,
-        finished: bool,
-        last_error: &str,
-    ) -> Result<String, Failure> {
+    ) -> ActionResult<()> {
         let deadline = call_deadline(context, READ_TIMEOUT);
         let (comment, database) = fetch_comment(session, deadline).await?;
         let finished = match finished {
@@ -233,7 +218,10 @@ impl Restore {
         };
         let marker = RestoreMarker { epoch: context.epoch.0, finished_at: finished, last_error: last_error.to_owned() };
         let text = quote_literal(&marker.merge_into(&comment, &Self::marker_key(context)));
-        Ok(format!("COMMENT ON DATABASE {} IS {text}", quote_identifier(&database)))
+        let statement = format!("COMMENT ON DATABASE {} IS {text}", quote_identifier(&database));
+        let permit = context.acquire_permit()?;
+        session.execute(permit, &statement, deadline).await?;
+        Ok(())
     }
 
     /// Records the result in a new session, because the restore may have taken hours.
@@ -247,59 +235,14 @@ impl Restore {
         if marker.is_none_or(|marker| marker.epoch != context.epoch.0) {
             return Err(Failure::unknown("the line of this restore in the comment of the database is another one"));
         }
-        self.write_marker(context, &session, result.is_ok(), result.err().unwrap_or_default()).await.map_err(refused)?
+        let written = self.write_marker(context, &session, result.is_ok(), result.err().unwrap_or_default()).await;
+        written.map_err(|error| error.into_failure().unwrap_or_else(refused))
     }
 
     /// True if the marker shows a finished restore; false if it does not or cannot be read.
     async fn has_finished(&self, context: &ActionContext) -> bool {
         let fetch = async { self.fetch_state(context, &self.connect(context).await?).await };
         matches!(fetch.await, Ok(RestoreState::Finished { .. }))
-    }
-
-    async fn restore(&self, context: &ActionContext) -> Result<Applied, Denied> {
-        let prepared = async {
-            let dump = self.inspect_dump()?;
-            let target = Target::read(&self.params.url)?;
-            let session = self.connect(context).await?;
-            let clean = self.check_can_start(dump.form, &self.fetch_state(context, &session).await?)?;
-            let unpacked = if dump.is_packed { Some(self.decompress(context).await?) } else { None };
-            Ok((target, session, (dump.form, clean), unpacked))
-        };
-        let (target, session, (form, clean), unpacked) = match prepared.await {
-            Ok(prepared) => prepared,
-            Err(failure) => return Ok(Failure::into_not_sent(failure)),
-        };
-        if let Err(failure) = self.write_marker(context, &session, false, "").await? {
-            return Ok(failure.into_applied());
-        }
-        drop(session);
-        context.permit()?;
-        // Reserve some time to record the result.
-        let remaining = context.remaining();
-        let deadline = call_deadline(context, remaining.saturating_sub((remaining / 10).min(Duration::from_secs(5))));
-        let dump = unpacked.as_ref().map_or_else(|| self.params.dump.clone(), |unpacked| unpacked.0.clone());
-        let process = match self.program(context, &target, form, clean, dump).run(deadline, Some(&target)).await {
-            Ok(process) => process,
-            Err(failure) => return Ok(failure.into_applied()),
-        };
-        if form == DumpFormat::Plain && self.has_finished(context).await {
-            // This also covers a psql that lost its connection after the commit.
-            return Ok(Applied::Accepted { evidence: format!("{}, and the restore is written down", process.how) });
-        }
-        if !process.well {
-            let reason = format!("{}: {}", process.how, process.said);
-            // If recording fails too, the outcome still carries the reason.
-            let _ = self.record_result(context, Err(&reason)).await;
-            return Ok(match self.params.jobs.filter(|_| form == DumpFormat::Custom) {
-                None => Applied::Refused { reason, again: false },
-                // A parallel restore is not one transaction, so it may be partly applied.
-                Some(_) => Applied::Unknown { reason },
-            });
-        }
-        Ok(match self.record_result(context, Ok(())).await {
-            Ok(()) => Applied::Accepted { evidence: format!("{}, without an error", process.how) },
-            Err(failure) => Applied::Unknown { reason: failure.reason },
-        })
     }
 }
 
@@ -314,51 +257,75 @@ async fn fetch_comment(session: &Session, deadline: Instant) -> Result<(String, 
     }
 }
 
-impl Action for Restore {
-    async fn observe(&self, context: &ActionContext) -> Observed {
-        let fetch = async {
-            let state = self.fetch_state(context, &self.connect(context).await?).await?;
-            if let RestoreState::NotStarted { .. } | RestoreState::Interrupted { .. } = state {
-                self.check_can_start(self.inspect_dump()?.form, &state)?;
-            }
-            Ok::<_, Failure>(state)
-        };
+impl TryAction for Restore {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let state = self.fetch_state(context, &self.connect(context).await?).await?;
+        if let RestoreState::NotStarted { .. } | RestoreState::Interrupted { .. } = state {
+            self.check_can_start(self.inspect_dump()?.form, &state)?;
+        }
         let before = Value::Null;
-        match fetch.await {
-            Ok(RestoreState::Finished { at, .. }) => Observed::Done { evidence: format!("restored; it ended at {at}") },
-            Ok(RestoreState::Running { sessions }) => Observed::Unknown {
+        Ok(match state {
+            RestoreState::Finished { at, .. } => Observed::Done { evidence: format!("restored; it ended at {at}") },
+            RestoreState::Running { sessions } => Observed::Unknown {
                 reason: format!(
                     "{sessions} sessions of an earlier restore are still at work, and nobody waits for them"
                 ),
             },
-            Ok(RestoreState::Interrupted { last_error, .. }) if last_error.is_empty() => {
+            RestoreState::Interrupted { last_error, .. } if last_error.is_empty() => {
                 Observed::NotDone { evidence: "it was begun and did not end".into(), before }
             }
-            Ok(RestoreState::Interrupted { last_error, .. }) => Observed::NotDone { evidence: last_error, before },
-            Ok(RestoreState::NotStarted { tables }) => {
+            RestoreState::Interrupted { last_error, .. } => Observed::NotDone { evidence: last_error, before },
+            RestoreState::NotStarted { tables } => {
                 Observed::NotDone { evidence: format!("not restored; the target has {tables} tables"), before }
             }
-            Err(failure) => failure.into_observed(),
+        })
+    }
+
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        let Dump { form, is_packed } = self.inspect_dump()?;
+        let target = Target::read(&self.params.url)?;
+        let session = self.connect(context).await?;
+        let clean = self.check_can_start(form, &self.fetch_state(context, &session).await?)?;
+        let unpacked = if is_packed { Some(self.decompress(context).await?) } else { None };
+        self.write_marker(context, &session, false, "").await?;
+        drop(session);
+        let permit = context.acquire_permit()?;
+
+        // Reserve some time to record the result.
+        let remaining = context.remaining();
+        let deadline = call_deadline(context, remaining.saturating_sub((remaining / 10).min(Duration::from_secs(5))));
+        let dump = unpacked.as_ref().map_or_else(|| self.params.dump.clone(), |unpacked| unpacked.0.clone());
+        let process =
+            self.program(context, &target, form, clean, dump).execute(permit, deadline, Some(&target)).await?;
+        if form == DumpFormat::Plain && self.has_finished(context).await {
+            // This also covers a psql that lost its connection after the commit.
+            return Ok(Applied::Accepted { evidence: format!("{}, and the restore is written down", process.how) });
         }
+        if !process.well {
+            let reason = process.describe();
+            // If recording fails too, the outcome still carries the reason.
+            let _ = self.record_result(context, Err(&reason)).await;
+            return Ok(match self.params.jobs.filter(|_| form == DumpFormat::Custom) {
+                None => Applied::Refused { reason, again: false },
+                // A parallel restore is not one transaction, so it may be partly applied.
+                Some(_) => Applied::Unknown { reason },
+            });
+        }
+        Ok(match self.record_result(context, Ok(())).await {
+            Ok(()) => Applied::Accepted { evidence: format!("{}, without an error", process.how) },
+            Err(failure) => Applied::Unknown { reason: failure.reason },
+        })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        self.restore(context).await
-    }
-
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        let fetch = async { self.fetch_state(context, &self.connect(context).await?).await };
-        match fetch.await {
-            Ok(RestoreState::Finished { at, tables }) => {
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        Ok(match self.fetch_state(context, &self.connect(context).await?).await? {
+            RestoreState::Finished { at, tables } => {
                 let outputs: Outputs = single_output("tables", &tables.to_string());
                 Verified::Yes { evidence: format!("restored without an error at {at}; {tables} tables"), outputs }
             }
-            Ok(RestoreState::Running { sessions }) => {
-                Verified::NotYet { evidence: format!("{sessions} sessions at work") }
-            }
-            Ok(_) => Verified::NotYet { evidence: "the database's comment does not say that it ended".into() },
-            Err(failure) => failure.into_verified(),
-        }
+            RestoreState::Running { sessions } => Verified::NotYet { evidence: format!("{sessions} sessions at work") },
+            _ => Verified::NotYet { evidence: "the database's comment does not say that it ended".into() },
+        })
     }
 
     fn verify_interval(&self) -> Duration {

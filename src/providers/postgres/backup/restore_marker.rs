@@ -3,7 +3,7 @@
 //! The comment is the only place that the database's owner can write and that dumps omit (except with `--create`). A
 //! marker table would end up in later dumps and conflict with their restore.
 
-use crate::postgres::quote_literal;
+use crate::postgres::quote::quote_literal;
 use crate::sdk::failure::one_line;
 
 /// One step's marker line in the database's comment.

@@ -2,17 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::io::Read;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::postgres::PostgresCompareCounts;
 use crate::postgres::client::connect;
-use crate::postgres::{PostgresCompareCounts, quote_table};
+use crate::postgres::quote::quote_table;
 use crate::sdk::clients::Failure;
 use crate::sdk::config::SecretText;
 use crate::sdk::host::private_file::replace;
+use crate::sdk::traits::ParameterError;
 
 /// Maximum size of a counts file, in bytes.
 const MAX_FILE_BYTES: u64 = 64 << 20;
@@ -29,6 +31,31 @@ pub struct CountSnapshot {
     pub counts: Counts,
 }
 
+/// The reason that a counts file cannot be used. It never quotes the file's content.
+#[derive(Debug, thiserror::Error)]
+pub enum CountsError {
+    /// The file cannot be read.
+    #[error("cannot read the counts in {}: {error}", path.display())]
+    Io {
+        /// The counts file.
+        path: PathBuf,
+        /// The I/O error.
+        error: std::io::Error,
+    },
+    /// The file exceeds the size limit.
+    #[error("cannot read the counts in {}: it is longer than 64 MiB", .0.display())]
+    TooLarge(PathBuf),
+    /// The line with this number is not a snapshot.
+    #[error("cannot read the counts in {}: line {}: not of the form {{\"table\": 1000}}", .0.display(), .1)]
+    Syntax(PathBuf, usize),
+    /// The file has no snapshot, or none before this time.
+    #[error("there are no counts{} in {}", .1.map(|before| format!(" before {before}")).unwrap_or_default(), .0.display())]
+    NoSnapshot(PathBuf, Option<Timestamp>),
+    /// The snapshot names no table, too many, or an invalid one.
+    #[error("cannot use the counts in {}: {}", .0.display(), .1)]
+    Invalid(PathBuf, ParameterError),
+}
+
 /// Counts the rows of these tables, all in one snapshot.
 pub async fn count_rows(
     url: &SecretText,
@@ -42,7 +69,7 @@ pub async fn count_rows(
         "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL statement_timeout = '{timeout_ms}ms'; \
          SET LOCAL lock_timeout = '5s'"
     );
-    session.run(&begin, deadline).await?;
+    session.query(&begin, deadline).await?;
     let mut counts = Counts::new();
     for name in tables {
         let text = session.query_value(&format!("SELECT count(*)::text FROM {}", quote_table(name)), deadline).await;
@@ -53,14 +80,14 @@ pub async fn count_rows(
     Ok(counts)
 }
 
-/// Reads all snapshots in a counts file, in file order. Errors never quote the file's content.
-pub(crate) fn read_snapshots(path: &Path) -> Result<Vec<CountSnapshot>, String> {
-    let read_error = |error: String| format!("cannot read the counts in {}: {error}", path.display());
-    let file = std::fs::File::open(path).map_err(|error| read_error(error.to_string()))?;
+/// Reads all snapshots in a counts file, in file order.
+pub(crate) fn read_snapshots(path: &Path) -> Result<Vec<CountSnapshot>, CountsError> {
+    let read_error = |error| CountsError::Io { path: path.to_owned(), error };
+    let file = std::fs::File::open(path).map_err(read_error)?;
     let mut text = String::new();
-    file.take(MAX_FILE_BYTES + 1).read_to_string(&mut text).map_err(|error| read_error(error.to_string()))?;
+    file.take(MAX_FILE_BYTES + 1).read_to_string(&mut text).map_err(read_error)?;
     if text.len() as u64 > MAX_FILE_BYTES {
-        return Err(read_error("it is longer than 64 MiB".into()));
+        return Err(CountsError::TooLarge(path.to_owned()));
     }
     let text = text.trim_start_matches('\u{feff}');
     if let Ok(counts) = serde_json::from_str::<Counts>(text) {
@@ -68,22 +95,19 @@ pub(crate) fn read_snapshots(path: &Path) -> Result<Vec<CountSnapshot>, String> 
     }
     let lines = text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
     let parse_line = |(index, line): (usize, &str)| {
-        serde_json::from_str::<CountSnapshot>(line)
-            .map_err(|_| read_error(format!("line {}: not of the form {{\"table\": 1000}}", index + 1)))
+        serde_json::from_str::<CountSnapshot>(line).map_err(|_| CountsError::Syntax(path.to_owned(), index + 1))
     };
     lines.map(parse_line).collect()
 }
 
 /// Returns the newest snapshot in a file, no later than `before` if that is given.
-pub fn newest_snapshot(path: &Path, before: Option<Timestamp>) -> Result<CountSnapshot, String> {
+pub fn newest_snapshot(path: &Path, before: Option<Timestamp>) -> Result<CountSnapshot, CountsError> {
     let snapshots = read_snapshots(path)?.into_iter();
     let is_eligible = |entry: &CountSnapshot| entry.at.is_none_or(|at| before.is_none_or(|before| at <= before));
-    let Some(newest) = snapshots.filter(is_eligible).max_by_key(|entry| entry.at) else {
-        let suffix = before.map(|before| format!(" before {before}")).unwrap_or_default();
-        return Err(format!("there are no counts{suffix} in {}", path.display()));
-    };
+    let newest = snapshots.filter(is_eligible).max_by_key(|entry| entry.at);
+    let newest = newest.ok_or_else(|| CountsError::NoSnapshot(path.to_owned(), before))?;
     PostgresCompareCounts::validate_counts(&newest.counts)
-        .map_err(|(message, fix)| format!("cannot use the counts in {}: {message}; {fix}", path.display()))?;
+        .map_err(|problem| CountsError::Invalid(path.to_owned(), ParameterError::rejected(problem)))?;
     Ok(newest)
 }
 
@@ -121,7 +145,7 @@ mod tests {
         assert_eq!(read_snapshots(&path).unwrap().len(), 2, "the first one is older than a week");
         let rows = |before: Option<&str>| {
             let before = before.map(|text| text.parse().unwrap());
-            newest_snapshot(&path, before).map(|entry| entry.counts["companies"])
+            newest_snapshot(&path, before).map(|entry| entry.counts["companies"]).map_err(|error| error.to_string())
         };
         assert_eq!((rows(None), rows(Some("2026-12-10T09:59:00Z"))), (Ok(30), Ok(20)));
         assert!(rows(Some("2026-12-09T09:00:00Z")).unwrap_err().contains("there are no counts before"));

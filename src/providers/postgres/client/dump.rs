@@ -31,31 +31,55 @@ pub struct Dump {
     pub is_packed: bool,
 }
 
+/// The reason that a file cannot be restored, as a fragment to append to its name.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DumpError {
+    /// The file is empty.
+    #[error("is empty")]
+    Empty,
+    /// The decompressed content cannot be restored.
+    #[error("is packed by gzip, and what is in it {0}")]
+    Compressed(Box<DumpError>),
+    /// The file is compressed with zstd, xz or bzip2.
+    #[error("is packed by another program than gzip: unpack it, or keep it as `pg_dump --format=custom` writes it")]
+    UnsupportedCompression,
+    /// The file was written by `pg_dumpall`.
+    #[error(
+        "is of a whole server: `pg_dumpall` goes from database to database; make one of this database with `pg_dump`"
+    )]
+    WholeCluster,
+    /// The file is encoded as UTF-16.
+    #[error("was saved as UTF-16, as `>` does in PowerShell: make it with `pg_dump --file`")]
+    Utf16,
+    /// The file has no known header.
+    #[error("is no dump of `pg_dump`")]
+    UnknownFormat,
+}
+
 impl Dump {
     /// Detects the format from the leading bytes.
     ///
     /// # Errors
-    /// Returns the reason that the dump cannot be restored, as a fragment to append to its name.
-    pub fn detect(head: &[u8]) -> Result<Self, String> {
+    /// Returns the reason that the dump cannot be restored.
+    pub fn detect(head: &[u8]) -> Result<Self, DumpError> {
         match head {
-            [] => Err("is empty".into()),
+            [] => Err(DumpError::Empty),
             [0x1f, 0x8b, ..] => {
                 let mut decompressed = Vec::new();
                 // The head of a compressed file ends prematurely, so the error is expected.
                 let _truncated = GzDecoder::new(head).take(HEAD_BYTES as u64).read_to_end(&mut decompressed);
-                let form = Self::detect_format(&decompressed)
-                    .map_err(|reason| format!("is packed by gzip, and what is in it {reason}"))?;
+                let form =
+                    Self::detect_format(&decompressed).map_err(|error| DumpError::Compressed(Box::new(error)))?;
                 Ok(Self { form, is_packed: true })
             }
-            [0x28, 0xb5, 0x2f, 0xfd, ..] | [0xfd, b'7', b'z', ..] | [b'B', b'Z', b'h', ..] => Err(
-                "is packed by another program than gzip: unpack it, or keep it as `pg_dump --format=custom` writes it"
-                    .into(),
-            ),
+            [0x28, 0xb5, 0x2f, 0xfd, ..] | [0xfd, b'7', b'z', ..] | [b'B', b'Z', b'h', ..] => {
+                Err(DumpError::UnsupportedCompression)
+            }
             _ => Ok(Self { form: Self::detect_format(head)?, is_packed: false }),
         }
     }
 
-    fn detect_format(head: &[u8]) -> Result<DumpFormat, String> {
+    fn detect_format(head: &[u8]) -> Result<DumpFormat, DumpError> {
         let contains = |marker: &[u8]| head.windows(marker.len()).any(|window| window == marker);
         if head.starts_with(b"PGDMP") {
             return Ok(DumpFormat::Custom);
@@ -65,16 +89,10 @@ impl Dump {
             return Ok(DumpFormat::Plain);
         }
         Err(match head {
-            _ if contains(b"-- PostgreSQL database cluster dump") => {
-                "is of a whole server: `pg_dumpall` goes from database to database; make one of this database with \
-                 `pg_dump`"
-            }
-            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {
-                "was saved as UTF-16, as `>` does in PowerShell: make it with `pg_dump --file`"
-            }
-            _ => "is no dump of `pg_dump`",
-        }
-        .into())
+            _ if contains(b"-- PostgreSQL database cluster dump") => DumpError::WholeCluster,
+            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => DumpError::Utf16,
+            _ => DumpError::UnknownFormat,
+        })
     }
 
     /// Detects the format of a file.
@@ -86,7 +104,7 @@ impl Dump {
         let read_error = |error: std::io::Error| refused(format!("cannot be read: {error}"));
         let mut head = Vec::new();
         File::open(path).map_err(read_error)?.take(HEAD_BYTES as u64).read_to_end(&mut head).map_err(read_error)?;
-        Self::detect(&head).map_err(refused)
+        Self::detect(&head).map_err(|error| refused(error.to_string()))
     }
 }
 
@@ -161,7 +179,7 @@ mod tests {
             (vec![0x28, 0xb5, 0x2f, 0xfd, 0], "another program than gzip"),
             (vec![0x1f, 0x8b], "packed by gzip, and what is in it is no dump"),
         ] {
-            let message = Dump::detect(&head).unwrap_err();
+            let message = Dump::detect(&head).unwrap_err().to_string();
             assert!(message.contains(reason), "{message}");
         }
     }

@@ -19,9 +19,10 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 use crate::sdk::clients::CONNECT_TIMEOUT;
 use crate::sdk::config::SecretText;
-use crate::sdk::failure::{Failure, FailureKind, find_cause, format_error_chain};
+use crate::sdk::failure::{Failure, FailureKind, WriteFailure, find_cause, format_error_chain};
 use crate::sdk::net::dial::dial;
 use crate::sdk::net::tls::{TrustStore, VerifyMode};
+use crate::sdk::traits::Permit;
 use conninfo::{Address, ServerEndpoint};
 
 /// A connection. Dropping it closes it.
@@ -133,12 +134,58 @@ impl Session {
         row.into_iter().next().flatten().ok_or_else(|| Failure::unknown("postgres: null where a value was expected"))
     }
 
-    /// Runs one or more statements and returns the result of the last. Rows after the first are counted but not
-    /// retained.
+    /// Returns the number in the first column of the first row.
+    pub(crate) async fn query_count(&self, sql: &str, deadline: Instant) -> Result<u64, Failure> {
+        parse_count(&self.query_value(sql, deadline).await?)
+    }
+
+    /// Returns true if the server is a standby.
+    pub(crate) async fn is_in_recovery(&self, deadline: Instant) -> Result<bool, Failure> {
+        Ok(self.query_value("SELECT pg_is_in_recovery()::text", deadline).await? == "true")
+    }
+
+    /// Returns the identifier that all servers of a cluster share.
+    pub(crate) async fn system_identifier(&self, deadline: Instant) -> Result<String, Failure> {
+        self.query_value("SELECT system_identifier::text FROM pg_control_system()", deadline).await
+    }
+
+    /// Rejects a server of another cluster, since an address may have been repointed.
+    pub(crate) async fn check_cluster(&self, expected: Option<&str>, deadline: Instant) -> Result<(), Failure> {
+        let Some(expected) = expected else { return Ok(()) };
+        match self.system_identifier(deadline).await? {
+            actual if actual == expected => Ok(()),
+            actual => {
+                Err(Failure::refused(format!("another cluster: its system identifier is {actual}, not {expected}")))
+            }
+        }
+    }
+
+    /// Runs statements that change the server, and returns the result of the last.
+    pub(crate) fn execute(
+        &self,
+        permit: Permit,
+        sql: &str,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<QueryResult, WriteFailure>> + Send {
+        permit.send(self.query(sql, deadline))
+    }
+
+    /// Runs a statement that changes the server, and returns the first column of its first row.
+    pub(crate) fn execute_value(
+        &self,
+        permit: Permit,
+        sql: &str,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<String, WriteFailure>> + Send {
+        permit.send(self.query_value(sql, deadline))
+    }
+
+    /// Runs statements that make no lasting change, and returns the result of the last. Rows after the first are
+    /// counted but not retained.
     ///
     /// # Errors
     /// See [`Session::query_row`].
-    pub async fn run(&self, sql: &str, deadline: Instant) -> Result<QueryResult, Failure> {
+    pub async fn query(&self, sql: &str, deadline: Instant) -> Result<QueryResult, Failure> {
         let query = async {
             let mut stream = std::pin::pin!(self.client.simple_query_raw(sql).await?);
             let (mut result, mut current) = (QueryResult::default(), QueryResult::default());
@@ -199,6 +246,11 @@ impl Session {
         };
         let _ = tokio::time::timeout(timeout, request).await;
     }
+}
+
+/// Parses the result of `count(*)`.
+pub(crate) fn parse_count(text: &str) -> Result<u64, Failure> {
+    text.parse().map_err(|_| Failure::unknown("postgres: a count that is not a number"))
 }
 
 /// Returns true if the client itself aborted the login because of its credentials (a missing or wrong password, or a

@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal};
 use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::process::Command;
 
 use super::conninfo::{Address, ServerEndpoint};
 use crate::sdk::clients::Redactor;
 use crate::sdk::config::SecretText;
-use crate::sdk::failure::{Failure, one_line};
+use crate::sdk::failure::{Failure, WriteFailure, one_line};
+use crate::sdk::host::process::{DEFAULT_PATH, group_leader, isolated_command};
+use crate::sdk::traits::Permit;
 
 /// Number of output bytes that are retained, from the end, where errors appear.
 const TAIL_BYTES: usize = 8 << 10;
@@ -45,6 +46,13 @@ pub struct ProcessOutput {
     pub output: String,
     /// A description of the exit code or signal.
     pub how: String,
+}
+
+impl ProcessOutput {
+    /// Describes the exit status and the end of the output.
+    pub(crate) fn describe(&self) -> String {
+        format!("{}: {}", self.how, self.said)
+    }
 }
 
 /// The server that a program connects to.
@@ -129,33 +137,30 @@ impl Drop for ProcessGroupGuard {
 }
 
 impl Program {
-    /// Runs the program to completion. At `deadline` its whole process group is killed.
+    /// Runs a program that changes the server or its data directory. See [`Program::output`].
+    pub(crate) fn execute(
+        self,
+        permit: Permit,
+        deadline: Instant,
+        target: Option<&Target>,
+    ) -> impl Future<Output = Result<ProcessOutput, WriteFailure>> + Send {
+        permit.send(self.output(deadline, target))
+    }
+
+    /// Runs a read-only program to completion. At `deadline` its whole process group is killed.
     ///
     /// # Errors
     /// Returns `Refused` if it could not be started, and `Unknown` if it timed out.
-    pub async fn run(self, deadline: Instant, target: Option<&Target>) -> Result<ProcessOutput, Failure> {
+    pub async fn output(self, deadline: Instant, target: Option<&Target>) -> Result<ProcessOutput, Failure> {
         let name = self.path.file_name().unwrap_or(self.path.as_os_str()).to_string_lossy().into_owned();
-        let mut command = Command::new(&self.path);
-        command
-            .args(&self.arguments)
-            .env_clear()
-            .env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
-            .env("LC_ALL", "C")
-            .envs(self.environment)
-            .current_dir("/")
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .process_group(0);
         let own_ids = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
-        if let Some((user, group)) = self.owner.filter(|owner| *owner != own_ids) {
-            // Setting the UID also drops the supplementary groups.
-            command.uid(user).gid(group);
-        }
+        let mut command = isolated_command(&self.path, self.owner.filter(|owner| *owner != own_ids));
+        command.args(&self.arguments).env("PATH", DEFAULT_PATH).env("LC_ALL", "C").envs(self.environment);
+        command.current_dir("/").stdin(Stdio::null());
         let mut child = command
             .spawn()
             .map_err(|error| Failure::refused(format!("cannot start {}: {error}", self.path.display())))?;
-        let mut group = ProcessGroupGuard(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
+        let mut group = ProcessGroupGuard(group_leader(&child));
         let readers = (read_tail(child.stdout.take()), read_tail(child.stderr.take()));
         let (out, err) = (tokio::spawn(readers.0), tokio::spawn(readers.1));
         let status = match tokio::time::timeout_at(deadline.into(), child.wait()).await {
@@ -242,12 +247,13 @@ mod tests {
 
     #[tokio::test]
     async fn captures_output_tail_and_exit_status() {
-        let output = shell("yes filler | head -c 300000; echo last words >&2; exit 3").run(test_deadline(), None).await;
+        let output =
+            shell("yes filler | head -c 300000; echo last words >&2; exit 3").output(test_deadline(), None).await;
         let output = output.expect("it ran");
         assert!(!output.well && output.said.ends_with("last words") && output.said.len() < 320, "{output:?}");
         assert_eq!(output.how, "sh ended with 3");
         let failure =
-            Program { path: "/no/such".into(), ..shell("") }.run(test_deadline(), None).await.expect_err("nothing");
+            Program { path: "/no/such".into(), ..shell("") }.output(test_deadline(), None).await.expect_err("nothing");
         assert!(failure.reason.contains("cannot start /no/such"), "{failure}");
     }
 
@@ -256,7 +262,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a folder");
         let file = dir.path().join("pid");
         let script = format!("sleep 600 & echo $! > {}; wait", file.display());
-        let run = shell(&script).run(Instant::now() + Duration::from_millis(1500), None);
+        let run = shell(&script).output(Instant::now() + Duration::from_millis(1500), None);
         let failure = run.await.expect_err("it hangs");
         assert_eq!(failure.kind, crate::sdk::clients::FailureKind::Unknown);
         let pid: i32 = std::fs::read_to_string(&file).expect("it began").trim().parse().expect("a number");
@@ -270,7 +276,7 @@ mod tests {
     #[tokio::test]
     async fn inherited_pipe_does_not_block() {
         let started = Instant::now();
-        let output = shell("sleep 8 & exit 0").run(test_deadline(), None).await.expect("it ran");
+        let output = shell("sleep 8 & exit 0").output(test_deadline(), None).await.expect("it ran");
         assert!(output.well && started.elapsed() < Duration::from_secs(6));
     }
 }

@@ -7,6 +7,8 @@ use std::{fs, io};
 use rustix::process::Pid;
 
 use crate::sdk::clients::Failure;
+use crate::sdk::failure::WriteFailure;
+use crate::sdk::traits::Permit;
 
 /// A data directory, and the sibling paths used while a copy replaces it.
 pub(super) struct DataDir {
@@ -121,28 +123,34 @@ impl DataDir {
     }
 
     /// Creates an empty directory for a copy, removing any leftover copy.
-    pub async fn create_copy_dir(&self, owner: (u32, u32)) -> Result<PathBuf, Failure> {
-        let (new, ready, old) = (self.new_path(), self.ready_path(), self.old_path());
-        if old.exists() {
-            return Err(Failure::refused(format!("{} is there from an earlier time: move it away", old.display())));
-        }
-        run_blocking(move || {
-            for leftover in [&new, &ready] {
-                match fs::remove_dir_all(leftover) {
-                    Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                        return Err(io_failure("remove", leftover, &error));
-                    }
-                    _ => {}
-                }
+    pub fn create_copy_dir(
+        &self,
+        permit: Permit,
+        owner: (u32, u32),
+    ) -> impl Future<Output = Result<PathBuf, WriteFailure>> + Send {
+        permit.send(async move {
+            let (new, ready, old) = (self.new_path(), self.ready_path(), self.old_path());
+            if old.exists() {
+                return Err(Failure::refused(format!("{} is there from an earlier time: move it away", old.display())));
             }
-            fs::DirBuilder::new().create(&new).map_err(|error| io_failure("make", &new, &error))?;
-            std::os::unix::fs::chown(&new, Some(owner.0), Some(owner.1))
-                .map_err(|error| io_failure("own", &new, &error))?;
-            fs::set_permissions(&new, std::os::unix::fs::PermissionsExt::from_mode(0o700))
-                .map_err(|error| io_failure("close", &new, &error))?;
-            Ok(new)
+            run_blocking(move || {
+                for leftover in [&new, &ready] {
+                    match fs::remove_dir_all(leftover) {
+                        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                            return Err(io_failure("remove", leftover, &error));
+                        }
+                        _ => {}
+                    }
+                }
+                fs::DirBuilder::new().create(&new).map_err(|error| io_failure("make", &new, &error))?;
+                std::os::unix::fs::chown(&new, Some(owner.0), Some(owner.1))
+                    .map_err(|error| io_failure("own", &new, &error))?;
+                fs::set_permissions(&new, std::os::unix::fs::PermissionsExt::from_mode(0o700))
+                    .map_err(|error| io_failure("close", &new, &error))?;
+                Ok(new)
+            })
+            .await
         })
-        .await
     }
 
     /// Marks the copy as finished.
@@ -152,16 +160,18 @@ impl DataDir {
     }
 
     /// Moves the data directory aside and the copy into its place.
-    pub async fn swap(&self) -> Result<PathBuf, Failure> {
-        let (path, ready, old) = (self.path.clone(), self.ready_path(), self.old_path());
-        run_blocking(move || {
-            if path.exists() {
-                fs::rename(&path, &old).map_err(|error| io_failure("put aside", &path, &error))?;
-            }
-            fs::rename(&ready, &path).map_err(|error| io_failure("rename", &ready, &error))?;
-            Ok(old)
+    pub fn swap(&self, permit: Permit) -> impl Future<Output = Result<PathBuf, WriteFailure>> + Send {
+        permit.send(async move {
+            let (path, ready, old) = (self.path.clone(), self.ready_path(), self.old_path());
+            run_blocking(move || {
+                if path.exists() {
+                    fs::rename(&path, &old).map_err(|error| io_failure("put aside", &path, &error))?;
+                }
+                fs::rename(&ready, &path).map_err(|error| io_failure("rename", &ready, &error))?;
+                Ok(old)
+            })
+            .await
         })
-        .await
     }
 }
 
@@ -220,16 +230,16 @@ mod tests {
         fs::create_dir(data.path()).unwrap();
         fs::write(data.path().join("PG_VERSION"), "old").unwrap();
         let Ok(DirState::Present { owner }) = data.state() else { panic!("whole") };
-        let new = data.create_copy_dir(owner).await.unwrap();
+        let new = data.create_copy_dir(Permit::for_test(), owner).await.unwrap();
         fs::write(new.join("PG_VERSION"), "new").unwrap();
         data.mark_copy_ready().await.unwrap();
         // Simulate a crash after the old directory was moved aside.
         fs::rename(data.path(), data.old_path()).unwrap();
         assert_eq!(data.state(), Ok(DirState::Swapping { owner }));
-        data.swap().await.unwrap();
+        data.swap(Permit::for_test()).await.unwrap();
         let version = |path: &Path| fs::read_to_string(path.join("PG_VERSION")).unwrap();
         assert_eq!((version(data.path()), version(&data.old_path())), ("new".into(), "old".into()));
-        let failure = data.create_copy_dir(owner).await.unwrap_err();
+        let WriteFailure(failure) = data.create_copy_dir(Permit::for_test(), owner).await.unwrap_err();
         assert!(failure.reason.contains("move it away"), "{failure}");
     }
 

@@ -25,8 +25,8 @@ pub(super) async fn detect_divergence(params: &PostgresFollow, deadline: Instant
     // Read after the standby, so that a standby that follows cannot be ahead.
     let primary = PrimaryState::fetch(params, deadline).await?;
     let source = connect(&params.source, params.ca_file.as_deref(), deadline).await?;
-    let identifier_sql = "SELECT system_identifier::text FROM pg_control_system()";
-    if standby.query_value(identifier_sql, deadline).await? != source.query_value(identifier_sql, deadline).await? {
+
+    if standby.system_identifier(deadline).await? != source.system_identifier(deadline).await? {
         return Err(Failure::refused("another cluster: the source and the standby have different system identifiers"));
     }
     if replayed > primary.position {

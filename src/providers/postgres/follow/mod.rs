@@ -17,12 +17,13 @@ use self::config_backup::ConfigBackup;
 use self::data_dir::{DataDir, DirState, ServerProcess};
 use self::divergence::detect_divergence;
 use self::primary::PrimaryState;
-use super::{OnDiverged, PostgresFollow, quote_literal};
+use super::{OnDiverged, PostgresFollow};
 use crate::postgres::client::programs::{ProcessOutput, Program, Target};
 use crate::postgres::client::{Session, connect};
+use crate::postgres::quote::quote_literal;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
-use crate::sdk::clients::Failure;
-use crate::sdk::traits::{Action, ActionContext, Denied};
+use crate::sdk::clients::{Failure, FailureKind};
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// Maximum time that an observation waits for the standby to reach the position that the new primary had at its start.
@@ -49,20 +50,6 @@ struct StandbyState {
     evidence: String,
 }
 
-/// The reason why the rejoin cannot continue.
-enum FollowError {
-    Failed(Failure),
-    Denied(Denied),
-    /// A permanent error, such as a failed program, that needs an operator.
-    Refused(String),
-}
-
-impl From<Failure> for FollowError {
-    fn from(failure: Failure) -> Self {
-        Self::Failed(failure)
-    }
-}
-
 impl Follow {
     pub(crate) fn new(params: PostgresFollow) -> Self {
         Self { data_dir: DataDir::new(&params.data_directory), params }
@@ -86,7 +73,7 @@ impl Follow {
             && blocking_standby_names(session, deadline).await?.is_none();
         let sql = "SELECT coalesce(status, ''), coalesce(sender_host, ''), coalesce(sender_port::text, ''), \
                    coalesce(slot_name, ''), coalesce(received_tli::text, '') FROM pg_stat_wal_receiver";
-        let Some(row) = session.run(sql, deadline).await?.first else {
+        let Some(row) = session.query(sql, deadline).await?.first else {
             let evidence = "in recovery; receives nothing yet".into();
             return Ok(StandbyState { is_streaming: false, is_configured, evidence });
         };
@@ -103,7 +90,8 @@ impl Follow {
         if is_streaming && !self.wait_for_catch_up(primary, session, deadline).await? {
             (is_streaming, evidence) = (false, format!("{evidence}; it has not received yet what the source had"));
         }
-        let inactive = session.run(INACTIVE_SLOTS_QUERY, deadline).await?.first.into_iter().flatten().flatten().next();
+        let inactive =
+            session.query(INACTIVE_SLOTS_QUERY, deadline).await?.first.into_iter().flatten().flatten().next();
         if let Some(slots) = inactive.filter(|slots| !slots.is_empty()) {
             evidence =
                 format!("{evidence}; nobody reads its slots {slots}, which hold back its log: drop what is not needed");
@@ -133,7 +121,7 @@ impl Follow {
         let deadline = call_deadline(context, READ_TIMEOUT);
         let target = Target::read(&self.params.source)?;
         let session = connect(&self.params.url, self.params.ca_file.as_deref(), deadline).await?;
-        if session.query_value("SELECT pg_is_in_recovery()::text", deadline).await? != "true" {
+        if !session.is_in_recovery(deadline).await? {
             return Err(Failure::refused("it takes writes: it runs as a primary; stop it first"));
         }
         let primary = PrimaryState::fetch(&self.params, deadline).await?;
@@ -144,16 +132,15 @@ impl Follow {
     async fn check_source(&self, context: &ActionContext, owner: (u32, u32)) -> Result<(), Failure> {
         let deadline = call_deadline(context, READ_TIMEOUT);
         let session = connect(&self.params.source, self.params.ca_file.as_deref(), deadline).await?;
-        if session.query_value("SELECT pg_is_in_recovery()::text", deadline).await? == "true" {
+        if session.is_in_recovery(deadline).await? {
             return Err(Failure::refused("the source is in recovery: it is no primary to follow"));
         }
-        let source_id =
-            session.query_value("SELECT system_identifier::text FROM pg_control_system()", deadline).await?;
+        let source_id = session.system_identifier(deadline).await?;
         let control = self.control_data(owner, deadline).await?;
         let local_id = self.data_dir.parse_system_identifier(&control.output).ok_or_else(|| {
             Failure::refused(format!(
-                "the system identifier of the data directory is not known: {}: {}",
-                control.how, control.said
+                "the system identifier of the data directory is not known: {}",
+                control.describe()
             ))
         })?;
         if local_id != source_id {
@@ -203,7 +190,7 @@ impl Follow {
     }
 
     /// Performs all remaining work.
-    async fn rejoin(&self, context: &ActionContext) -> Result<String, FollowError> {
+    async fn rejoin(&self, context: &ActionContext) -> ActionResult<String> {
         let target = Target::read(&self.params.source)?;
         let layout = self.precheck(context).await?;
         let mut evidence = String::from("it runs");
@@ -249,22 +236,17 @@ impl Follow {
     }
 
     /// Stops a standby that has to be replaced.
-    async fn stop(&self, context: &ActionContext, owner: (u32, u32)) -> Result<(), FollowError> {
+    async fn stop(&self, context: &ActionContext, owner: (u32, u32)) -> ActionResult<()> {
         let mut program = self.program("pg_ctl", owner);
         program.arguments = ["stop", "-w", "-m", "fast", "-D"].map(Into::into).into();
         program.arguments.push(self.data_dir.path().into());
-        context.permit().map_err(FollowError::Denied)?;
-        let process = program.run(call_deadline(context, START_TIMEOUT), None).await?;
-        if process.well { Ok(()) } else { Err(Failure::unknown(format!("{}: {}", process.how, process.said)).into()) }
+        let permit = context.acquire_permit()?;
+        let process = program.execute(permit, call_deadline(context, START_TIMEOUT), None).await?;
+        if process.well { Ok(()) } else { Err(Failure::unknown(process.describe()).into()) }
     }
 
     /// Replaces the stopped server's data with a new copy of the source. The old data is retained.
-    async fn replace_data(
-        &self,
-        context: &ActionContext,
-        target: &Target,
-        owner: (u32, u32),
-    ) -> Result<String, FollowError> {
+    async fn replace_data(&self, context: &ActionContext, target: &Target, owner: (u32, u32)) -> ActionResult<String> {
         ConfigBackup::new(self.data_dir.path()).save().await?;
         self.base_backup(context, target, owner).await?;
         self.swap(context).await
@@ -274,7 +256,7 @@ impl Follow {
     async fn control_data(&self, owner: (u32, u32), deadline: Instant) -> Result<ProcessOutput, Failure> {
         let mut control = self.program("pg_controldata", owner);
         control.arguments = vec!["-D".into(), self.data_dir.path().into()];
-        control.run(deadline, None).await
+        control.output(deadline, None).await
     }
 
     /// True if the stopped primary's timeline has the same number as the source's. `pg_rewind` would wrongly conclude
@@ -286,7 +268,7 @@ impl Follow {
             == Some(PrimaryState::fetch(&self.params, deadline).await?.timeline))
     }
 
-    async fn rewind(&self, context: &ActionContext, target: &Target, owner: (u32, u32)) -> Result<String, FollowError> {
+    async fn rewind(&self, context: &ActionContext, target: &Target, owner: (u32, u32)) -> ActionResult<String> {
         let mut program = self.program("pg_rewind", owner);
         program.arguments = vec!["--target-pgdata".into(), self.data_dir.path().into(), "--source-server".into()];
         program.arguments.extend([target.url.clone().into(), "--write-recovery-conf".into()]);
@@ -296,20 +278,21 @@ impl Follow {
             program.arguments.push(option);
         }
         program.environment = target.environment();
-        context.permit().map_err(FollowError::Denied)?;
+        // Stop early without authority. Each change below takes its own permit.
+        let _ = context.acquire_permit()?;
         let deadline = call_deadline(context, context.remaining());
         let source = connect(&self.params.source, self.params.ca_file.as_deref(), deadline).await?;
-        let checkpointed = primary::ensure_checkpoint(context, &source, deadline).await.map_err(FollowError::Denied)?;
-        checkpointed.map_err(|failure| Failure { kind: failure.kind.before_sending(), ..failure })?;
+        let not_sent = |failure: Failure| Failure { kind: failure.kind.before_sending(), ..failure };
+        primary::ensure_checkpoint(context, &source, deadline).await.map_err(|error| error.map_failure(not_sent))?;
         ConfigBackup::new(self.data_dir.path()).save().await?;
-        context.permit().map_err(FollowError::Denied)?;
-        let process = program.run(call_deadline(context, context.remaining()), Some(target)).await?;
+        let permit = context.acquire_permit()?;
+        let process = program.execute(permit, call_deadline(context, context.remaining()), Some(target)).await?;
         if process.well && self.data_dir.has_standby_signal() {
             return Ok(process.said);
         }
-        let reason = format!("{}: {}", process.how, process.said);
+        let reason = process.describe();
         match self.params.on_diverged {
-            OnDiverged::Refuse => Err(FollowError::Refused(format!(
+            OnDiverged::Refuse => Err(ActionError::refused(format!(
                 "it cannot be rewound; `on_diverged = \"base_backup\"` would make a new copy in its place: {reason}"
             ))),
             OnDiverged::BaseBackup => self.replace_data(context, target, owner).await,
@@ -317,14 +300,9 @@ impl Follow {
     }
 
     /// Makes a base backup of the new primary next to the data directory.
-    async fn base_backup(
-        &self,
-        context: &ActionContext,
-        target: &Target,
-        owner: (u32, u32),
-    ) -> Result<(), FollowError> {
-        context.permit().map_err(FollowError::Denied)?;
-        let dir = self.data_dir.create_copy_dir(owner).await?;
+    async fn base_backup(&self, context: &ActionContext, target: &Target, owner: (u32, u32)) -> ActionResult<()> {
+        let permit = context.acquire_permit()?;
+        let dir = self.data_dir.create_copy_dir(permit, owner).await?;
         let mut program = self.program("pg_basebackup", owner);
         program.arguments = ["--write-recovery-conf", "--wal-method=stream", "--checkpoint=fast", "--no-password"]
             .map(Into::into)
@@ -334,24 +312,24 @@ impl Follow {
             program.arguments.extend(["--slot".into(), slot.into()]);
         }
         program.environment = target.environment();
-        context.permit().map_err(FollowError::Denied)?;
-        let process = program.run(call_deadline(context, context.remaining()), Some(target)).await?;
+        let permit = context.acquire_permit()?;
+        let process = program.execute(permit, call_deadline(context, context.remaining()), Some(target)).await?;
         if !process.well {
-            return Err(FollowError::Refused(format!("{}: {}", process.how, process.said)));
+            return Err(ActionError::refused(process.describe()));
         }
         Ok(self.data_dir.mark_copy_ready().await?)
     }
 
     /// Replaces the data directory with the copy. The old directory is retained.
-    async fn swap(&self, context: &ActionContext) -> Result<String, FollowError> {
-        context.permit().map_err(FollowError::Denied)?;
-        let old_dir = self.data_dir.swap().await?;
+    async fn swap(&self, context: &ActionContext) -> ActionResult<String> {
+        let permit = context.acquire_permit()?;
+        let old_dir = self.data_dir.swap(permit).await?;
         Ok(format!("a new copy of the source is in its place; what was there is in {}", old_dir.display()))
     }
 
-    async fn start(&self, context: &ActionContext, owner: (u32, u32)) -> Result<(), FollowError> {
+    async fn start(&self, context: &ActionContext, owner: (u32, u32)) -> ActionResult<()> {
         if !self.data_dir.has_standby_signal() {
-            return Err(FollowError::Refused("it has no standby.signal, and would start as a primary".into()));
+            return Err(ActionError::refused("it has no standby.signal, and would start as a primary"));
         }
         let program = match self.params.start.split_first() {
             Some((path, arguments)) => Program {
@@ -370,19 +348,19 @@ impl Follow {
                 program
             }
         };
-        context.permit().map_err(FollowError::Denied)?;
-        let process = program.run(call_deadline(context, START_TIMEOUT), None).await?;
+        let permit = context.acquire_permit()?;
+        let process = program.execute(permit, call_deadline(context, START_TIMEOUT), None).await?;
         if process.well {
             return Ok(());
         }
         // The server may still be starting.
-        Err(Failure::unknown(format!("{}: {}", process.how, process.said)).into())
+        Err(Failure::unknown(process.describe()).into())
     }
 
     /// Corrects the standby's settings, and returns the `synchronous_standby_names` that it cleared. The rewind copies
     /// the new primary's settings, including the slot from its time as a standby. Also, after a future promotion, an
     /// old fence would still apply, and commits would wait for the standby that is now the primary.
-    async fn fix_settings(&self, context: &ActionContext, target: &Target) -> Result<Option<String>, FollowError> {
+    async fn fix_settings(&self, context: &ActionContext, target: &Target) -> ActionResult<Option<String>> {
         let deadline = call_deadline(context, READ_TIMEOUT);
         let session = connect(&self.params.url, self.params.ca_file.as_deref(), deadline).await?;
         let primary = PrimaryState::fetch(&self.params, deadline).await?;
@@ -394,8 +372,8 @@ impl Follow {
             "SELECT count(pg_drop_replication_slot(slot_name)) FROM pg_replication_slots WHERE {}",
             stale_slot_condition(&primary)
         );
-        context.permit().map_err(FollowError::Denied)?;
-        session.run(&sql, deadline).await?;
+        let permit = context.acquire_permit()?;
+        session.execute(permit, &sql, deadline).await?;
         let slot = match &self.params.slot {
             Some(slot) => format!("ALTER SYSTEM SET primary_slot_name = {}", quote_literal(slot)),
             None => "ALTER SYSTEM SET primary_slot_name = ''".to_owned(),
@@ -404,8 +382,8 @@ impl Follow {
         let clear = names.as_ref().map(|_| "ALTER SYSTEM SET synchronous_standby_names = ''");
         let statements = [slot.as_str(), "ALTER SYSTEM RESET default_transaction_read_only", "SELECT pg_reload_conf()"];
         for sql in clear.into_iter().chain(statements) {
-            context.permit().map_err(FollowError::Denied)?;
-            session.run(sql, deadline).await?;
+            let permit = context.acquire_permit()?;
+            session.execute(permit, sql, deadline).await?;
         }
         Ok(names)
     }
@@ -429,52 +407,43 @@ fn stale_slot_condition(primary: &PrimaryState) -> String {
     format!("NOT active AND slot_type = 'physical' AND slot_name = {}", quote_literal(&primary.former_slot))
 }
 
-impl Action for Follow {
-    async fn observe(&self, context: &ActionContext) -> Observed {
+impl TryAction for Follow {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let not_done = |evidence: String| Observed::NotDone { evidence, before: Value::Null };
-        if let Err(failure) = self.precheck(context).await {
-            return failure.into_observed();
-        }
+        self.precheck(context).await?;
         let ServerProcess::Standby { pid } = self.data_dir.process() else {
-            return not_done("the server is stopped".into());
+            return Ok(not_done("the server is stopped".into()));
         };
-        match self.fetch_state(context).await {
+        Ok(match self.fetch_state(context).await {
             Ok(StandbyState { is_streaming: true, is_configured: true, evidence }) => Observed::Done { evidence },
             Ok(StandbyState { is_configured: false, evidence, .. }) => {
                 not_done(format!("{evidence}; its settings are not as they should be"))
             }
             Ok(StandbyState { evidence, .. }) => {
-                match detect_divergence(&self.params, call_deadline(context, READ_TIMEOUT)).await {
-                    Ok(Some(reason)) => not_done(format!("{evidence}; {reason}")),
-                    Ok(None) => Observed::InProgress { evidence },
-                    Err(failure) => failure.into_observed(),
+                match detect_divergence(&self.params, call_deadline(context, READ_TIMEOUT)).await? {
+                    Some(reason) => not_done(format!("{evidence}; {reason}")),
+                    None => Observed::InProgress { evidence },
                 }
             }
-            Err(Failure { kind: crate::sdk::clients::FailureKind::Refused, reason, .. }) => {
-                Observed::Impossible { reason }
-            }
+            Err(Failure { kind: FailureKind::Refused, reason, .. }) => Observed::Impossible { reason },
             // The server may still be starting.
             Err(failure) => {
                 Observed::Unknown { reason: format!("the server runs (process {pid}): {}", failure.reason) }
             }
-        }
+        })
     }
 
-    async fn apply(&self, context: &ActionContext, _before: &Value) -> Result<Applied, Denied> {
-        match self.rejoin(context).await {
-            Ok(evidence) => Ok(Applied::Accepted { evidence }),
-            Err(FollowError::Denied(denied)) => Err(denied),
-            Err(FollowError::Refused(reason)) => Ok(Applied::Refused { reason, again: false }),
-            Err(FollowError::Failed(failure)) => Ok(failure.into_applied()),
-        }
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        // Reads and changes alternate, so a failed read may follow a change.
+        let evidence = self.rejoin(context).await.map_err(ActionError::after_write)?;
+        Ok(Applied::Accepted { evidence })
     }
 
-    async fn verify(&self, context: &ActionContext) -> Verified {
-        match self.fetch_state(context).await {
-            Ok(StandbyState { is_streaming: true, is_configured: true, evidence }) => Verified::yes(evidence),
-            Ok(StandbyState { evidence, .. }) => Verified::NotYet { evidence },
-            Err(failure) => failure.into_verified(),
-        }
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        Ok(match self.fetch_state(context).await? {
+            StandbyState { is_streaming: true, is_configured: true, evidence } => Verified::yes(evidence),
+            StandbyState { evidence, .. } => Verified::NotYet { evidence },
+        })
     }
 
     fn verify_interval(&self) -> Duration {

@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use crate::postgres::PostgresFollow;
 use crate::postgres::client::{Session, connect};
 use crate::sdk::clients::{Failure, FailureKind};
-use crate::sdk::traits::{ActionContext, Denied};
+use crate::sdk::failure::WriteFailure;
+use crate::sdk::traits::{ActionContext, ActionResult};
 
 /// Interval for polling the control file when the role may not request a checkpoint.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -24,7 +25,7 @@ impl PrimaryState {
     /// Reads the state from the source server.
     pub async fn fetch(params: &PostgresFollow, deadline: Instant) -> Result<Self, Failure> {
         let session = connect(&params.source, params.ca_file.as_deref(), deadline).await?;
-        if session.query_value("SELECT pg_is_in_recovery()::text", deadline).await? == "true" {
+        if session.is_in_recovery(deadline).await? {
             return Err(Failure::refused("the source is in recovery: it is no primary to follow"));
         }
         let sql = "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int::text, \
@@ -46,16 +47,15 @@ pub(super) async fn ensure_checkpoint(
     context: &ActionContext,
     session: &Session,
     deadline: Instant,
-) -> Result<Result<(), Failure>, Denied> {
-    context.permit()?;
-    match session.run("CHECKPOINT", deadline).await {
-        Ok(_) => return Ok(Ok(())),
+) -> ActionResult<()> {
+    let permit = context.acquire_permit()?;
+    match session.execute(permit, "CHECKPOINT", deadline).await.map_err(WriteFailure::preparatory) {
+        Ok(_) => Ok(()),
         // CHECKPOINT needs `pg_checkpoint` (PostgreSQL 15 or later) or a superuser. Without it, wait for the automatic
         // one.
-        Err(failure) if failure.kind == FailureKind::Denied => {}
-        Err(failure) => return Ok(Err(failure)),
+        Err(failure) if failure.kind == FailureKind::Denied => Ok(wait_for_checkpoint(session, deadline).await?),
+        Err(failure) => Err(failure.into()),
     }
-    Ok(wait_for_checkpoint(session, deadline).await)
 }
 
 /// Waits for a checkpoint on the current timeline.

@@ -229,25 +229,33 @@ fn spawn(program: &Program) -> Result<(Child, ProcessTree), Failure> {
     };
     let count = COUNT.fetch_add(1, Ordering::Relaxed);
     let marker = format!("{}/{}-{count}", program.mark, std::process::id());
-    let mut command = Command::new(path);
+    let mut command = isolated_command(path, program.ids);
     command
         .args(arguments)
-        .env_clear()
         .envs(&program.env)
         .env(MARKER_VARIABLE, &marker)
         .current_dir(&program.directory)
         .stdin(if program.stdin.is_some() { Stdio::piped() } else { Stdio::null() })
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .process_group(0)
         .kill_on_drop(true);
-    if let Some((user, group)) = program.ids {
+    let child = command.spawn().map_err(|error| spawn_failure(program, path, &error))?;
+    let leader = group_leader(&child);
+    Ok((child, ProcessTree { leader, marker, keep_alive: false }))
+}
+
+/// Returns a command with an empty environment, piped output and its own process group, run as the given UID and GID.
+pub(crate) fn isolated_command(path: impl AsRef<std::ffi::OsStr>, ids: Option<(u32, u32)>) -> Command {
+    let mut command = Command::new(path);
+    command.env_clear().stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
+    if let Some((user, group)) = ids {
         // Setting the UID also drops the supplementary groups.
         command.gid(group).uid(user);
     }
-    let child = command.spawn().map_err(|error| spawn_failure(program, path, &error))?;
-    let leader = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
-    Ok((child, ProcessTree { leader, marker, keep_alive: false }))
+    command
+}
+
+/// Returns the ID of the process group of a child that was spawned from [`isolated_command`].
+pub(crate) fn group_leader(child: &Child) -> Option<Pid> {
+    child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw)
 }
 
 fn spawn_failure(program: &Program, path: &str, error: &std::io::Error) -> Failure {

@@ -31,6 +31,37 @@ impl ActionError {
         Self::NotSent(Failure { kind: FailureKind::Refused, code: None, reason: reason.into() })
     }
 
+    /// Rewrites the failure of a read or a write, for example to redact it or to add context.
+    #[must_use]
+    pub fn map_failure(self, rewrite: impl FnOnce(Failure) -> Failure) -> Self {
+        match self {
+            Self::NotSent(failure) => Self::NotSent(rewrite(failure)),
+            Self::Write(WriteFailure(failure)) => Self::Write(WriteFailure(rewrite(failure))),
+            Self::Fenced(_) | Self::Denied(_) => self,
+        }
+    }
+
+    /// Treats a failed read as a failed write, for a phase whose earlier writes may have taken effect.
+    #[must_use]
+    pub fn after_write(self) -> Self {
+        match self {
+            Self::NotSent(failure) => Self::Write(WriteFailure(failure)),
+            other => other,
+        }
+    }
+
+    /// Converts the error to a plain failure. Being fenced is a permanent failure.
+    ///
+    /// # Errors
+    /// Returns [`Denied`] if the permit was refused.
+    pub fn into_failure(self) -> Result<Failure, Denied> {
+        match self {
+            Self::NotSent(failure) | Self::Write(WriteFailure(failure)) => Ok(failure),
+            Self::Fenced(reason) => Ok(Failure::refused(reason)),
+            Self::Denied(denied) => Err(denied),
+        }
+    }
+
     /// Converts the error to the result of `observe`.
     pub fn into_observed(self) -> Observed {
         match self {
@@ -80,6 +111,14 @@ pub enum ParameterError {
     /// A count exceeds the range that the APIs accept.
     #[error("{0} is too many")]
     CountTooLarge(u64),
+    /// The parameters fail a check that configuration validation also reports.
+    #[error("{message}; {fix}")]
+    Rejected {
+        /// The problem.
+        message: String,
+        /// The remedy.
+        fix: &'static str,
+    },
     /// An error that is specific to the provider.
     #[error(transparent)]
     Provider(Box<dyn Error + Send + Sync>),
@@ -89,6 +128,11 @@ impl ParameterError {
     /// Creates a [`ParameterError::InvalidValue`].
     pub fn invalid(value: impl Into<String>, expected: &'static str) -> Self {
         Self::InvalidValue { value: value.into(), expected }
+    }
+
+    /// Creates a [`ParameterError::Rejected`].
+    pub fn rejected((message, fix): (String, &'static str)) -> Self {
+        Self::Rejected { message, fix }
     }
 
     /// Creates a [`ParameterError::Provider`].

@@ -96,6 +96,12 @@ impl Permit {
         authority.permit(epoch).map(|()| Self(PhantomData))
     }
 
+    /// Creates a permit without an authority.
+    #[cfg(test)]
+    pub(crate) fn for_test() -> Self {
+        Self(PhantomData)
+    }
+
     /// Spends the permit on `write`, and marks its failure as that of a write. Await the result at once.
     pub fn send<T, F>(self, write: F) -> impl Future<Output = Result<T, WriteFailure>> + use<T, F>
     where

@@ -3,9 +3,6 @@
 //! Commands: <https://redis.io/docs/latest/commands/role/>, <https://redis.io/docs/latest/commands/info/> (section
 //! `replication`).
 
-#[cfg(test)]
-mod server_tests;
-
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
@@ -18,13 +15,18 @@ use tokio_rustls::TlsConnector;
 
 use super::RedisProbe;
 use crate::redis::client::{Address, Refusal, ServerEndpoint, classify_refusal, count_keys, server_error};
-use crate::sdk::config::SecretText;
+use crate::sdk::config::diagnostics::report::Report;
+use crate::sdk::config::path::Path;
+use crate::sdk::config::validators::warn_lag_on_primary;
+use crate::sdk::config::{SecretText, secret_validators};
+use crate::sdk::probe::causes::{CONNECTION, LOCAL, down, unknown};
 use crate::sdk::prober::classify::{ProbeError, classify_chain, classify_io};
 use crate::sdk::prober::connection_cache::{CachedConnection, ConnectionCache};
 use crate::sdk::prober::dial::dial;
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, read_secret};
-use crate::sdk::traits::Probe;
+use crate::sdk::traits::{AnyProbe, Probe};
+use crate::{CauseRow, ProbeParameters};
 use kernel::model::{CauseKind, Facts, HumanDuration, Lag, Observation, Role};
 
 /// Silence after which the stream counts as ended, whatever the replica reports. A primary pings every 10 s
@@ -157,6 +159,36 @@ impl Redis {
     }
 }
 
+const REDIS_CAUSES: &[CauseRow] = &[
+    down(CauseKind::WrongRole, "the server does not have the role `expect`, or is a Sentinel"),
+    down(CauseKind::LagTooHigh, "the replica has not heard from its primary for longer than `max_lag`"),
+    down(CauseKind::QueryFailed, "`PING` or `ROLE` failed, or the server is still loading its data"),
+    down(CauseKind::Tls, "the TLS handshake failed, or the certificate is not valid"),
+    down(CauseKind::Protocol, "the response is not valid Redis protocol"),
+    unknown(CauseKind::AuthenticationFailed, "the server rejected failoverd's credentials"),
+    unknown(CauseKind::Full, "the server has reached its client limit. Clients that are connected keep working"),
+];
+
+impl ProbeParameters for RedisProbe {
+    const ABOUT: &'static str = "Checks a Redis server, its role and its replication lag.";
+    const CAUSES: &'static [&'static [CauseRow]] = &[REDIS_CAUSES, CONNECTION, LOCAL];
+
+    fn url(&self) -> Option<&SecretText> {
+        Some(&self.url)
+    }
+
+    fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
+        secret_validators::validate_url(report, &at.key("url"), &self.url, &["redis", "rediss"]);
+        if self.expect == Some(Role::Primary) && self.max_lag.is_some() {
+            warn_lag_on_primary(report, &at.key("max_lag"));
+        }
+    }
+
+    fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
+        Ok(Box::new(Redis::new(self, context)?))
+    }
+}
+
 impl Probe for Redis {
     async fn attempt(&self) -> Observation {
         let started = Instant::now();
@@ -276,41 +308,4 @@ pub(crate) fn fuzz_info(text: &str) {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn linked_replica_has_bounded_lag() {
-        let info = "# Replication\r\nrole:slave\r\nmaster_link_status:up\r\nmaster_last_io_seconds_ago:3\r\n\
-                    slave_read_repl_offset:120\r\nslave_repl_offset:100\r\nmaster_replid:abc\r\n";
-        let facts = parse_replication(Role::Replica, info);
-        assert_eq!(facts.lag, Some(Lag { time: Duration::from_secs(3), bytes: Some(20) }));
-        assert_eq!((facts.streaming, facts.offset, facts.cluster.as_deref()), (Some(true), Some(100), Some("abc")));
-        // The truncated seconds are rounded up.
-        assert_eq!(facts.last_message, Some(Duration::from_secs(4)));
-    }
-
-    #[test]
-    fn unlinked_replica_has_unknown_lag() {
-        let info = "master_link_status:down\r\nmaster_last_io_seconds_ago:-1\r\nslave_repl_offset:100\r\n";
-        let facts = parse_replication(Role::Replica, info);
-        assert_eq!((facts.lag, facts.streaming, facts.last_message), (None, Some(false), None));
-    }
-
-    #[test]
-    fn silent_primary_makes_lag_unknown() {
-        for (silence, streaming) in [(15, true), (16, false), (59, false)] {
-            let info =
-                format!("master_link_status:up\r\nmaster_last_io_seconds_ago:{silence}\r\nslave_repl_offset:1\r\n");
-            let facts = parse_replication(Role::Replica, &info);
-            assert_eq!((facts.streaming, facts.lag.is_some()), (Some(streaming), streaming), "{silence}");
-        }
-    }
-
-    #[test]
-    fn primary_streams_while_a_replica_is_online() {
-        let online = "slave0:ip=127.0.0.1,port=1,state=online,offset=1,lag=0\r\nmaster_repl_offset:9";
-        assert_eq!(parse_replication(Role::Primary, online).streaming, Some(true));
-        assert_eq!(parse_replication(Role::Primary, "slave_priority:100\r\n").streaming, Some(false));
-    }
-}
+mod tests;

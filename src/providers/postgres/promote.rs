@@ -1,0 +1,121 @@
+//! `postgres.promote`.
+
+use std::time::Instant;
+
+use serde_json::Value;
+
+use super::quote::quote_literal;
+use super::{PostgresPromote, epoch, standby, verify_write};
+use crate::postgres::client::{Session, connect};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::clients::Failure;
+use crate::sdk::failure::WriteFailure;
+use crate::sdk::readiness::finding_from_failure;
+use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
+use kernel::model::{Applied, Finding, Observed, Verified};
+
+/// Makes a standby writable. Requires PostgreSQL 12 or later.
+///
+/// Without `system_identifier`, any server that is not in recovery counts as promoted, whichever cluster it belongs to.
+/// <https://www.postgresql.org/docs/current/functions-admin.html#FUNCTIONS-RECOVERY-CONTROL>
+pub struct Promote {
+    params: PostgresPromote,
+}
+
+/// A server's recovery state.
+struct RecoveryState {
+    in_recovery: bool,
+    /// A description of the state, for the journal.
+    evidence: String,
+}
+
+impl Promote {
+    /// Creates the action.
+    pub fn new(params: PostgresPromote) -> Self {
+        Self { params }
+    }
+
+    async fn connect(&self, deadline: Instant) -> Result<Session, Failure> {
+        connect(&self.params.url, self.params.ca_file.as_deref(), deadline).await
+    }
+
+    /// Reads the recovery state, and rejects a server of another cluster.
+    async fn fetch_state(&self, session: &Session, deadline: Instant) -> Result<RecoveryState, Failure> {
+        session.check_cluster(self.params.system_identifier.as_deref(), deadline).await?;
+        let in_recovery = session.is_in_recovery(deadline).await?;
+        let evidence = if in_recovery {
+            standby::check_not_managed(session, deadline).await?;
+            let sql = "SELECT coalesce(pg_last_wal_receive_lsn()::text, 'nothing'), \
+                       coalesce(pg_last_wal_replay_lsn()::text, 'nothing')";
+            let mut row = session.query_row(sql, deadline).await?.into_iter().flatten();
+            let mut next = || row.next().unwrap_or_else(|| "nothing".into());
+            let (received, replayed) = (next(), next());
+            let blockers = standby::describe_blocker(session, deadline).await.unwrap_or_default();
+            format!("in recovery; received up to {received}, replayed up to {replayed}{blockers}")
+        } else {
+            "not in recovery".into()
+        };
+        Ok(RecoveryState { in_recovery, evidence })
+    }
+}
+
+impl TryAction for Promote {
+    async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
+        let deadline = call_deadline(&context.context, READ_TIMEOUT);
+        let session =
+            self.connect(deadline).await.map_err(|failure| finding_from_failure("PostgreSQL standby", failure))?;
+        let names = self.params.synchronous_standby_names.as_deref();
+        Ok(standby::check_readiness(&session, self.params.system_identifier.as_deref(), names, deadline).await)
+    }
+
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let session = self.connect(deadline).await?;
+        let RecoveryState { in_recovery, evidence } = self.fetch_state(&session, deadline).await?;
+        if !in_recovery {
+            return Ok(Observed::Done { evidence });
+        }
+        epoch::check(context, &session, deadline).await?;
+        Ok(Observed::NotDone { evidence, before: Value::Null })
+    }
+
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let session = self.connect(deadline).await?;
+        if !self.fetch_state(&session, deadline).await?.in_recovery {
+            return Err(Failure::retryable("not in recovery any more").into());
+        }
+        let guard = epoch::record(context, &session, deadline).await?;
+        if let Some(names) = &self.params.synchronous_standby_names {
+            let setting = format!("ALTER SYSTEM SET synchronous_standby_names = {}", quote_literal(names));
+            for sql in [setting.as_str(), "SELECT pg_reload_conf()"] {
+                let permit = context.acquire_permit()?;
+                // The server accepts no writes yet, so the setting has had no effect.
+                session.execute(permit, sql, deadline).await.map_err(WriteFailure::preparatory)?;
+            }
+        }
+        // Do not wait for the promotion: `verify` does that, and a prompt response keeps the outcome known.
+        if guard.call_guarded(context, &session, "pg_promote(false)", deadline).await? != "true" {
+            return Ok(Applied::Unknown { reason: "pg_promote answered false".into() });
+        }
+        // Without a permit no session is terminated, but the promotion is already under way.
+        let terminated = match standby::terminate_blockers(context, &session, deadline).await.unwrap_or_default() {
+            0 => String::new(),
+            terminated => format!("; {terminated} sessions that held up its replay were ended"),
+        };
+        Ok(Applied::Accepted {
+            evidence: format!("PostgreSQL took the promotion{terminated}{}", guard.evidence_suffix()),
+        })
+    }
+
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let session = self.connect(deadline).await?;
+        let RecoveryState { in_recovery, evidence } = self.fetch_state(&session, deadline).await?;
+        if in_recovery {
+            return Ok(Verified::NotYet { evidence });
+        }
+        let endpoint = verify_write::ConnectParams { url: &self.params.url, ca_file: self.params.ca_file.as_deref() };
+        Ok(verify_write::prove_writable(context, endpoint, &session, deadline).await?)
+    }
+}

@@ -1,0 +1,131 @@
+//! `redis.promote`.
+
+use std::time::Instant;
+
+use redis::aio::MultiplexedConnection;
+use redis::{Cmd, cmd};
+use serde_json::Value;
+
+use super::epoch::WriteOrder;
+use super::replication::{Role, fetch_role, parse_info};
+use super::{RedisPromote, epoch, permissions};
+use crate::redis::client::{connect, query};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::clients::{Failure, FailureKind};
+use crate::sdk::readiness::finding_from_failure;
+use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
+use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+
+/// Makes a replica a master. Do not use it on a server managed by Sentinel or Redis Cluster, which would undo it.
+/// <https://redis.io/docs/latest/commands/replicaof/>
+pub struct Promote {
+    params: RedisPromote,
+}
+
+impl Promote {
+    /// Creates the action.
+    pub fn new(params: RedisPromote) -> Self {
+        Self { params }
+    }
+
+    /// Fails if the replica's dataset is incomplete. After a promotion its clients would see an empty store, and the
+    /// old master would be emptied too once it followed.
+    async fn check_dataset(
+        &self,
+        connection: &mut MultiplexedConnection,
+        link: &str,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let text: String = query(connection, cmd("INFO").arg("everything"), deadline).await?;
+        let data = parse_info(&text);
+        if data.loading {
+            return Err(Failure::retryable("redis: it is loading its data from disk"));
+        }
+        if data.syncing || link == "sync" {
+            return Err(Failure::retryable("redis: its first copy of the master's data is not complete"));
+        }
+        if link != "connected" && data.offset <= 1 {
+            let keys: u64 = query(connection, &cmd("DBSIZE"), deadline).await?;
+            if keys == 0 {
+                return Err(Failure::refused("redis: it is empty and has never followed its master"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn promote_command() -> Cmd {
+    cmd("REPLICAOF").arg("NO").arg("ONE").to_owned()
+}
+
+impl TryAction for Promote {
+    async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
+        let (name, deadline) = ("Redis replica", call_deadline(&context.context, READ_TIMEOUT));
+        let unreadable = |failure| finding_from_failure(name, failure);
+        let mut connection = connect(&self.params.url, deadline).await.map_err(unreadable)?;
+        let role = fetch_role(&mut connection, deadline).await.map_err(unreadable)?;
+        let Role::Replica { host, port, link, offset } = role else {
+            let reason = "it is a master: it was promoted already, or never was a replica";
+            return Ok(vec![Finding::not_ready(name, Aspect::Matches, reason).with("replica of", "nobody")]);
+        };
+        let dataset = self.check_dataset(&mut connection, &link, deadline).await;
+        drop(connection);
+        let stale = match dataset {
+            Err(failure) => Some(failure.reason),
+            Ok(()) if link != "connected" => Some(format!("its link to {host}:{port} is `{link}`")),
+            Ok(()) => None,
+        };
+        Ok(vec![
+            Finding::ready(name, Aspect::Matches).with("replica of", format!("{host}:{port}")),
+            Finding::from_problem(name, Aspect::Fresh, stale).with_measurement("offset", offset),
+            permissions::check(name, &self.params.url, &[promote_command()], deadline).await,
+        ])
+    }
+
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let mut connection = connect(&self.params.url, deadline).await?;
+        let role = fetch_role(&mut connection, deadline).await?;
+        let evidence = role.describe();
+        let Role::Replica { host, port, link, .. } = role else { return Ok(Observed::Done { evidence }) };
+        self.check_dataset(&mut connection, &link, deadline).await?;
+        epoch::check(context, &mut connection, deadline).await?;
+        Ok(Observed::NotDone { evidence, before: serde_json::json!({ "host": host, "port": port }) })
+    }
+
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let mut connection = connect(&self.params.url, deadline).await?;
+        let Role::Replica { link, .. } = fetch_role(&mut connection, deadline).await? else {
+            return Err(Failure::retryable("it is master already").into());
+        };
+        self.check_dataset(&mut connection, &link, deadline).await?;
+        let epoch_note =
+            epoch::run_guarded(context, &mut connection, &[promote_command()], WriteOrder::After, deadline).await?;
+        Ok(Applied::Accepted { evidence: format!("REPLICAOF NO ONE was taken{epoch_note}") })
+    }
+
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        let deadline = call_deadline(context, READ_TIMEOUT);
+
+        let mut connection = connect(&self.params.url, deadline).await?;
+        let role = fetch_role(&mut connection, deadline).await?;
+        if let Role::Replica { host, port, .. } = role {
+            return Ok(Verified::NotYet { evidence: format!("it still follows {host}:{port}") });
+        }
+        // Deleting a missing key changes nothing and is not replicated, but is rejected like any write: READONLY,
+        // NOREPLICAS, MISCONF.
+        let key = format!("failoverd:{}", context.step);
+        match query::<i64>(&mut connection, cmd("DEL").arg(key), deadline).await {
+            Ok(_) => Ok(Verified::yes("it is master and takes writes")),
+            // Without the permission, writability is unproven and traffic must not move (S6).
+            Err(failure) if failure.kind == FailureKind::Denied => Ok(Verified::NotYet {
+                evidence: format!(
+                    "it is master, but our user may not try a write; grant it `+del ~failoverd:*`: {}",
+                    failure.reason
+                ),
+            }),
+            Err(failure) => Err(failure.into()),
+        }
+    }
+}
