@@ -10,11 +10,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use kernel::model::RunResult;
 
-use crate::endpoint::Endpoint;
 use crate::fleet::port;
-use crate::harness::Harness;
-use crate::stats::{ResultsTable, Series, format_goal, format_ms, format_ratio, millis_between, random_duration};
-use crate::target::{Kind, Target};
+use crate::support::endpoint::Endpoint;
+use crate::support::harness::Harness;
+use crate::support::stats::{
+    ResultsTable, Series, format_goal, format_ms, format_ratio, millis_between, random_duration,
+};
+use crate::support::target::{Kind, Target};
 
 /// The target latency, in milliseconds.
 const TARGET_MS: f64 = 10.0;

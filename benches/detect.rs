@@ -7,18 +7,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use futures::StreamExt;
 use kernel::model::ProbeName;
 use rustix::process::Signal;
 
 use crate::fleet::child::{Proc, command};
 use crate::fleet::{START_TIMEOUT, port, scratch_dir};
-use crate::harness::Harness;
-use crate::reference::{DownReports, Reference, Timing};
-use crate::stats::{
+use crate::support::harness::Harness;
+use crate::support::reference::{DownReports, Reference, Timing};
+use crate::support::stats::{
     ResultsTable, Series, format_goal, format_ms, format_ratio, millis_between, now_micros, random_duration,
 };
-use crate::target::{Kind, Target};
+use crate::support::target::{Kind, Target};
 
 const INTERVAL: Duration = Duration::from_millis(200);
 const FALL: u32 = 3;
@@ -51,7 +50,7 @@ pub async fn bench(rounds: usize) -> Result<()> {
     redis.start().await?;
     let mut harness = Harness::start("alert-only", &configuration(tcp, http, redis_port)).await?;
     let reports = DownReports::default();
-    let watcher = spawn_watcher(&harness, reports.clone()).await?;
+    let watcher = harness.spawn_watcher(reports.clone(), |_| "failoverd").await?;
     let servers =
         [("tcp", Kind::Tcp, tcp_reference), ("http", Kind::Http, http_reference), ("redis", Kind::Tcp, redis_port)];
     let reference = Reference::start(&servers, TIMING, &reports).await?;
@@ -129,18 +128,6 @@ fn theoretical_minimum(last_probe: i64, killed_at: i64) -> f64 {
     let interval = INTERVAL.as_micros() as i64;
     let next = last_probe + interval * ((killed_at - last_probe).max(0) / interval + 1);
     millis_between(killed_at, next) + f64::from(FALL - 1) * INTERVAL.as_secs_f64() * 1000.0
-}
-
-/// Records the states that the daemon pushes to its watchers.
-async fn spawn_watcher(harness: &Harness, reports: DownReports) -> Result<tokio::task::JoinHandle<()>> {
-    let mut views = Box::pin(harness.client.watch().await?);
-    Ok(tokio::spawn(async move {
-        while let Some(Ok(view)) = views.next().await {
-            for scenario in &view.scenarios {
-                reports.record("failoverd", scenario.name.as_str(), scenario.incident.is_some());
-            }
-        }
-    }))
 }
 
 /// Returns the opening time of each open incident by the daemon's clock, rounded down to a millisecond.

@@ -1,7 +1,9 @@
 //! One hour of probing through the engine: 20 healthy probes every 2 s, or 36,000 observations.
 //!
-//! Run with `cargo bench --bench brain`. The limit is 50 ms, because this is the steady-state load of a daemon that
+//! Run with `cargo bench --bench engine`. The limit is 50 ms, because this is the steady-state load of a daemon that
 //! shares its host with other services. The same run measures a lower bound: find the probe by name and store the time.
+
+mod fixtures;
 
 use std::collections::HashMap;
 use std::hint::black_box;
@@ -17,18 +19,11 @@ const REPEATS: usize = 7;
 
 fn probe(number: u64) -> ProbeSettings {
     ProbeSettings {
-        name: format!("probe-{number}").into(),
-        region: None,
-        zone: None,
         target: "here".into(),
         interval: HumanDuration::secs(2),
         fast_interval: HumanDuration::millis(500),
-        timeout: HumanDuration::secs(1),
-        fall: 3,
-        rise: 2,
         max_age: HumanDuration::secs(7),
-        causes: std::collections::BTreeMap::new(),
-        window: None,
+        ..fixtures::probe(&format!("probe-{number}"))
     }
 }
 
@@ -38,52 +33,18 @@ fn settings() -> Settings {
         condition: Condition::Probe(Subject { probe: format!("probe-{number}").into(), is: ExpectedState::Down }),
     };
     let scenario = |name: &str, from: u64| ScenarioSettings {
-        name: name.into(),
-        severity: Severity("P0".into()),
-        service: "shop".into(),
-        mode: Mode::Auto,
-        on_no_answer: OnNoAnswer::Hold,
-        when: Condition::AtLeast { weight: 2, of: (from..from + 5).map(down).collect() },
-        unless: vec![],
-        requires: vec![],
         confirm_for: HumanDuration::secs(30),
-        local_failover_first: None,
-        rto: HumanDuration::secs(900),
         rpo: Some(HumanDuration::secs(60)),
         replication: vec![ReplicationPair { standby: "probe-19".into(), primary: Some("probe-0".into()) }],
-        replica_veto: true,
-        approvals: 1,
-        plan: None,
-        failback: None,
-        fence_returned: None,
-        watches_after: None,
+        ..fixtures::scenario(name, Condition::AtLeast { weight: 2, of: (from..from + 5).map(down).collect() })
     };
     Settings {
-        approvers: None,
-        public_routes: Vec::new(),
-        name: "here".into(),
-        domain: "here".into(),
-        mode: Mode::Auto,
-        quorum: 1,
-        witnesses: Vec::new(),
-        on_silent_witnesses: Default::default(),
-        flap_damping: None,
-        startup_grace: HumanDuration::ZERO,
-        cool_down: HumanDuration::secs(1800),
         failover_limit: 3,
-        failover_window: HumanDuration::secs(86_400),
-        failovers_at_once: None,
-        tilt_for: HumanDuration::secs(10),
-        safety_percent: 120,
         probes: (0..PROBES).map(probe).collect(),
         anchors: vec!["probe-17".into(), "probe-18".into()],
         anchors_at_least: 1,
-        severities: Vec::new(),
-        services: Vec::new(),
         scenarios: vec![scenario("regional", 0), scenario("database", 5), scenario("cache", 10)],
-        plans: vec![],
-        manual_scenario: None,
-        drills: Default::default(),
+        ..fixtures::settings()
     }
 }
 

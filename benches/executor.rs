@@ -9,11 +9,11 @@ use futures::future::{BoxFuture, Shared};
 use kernel::Command;
 use kernel::model::{RunResult, ScenarioName};
 
-use crate::endpoint::Endpoint;
 use crate::fleet::port;
-use crate::harness::Harness;
-use crate::stats::{ResultsTable, Series, format_goal, format_ms, format_ratio};
-use crate::target::{Kind, Target};
+use crate::support::endpoint::Endpoint;
+use crate::support::harness::Harness;
+use crate::support::stats::{ResultsTable, Series, format_goal, format_ms, format_ratio};
+use crate::support::target::{Kind, Target};
 
 /// Maximum overhead, as a fraction of the critical path.
 const MAX_OVERHEAD_RATIO: f64 = 0.02;

@@ -4,6 +4,7 @@ use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use crate::support::memory::{MIB, Memory};
 use anyhow::{Context, Result, ensure};
 use failoverd::api::client::Client;
 use kernel::Command;
@@ -15,8 +16,8 @@ use crate::fleet::kube::Kube;
 use crate::fleet::process::{Failoverd, RunningProcess};
 use crate::fleet::world::World;
 use crate::fleet::{port, scratch_dir};
-use crate::harness;
-use crate::stats::{ResultsTable, Series, format_goal, format_ms, format_ratio};
+use crate::support::harness;
+use crate::support::stats::{ResultsTable, Series, format_goal, format_ms, format_ratio};
 
 /// Maximum time until the daemon is ready, in milliseconds.
 const MAX_READY_MS: f64 = 150.0;
@@ -99,11 +100,11 @@ async fn measure_memory(world: &World, config: &Path) -> Result<()> {
     running.wait_ready(Duration::from_secs(20), "failoverd to answer", responds).await?;
     // Wait for a few rounds of every probe and for the startup grace period.
     tokio::time::sleep(Duration::from_secs(3)).await;
-    let before = Memory::read(running.pid())?;
+    let before = Memory::read(running.pid(), MIB)?;
     fail_over(&mut running, &client).await?;
     tokio::time::sleep(Duration::from_secs(3)).await;
-    let after = Memory::read(running.pid())?;
-    let reference = Memory::read(redis_pid(world).await?)?;
+    let after = Memory::read(running.pid(), MIB)?;
+    let reference = Memory::read(redis_pid(world).await?, MIB)?;
     let mut table = ResultsTable::new(
         &format!("memory: {PROBES} probes (HTTP, PostgreSQL, Redis), 200 ms interval"),
         &["who", "resident", "of it heap and stacks", "of it the program", "to the reference"],
@@ -152,24 +153,6 @@ async fn redis_pid(world: &World) -> Result<i32> {
     let text: String = world.primary.cache.call(&["INFO", "server"]).await?;
     let pid = text.lines().find_map(|line| line.strip_prefix("process_id:")).context("no process_id")?;
     Ok(pid.trim().parse()?)
-}
-
-/// Memory use, in mebibytes.
-struct Memory {
-    resident: f64,
-    anonymous: f64,
-}
-
-impl Memory {
-    fn read(pid: i32) -> Result<Self> {
-        let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-        let field = |name: &str| {
-            let line = status.lines().find_map(|line| line.strip_prefix(name)).with_context(|| format!("no {name}"))?;
-            let kib: f64 = line.trim().trim_end_matches(" kB").trim().parse()?;
-            anyhow::Ok(kib / 1024.0)
-        };
-        Ok(Self { resident: field("VmRSS:")?, anonymous: field("RssAnon:")? })
-    }
 }
 
 /// The receiving end of `sd_notify`, read without any polling.

@@ -13,9 +13,9 @@ use failoverd::api::client::Client;
 use crate::fleet::aws::moto::{Fault, FaultKind, Moto};
 use crate::fleet::process::Failoverd;
 use crate::fleet::{eventually, scratch_dir};
-use crate::harness;
 use crate::services::tcp_server;
-use crate::stats::{ResultsTable, format_goal, format_ratio};
+use crate::support::harness;
+use crate::support::stats::{ResultsTable, format_goal, format_ratio};
 
 const SERVICES: usize = 100;
 const REQUESTS_PER_SECOND: u32 = 5;

@@ -14,16 +14,12 @@ mod act;
 mod campaign;
 mod detect;
 mod detection;
-mod endpoint;
 mod executor;
 mod footprint;
-mod harness;
 mod limited;
-mod reference;
 mod regional;
 mod services;
-mod stats;
-mod target;
+mod support;
 mod years;
 
 use std::process::ExitCode;
@@ -55,7 +51,7 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    println!("{}", stats::describe_machine());
+    println!("{}", support::stats::describe_machine());
     let is_selected = |bench: &str| arguments.is_empty() || arguments.iter().any(|argument| argument == bench);
     let mut failed = false;
     for bench in BENCHES.into_iter().filter(|bench| is_selected(bench)) {
@@ -86,7 +82,7 @@ fn main() -> ExitCode {
 /// argument.
 fn run_helper(part: &str, rest: &[String]) -> Option<ExitCode> {
     match part {
-        target::FLAG => Some(target::serve(rest)),
+        support::target::FLAG => Some(support::target::serve(rest)),
         campaign::PARTICIPANT_FLAG => Some(campaign::run_participant()),
         services::FLOOR_FLAG => Some(services::run_connect_loop(rest)),
         detection::counting_server::FLAG => Some(detection::counting_server::serve(rest)),

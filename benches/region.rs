@@ -4,6 +4,8 @@
 //! virtual, and events within 50 ms are batched, as in the daemon under load. The reference is the same with a hundred
 //! services.
 
+mod fixtures;
+
 use std::collections::BTreeMap;
 use std::hint::black_box;
 use std::time::{Duration, Instant};
@@ -18,20 +20,7 @@ const QUIET_SECS: u64 = 20;
 const OUTAGE_SECS: u64 = 60;
 
 fn probe(name: String) -> ProbeSettings {
-    ProbeSettings {
-        target: name.as_str().into(),
-        name: name.into(),
-        region: Some("us-east-1".into()),
-        zone: None,
-        interval: HumanDuration::secs(1),
-        fast_interval: HumanDuration::secs(1),
-        timeout: HumanDuration::secs(1),
-        fall: 3,
-        rise: 2,
-        max_age: HumanDuration::secs(5),
-        causes: BTreeMap::new(),
-        window: None,
-    }
+    ProbeSettings { region: Some("us-east-1".into()), ..fixtures::probe(&name) }
 }
 
 fn step(name: &str, after: &[&str], target: String) -> Step {
@@ -44,7 +33,7 @@ fn step(name: &str, after: &[&str], target: String) -> Step {
         region: None,
         estimate: HumanDuration::secs(1),
         messages: Vec::new(),
-        syntax: std::collections::BTreeMap::new(),
+        syntax: BTreeMap::new(),
         makes: false,
         works: false,
         in_place: false,
@@ -73,25 +62,13 @@ fn settings(services: usize) -> Settings {
             }),
         };
         ScenarioSettings {
-            name: format!("outage-{service}").into(),
-            severity: Severity("P0".into()),
             service: format!("service-{service}").into(),
-            mode: Mode::Auto,
-            on_no_answer: OnNoAnswer::Hold,
-            when: Condition::AtLeast { weight: 2, of: (0..3).map(down).collect() },
-            unless: vec![],
-            requires: vec![],
             confirm_for: HumanDuration::secs(5),
-            local_failover_first: None,
-            rto: HumanDuration::secs(900),
-            rpo: None,
-            replication: vec![],
-            replica_veto: true,
-            approvals: 1,
             plan: Some(format!("move-{service}").into()),
-            failback: None,
-            fence_returned: None,
-            watches_after: None,
+            ..fixtures::scenario(
+                &format!("outage-{service}"),
+                Condition::AtLeast { weight: 2, of: (0..3).map(down).collect() },
+            )
         }
     };
     let plan = |service: usize| Plan {
@@ -107,22 +84,7 @@ fn settings(services: usize) -> Settings {
         rto: None,
     };
     Settings {
-        approvers: None,
-        public_routes: Vec::new(),
-        name: "here".into(),
-        domain: "here".into(),
-        mode: Mode::Auto,
-        quorum: 1,
-        witnesses: Vec::new(),
-        on_silent_witnesses: Default::default(),
-        flap_damping: None,
-        startup_grace: HumanDuration::ZERO,
-        cool_down: HumanDuration::secs(1800),
         failover_limit: 2,
-        failover_window: HumanDuration::secs(86_400),
-        failovers_at_once: None,
-        tilt_for: HumanDuration::secs(10),
-        safety_percent: 120,
         probes: (0..services)
             .flat_map(|service| (0..3).map(move |part| format!("probe-{service}-{part}")))
             .chain(["anchor".to_owned()])
@@ -130,12 +92,9 @@ fn settings(services: usize) -> Settings {
             .collect(),
         anchors: vec!["anchor".into()],
         anchors_at_least: 1,
-        severities: Vec::new(),
-        services: Vec::new(),
         scenarios: (0..services).map(scenario).collect(),
         plans: (0..services).map(plan).collect(),
-        manual_scenario: None,
-        drills: Default::default(),
+        ..fixtures::settings()
     }
 }
 

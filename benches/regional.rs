@@ -16,14 +16,14 @@ use kernel::report::view::{RunView, StepView};
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::endpoint::Endpoint;
 use crate::fleet::child::{Proc, command};
 use crate::fleet::kube::{BACKUP_CONTEXT, Kube};
 use crate::fleet::process::Failoverd;
 use crate::fleet::world::{BACKUP, BACKUP_TARGET, RECORD_NAME, REPLICAS, TARGET_ZONE, World};
 use crate::fleet::{http_client, scratch_dir, venv_bin};
-use crate::harness::binary;
-use crate::stats::{ResultsTable, Series, format_goal, format_ms, format_ratio, now_micros};
+use crate::support::endpoint::Endpoint;
+use crate::support::harness::binary;
+use crate::support::stats::{ResultsTable, Series, format_goal, format_ms, format_ratio, now_micros};
 
 /// Maximum overhead, as a fraction of the critical path.
 const MAX_OVERHEAD_RATIO: f64 = 0.02;

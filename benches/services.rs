@@ -16,10 +16,10 @@ use crate::detection::cores::{cpu_time, raise_file_limit};
 use crate::fleet::child::Proc;
 use crate::fleet::process::Failoverd;
 use crate::fleet::{eventually, scratch_dir};
-use crate::harness;
-use crate::harness::Harness;
-use crate::stats::{ResultsTable, Series, format_goal, format_ratio};
-use crate::target::Kind;
+use crate::support::harness;
+use crate::support::harness::Harness;
+use crate::support::stats::{ResultsTable, Series, format_goal, format_ratio};
+use crate::support::target::Kind;
 
 const PROBES_PER_SERVICE: usize = 3;
 const MEASURE_WINDOW: Duration = Duration::from_secs(30);

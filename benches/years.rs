@@ -14,8 +14,8 @@ use tokio::net::TcpListener;
 
 use crate::detection::cores::cpu_time;
 use crate::fleet::scratch_dir;
-use crate::harness::Harness;
-use crate::stats::{ResultsTable, format_goal, format_ms, format_ratio};
+use crate::support::harness::Harness;
+use crate::support::stats::{ResultsTable, format_goal, format_ms, format_ratio};
 
 const RECORDS: u64 = 1_000_000;
 /// Number of records for each incident.
@@ -139,7 +139,7 @@ async fn start_target() -> Result<(SocketAddr, Arc<OnceLock<Instant>>)> {
 fn write_journal(path: &Path, records: u64) -> Result<IncidentId> {
     let (mut journal, _outbox, _authority) = SqliteState::open(path)?.split();
     let incidents = (records / RECORDS_PER_INCIDENT) as i64;
-    let start = crate::stats::now_micros() / 1_000 - (incidents + 1) * INCIDENT_INTERVAL_MS;
+    let start = crate::support::stats::now_micros() / 1_000 - (incidents + 1) * INCIDENT_INTERVAL_MS;
     let (mut batch, mut seq, mut middle) = (Vec::with_capacity(BATCH_SIZE), 0, None);
     let (mut day, mut daily_seq) = (String::new(), 0);
     let mut append = |at: i64, entry: Entry, is_last: bool| {

@@ -17,8 +17,8 @@ use crate::fleet::partitions::helper;
 use crate::fleet::partitions::helper::HelperLauncher;
 use crate::fleet::partitions::schedule::{Rng, random_episode};
 use crate::fleet::partitions::testbed::Testbed;
-use crate::harness::binary;
-use crate::stats::now_micros;
+use crate::support::harness::binary;
+use crate::support::stats::now_micros;
 
 /// The argument that runs this program as a client or a server of the campaign.
 pub const PARTICIPANT_FLAG: &str = "--part-of-the-campaign";

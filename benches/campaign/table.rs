@@ -6,7 +6,7 @@ use kernel::model::Health;
 
 use crate::fleet::partitions::checker::{Detection, Report};
 use crate::fleet::partitions::history::{Budget, History};
-use crate::stats::{ResultsTable, Series, format_goal};
+use crate::support::stats::{ResultsTable, Series, format_goal};
 
 use super::MARGIN;
 

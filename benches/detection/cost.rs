@@ -15,7 +15,7 @@ use super::haproxy::Haproxy;
 use super::prober::{ProbeSet, Prober};
 use crate::fleet::child::Proc;
 use crate::fleet::scratch_dir;
-use crate::stats::{ResultsTable, Series, format_goal, format_ratio};
+use crate::support::stats::{ResultsTable, Series, format_goal, format_ratio};
 
 /// The argument that runs this program as the minimal reference prober.
 pub const FLOOR_FLAG: &str = "--floor";

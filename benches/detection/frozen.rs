@@ -14,7 +14,7 @@ use super::haproxy::Haproxy;
 use super::prober::{ProbeSet, Prober};
 use crate::fleet::child::Proc;
 use crate::fleet::scratch_dir;
-use crate::stats::{ResultsTable, format_goal};
+use crate::support::stats::{ResultsTable, format_goal};
 
 /// The argument that runs this program as the reference prober, with one plain loop per target.
 pub const FLAG: &str = "--plain-loops";

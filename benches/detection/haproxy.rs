@@ -12,7 +12,7 @@ use super::counting_server::CountingServer;
 use super::prober::ProbeSet;
 use crate::fleet::child::Proc;
 use crate::fleet::{START_TIMEOUT, scratch_dir};
-use crate::reference::HAPROXY;
+use crate::support::reference::HAPROXY;
 
 /// A running HAProxy.
 pub struct Haproxy {

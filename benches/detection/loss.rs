@@ -15,7 +15,7 @@ use super::prober::{ProbeSet, Prober};
 use crate::fleet::child::{Proc, command, run};
 use crate::fleet::{START_TIMEOUT, eventually, scratch_dir};
 use crate::rounds;
-use crate::stats::{ResultsTable, format_goal};
+use crate::support::stats::{ResultsTable, format_goal};
 
 /// The argument that runs this program as the measurement inside the namespace.
 pub const FLAG: &str = "--loss";

@@ -1,54 +1,30 @@
 //! Memory use with ten thousand probes.
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use super::SummaryRow;
 use super::cores::Core;
 use super::counting_server::CountingServer;
 use super::haproxy::Haproxy;
 use super::prober::{ProbeSet, Prober};
-use crate::stats::{ResultsTable, format_goal, format_ratio};
+use crate::support::memory::{MB, Memory};
+use crate::support::stats::{ResultsTable, format_goal, format_ratio};
 
 const PROBE_SET: ProbeSet = ProbeSet { probes: 10_000, interval: 5, extra_keys: "" };
 /// Maximum resident memory, in megabytes.
 const MAX_RESIDENT_MB: f64 = 40.0;
-
-/// Memory use, in megabytes.
-struct Memory {
-    resident: f64,
-    /// Heap and stacks.
-    anonymous: f64,
-    /// The proportional set size, which counts shared pages by this process's share.
-    proportional: f64,
-}
-
-impl Memory {
-    fn read(pid: i32) -> Result<Self> {
-        let field = |file: &str, name: &str| {
-            let text = std::fs::read_to_string(format!("/proc/{pid}/{file}"))?;
-            let line = text.lines().find_map(|line| line.strip_prefix(name)).with_context(|| format!("no {name}"))?;
-            let kib: f64 = line.trim().trim_end_matches(" kB").trim().parse()?;
-            anyhow::Ok(kib * 1024.0 / 1e6)
-        };
-        Ok(Self {
-            resident: field("status", "VmRSS:")?,
-            anonymous: field("status", "RssAnon:")?,
-            proportional: field("smaps_rollup", "Pss:")?,
-        })
-    }
-}
 
 /// Runs the benchmark and prints its results.
 pub async fn bench() -> Result<Vec<SummaryRow>> {
     let mut targets = CountingServer::start().await?;
     let failoverd = {
         let prober = Prober::start(PROBE_SET, &mut targets).await?;
-        let memory = Memory::read(prober.daemon.pid())?;
+        let memory = Memory::read(prober.daemon.pid(), MB)?;
         prober.ensure_all_up().await?;
         memory
     };
     let haproxy = match Haproxy::start(PROBE_SET, &mut targets, Core::Prober).await? {
-        Some(proxy) => Some(Memory::read(proxy.pid())?),
+        Some(proxy) => Some(Memory::read(proxy.pid(), MB)?),
         None => None,
     };
     let mut table = ResultsTable::new(

@@ -20,7 +20,7 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use crate::rounds;
-use crate::stats::{ResultsTable, describe_machine};
+use crate::support::stats::{ResultsTable, describe_machine};
 
 /// The parts, in the order of the table.
 pub const PARTS: [&str; 9] = ["cpu", "fresh", "memory", "kill", "hang", "quorum", "loss", "frozen", "campaign"];

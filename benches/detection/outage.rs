@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use futures::StreamExt;
 use kernel::model::Health;
-use tokio::task::JoinHandle;
 
 use super::SummaryRow;
 use super::vote_log::{FILTER, VoteLogEntry, parse_vote_log};
 use crate::fleet::port;
-use crate::harness::Harness;
-use crate::reference::{DownReports, Reference, Timing};
-use crate::stats::{ResultsTable, Series, format_goal, format_ms, format_ratio, millis_between, random_duration};
-use crate::target::{Kind, Target};
+use crate::support::harness::Harness;
+use crate::support::reference::{DownReports, Reference, Timing};
+use crate::support::stats::{
+    ResultsTable, Series, format_goal, format_ms, format_ratio, millis_between, random_duration,
+};
+use crate::support::target::{Kind, Target};
 
 const INTERVAL: Duration = Duration::from_millis(200);
 const FAST: Duration = Duration::from_millis(20);
@@ -93,7 +93,8 @@ async fn measure(outage: Outage, rounds: usize) -> Result<Results> {
     let mut target = Target::start(&ports.map(|port| (Kind::Http, port))).await?;
     let mut harness = Harness::start("alert-only", &configuration(ports[0], ports[1])).await?;
     let reports = DownReports::default();
-    let watcher = spawn_watcher(&harness, reports.clone()).await?;
+    let label = |scenario: &str| if scenario == "eager" { WATCHER_FAST_LABEL } else { WATCHER_LABEL };
+    let watcher = harness.spawn_watcher(reports.clone(), label).await?;
     let _default_reference = Reference::start(&[("calm", Kind::Http, ports[2])], HAPROXY_DEFAULT, &reports).await?;
     let _fast_reference = Reference::start(&[("eager", Kind::Http, ports[3])], HAPROXY_FAST, &reports).await?;
     let mut results = Results::new();
@@ -120,19 +121,6 @@ async fn measure(outage: Outage, rounds: usize) -> Result<Results> {
     }
     watcher.abort();
     Ok(results)
-}
-
-/// Records the verdicts that the daemon pushes to its watchers, which happens once the incident is on disk.
-async fn spawn_watcher(harness: &Harness, reports: DownReports) -> Result<JoinHandle<()>> {
-    let mut views = Box::pin(harness.client.watch().await?);
-    Ok(tokio::spawn(async move {
-        while let Some(Ok(view)) = views.next().await {
-            for scenario in &view.scenarios {
-                let checker = if scenario.name.as_str() == "eager" { WATCHER_FAST_LABEL } else { WATCHER_LABEL };
-                reports.record(checker, scenario.name.as_str(), scenario.incident.is_some());
-            }
-        }
-    }))
 }
 
 fn configuration(default_port: u16, fast_port: u16) -> String {

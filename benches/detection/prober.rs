@@ -10,7 +10,7 @@ use super::counting_server::CountingServer;
 use super::vote_log::{VOTE_LOG_ENV, parse_vote_log};
 use crate::fleet::process::{Failoverd, RunningProcess};
 use crate::fleet::scratch_dir;
-use crate::harness;
+use crate::support::harness;
 
 /// The number and settings of the probes.
 #[derive(Clone, Copy, Debug)]

@@ -6,8 +6,8 @@ use super::SummaryRow;
 use super::sentinel::Sentinels;
 use super::vantages::Vantages;
 use crate::fleet::port;
-use crate::stats::{ResultsTable, Series, format_goal, format_ms, millis_between, random_duration};
-use crate::target::{Kind, Target};
+use crate::support::stats::{ResultsTable, Series, format_goal, format_ms, millis_between, random_duration};
+use crate::support::target::{Kind, Target};
 use std::time::Duration;
 
 /// Maximum ratio of the verdict's latency to that of the deciding vote.

@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 
 use crate::fleet::child::{Proc, command};
 use crate::fleet::{START_TIMEOUT, eventually, port, scratch_dir};
-use crate::stats::now_micros;
+use crate::support::stats::now_micros;
 
 const SENTINEL: &str = "/usr/bin/redis-sentinel";
 const SENTINELS: usize = 3;

@@ -6,6 +6,8 @@
 pub mod access;
 pub mod detection;
 pub mod execution;
+#[cfg(test)]
+pub(crate) mod fixtures;
 pub mod ids;
 pub(crate) mod indexes;
 pub mod membership;

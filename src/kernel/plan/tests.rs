@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use crate::model::{
     ActionSpec, Condition, EffectKind, ExpectedState, HumanDuration, Mode, OnError, Plan, ProbeName, ProbeSettings,
-    Repeat, Retry, Settings, Step, StepName, Subject, Weighted, Work,
+    Repeat, Retry, Settings, Step, StepName, Subject, Weighted, Work, fixtures,
 };
 
 use super::*;
@@ -106,48 +106,19 @@ fn ancestors_are_transitive() {
 
 fn probe(name: &str, interval: u64, fall: u32) -> ProbeSettings {
     ProbeSettings {
-        name: name.into(),
-        region: None,
-        zone: None,
-        target: "here".into(),
         interval: HumanDuration::secs(interval),
-        fast_interval: HumanDuration::secs(1),
-        timeout: HumanDuration::secs(1),
         fall,
-        rise: 2,
         max_age: HumanDuration::secs(3 * interval + 1),
-        causes: std::collections::BTreeMap::new(),
-        window: None,
+        ..fixtures::probe(name)
     }
 }
 
 fn settings() -> Settings {
     Settings {
-        name: "here".into(),
-        domain: "here".into(),
-        mode: Mode::Auto,
-        quorum: 1,
-        witnesses: Vec::new(),
-        on_silent_witnesses: Default::default(),
-        flap_damping: None,
-        startup_grace: HumanDuration::ZERO,
-        cool_down: HumanDuration::ZERO,
-        failover_limit: 1,
         failover_window: HumanDuration::ZERO,
-        failovers_at_once: None,
         tilt_for: HumanDuration::ZERO,
-        safety_percent: 120,
         probes: vec![probe("quick", 2, 3), probe("slow", 10, 3), probe("slowest", 30, 2)],
-        anchors: vec![],
-        anchors_at_least: 0,
-        severities: Vec::new(),
-        services: Vec::new(),
-        scenarios: vec![],
-        plans: vec![],
-        manual_scenario: None,
-        drills: Default::default(),
-        approvers: None,
-        public_routes: Vec::new(),
+        ..fixtures::settings()
     }
 }
 
@@ -271,20 +242,8 @@ fn unknown_probe_has_infinite_budget() {
 fn estimates_come_from_the_work_and_never_exceed_the_timeout() {
     let minute = HumanDuration::secs(60);
     let promote = Work::Action(ActionSpec {
-        kind: "rds.promote_read_replica".into(),
-        effect: EffectKind::Promote,
-        repeat: Repeat::ByObservation,
-        target: String::new(),
-        service: None,
-        region: None,
         estimate: HumanDuration::secs(300),
-        messages: Vec::new(),
-        syntax: std::collections::BTreeMap::new(),
-        makes: false,
-        works: false,
-        in_place: false,
-        role: None,
-        params: serde_json::Value::Null,
+        ..fixtures::action("rds.promote_read_replica", EffectKind::Promote)
     });
     assert_eq!(default_estimate(&promote, HumanDuration::secs(600)), HumanDuration::secs(300));
     assert_eq!(default_estimate(&promote, minute), minute);

@@ -1,21 +1,8 @@
 use super::*;
-use crate::model::{CauseKind, HumanDuration};
+use crate::model::{CauseKind, HumanDuration, fixtures};
 
 fn detector(fall: u32, rise: u32) -> Detector {
-    Detector::new(ProbeSettings {
-        name: "api".into(),
-        region: None,
-        zone: None,
-        target: "here".into(),
-        interval: HumanDuration::secs(1),
-        fast_interval: HumanDuration::secs(1),
-        timeout: HumanDuration::secs(1),
-        fall,
-        rise,
-        max_age: HumanDuration::secs(4),
-        causes: std::collections::BTreeMap::new(),
-        window: None,
-    })
+    Detector::new(ProbeSettings { fall, rise, ..fixtures::probe("api") })
 }
 
 fn at(seconds: u64) -> MonoTime {

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::detect::detector::Detector;
 use crate::model::sabotage::{Sabotage, is_broken};
-use crate::model::{Cause, FailureDomain, Health, HumanDuration, Inconclusive, MonoTime, VantageId, Verdict};
+use crate::model::{Cause, FailureDomain, Health, HumanDuration, Inconclusive, MonoTime, VantageId, Verdict, fixtures};
 
 /// Another vantage's newest vote on one probe.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -143,20 +143,7 @@ mod tests {
     use crate::model::{CauseKind, Observation, ProbeSettings};
 
     fn local_detector(health: Health) -> Detector {
-        let mut detector = Detector::new(ProbeSettings {
-            name: "api".into(),
-            region: None,
-            zone: None,
-            target: "here".into(),
-            interval: HumanDuration::secs(1),
-            fast_interval: HumanDuration::secs(1),
-            timeout: HumanDuration::secs(1),
-            fall: 1,
-            rise: 1,
-            max_age: HumanDuration::secs(4),
-            causes: std::collections::BTreeMap::new(),
-            window: None,
-        });
+        let mut detector = Detector::new(ProbeSettings { fall: 1, rise: 1, ..fixtures::probe("api") });
         detector.observe(
             MonoTime(1),
             match health {

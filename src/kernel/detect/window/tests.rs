@@ -3,6 +3,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
+use crate::model::fixtures;
 
 fn at(milliseconds: u64) -> MonoTime {
     MonoTime::ZERO + Duration::from_millis(3_600_000 + milliseconds)
@@ -25,18 +26,11 @@ fn settings() -> WindowSettings {
 
 fn probe_settings(causes: &[(CauseKind, Meaning)]) -> ProbeSettings {
     ProbeSettings {
-        name: "whole".into(),
-        region: None,
-        zone: None,
         target: "whole".into(),
-        interval: HumanDuration::secs(1),
-        fast_interval: HumanDuration::secs(1),
-        timeout: HumanDuration::secs(1),
         fall: 1,
         rise: 1,
-        max_age: HumanDuration::secs(4),
         causes: causes.iter().copied().collect::<BTreeMap<_, _>>(),
-        window: None,
+        ..fixtures::probe("whole")
     }
 }
 

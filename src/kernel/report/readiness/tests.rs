@@ -4,7 +4,7 @@ use std::time::Duration;
 use crate::model::{
     ActionSpec, Aspect, Dependency, DependencyKind, DependencyLocation, EffectKind, Finding, HumanDuration, Lag,
     MonoTime, OnError, Plan, PlanHash, PlanReadiness, Readiness, RegionName, Repeat, Retry, Step, StepCheck,
-    StepReadiness, Terms, WallTime, Work,
+    StepReadiness, Terms, WallTime, Work, fixtures,
 };
 use crate::report::view::VantageView;
 
@@ -13,20 +13,10 @@ use super::*;
 
 fn step(name: &str, kind: &str, region: Option<&str>, after: &[&str]) -> Step {
     let spec = ActionSpec {
-        kind: kind.into(),
-        effect: EffectKind::Call,
-        repeat: Repeat::ByObservation,
         target: name.into(),
-        service: None,
         region: region.map(Into::into),
-        estimate: HumanDuration::secs(1),
-        messages: Vec::new(),
-        syntax: std::collections::BTreeMap::new(),
         makes: matches!(kind, "exec.run" | "velero.restore"),
-        works: false,
-        in_place: false,
-        role: None,
-        params: serde_json::Value::Null,
+        ..fixtures::action(kind, EffectKind::Call)
     };
     Step {
         name: name.into(),

@@ -1,6 +1,7 @@
 //! The active region of a service: after a failover, failures in the new region are outages and failures in the old one
 //! are not.
 
+use crate::commands::failover;
 use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
 use failoverd_kernel::plan::with_target_scenarios;
@@ -112,7 +113,7 @@ fn failure_in_inactive_region_is_not_public() {
         assert_eq!(harness.runs().len(), if failback { 1 } else { 2 });
         if failback {
             assert_eq!(harness.decision(), "hold:already_run");
-            harness.command(Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None }).unwrap();
+            harness.command(failover(REGIONAL)).unwrap();
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Approval requests: their deadline, their binding to a plan and epoch, and the effect of a response or of none.
 
+use crate::commands::{approve, approve_incident, failover_with_loss};
 use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
 
@@ -18,10 +19,6 @@ fn approval_settings(on_no_answer: OnNoAnswer) -> Settings {
         }
         s.plans[0].steps[1].estimate = HumanDuration::secs(30);
     })
-}
-
-fn approve(harness: &Harness) -> Command {
-    Command::Approve { incident: harness.incident(), plan_hash: None, epoch: None, allow_data_loss: None }
 }
 
 #[test]
@@ -129,9 +126,7 @@ fn settings_with_second_scenario() -> Settings {
 }
 
 fn run_second_scenario(harness: &mut Harness) {
-    harness
-        .command(Command::Failover { scenario: "other".into(), allow_data_loss: Some(HumanDuration::secs(9)) })
-        .unwrap();
+    harness.command(failover_with_loss("other", Some(9))).unwrap();
     assert_eq!(harness.latest_run().scenario.as_str(), "other");
 }
 
@@ -234,7 +229,7 @@ fn response_to_unknown_or_closed_incident_is_refused() {
     assert_eq!(harness.command(unknown).unwrap_err().code, "not_found");
     harness.end_outage();
     harness.run_for(10);
-    let late = Command::Approve { incident, plan_hash: None, epoch: None, allow_data_loss: None };
+    let late = approve_incident(incident);
     assert_eq!(harness.command(late).unwrap_err().code, "not_now");
     assert!(harness.runs().is_empty());
 }

@@ -1,43 +1,12 @@
 //! Concurrent failovers of several services: dependency order, limits and isolation between runs.
 
+use crate::commands::failover;
 use failoverd_kernel::Command;
 use failoverd_kernel::journal::state::run::StepState;
 use failoverd_kernel::model::*;
 
 use crate::harness::{Harness, Reply};
 use crate::settings::*;
-
-/// Returns settings with a probe, a scenario and a plan for each service. Step names end with the service's name.
-pub fn service_settings(names: &[&str], change: impl FnOnce(&mut Settings)) -> Settings {
-    settings_with(|s| {
-        s.cool_down = HumanDuration::secs(60);
-        s.failover_limit = 1;
-        s.probes = names.iter().chain(&["standby"]).map(|name| probe(name)).collect();
-        s.scenarios = names.iter().map(|name| service_scenario(name)).collect();
-        s.plans = names.iter().map(|name| service_plan(name)).collect();
-        s.services =
-            names.iter().map(|name| ServiceSettings { name: (*name).into(), slo: None, after: vec![] }).collect();
-        change(s);
-    })
-}
-
-fn service_scenario(name: &str) -> ScenarioSettings {
-    let scenario = scenario(name, at_least(1, &[name]), name);
-    ScenarioSettings { service: name.into(), rpo: None, replication: vec![], ..scenario }
-}
-
-fn service_plan(name: &str) -> Plan {
-    let (promote, route) = (format!("promote-{name}"), format!("route-{name}"));
-    Plan {
-        steps: vec![step(&promote, &[], EffectKind::Promote), step(&route, &[&promote], EffectKind::Route)],
-        point_of_no_return: None,
-        ..plan(name)
-    }
-}
-
-pub fn fail_probes(harness: &mut Harness, probes: &[&str]) {
-    probes.iter().for_each(|probe| harness.set_observation(probe, failing_probe()));
-}
 
 /// Makes the promotion of each named service hang.
 fn hang_promotions(harness: &mut Harness, names: &[&str]) {
@@ -58,7 +27,7 @@ const SERVICE_NAMES: [&str; 3] = ["auth", "shop", "mail"];
 fn simultaneous_failures_run_concurrently_and_count_once() {
     let mut harness = Harness::settled(service_settings(&SERVICE_NAMES, |_| {}));
     hang_promotions(&mut harness, &SERVICE_NAMES);
-    fail_probes(&mut harness, &SERVICE_NAMES);
+    harness.fail_probes(&SERVICE_NAMES);
     harness.run_for(15);
     assert_eq!(active_services(&harness), SERVICE_NAMES);
     let epochs: Vec<u64> = harness.runs().iter().map(|run| run.epoch.0).collect();
@@ -73,12 +42,12 @@ fn simultaneous_failures_run_concurrently_and_count_once() {
 #[test]
 fn second_failure_of_service_counts_as_new_event() {
     let mut harness = Harness::settled(service_settings(&SERVICE_NAMES, |_| {}));
-    fail_probes(&mut harness, &["auth"]);
+    harness.fail_probes(&["auth"]);
     harness.run_for(20);
     harness.set_observation("auth", up());
     harness.applied_steps.clear();
     harness.run_for(80);
-    fail_probes(&mut harness, &["auth", "shop"]);
+    harness.fail_probes(&["auth", "shop"]);
     harness.run_for(20);
     assert_eq!(harness.decision_of("auth"), "hold:failover_limit");
     assert_eq!(harness.decision_of("shop"), "hold:already_run", "it fell within ten minutes of the first outage");
@@ -89,7 +58,7 @@ fn second_failure_of_service_counts_as_new_event() {
 fn restart_resumes_all_runs_and_new_leader_assigns_new_epochs() {
     let mut harness = Harness::settled(service_settings(&SERVICE_NAMES, |_| {}));
     hang_promotions(&mut harness, &SERVICE_NAMES);
-    fail_probes(&mut harness, &SERVICE_NAMES);
+    harness.fail_probes(&SERVICE_NAMES);
     harness.run_for(15);
     let before = harness.durable.clone();
     SERVICE_NAMES.iter().for_each(|name| harness.clear_script(&format!("promote-{name}"), Phase::Apply));
@@ -99,7 +68,7 @@ fn restart_resumes_all_runs_and_new_leader_assigns_new_epochs() {
 
     let mut successor = Harness::follower(service_settings(&SERVICE_NAMES, |_| {}));
     successor.replicate(&before);
-    fail_probes(&mut successor, &SERVICE_NAMES);
+    successor.fail_probes(&SERVICE_NAMES);
     successor.send_event(failoverd_kernel::Event::Leads { term: Term(7) });
     let epochs: Vec<u64> = successor.runs().iter().map(|run| run.epoch.0).collect();
     assert_eq!(epochs, [4, 5, 6]);
@@ -113,7 +82,7 @@ fn restart_resumes_all_runs_and_new_leader_assigns_new_epochs() {
 fn concurrent_failovers_respect_limit() {
     let mut harness = Harness::settled(service_settings(&SERVICE_NAMES, |s| s.failovers_at_once = Some(2)));
     hang_promotions(&mut harness, &SERVICE_NAMES);
-    fail_probes(&mut harness, &SERVICE_NAMES);
+    harness.fail_probes(&SERVICE_NAMES);
     harness.run_for(15);
     assert_eq!(active_services(&harness), ["auth", "shop"]);
     assert_eq!(harness.decision_of("mail"), "hold:failovers_at_once");
@@ -130,13 +99,13 @@ fn service_fails_over_after_its_dependencies() {
         s.services[1].after = vec!["auth".into()];
     };
     let mut harness = Harness::settled(service_settings(&SERVICE_NAMES, ordered));
-    fail_probes(&mut harness, &SERVICE_NAMES);
+    harness.fail_probes(&SERVICE_NAMES);
     harness.run_for(20);
     assert_eq!(completed_runs(&harness), 3);
     assert_eq!(harness.changes(), "promote-mail route-mail promote-auth route-auth promote-shop route-shop");
     // The dependencies are healthy, so the service does not wait for them.
     let mut single = Harness::settled(service_settings(&SERVICE_NAMES, ordered));
-    fail_probes(&mut single, &["shop"]);
+    single.fail_probes(&["shop"]);
     single.run_for(20);
     assert_eq!(completed_runs(&single), 1);
 }
@@ -148,7 +117,7 @@ fn service_waits_for_slowly_detected_dependency() {
         s.services[0].after = vec!["mail".into()];
         s.probes[2].fall = 30;
     }));
-    fail_probes(&mut harness, &["auth", "mail"]);
+    harness.fail_probes(&["auth", "mail"]);
     harness.run_for(20);
     assert_eq!(harness.decision_of("auth"), "hold:after");
     harness.run_for(40);
@@ -169,7 +138,7 @@ fn wait_for_quorum_on_dependency_is_bounded() {
             s.probes.push(probe("dns"));
             (s.anchors, s.anchors_at_least) = (vec!["dns".into()], 1);
         }));
-        fail_probes(&mut harness, &["auth", "mail"]);
+        harness.fail_probes(&["auth", "mail"]);
         for second in 0..60 {
             harness.vote("eu", "eu-central-1", "standby", Health::Up);
             harness.vote("eu", "eu-central-1", "auth", Health::Down);
@@ -186,13 +155,13 @@ fn unrecoverable_dependency_is_reported() {
         s.services[1].after = vec!["auth".into()];
         s.scenarios[0].plan = None;
     }));
-    fail_probes(&mut harness, &SERVICE_NAMES);
+    harness.fail_probes(&SERVICE_NAMES);
     harness.run_for(20);
     assert_eq!(harness.decision_of("shop"), "hold:service_stuck");
     let pages: Vec<&str> =
         harness.notices_of(NoticeKind::Holding).iter().map(|notice| notice.subject.as_str()).collect();
     assert!(pages.iter().any(|page| page.contains("it comes after auth, which cannot be brought back")), "{pages:?}");
-    harness.command(Command::Failover { scenario: "shop".into(), allow_data_loss: None }).unwrap();
+    harness.command(failover("shop")).unwrap();
     harness.run_for(5);
     assert_eq!(completed_runs(&harness), 2, "mail, and what a person decided");
 }
@@ -206,7 +175,7 @@ fn shared_step_is_applied_once() {
         }
     }));
     harness.script_always("zone", Phase::Verify, &Reply::Hang);
-    fail_probes(&mut harness, &["auth", "shop"]);
+    harness.fail_probes(&["auth", "shop"]);
     harness.run_for(15);
     let applied = |harness: &Harness| harness.changes().matches("zone").count();
     assert_eq!((active_services(&harness).len(), applied(&harness)), (2, 1));
@@ -233,7 +202,7 @@ fn identical_notify_steps_do_not_block_each_other() {
         }
     }));
     harness.script_replies("tell", Phase::Verify, [Reply::Hang]);
-    fail_probes(&mut harness, &["auth", "shop"]);
+    harness.fail_probes(&["auth", "shop"]);
     harness.run_for(15);
     assert_eq!(harness.changes().matches("tell").count(), 2);
 }
@@ -247,7 +216,7 @@ fn change_shared_with_another_run_is_not_undone() {
         }
     }));
     hang_promotions(&mut harness, &["auth", "shop"]);
-    fail_probes(&mut harness, &["auth", "shop"]);
+    harness.fail_probes(&["auth", "shop"]);
     harness.run_for(15);
     let auth = harness.runs()[0].id.clone();
     harness.command(Command::Abort { run: Some(auth.clone()), all: false }).unwrap();
@@ -262,7 +231,7 @@ fn change_shared_with_another_run_is_not_undone() {
 fn ambiguous_command_lists_active_runs() {
     let mut harness = Harness::settled(service_settings(&SERVICE_NAMES, |_| {}));
     hang_promotions(&mut harness, &SERVICE_NAMES);
-    fail_probes(&mut harness, &SERVICE_NAMES);
+    harness.fail_probes(&SERVICE_NAMES);
     harness.run_for(15);
     let refusal = harness.command(Command::Abort { run: None, all: false }).unwrap_err();
     assert_eq!(refusal.code, "several_runs");
@@ -281,7 +250,7 @@ fn ambiguous_command_lists_active_runs() {
 fn abort_all_aborts_every_run() {
     let mut harness = Harness::settled(service_settings(&SERVICE_NAMES, |_| {}));
     hang_promotions(&mut harness, &SERVICE_NAMES);
-    fail_probes(&mut harness, &SERVICE_NAMES);
+    harness.fail_probes(&SERVICE_NAMES);
     harness.run_for(15);
     let output = harness.command(Command::Abort { run: None, all: true }).unwrap().text;
     assert_eq!(output.lines().count(), 3, "{output}");
@@ -292,7 +261,7 @@ fn abort_all_aborts_every_run() {
 #[test]
 fn approval_is_not_invalidated_by_other_services_runs() {
     let mut harness = Harness::settled(service_settings(&SERVICE_NAMES, |s| s.mode = Mode::Approve));
-    fail_probes(&mut harness, &SERVICE_NAMES);
+    harness.fail_probes(&SERVICE_NAMES);
     harness.run_for(15);
     let incidents: Vec<IncidentId> =
         harness.engine.ledger().open_incidents().map(|incident| incident.id.clone()).collect();
@@ -312,7 +281,7 @@ fn approval_is_not_invalidated_by_other_services_runs() {
 fn incident_has_one_run_even_after_service_rename() {
     let mut harness = Harness::settled(service_settings(&["auth", "shop"], |_| {}));
     hang_promotions(&mut harness, &["auth"]);
-    fail_probes(&mut harness, &["auth"]);
+    harness.fail_probes(&["auth"]);
     harness.run_for(15);
     harness.reload(service_settings(&["auth", "shop"], |s| s.scenarios[0].service = "login".into()));
     harness.run_for(15);
@@ -334,7 +303,7 @@ fn manual_plan_belongs_to_service_whose_targets_it_changes() {
         s.plans.push(small_plan("tidy", "tidy", EffectKind::Scale));
     }));
     hang_promotions(&mut harness, &["auth"]);
-    fail_probes(&mut harness, &["auth"]);
+    harness.fail_probes(&["auth"]);
     harness.run_for(15);
     assert!(harness.command(execute("reroute")).unwrap_err().message.contains("is active"));
     harness.command(execute("tidy")).unwrap();

@@ -3,39 +3,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::rng::Rng;
 use failoverd_kernel::journal::state::grants::Grants;
 use failoverd_kernel::journal::state::ledger::Ledger;
 use failoverd_kernel::journal::state::run::StepState;
 use failoverd_kernel::model::*;
 use failoverd_kernel::{Command, Event};
 
-use crate::concurrent_runs::{fail_probes, service_settings};
 use crate::harness::{Harness, Reply};
 use crate::settings::*;
 
 const SEEDS: u64 = 20;
 const NAMES: [&str; 5] = ["auth", "shop", "mail", "news", "data"];
 
-/// The SplitMix64 pseudorandom generator (Steele et al., 2014).
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % bound
-    }
-
-    fn pick_service(&mut self) -> &'static str {
-        NAMES[self.below(NAMES.len() as u64) as usize]
-    }
-}
-
 /// Returns random settings. Each plan moves its own service, and the first three also change one shared zone.
-fn random_settings(random: &mut Random) -> Settings {
-    let (dependent, concurrency) = (random.below(5) as usize, random.below(3));
+fn random_settings(rng: &mut Rng) -> Settings {
+    let (dependent, concurrency) = (rng.below(5) as usize, rng.below(3));
     service_settings(&NAMES, |s| {
         for plan in s.plans.iter_mut().take(3) {
             plan.steps.insert(0, step("zone", &[], EffectKind::Route));
@@ -50,15 +33,15 @@ fn random_settings(random: &mut Random) -> Settings {
     })
 }
 
-fn inject_fault(harness: &mut Harness, random: &mut Random) {
-    let name = random.pick_service();
-    match random.below(10) {
-        0..=2 => fail_probes(harness, &[name]),
-        3 => fail_probes(harness, &NAMES),
+fn inject_fault(harness: &mut Harness, rng: &mut Rng) {
+    let name = *rng.pick(&NAMES);
+    match rng.below(10) {
+        0..=2 => harness.fail_probes(&[name]),
+        3 => harness.fail_probes(&NAMES),
         4 => harness.set_observation(name, up()),
         5 => {
-            let step = if random.below(2) == 0 { "zone".to_owned() } else { format!("promote-{name}") };
-            let reply = match random.below(4) {
+            let step = if rng.below(2) == 0 { "zone".to_owned() } else { format!("promote-{name}") };
+            let reply = match rng.below(4) {
                 0 => Reply::Hang,
                 1 => Reply::Return(refused(true)),
                 2 => Reply::PerformAndReturn(unknown()),
@@ -107,11 +90,11 @@ fn check_invariants(seed: u64, harness: &Harness) {
 fn runs_never_conflict_and_always_end_or_page() {
     let mut done = 0;
     for seed in 0..SEEDS {
-        let mut random = Random(seed);
-        let mut harness = Harness::settled(random_settings(&mut random));
+        let mut rng = Rng::from_state(seed);
+        let mut harness = Harness::settled(random_settings(&mut rng));
         for _ in 0..30 {
-            inject_fault(&mut harness, &mut random);
-            harness.run_for(random.below(12));
+            inject_fault(&mut harness, &mut rng);
+            harness.run_for(rng.below(12));
         }
         // Stop injecting faults. Any run that is still active must be waiting for an operator who was paged.
         harness.run_for(200);

@@ -1,5 +1,6 @@
 //! Correlation of scenarios that are met at the same time: only the most specific one that explains every failure acts.
 
+use crate::commands::failover;
 use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
 
@@ -26,10 +27,6 @@ fn all(probes: &[&str]) -> Condition {
     at_least(u32::try_from(probes.len()).unwrap(), probes)
 }
 
-fn fail_probes(harness: &mut Harness, probes: &[&str]) {
-    probes.iter().for_each(|probe| harness.set_observation(probe, failing_probe()));
-}
-
 fn executed_scenarios(harness: &Harness) -> Vec<&str> {
     harness.runs().into_iter().map(|run| run.scenario.as_str()).collect()
 }
@@ -51,7 +48,7 @@ fn explained_by(by: &str, preference: Preference, down: &[&str]) -> HoldReason {
 fn most_specific_scenario_acts_and_records_reason() {
     let mut harness =
         Harness::settled(with_scenarios(&[(REGIONAL, any(&["api", "db", "cache"])), (DATABASE, down("db"))]));
-    fail_probes(&mut harness, &["db"]);
+    harness.fail_probes(&["db"]);
     harness.run_for(120);
     assert_eq!(executed_scenarios(&harness), [DATABASE]);
     assert_eq!(hold_reason(&harness, REGIONAL), explained_by(DATABASE, Preference::MoreSpecific, &["db"]));
@@ -73,7 +70,7 @@ fn broad_scenario_acts_if_only_it_explains_all_failures() {
     let mut settings = with_scenarios(&[(DATABASE, down("db")), (REGIONAL, all(&["api", "db", "cache"]))]);
     settings.cool_down = HumanDuration::secs(60);
     let mut harness = Harness::settled(settings);
-    fail_probes(&mut harness, &["api", "db", "cache"]);
+    harness.fail_probes(&["api", "db", "cache"]);
     harness.run_for(15);
     assert_eq!(executed_scenarios(&harness), [REGIONAL]);
     harness.run_for(300);
@@ -89,13 +86,13 @@ fn blocked_broad_scenario_still_suppresses_narrow_one() {
     let mut settings = with_scenarios(&[(DATABASE, down("db")), (REGIONAL, all(&["api", "db", "cache"]))]);
     settings.scenarios[1].requires = vec![probe_is("queue", Health::Up)];
     let mut harness = Harness::settled(settings);
-    fail_probes(&mut harness, &["api", "db", "cache", "queue"]);
+    harness.fail_probes(&["api", "db", "cache", "queue"]);
     harness.run_for(300);
     assert!(harness.runs().is_empty());
     assert_eq!(harness.decision_of(DATABASE), "hold:explained_by");
     assert_eq!(harness.decision_of(REGIONAL), "hold:standby_unhealthy");
     assert!(harness.notices_of(NoticeKind::Holding).iter().any(|notice| notice.subject.contains(REGIONAL)));
-    harness.command(Command::Failover { scenario: DATABASE.into(), allow_data_loss: None }).unwrap();
+    harness.command(failover(DATABASE)).unwrap();
     harness.run_for(2);
     assert_eq!(executed_scenarios(&harness), [DATABASE], "a person may");
 }
@@ -105,14 +102,14 @@ fn alert_only_scenario_does_not_suppress_others() {
     let mut settings = with_scenarios(&[(DATABASE, down("db")), (REGIONAL, all(&["api", "db", "cache"]))]);
     settings.scenarios[1].mode = Mode::AlertOnly;
     let mut harness = Harness::settled(settings.clone());
-    fail_probes(&mut harness, &["api", "db", "cache"]);
+    harness.fail_probes(&["api", "db", "cache"]);
     harness.run_for(30);
     assert_eq!(executed_scenarios(&harness), [DATABASE]);
     // In alert-only mode the daemon reports the decision that it would have executed.
     settings.scenarios[1].mode = Mode::Auto;
     settings.mode = Mode::AlertOnly;
     let mut harness = Harness::settled(settings);
-    fail_probes(&mut harness, &["api", "db", "cache"]);
+    harness.fail_probes(&["api", "db", "cache"]);
     harness.run_for(30);
     assert_eq!(
         (harness.decision_of(DATABASE), harness.decision_of(REGIONAL)),
@@ -125,7 +122,7 @@ fn vetoed_scenario_does_not_suppress_others() {
     let mut settings = with_scenarios(&[(REGIONAL, any(&["api", "db", "cache"])), (DATABASE, down("db"))]);
     settings.scenarios[1].unless = vec![down("queue")];
     let mut harness = Harness::settled(settings);
-    fail_probes(&mut harness, &["db", "queue"]);
+    harness.fail_probes(&["db", "queue"]);
     harness.run_for(30);
     assert_eq!(executed_scenarios(&harness), [REGIONAL]);
     assert_eq!(harness.decision_of(DATABASE), "hold:vetoed");
@@ -136,7 +133,7 @@ fn scenarios_of_different_services_are_independent() {
     let mut settings = with_scenarios(&[(REGIONAL, all(&["api", "db", "cache"])), (DATABASE, down("db"))]);
     settings.scenarios[1].service = "books".into();
     let mut harness = Harness::settled(settings);
-    fail_probes(&mut harness, &["api", "db", "cache"]);
+    harness.fail_probes(&["api", "db", "cache"]);
     harness.run_for(30);
     assert_eq!(executed_scenarios(&harness), [REGIONAL, DATABASE]);
 }
@@ -145,7 +142,7 @@ fn scenarios_of_different_services_are_independent() {
 fn scenario_explaining_most_failures_acts() {
     let settings = with_scenarios(&[("left", all(&["api", "db"])), ("right", any(&["db", "cache", "queue"]))]);
     let mut harness = Harness::settled(settings.clone());
-    fail_probes(&mut harness, &["api", "db", "cache", "queue"]);
+    harness.fail_probes(&["api", "db", "cache", "queue"]);
     harness.run_for(30);
     assert_eq!(executed_scenarios(&harness), ["right"]);
     assert_eq!(
@@ -154,7 +151,7 @@ fn scenario_explaining_most_failures_acts() {
     );
     // If both explain equally many failures, the more specific one acts.
     let mut harness = Harness::settled(settings);
-    fail_probes(&mut harness, &["api", "db", "cache"]);
+    harness.fail_probes(&["api", "db", "cache"]);
     harness.run_for(30);
     assert_eq!(executed_scenarios(&harness), ["left"]);
     assert_eq!(hold_reason(&harness, "right"), explained_by("left", Preference::MoreSpecific, &["api", "db"]));
@@ -165,7 +162,7 @@ fn unrelated_outages_do_not_suppress_each_other() {
     let mut settings = with_scenarios(&[("critical", any(&["api", "db"])), ("minor", any(&["cache", "queue"]))]);
     settings.cool_down = HumanDuration::ZERO;
     let mut harness = Harness::settled(settings);
-    fail_probes(&mut harness, &["api", "cache", "queue"]);
+    harness.fail_probes(&["api", "cache", "queue"]);
     harness.run_for(40);
     assert_eq!(executed_scenarios(&harness), ["critical", "minor"]);
 }
@@ -173,20 +170,20 @@ fn unrelated_outages_do_not_suppress_each_other() {
 #[test]
 fn region_outage_correlates_scenarios_with_disjoint_probes() {
     let mut settings = with_scenarios(&[(DATABASE, down("db")), (REGIONAL, all(&["api", "cache"]))]);
-    for probe in ["api", "db", "cache"] {
+    for probe in PRIMARY_PROBES {
         let index = settings.probes.iter().position(|candidate| candidate.name.as_str() == probe).unwrap();
         settings.probes[index].region = Some("east".into());
     }
     settings.cool_down = HumanDuration::ZERO;
     let mut harness = Harness::settled(settings.clone());
-    fail_probes(&mut harness, &["api", "db", "cache"]);
+    harness.fail_probes(&["api", "db", "cache"]);
     harness.run_for(60);
     assert_eq!(executed_scenarios(&harness), [REGIONAL]);
     assert_eq!(hold_reason(&harness, DATABASE), explained_by(REGIONAL, Preference::ExplainsMore, &["api", "cache"]));
     // Another probe of the region is up, so these are two outages.
     settings.probes.iter_mut().for_each(|probe| probe.region = Some("east".into()));
     let mut harness = Harness::settled(settings);
-    fail_probes(&mut harness, &["api", "db", "cache"]);
+    harness.fail_probes(&["api", "db", "cache"]);
     harness.run_for(60);
     assert_eq!(executed_scenarios(&harness), [DATABASE, REGIONAL]);
 }
@@ -195,9 +192,9 @@ fn region_outage_correlates_scenarios_with_disjoint_probes() {
 fn narrow_scenario_waits_while_outage_spreads() {
     let mut harness =
         Harness::settled(with_scenarios(&[(DATABASE, down("db")), (REGIONAL, all(&["api", "db", "cache"]))]));
-    fail_probes(&mut harness, &["db"]);
+    harness.fail_probes(&["db"]);
     harness.run_for(11);
-    fail_probes(&mut harness, &["api", "cache"]);
+    harness.fail_probes(&["api", "cache"]);
     harness.run_for(2);
     assert!(harness.runs().is_empty(), "confirmed by now, but the others are in doubt");
     assert_eq!(harness.decision_of(DATABASE), "hold:correlating");
@@ -211,9 +208,9 @@ fn narrow_scenario_waits_while_outage_spreads() {
 fn correlation_wait_ends_when_probe_recovers() {
     let mut harness =
         Harness::settled(with_scenarios(&[(DATABASE, down("db")), (REGIONAL, all(&["api", "db", "cache"]))]));
-    fail_probes(&mut harness, &["db"]);
+    harness.fail_probes(&["db"]);
     harness.run_for(11);
-    fail_probes(&mut harness, &["api"]);
+    harness.fail_probes(&["api"]);
     harness.run_for(2);
     assert_eq!(harness.decision_of(DATABASE), "hold:correlating");
     harness.set_observation("api", up());
@@ -232,7 +229,7 @@ fn correlation_wait_is_bounded_with_flapping_probes() {
     assert_eq!(broad.correlation.as_secs(), 0);
     let mut harness = Harness::settled(settings);
     let outage_start = harness.now.mono;
-    fail_probes(&mut harness, &["db"]);
+    harness.fail_probes(&["db"]);
     let mut second = 0;
     while harness.runs().is_empty() {
         harness.set_observation("api", if second % 3 == 0 { up() } else { failing_probe() });
@@ -253,7 +250,7 @@ fn probe_unobserved_since_outage_start_is_in_doubt() {
     let mut settings = with_scenarios(&[(DATABASE, down("db")), (REGIONAL, all(&["api", "db", "cache"]))]);
     settings.scenarios[0].confirm_for = HumanDuration::ZERO;
     let mut harness = Harness::settled(settings);
-    fail_probes(&mut harness, &["db"]);
+    harness.fail_probes(&["db"]);
     harness.set_observation("api", unknown_probe());
     harness.run_for(3);
     assert_eq!(harness.decision_of(DATABASE), "hold:correlating");
@@ -290,7 +287,7 @@ fn only_related_broader_scenario_adds_correlation_budget() {
 fn first_scenario_wins_a_tie() {
     let mut harness =
         Harness::settled(with_scenarios(&[("left", any(&["api", "db"])), ("right", any(&["db", "cache"]))]));
-    fail_probes(&mut harness, &["db"]);
+    harness.fail_probes(&["db"]);
     harness.run_for(60);
     assert_eq!(executed_scenarios(&harness), ["left"]);
     assert_eq!(hold_reason(&harness, "right"), explained_by("left", Preference::ComesFirst, &["db"]));
@@ -307,7 +304,7 @@ fn zoned_outage(placements: &[(&str, &str, &str)]) -> Harness {
         (probe.region, probe.zone) = (Some((*region).into()), Some((*zone).into()));
     }
     let mut harness = Harness::settled(settings);
-    fail_probes(&mut harness, &["api", "db", "cache", "disk"]);
+    harness.fail_probes(&["api", "db", "cache", "disk"]);
     harness.run_for(60);
     harness
 }
@@ -356,7 +353,7 @@ fn probe_up_by_peer_votes_is_not_in_doubt() {
     settings.scenarios[0].confirm_for = HumanDuration::ZERO;
     settings.quorum = 2;
     let mut harness = Harness::settled(settings);
-    fail_probes(&mut harness, &["db"]);
+    harness.fail_probes(&["db"]);
     harness.set_observation("api", unknown_probe());
     for _ in 0..4 {
         for vantage in ["w1", "w2"] {

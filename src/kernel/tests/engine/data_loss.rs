@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::commands::{approve_with_loss, failover};
 use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
 
@@ -16,21 +17,12 @@ fn secs(seconds: u64) -> Duration {
 fn run_with_votes(harness: &mut Harness, seconds: u64, witnesses: &[(&str, Health)]) {
     for _ in 0..seconds {
         for (witness, health) in witnesses {
-            for probe in ["api", "db", "cache"] {
+            for probe in PRIMARY_PROBES {
                 harness.vote(witness, witness, probe, *health);
             }
             harness.vote(witness, witness, "standby", Health::Up);
         }
         harness.run_for(1);
-    }
-}
-
-fn approve(harness: &Harness, loss: Option<u64>) -> Command {
-    Command::Approve {
-        incident: harness.incident(),
-        plan_hash: None,
-        epoch: None,
-        allow_data_loss: loss.map(HumanDuration::secs),
     }
 }
 
@@ -70,10 +62,7 @@ fn stale_measurement_predicts_large_loss() {
 #[test]
 fn unmeasured_lag_is_unknown() {
     let mut harness = Harness::new(settings());
-    let mut quiet = Harness::new(settings());
-    for harness in [&mut harness, &mut quiet] {
-        harness.set_observation("standby", disconnected_standby());
-    }
+    harness.set_observation("standby", disconnected_standby());
     harness.run_for(20);
     harness.start_outage();
     harness.run_for(30);
@@ -139,10 +128,10 @@ fn approver_can_accept_loss_in_seconds() {
     harness.run_for(30);
     assert_eq!(harness.decision(), "hold:lag_above_rpo");
     for too_little in [None, Some(90)] {
-        let answer = harness.command(approve(&harness, too_little)).unwrap();
+        let answer = harness.command(approve_with_loss(&harness, too_little)).unwrap();
         assert!(answer.run.is_none() && answer.text.contains("RPO"), "{}", answer.text);
     }
-    harness.command(approve(&harness, Some(110))).unwrap();
+    harness.command(approve_with_loss(&harness, Some(110))).unwrap();
     assert_eq!(harness.result(), Some(RunResult::Done));
     let Trigger::Approved { allow_data_loss, .. } = &harness.latest_run().trigger else {
         panic!("{:?}", harness.latest_run().trigger)
@@ -184,14 +173,14 @@ fn accepting_known_loss_does_not_cover_unknown_loss() {
     harness.run_for(5);
     harness.start_outage();
     harness.run_for(30);
-    harness.command(approve(&harness, Some(90))).unwrap();
+    harness.command(approve_with_loss(&harness, Some(90))).unwrap();
     assert_eq!(harness.decision(), "hold:lag_above_rpo");
     // After a restart the daemon still has the approval but no longer knows the lag.
     harness.run_for(70);
     harness.restart(harness.durable.len());
     harness.run_for(30);
     assert_eq!((harness.decision().as_str(), harness.runs().len()), ("hold:lag_unknown", 0));
-    harness.command(approve(&harness, Some(90))).unwrap();
+    harness.command(approve_with_loss(&harness, Some(90))).unwrap();
     assert_eq!(harness.result(), Some(RunResult::Done), "now it was allowed although nobody knows it");
 }
 

@@ -36,7 +36,7 @@ fn everything_unknown_holds_and_pages_once() {
     assert_eq!(reason.matches("no socket").count(), 1, "{reason}");
     harness.end_outage();
     harness.run_for(10);
-    for probe in ["api", "db", "cache"] {
+    for probe in PRIMARY_PROBES {
         harness.set_observation(probe, unknown_probe());
     }
     harness.run_for(60);
@@ -79,9 +79,7 @@ fn stale_votes_expire() {
 #[test]
 fn isolated_daemon_does_not_fail_over() {
     let mut harness = Harness::settled(with_anchors());
-    for probe in ["dns1", "dns2"] {
-        harness.set_observation(probe, failing_probe());
-    }
+    harness.fail_probes(&["dns1", "dns2"]);
     harness.start_outage();
     harness.run_for(120);
     assert!(harness.runs().is_empty() && harness.calls.is_empty());
@@ -124,9 +122,7 @@ fn isolation_after_first_failure_is_detected() {
     let mut harness = Harness::settled(with_anchors());
     harness.start_outage();
     harness.run_for(1);
-    for probe in ["dns1", "dns2"] {
-        harness.set_observation(probe, failing_probe());
-    }
+    harness.fail_probes(&["dns1", "dns2"]);
     harness.run_for(120);
     assert!(harness.runs().is_empty(), "{}", harness.changes());
 }
@@ -153,7 +149,7 @@ fn late_and_repeated_observations_change_nothing() {
     let mut harness = Harness::settled(settings());
     let now = harness.now.mono;
     for _ in 0..10 {
-        for probe in ["api", "db", "cache"] {
+        for probe in PRIMARY_PROBES {
             harness.send_event(Event::Observed { probe: probe.into(), started: now, observation: failing_probe() });
             let before = now.minus(Duration::from_secs(3));
             harness.send_event(Event::Observed { probe: probe.into(), started: before, observation: failing_probe() });

@@ -1,5 +1,6 @@
 //! Drills use the code and guards of a real failover and never delay one.
 
+use crate::commands::failover;
 use failoverd_kernel::journal::state::run::{DrillResult, RunLedger, StepState};
 use failoverd_kernel::model::*;
 use failoverd_kernel::report::matrix::Compliance;
@@ -209,7 +210,7 @@ fn preempted_drill_is_cleaned_up_after_restart() {
 #[test]
 fn manual_failover_does_not_wait_for_drill() {
     let mut harness = start_hanging_drill(with_drill(|_| {}));
-    let answer = harness.command(Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None }).unwrap();
+    let answer = harness.command(failover(REGIONAL)).unwrap();
     harness.run_for(3);
     assert_eq!(answer.run, Some(harness.latest_run().id.clone()));
     assert_eq!((harness.latest_run().is_drill(), harness.result()), (false, Some(RunResult::Done)));

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::commands::approve_incident;
 use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
 
@@ -75,7 +76,7 @@ fn response_stops_escalation() {
         harness
             .command(match response {
                 "ack" => Command::Ack { incident },
-                "approve" => Command::Approve { incident, plan_hash: None, epoch: None, allow_data_loss: None },
+                "approve" => approve_incident(incident),
                 _ => Command::Deny { incident },
             })
             .unwrap();

@@ -1,11 +1,11 @@
 //! Measured data loss, and the protection of writes that only the old primary has.
 
+use crate::commands::failover_with_loss;
 use failoverd_kernel::model::*;
 use failoverd_kernel::{Command, Event};
 
 use crate::harness::{Harness, Reply};
 use crate::settings::*;
-use crate::two_person_rule::standby_at;
 
 fn failback_settings() -> Settings {
     settings_with(|s| {
@@ -192,8 +192,7 @@ fn loss_is_attributed_to_the_failover_run() {
     harness.set_observation("db", up_with(primary(10_000, 50)));
     harness.set_observation("standby", standby(8_000, 45));
     harness.run_for(5);
-    let manual_failover =
-        |scenario: &str| Command::Failover { scenario: scenario.into(), allow_data_loss: Some(HumanDuration::secs(9)) };
+    let manual_failover = |scenario: &str| failover_with_loss(scenario, Some(9));
     harness.command(manual_failover(REGIONAL)).unwrap();
     harness.set_observation("db", failing_probe());
     harness.set_observation("standby", promoted(8_000));

@@ -1,5 +1,6 @@
 //! The cool-down and the failover limit (S10).
 
+use crate::commands::failover;
 use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
 
@@ -74,7 +75,7 @@ fn switchover_without_outage_is_neither_limited_nor_counted() {
     let mut harness = Harness::settled(settings_with(|s| s.failover_limit = 1));
     for _ in 0..2 {
         harness.applied_steps.clear();
-        harness.command(Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None }).unwrap();
+        harness.command(failover(REGIONAL)).unwrap();
         harness.run_for(1);
         assert_eq!(harness.result(), Some(RunResult::Done));
     }
@@ -132,7 +133,7 @@ fn no_op_manual_run_does_not_hide_earlier_run() {
     for step in ["fence", "scale"] {
         harness.script_replies(step, Phase::Observe, [Reply::Hang]);
     }
-    harness.command(Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None }).unwrap();
+    harness.command(failover(REGIONAL)).unwrap();
     harness.command(Command::Abort { run: None, all: false }).unwrap();
     harness.run_for(60);
     assert!(harness.result() == Some(RunResult::Aborted) && !harness.latest_run().has_changes());

@@ -140,16 +140,18 @@ impl Harness {
         self.observations.insert(probe.into(), observation);
     }
 
+    pub fn fail_probes(&mut self, probes: &[&str]) {
+        probes.iter().for_each(|probe| self.set_observation(probe, failing_probe()));
+    }
+
     /// Takes the primary region down and disconnects the standby from it.
     pub fn start_outage(&mut self) {
-        for probe in ["api", "db", "cache"] {
-            self.set_observation(probe, failing_probe());
-        }
+        self.fail_probes(&PRIMARY_PROBES);
         self.set_observation("standby", disconnected_standby());
     }
 
     pub fn end_outage(&mut self) {
-        for probe in ["api", "db", "cache"] {
+        for probe in PRIMARY_PROBES {
             self.set_observation(probe, up());
         }
         self.set_observation("standby", lagging(Duration::ZERO));
@@ -332,6 +334,24 @@ impl Harness {
             }
         }
     }
+}
+
+/// Returns the steps whose change is applied. Steps with only an intent are included if `happened` is true.
+pub fn applied_steps(records: &[Record], happened: bool) -> BTreeSet<StepName> {
+    let ledger = Ledger::replay(records).unwrap();
+    let Some(run) = ledger.runs.values().next() else { return Default::default() };
+    let is_applied = |state: &StepState| match state {
+        StepState::Pending => false,
+        StepState::Intended => happened,
+        _ => true,
+    };
+    run.plan
+        .steps
+        .iter()
+        .zip(&run.steps)
+        .filter(|(_, s)| is_applied(&s.state))
+        .map(|(step, _)| step.name.clone())
+        .collect()
 }
 
 /// Returns the key under which a change is tracked. Drill changes are tracked separately from real ones.

@@ -1,5 +1,6 @@
 //! Each hold reason, with the conditions that set and clear it.
 
+use crate::commands::{approve_incident, failover};
 use failoverd_kernel::model::*;
 use failoverd_kernel::{Command, Event};
 
@@ -40,7 +41,7 @@ fn recovery_during_confirmation_changes_nothing() {
 #[test]
 fn inconclusive() {
     let mut harness = Harness::in_outage(settings(), 8);
-    for probe in ["api", "db", "cache"] {
+    for probe in PRIMARY_PROBES {
         harness.set_observation(probe, unknown_probe());
     }
     harness.run_for(5);
@@ -176,7 +177,7 @@ fn state_in_doubt_stops_further_changes_of_run() {
     harness.send_event(Event::Outcome { call: verify, outcome });
     harness.run_for(60);
     assert_eq!(harness.changes(), "fence scale", "promote is not begun");
-    assert!(harness.command(Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None }).is_err());
+    assert!(harness.command(failover(REGIONAL)).is_err());
 }
 
 #[test]
@@ -213,7 +214,7 @@ fn alert_only_notifies_once_and_never_acts() {
     assert_eq!(harness.notices_of(NoticeKind::WouldAct).len(), 1);
     assert!(harness.runs().is_empty() && harness.calls.is_empty());
     let incident = harness.incident();
-    harness.command(Command::Approve { incident, plan_hash: None, epoch: None, allow_data_loss: None }).unwrap();
+    harness.command(approve_incident(incident)).unwrap();
     harness.run_for(5);
     assert!(harness.runs().is_empty(), "an approval does not make it act");
 }

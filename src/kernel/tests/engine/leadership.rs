@@ -5,8 +5,7 @@ use std::time::Duration;
 use failoverd_kernel::model::*;
 use failoverd_kernel::{Command, Effect, Event, Membership, StepDownReason};
 
-use crate::harness::{Harness, Reply};
-use crate::restart::applied_steps;
+use crate::harness::{Harness, Reply, applied_steps};
 use crate::settings::*;
 
 fn elected(term: u64) -> Event {

@@ -9,6 +9,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::commands::failover;
+use crate::settings::*;
 use failoverd_kernel::journal::cluster::adopt::{adopt, next_term, pause_record};
 use failoverd_kernel::journal::cluster::campaign::verify_journal;
 use failoverd_kernel::journal::cluster::peers::{PeerStatus, Peers};
@@ -17,7 +19,6 @@ use failoverd_kernel::{Command, Engine, Event};
 
 use crate::harness::Harness;
 use crate::rng::Rng;
-use crate::standalone::{failover_command, slow_plan_settings};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
@@ -240,7 +241,7 @@ impl World {
         if !member.is_follower() {
             return Ok(());
         }
-        let is_advised = member.harness.command(failover_command()).unwrap_err().message.contains("--without-cluster");
+        let is_advised = member.harness.command(failover(REGIONAL)).unwrap_err().message.contains("--without-cluster");
         if !is_advised
             || member.peers.objection(member.replica.len() as u64, !member.standalone_records.is_empty()).is_some()
         {
@@ -255,7 +256,7 @@ impl World {
         self.exchange_status();
         let member = &mut self.members[index];
         member.uninformed = member.peers.unaware().cloned().collect();
-        self.drive_member(index, |harness| drop(harness.command(failover_command())))
+        self.drive_member(index, |harness| drop(harness.command(failover(REGIONAL))))
     }
 
     fn inject_fault(&mut self, rng: &mut Rng) -> Result<(), String> {

@@ -1,5 +1,6 @@
 //! Data loss predicted from the log positions of the primary and the standby.
 
+use crate::commands::failover_with_loss;
 use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
 
@@ -133,8 +134,7 @@ fn standby_of_another_cluster_is_never_promoted() {
         harness.start_outage();
         harness.run_for(30);
         assert_eq!(harness.decision(), "hold:other_cluster");
-        let manual_failover =
-            Command::Failover { scenario: REGIONAL.into(), allow_data_loss: Some(HumanDuration::secs(999)) };
+        let manual_failover = failover_with_loss(REGIONAL, Some(999));
         let refusal = harness.command(manual_failover).unwrap_err();
         assert!(refusal.message.contains("standby is not a copy of db"), "{refusal}");
         assert!(harness.runs().is_empty());

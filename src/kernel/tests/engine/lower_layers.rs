@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::commands::failover;
 use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
 
@@ -88,7 +89,7 @@ fn manual_failover_skips_grace_period() {
     let mut harness = Harness::settled(with_grace_period());
     harness.start_outage();
     harness.run_for(20);
-    harness.command(Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None }).unwrap();
+    harness.command(failover(REGIONAL)).unwrap();
     harness.run_for(2);
     assert_eq!(harness.result(), Some(RunResult::Done));
 }

@@ -1,6 +1,7 @@
 //! Engine tests in virtual time: one explicit case for each promise, hold reason and run transition.
 mod active_region;
 mod approval;
+mod commands;
 mod compaction;
 mod compensation;
 mod concurrent_runs;
@@ -32,7 +33,6 @@ mod reload;
 mod replica_veto;
 mod restart;
 mod retries;
-#[path = "../sim/rng.rs"]
 mod rng;
 mod scorecard;
 mod settings;

@@ -1,5 +1,6 @@
 //! Operator commands during a run (pause, abort, retry, skip, step approval) and their journal records.
 
+use crate::commands::failover;
 use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
 
@@ -104,7 +105,7 @@ fn commands_on_unknown_or_ineligible_targets_are_refused() {
     assert!(refusal.code == "not_now" && refusal.message.contains("has ended"), "{refusal}");
     let mut idle = Harness::settled(settings());
     assert_eq!(idle.command(Command::Abort { run: None, all: false }).unwrap_err().code, "not_now");
-    let unknown_scenario = Command::Failover { scenario: "nowhere".into(), allow_data_loss: None };
+    let unknown_scenario = failover("nowhere");
     assert_eq!(idle.command(unknown_scenario).unwrap_err().code, "not_found");
 }
 

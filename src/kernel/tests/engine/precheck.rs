@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
+use crate::commands::failover;
 use failoverd_kernel::model::*;
 use failoverd_kernel::{Command, Event};
 
 use crate::harness::{Harness, Reply};
 use crate::settings::*;
-
-const PRIMARY_PROBES: [&str; 3] = ["api", "db", "cache"];
 
 /// Returns a harness whose run has just started and is waiting for the test to supply the precheck results.
 fn start_precheck(settings: Settings) -> Harness {
@@ -62,7 +61,7 @@ fn single_healthy_response_fails_precheck() {
 #[test]
 fn attempts_started_before_precheck_are_ignored() {
     let mut harness = start_precheck(settings());
-    for probe in ["api", "db", "cache"] {
+    for probe in PRIMARY_PROBES {
         let started = harness.now.mono.minus(Duration::from_millis(1));
         harness.send_event(Event::Observed { probe: probe.into(), started, observation: failing_probe() });
     }
@@ -74,7 +73,7 @@ fn attempts_started_before_precheck_are_ignored() {
 #[test]
 fn inconclusive_precheck_aborts_run() {
     let mut harness = start_precheck(settings());
-    for probe in ["api", "db", "cache"] {
+    for probe in PRIMARY_PROBES {
         harness.set_observation(probe, unknown_probe());
     }
     harness.run_for(4);
@@ -116,7 +115,7 @@ fn stall_during_precheck_aborts_run() {
 #[test]
 fn manual_run_skips_precheck() {
     let mut harness = Harness::settled(settings());
-    harness.command(Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None }).unwrap();
+    harness.command(failover(REGIONAL)).unwrap();
     assert_eq!(harness.result(), Some(RunResult::Done), "although everything is up");
 }
 

@@ -3,13 +3,12 @@
 
 use std::time::Duration;
 
+use crate::commands::{approve, failover};
 use failoverd_kernel::model::*;
 use failoverd_kernel::{Command, Event};
 
 use crate::harness::Harness;
 use crate::settings::*;
-
-const PRIMARY_PROBES: [&str; 3] = ["api", "db", "cache"];
 
 /// Returns settings for a daemon in the backup region and a witness in the primary region. The quorum needs both.
 fn two_regions(change: impl FnOnce(&mut Settings)) -> Settings {
@@ -45,10 +44,6 @@ fn region_lost(settings: Settings, seconds: u64) -> Harness {
     harness.start_outage();
     harness.run_for(seconds);
     harness
-}
-
-fn approve(harness: &Harness) -> Command {
-    Command::Approve { incident: harness.incident(), plan_hash: None, epoch: None, allow_data_loss: None }
 }
 
 #[test]
@@ -194,7 +189,7 @@ fn alert_only_requests_no_approval() {
 /// For a manual failover too, the remaining vantages decide if the backup is healthy.
 #[test]
 fn manual_failover_checks_backup_with_remaining_vantages() {
-    let manual_failover = || Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None };
+    let manual_failover = || failover(REGIONAL);
     let mut harness = region_lost(two_regions(|s| s.witnesses[0].domain = "us-east-1".into()), 30);
     harness.command(manual_failover()).unwrap();
     harness.run_for(1);
@@ -232,7 +227,7 @@ fn witness(name: &str, domain: &str) -> WitnessSettings {
 #[test]
 fn manual_failover_works_with_one_vantage_left() {
     let two_lost_witnesses = || two_regions(|s| s.witnesses.push(witness("eu", "eu")));
-    let manual_failover = || Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None };
+    let manual_failover = || failover(REGIONAL);
     let mut harness = region_lost(two_lost_witnesses(), 40);
     assert_eq!((harness.decision().as_str(), harness.notices_of(NoticeKind::ApprovalAsked).len()), ("none", 0));
     harness.command(manual_failover()).unwrap();
@@ -259,7 +254,7 @@ fn manual_failover_counts_every_responding_vantage() {
             }
             harness.run_for(1);
         }
-        let manual_failover = Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None };
+        let manual_failover = failover(REGIONAL);
         assert_eq!(harness.command(manual_failover).unwrap_err().code, "guard", "{case}");
     }
 }

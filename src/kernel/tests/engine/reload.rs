@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::commands::failover;
 use failoverd_kernel::model::*;
 use failoverd_kernel::{Command, Effect, Event};
 
@@ -53,7 +54,7 @@ fn reload_keeps_witness_votes() {
     let mut harness = Harness::settled(settings_with(|s| s.quorum = 2));
     harness.start_outage();
     harness.run_for(3);
-    for probe in ["api", "db", "cache"] {
+    for probe in PRIMARY_PROBES {
         harness.vote("w", "b", probe, Health::Down);
     }
     assert_eq!(harness.decision(), "hold:confirming");
@@ -95,7 +96,7 @@ fn changed_target_resets_lag_and_votes() {
 
     // Votes on the old primary do not apply to the new one either.
     let mut harness = Harness::in_outage(settings_with(|s| s.quorum = 2), 5);
-    for probe in ["api", "db", "cache"] {
+    for probe in PRIMARY_PROBES {
         harness.vote("w", "b", probe, Health::Down);
     }
     assert_eq!(harness.decision(), "hold:confirming");
@@ -129,7 +130,7 @@ fn fast_interval_ends_with_its_cause() {
 
     let hold = step_with_work("seen", &[], Work::VerifyProbe { probe: "api".into(), hold: HumanDuration::secs(30) });
     let mut harness = Harness::settled(with_steps(vec![hold]));
-    harness.command(Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None }).unwrap();
+    harness.command(failover(REGIONAL)).unwrap();
     raise_doubt(&mut harness);
     harness.set_observation("api", up());
     harness.run_for(3);

@@ -22,9 +22,7 @@ fn streaming_standby(age: Duration) -> Observation {
 /// Returns a harness whose probes cannot reach the primary.
 fn primary_unreachable() -> Harness {
     let mut harness = Harness::settled(settings());
-    for probe in ["api", "db", "cache"] {
-        harness.set_observation(probe, failing_probe());
-    }
+    harness.fail_probes(&PRIMARY_PROBES);
     harness
 }
 
@@ -99,9 +97,7 @@ fn veto_applies_only_if_enabled_and_primary_is_in_condition() {
     db_not_required.scenarios[0].when = at_least(2, &["api", "cache"]);
     for settings in [veto_disabled, db_not_required] {
         let mut harness = Harness::settled(settings);
-        for probe in ["api", "db", "cache"] {
-            harness.set_observation(probe, failing_probe());
-        }
+        harness.fail_probes(&PRIMARY_PROBES);
         run_with_message_age(&mut harness, 14, |_| Duration::ZERO);
         assert_eq!(harness.result(), Some(RunResult::Done));
     }

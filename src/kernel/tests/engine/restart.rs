@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use crate::harness::{Harness, Reply, applied_steps};
 use failoverd_kernel::Engine;
 use failoverd_kernel::journal::state::ledger::Ledger;
 use failoverd_kernel::journal::state::run::StepState;
 use failoverd_kernel::model::*;
 
-use crate::harness::{Harness, Reply};
 use crate::settings::*;
 
 fn step_results(harness: &Harness) -> Vec<String> {
@@ -89,9 +89,7 @@ fn zero_rpo_incident() -> Harness {
     harness.set_observation("standby", lagging(Duration::from_secs(30)));
     harness.run_for(5);
     // The database stays up for now.
-    for probe in ["api", "cache"] {
-        harness.set_observation(probe, failing_probe());
-    }
+    harness.fail_probes(&["api", "cache"]);
     harness.run_for(4);
     assert_eq!(harness.decision(), "hold:confirming");
     harness
@@ -204,24 +202,6 @@ fn future_dated_replication_state_is_ignored() {
         let acted = if harness.runs().is_empty() { harness.decision() } else { "act".to_owned() };
         assert_eq!(acted, decision, "set back by {set_back} s");
     }
-}
-
-/// Returns the steps whose change is applied. Steps with only an intent are included if `happened` is true.
-pub fn applied_steps(records: &[Record], happened: bool) -> std::collections::BTreeSet<StepName> {
-    let ledger = Ledger::replay(records).unwrap();
-    let Some(run) = ledger.runs.values().next() else { return Default::default() };
-    let is_applied = |state: &StepState| match state {
-        StepState::Pending => false,
-        StepState::Intended => happened,
-        _ => true,
-    };
-    run.plan
-        .steps
-        .iter()
-        .zip(&run.steps)
-        .filter(|(_, s)| is_applied(&s.state))
-        .map(|(step, _)| step.name.clone())
-        .collect()
 }
 
 #[test]

@@ -7,6 +7,8 @@ use serde_json::{Value, json};
 
 /// The scenario that most tests use.
 pub const REGIONAL: &str = "regional";
+/// The probes of the primary region.
+pub const PRIMARY_PROBES: [&str; 3] = ["api", "db", "cache"];
 
 pub fn probe(name: &str) -> ProbeSettings {
     ProbeSettings {
@@ -46,7 +48,7 @@ pub fn action(kind: &str, effect: EffectKind, repeat: Repeat) -> ActionSpec {
         target: kind.to_owned(),
         service: (effect == EffectKind::Promote).then(|| "shop".into()),
         region: None,
-        estimate: failoverd_kernel::model::HumanDuration::secs(1),
+        estimate: HumanDuration::secs(1),
         messages: Vec::new(),
         syntax: std::collections::BTreeMap::new(),
         makes: false,
@@ -66,7 +68,7 @@ pub fn step_with_work(name: &str, after: &[&str], work: Work) -> Step {
         retry: Retry { attempts: 3, backoff: HumanDuration::millis(200), max_backoff: HumanDuration::secs(2) },
         on_error: OnError::Park,
         estimate: HumanDuration::secs(10),
-        terms: failoverd_kernel::model::Terms::default(),
+        terms: Terms::default(),
     }
 }
 
@@ -204,6 +206,46 @@ pub fn with_steps(steps: Vec<Step>) -> Settings {
     })
 }
 
+/// Returns settings with a probe, a scenario and a plan for each service. Step names end with the service's name.
+pub fn service_settings(names: &[&str], change: impl FnOnce(&mut Settings)) -> Settings {
+    settings_with(|s| {
+        s.cool_down = HumanDuration::secs(60);
+        s.failover_limit = 1;
+        s.probes = names.iter().chain(&["standby"]).map(|name| probe(name)).collect();
+        s.scenarios = names.iter().map(|name| service_scenario(name)).collect();
+        s.plans = names.iter().map(|name| service_plan(name)).collect();
+        s.services =
+            names.iter().map(|name| ServiceSettings { name: (*name).into(), slo: None, after: vec![] }).collect();
+        change(s);
+    })
+}
+
+pub fn service_scenario(name: &str) -> ScenarioSettings {
+    let scenario = scenario(name, at_least(1, &[name]), name);
+    ScenarioSettings { service: name.into(), rpo: None, replication: vec![], ..scenario }
+}
+
+pub fn service_plan(name: &str) -> Plan {
+    let (promote, route) = (format!("promote-{name}"), format!("route-{name}"));
+    Plan {
+        steps: vec![step(&promote, &[], EffectKind::Promote), step(&route, &[&promote], EffectKind::Route)],
+        point_of_no_return: None,
+        ..plan(name)
+    }
+}
+
+/// Returns settings in which a run takes 20 seconds and only the journal prevents a second run.
+pub fn slow_plan_settings() -> Settings {
+    settings_with(|settings| {
+        settings.plans[0].steps.push(step_with_work(
+            "settle",
+            &["promote"],
+            Work::Wait { duration: HumanDuration::secs(20) },
+        ));
+        (settings.cool_down, settings.scenarios[0].rpo) = (HumanDuration::secs(1), None);
+    })
+}
+
 pub fn up() -> Observation {
     Observation::up(Duration::from_millis(5))
 }
@@ -242,6 +284,18 @@ pub fn lagging(lag: Duration) -> Observation {
         lag: Some(Lag { time: lag, bytes: None }),
         streaming: Some(true),
         follower: Some(follower()),
+        ..Facts::default()
+    })
+}
+
+/// Returns an observation of a streaming standby with the given position and lag.
+pub fn standby_at(offset: u64, transaction: u64, lag_ms: u64) -> Observation {
+    up_with(Facts {
+        role: Some(Role::Replica),
+        streaming: Some(true),
+        lag: Some(Lag { time: Duration::from_millis(lag_ms), bytes: None }),
+        offset: Some(offset),
+        transaction: Some(transaction),
         ..Facts::default()
     })
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::commands::failover;
 use failoverd_kernel::journal::cluster::adopt::{Conflict, adopt};
 use failoverd_kernel::journal::cluster::peers::{PeerStatus, Peers};
 use failoverd_kernel::model::*;
@@ -9,22 +10,6 @@ use failoverd_kernel::{Command, Event};
 
 use crate::harness::Harness;
 use crate::settings::*;
-
-/// Returns settings in which a run takes 20 seconds and only the journal prevents a second run.
-pub fn slow_plan_settings() -> Settings {
-    settings_with(|settings| {
-        settings.plans[0].steps.push(step_with_work(
-            "settle",
-            &["promote"],
-            Work::Wait { duration: HumanDuration::secs(20) },
-        ));
-        (settings.cool_down, settings.scenarios[0].rpo) = (HumanDuration::secs(1), None);
-    })
-}
-
-pub fn failover_command() -> Command {
-    Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None }
-}
 
 fn without_store(settings: Settings) -> Harness {
     let mut harness = Harness::follower(settings);
@@ -53,8 +38,8 @@ fn standalone_runs_are_manual_and_need_all_approvals() {
     two_approvals.scenarios[0].approvals = 2;
     let mut harness = standalone(two_approvals.clone());
     assert_eq!(harness.decision(), "hold:state_in_doubt");
-    assert_eq!(harness.command(failover_command()).unwrap().run, None);
-    assert!(harness.command_by("bob", failover_command()).unwrap().run.is_some());
+    assert_eq!(harness.command(failover(REGIONAL)).unwrap().run, None);
+    assert!(harness.command_by("bob", failover(REGIONAL)).unwrap().run.is_some());
 
     let mut next = without_store(two_approvals);
     next.replicate(&harness.durable);
@@ -70,7 +55,7 @@ fn run_without_quorum_is_not_repeated_when_quorum_returns() {
         ..slow_plan_settings()
     });
     assert_eq!(harness.decision(), "none");
-    harness.command(failover_command()).unwrap();
+    harness.command(failover(REGIONAL)).unwrap();
     harness.run_for(30);
     let mut next = without_store(slow_plan_settings());
     next.run_for(30);
@@ -83,7 +68,7 @@ fn run_without_quorum_is_not_repeated_when_quorum_returns() {
 #[test]
 fn standalone_records_are_adopted_once_unless_both_sides_acted() {
     let mut harness = standalone(slow_plan_settings());
-    harness.command(failover_command()).unwrap();
+    harness.command(failover(REGIONAL)).unwrap();
     harness.run_for(30);
     let standalone_records = harness.durable;
     let adopt_after = |journal: &[Record]| {
@@ -104,7 +89,7 @@ fn standalone_records_are_adopted_once_unless_both_sides_acted() {
 #[test]
 fn wait_step_continues_under_next_leader() {
     let mut first = Harness::settled(slow_plan_settings());
-    first.command(failover_command()).unwrap();
+    first.command(failover(REGIONAL)).unwrap();
     let mut next = Harness::follower(slow_plan_settings());
     next.replicate(&first.durable);
     next.run_for(15);

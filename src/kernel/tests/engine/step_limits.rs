@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::commands::failover;
 use failoverd_kernel::journal::state::run::StepState;
 use failoverd_kernel::model::*;
 use failoverd_kernel::{Command, Event};
@@ -10,7 +11,7 @@ use crate::harness::{Harness, Reply};
 use crate::settings::*;
 
 fn start_manual_failover(harness: &mut Harness) {
-    harness.command(Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None }).unwrap();
+    harness.command(failover(REGIONAL)).unwrap();
 }
 
 /// Returns the reason that a step of the latest run stopped.

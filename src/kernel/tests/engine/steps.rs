@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::commands::failover;
 use failoverd_kernel::journal::state::run::StepState;
 use failoverd_kernel::model::*;
 use failoverd_kernel::{Command, Effect, Event};
@@ -445,7 +446,7 @@ fn a_second_promotion_of_one_service_is_refused_by_the_ledger() {
     let mut harness = Harness::in_outage(with_steps(steps), 60);
     assert_eq!(harness.changes(), "one");
     assert_eq!(harness.notices_of(NoticeKind::Daemon).len(), 1, "and somebody is told");
-    assert!(harness.command(Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None }).is_err());
+    assert!(harness.command(failover(REGIONAL)).is_err());
 }
 
 #[test]

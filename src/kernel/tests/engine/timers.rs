@@ -1,5 +1,6 @@
 //! Progress that is driven only by the engine's scheduled wake-ups.
 
+use crate::commands::failover;
 use failoverd_kernel::model::*;
 use failoverd_kernel::{Command, Effect, Event};
 
@@ -11,7 +12,7 @@ use crate::settings::*;
 fn timer_times_out_hanging_apply() {
     let mut harness = Harness::settled(settings());
     harness.script_replies("fence", Phase::Apply, [Reply::Hang]);
-    harness.command(Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None }).unwrap();
+    harness.command(failover(REGIONAL)).unwrap();
     assert_eq!(harness.phases("fence"), "observe apply");
     let start = harness.now.mono;
     while harness.phases("fence") == "observe apply" {
@@ -38,7 +39,7 @@ fn timer_expires_witness_vote() {
     let mut harness = Harness::settled(settings_with(|s| s.quorum = 2));
     harness.start_outage();
     harness.run_for(3);
-    for probe in ["api", "db", "cache"] {
+    for probe in PRIMARY_PROBES {
         harness.vote("w", "b", probe, Health::Down);
     }
     let voted_at = harness.now.mono;

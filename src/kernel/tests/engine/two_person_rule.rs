@@ -1,5 +1,6 @@
 //! The two-person rule, for approvals and manual commands and for every authentication method.
 
+use crate::commands::{approve_with_loss, failover, failover_with_loss};
 use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
 
@@ -13,20 +14,11 @@ fn two_approvers(mode: Mode) -> Settings {
     })
 }
 
-fn approve(harness: &Harness, loss: Option<u64>) -> Command {
-    Command::Approve {
-        incident: harness.incident(),
-        plan_hash: None,
-        epoch: None,
-        allow_data_loss: loss.map(HumanDuration::secs),
-    }
-}
-
 #[test]
 fn same_approver_counts_once_across_auth_methods() {
     let mut harness = Harness::in_outage(two_approvers(Mode::Approve), 20);
     for by in ["ann (uid 1000)", "ann (signed link)", "ann"] {
-        let answer = harness.command_by(by, approve(&harness, None)).unwrap();
+        let answer = harness.command_by(by, approve_with_loss(&harness, None)).unwrap();
         assert!(answer.run.is_none() && answer.text.contains("1 of 2 approvals"), "{}", answer.text);
     }
     harness.run_for(5);
@@ -34,7 +26,7 @@ fn same_approver_counts_once_across_auth_methods() {
     assert_eq!(harness.notices_of(NoticeKind::ApprovalAsked).len(), 1, "half an answer is no reason to ask anew");
     let view = harness.engine.incidents().remove(0).approval.expect("it still waits");
     assert_eq!((view.needed, view.given), (2, vec!["ann".to_owned()]));
-    let answer = harness.command_by("bob (uid 1001)", approve(&harness, None)).unwrap();
+    let answer = harness.command_by("bob (uid 1001)", approve_with_loss(&harness, None)).unwrap();
     assert!(answer.run.is_some(), "{}", answer.text);
     let Trigger::Approved { by, .. } = &harness.latest_run().trigger else {
         panic!("{:?}", harness.latest_run().trigger)
@@ -45,11 +37,11 @@ fn same_approver_counts_once_across_auth_methods() {
 #[test]
 fn first_approval_survives_restart() {
     let mut harness = Harness::in_outage(two_approvers(Mode::Approve), 20);
-    harness.command_by("ann", approve(&harness, None)).unwrap();
+    harness.command_by("ann", approve_with_loss(&harness, None)).unwrap();
     harness.restart(usize::MAX);
     harness.run_for(30);
     assert!(harness.runs().is_empty());
-    harness.command_by("bob", approve(&harness, None)).unwrap();
+    harness.command_by("bob", approve_with_loss(&harness, None)).unwrap();
     harness.run_for(1);
     assert_eq!(harness.result(), Some(RunResult::Done));
 }
@@ -57,24 +49,24 @@ fn first_approval_survives_restart() {
 #[test]
 fn first_approval_expires() {
     let mut harness = Harness::in_outage(two_approvers(Mode::Approve), 20);
-    harness.command_by("ann", approve(&harness, None)).unwrap();
+    harness.command_by("ann", approve_with_loss(&harness, None)).unwrap();
     harness.run_for(610);
-    harness.command_by("bob", approve(&harness, None)).unwrap();
+    harness.command_by("bob", approve_with_loss(&harness, None)).unwrap();
     harness.run_for(1);
     assert!(harness.runs().is_empty(), "ann said so more than ten minutes ago");
-    harness.command_by("ann", approve(&harness, None)).unwrap();
+    harness.command_by("ann", approve_with_loss(&harness, None)).unwrap();
     assert_eq!(harness.runs().len(), 1);
 }
 
 #[test]
 fn denial_cancels_earlier_approval() {
     let mut harness = Harness::in_outage(two_approvers(Mode::Approve), 20);
-    harness.command_by("ann", approve(&harness, None)).unwrap();
+    harness.command_by("ann", approve_with_loss(&harness, None)).unwrap();
     harness.command_by("cid", Command::Deny { incident: harness.incident() }).unwrap();
     assert_eq!(harness.decision(), "hold:denied");
-    harness.command_by("bob", approve(&harness, None)).unwrap();
+    harness.command_by("bob", approve_with_loss(&harness, None)).unwrap();
     assert!(harness.runs().is_empty(), "of two that count only bob's is left");
-    harness.command_by("ann", approve(&harness, None)).unwrap();
+    harness.command_by("ann", approve_with_loss(&harness, None)).unwrap();
     assert_eq!(harness.runs().len(), 1);
 }
 
@@ -85,10 +77,10 @@ fn accepted_loss_is_minimum_of_both_approvals() {
     harness.run_for(5);
     harness.start_outage();
     harness.run_for(30);
-    harness.command_by("ann", approve(&harness, Some(500))).unwrap();
-    harness.command_by("bob", approve(&harness, None)).unwrap();
+    harness.command_by("ann", approve_with_loss(&harness, Some(500))).unwrap();
+    harness.command_by("bob", approve_with_loss(&harness, None)).unwrap();
     assert_eq!(harness.decision(), "hold:lag_above_rpo", "bob allowed nothing");
-    harness.command_by("bob", approve(&harness, Some(110))).unwrap();
+    harness.command_by("bob", approve_with_loss(&harness, Some(110))).unwrap();
     let Trigger::Approved { allow_data_loss, .. } = &harness.latest_run().trigger else {
         panic!("{:?}", harness.latest_run().trigger)
     };
@@ -105,10 +97,7 @@ fn accepted_loss_is_minimum_of_both_approvals() {
 
 #[test]
 fn manual_failover_needs_two_identical_commands() {
-    let failover = |loss: Option<u64>| Command::Failover {
-        scenario: REGIONAL.into(),
-        allow_data_loss: loss.map(HumanDuration::secs),
-    };
+    let failover = |loss: Option<u64>| failover_with_loss(REGIONAL, loss);
     let mut harness = Harness::settled(two_approvers(Mode::Auto));
     let answer = harness.command_by("ann", failover(None)).unwrap();
     assert!(answer.run.is_none() && answer.text.contains("1 of 2 persons"), "{}", answer.text);
@@ -127,11 +116,10 @@ fn manual_failover_needs_two_identical_commands() {
 
 #[test]
 fn pending_manual_command_expires_after_ten_minutes() {
-    let failover = || Command::Failover { scenario: REGIONAL.into(), allow_data_loss: None };
     let mut harness = Harness::settled(two_approvers(Mode::Auto));
-    harness.command_by("ann", failover()).unwrap();
+    harness.command_by("ann", failover(REGIONAL)).unwrap();
     harness.run_for(601);
-    assert!(harness.command_by("bob", failover()).unwrap().run.is_none());
+    assert!(harness.command_by("bob", failover(REGIONAL)).unwrap().run.is_none());
 }
 
 #[test]
@@ -143,7 +131,7 @@ fn one_of_two_approvals_counts_as_no_answer() {
         }),
         20,
     );
-    harness.command_by("ann", approve(&harness, None)).unwrap();
+    harness.command_by("ann", approve_with_loss(&harness, None)).unwrap();
     harness.run_for(120);
     assert_eq!(harness.decision(), "hold:no_answer");
     assert!(harness.runs().is_empty());
@@ -185,16 +173,4 @@ fn request_states_cost_of_waiting_and_of_failing_over() {
     // The standby lacked 3 kB at the last observation. One more second of writes at the earlier rate is added.
     assert!(acting.contains("(5.0 kB, 10 transactions) of writes, where the RPO is 1m"), "{acting}");
     assert_eq!(request.approval.as_ref().map(|request| request.epoch), Some(Epoch(1)));
-}
-
-/// Returns an observation of a streaming standby with the given position and lag.
-pub fn standby_at(offset: u64, transaction: u64, lag_ms: u64) -> Observation {
-    up_with(Facts {
-        role: Some(Role::Replica),
-        streaming: Some(true),
-        lag: Some(Lag { time: std::time::Duration::from_millis(lag_ms), bytes: None }),
-        offset: Some(offset),
-        transaction: Some(transaction),
-        ..Facts::default()
-    })
 }

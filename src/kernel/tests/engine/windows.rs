@@ -109,9 +109,7 @@ fn failures_during_isolation_are_not_counted() {
     settings.anchors_at_least = 1;
     let mut harness = Harness::settled(settings.clone());
     harness.run_for(40);
-    for probe in ["dns", "api", "cache"] {
-        harness.set_observation(probe, failing_probe());
-    }
+    harness.fail_probes(&["dns", "api", "cache"]);
     harness.run_for(30);
     assert!(!window_view(&harness).degraded);
     // The anchor recovers just before the other probes. The earlier failures were caused by the isolation.

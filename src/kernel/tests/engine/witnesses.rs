@@ -8,8 +8,6 @@ use failoverd_kernel::model::*;
 use crate::harness::Harness;
 use crate::settings::*;
 
-const PRIMARY_PROBES: [&str; 3] = ["api", "db", "cache"];
-
 fn quorum_of_two() -> Settings {
     settings_with(|s| s.quorum = 2)
 }

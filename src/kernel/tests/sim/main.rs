@@ -3,7 +3,7 @@
 //!
 //! A case has one daemon with a disk or three daemons with one etcd. It has one service, or two that fail together and
 //! may depend on each other. The engines and the lease are real. The targets, the witnesses, the network, etcd
-//! (`store.rs`) and the daemon shell (`member.rs`) are test doubles. The shell mirrors `daemon` and `state`, which are
+//! (`store.rs`) and the daemon shell (`member.rs`) are test doubles. The shell mirrors `daemon` and `store`, which are
 //! themselves tested with real processes (`tests/it`).
 //!
 //! `make sim SEEDS=10000` runs that many seeds. `make sim SEED=17` runs one and prints its trace. A seed always
@@ -17,12 +17,12 @@
 //! | S1 | `driver.rs` for each durable record, `world.rs` for each promotion, `store_faults.rs` after a restore |
 //! | S2 | `check/mod.rs`, `check_call`: the intent is durable before the call is dispatched |
 //! | S3 | `check/mod.rs`, `check_call_epoch`; `member.rs`, `check_leaders` after each step; `world.rs` at each target |
-//! | S4, S5, S10 | `check/starts.rs`, with an independent vote count (`votes.rs`) and the ground truth |
+//! | S4, S5, S10 | `check/starts.rs`, `check_run_start`, with an independent vote count (`votes.rs`) and the ground truth |
 //! | S6, S7 | `check/mod.rs`, `check_order`: fence before promotion, promotion before traffic |
 //! | S8 | `check/mod.rs`, `check_outcome_resolved`; `world.rs` for changes that must not be repeated |
-//! | S9 | `check/mod.rs`, `check_call_decision`, and at the end of each run |
-//! | S11 | `check/starts.rs`; `check/mod.rs`, `check_call_decision` |
-//! | S12 | `check/mod.rs`, `check_ledger_matches`, whenever no write is pending; byte for byte at the end |
+//! | S9 | `check/mod.rs`, `check_call_decision`; `sim.rs`, `check_termination` |
+//! | S11 | `check/starts.rs`, `check_run_start`; `check/mod.rs`, `check_call_decision` |
+//! | S12 | `check/mod.rs`, `check_ledger_matches`, whenever no write is pending; `sim.rs`, `check_replay` |
 //! | S13 | `driver.rs`, `check_command_journaled`. The audit chain is tested with the store (`src/store/tests`) |
 //! | S14 | not here: the engines hold no secrets |
 //! | S16, S17, L4 | `data/checker.rs`, in a separate simulation whose databases have content |
@@ -31,12 +31,13 @@
 //! | L3 | not here: notifications are tested with real receivers (`tests/it`) |
 //!
 //! The simulator is itself tested by breaking the engine's surroundings (`mutation.rs`) and the engine itself
-//! (`sabotage.rs`, only with the `sabotage` feature).
+//! (`sabotage.rs`, only with the `sabotage` feature). `pins.rs` compares the effects of fixed seeds with snapshots.
 
 mod check;
 mod data;
 mod driver;
 mod executor;
+mod fixtures;
 mod member;
 mod mutation;
 mod node;

@@ -1,5 +1,6 @@
 //! Derives a test case from a seed: the settings, the outage pattern and the fault rates.
 
+use crate::fixtures;
 use failoverd_kernel::model::*;
 use serde_json::{Value, json};
 
@@ -407,48 +408,30 @@ fn settings(rng: &mut Rng, quorum: u32) -> Settings {
     let plan = plan(rng);
     let mode = *rng.pick(&[Mode::Auto, Mode::Auto, Mode::Auto, Mode::Approve, Mode::Approve, Mode::AlertOnly]);
     Settings {
-        name: "here".into(),
-        domain: "here".into(),
         mode,
         quorum,
-        witnesses: Vec::new(),
-        on_silent_witnesses: Default::default(),
-        flap_damping: None,
         startup_grace: HumanDuration::secs(rng.below(5)),
         cool_down: HumanDuration::secs(60),
         failover_limit: 1 + rng.below(2) as u32,
         failover_window: HumanDuration::secs(600),
-        failovers_at_once: None,
         tilt_for: HumanDuration::secs(5),
-        safety_percent: 120,
         probes,
         anchors: if anchored { vec![ANCHOR.into()] } else { vec![] },
         anchors_at_least: u32::from(anchored),
-        severities: Vec::new(),
-        services: Vec::new(),
         scenarios: vec![scenario(rng, SCENARIO, 2, &plan.name), scenario(rng, "database", 3, &plan.name)],
         plans: vec![plan],
-        manual_scenario: None,
-        drills: Default::default(),
-        approvers: None,
         public_routes: vec!["clients".into()],
+        ..fixtures::settings()
     }
 }
 
 fn probe(rng: &mut Rng, name: &str) -> ProbeSettings {
     ProbeSettings {
-        name: name.into(),
-        region: None,
-        zone: None,
-        target: name.into(),
         interval: HumanDuration::millis(PROBE_INTERVAL_MS),
-        fast_interval: HumanDuration::secs(1),
-        timeout: HumanDuration::secs(1),
         fall: rng.between(2, 3) as u32,
         rise: rng.between(1, 2) as u32,
         max_age: HumanDuration::secs(7),
-        causes: std::collections::BTreeMap::new(),
-        window: None,
+        ..fixtures::probe(name)
     }
 }
 
@@ -457,25 +440,14 @@ fn scenario(rng: &mut Rng, name: &str, weight: u32, plan: &PlanName) -> Scenario
         |probe: &str, health| Condition::Probe(Subject { probe: probe.into(), is: ExpectedState::from(health) });
     let terms = PRIMARY_PROBES.map(|probe| Weighted { weight: 1, condition: probe_is(probe, Health::Down) }).to_vec();
     ScenarioSettings {
-        name: name.into(),
-        severity: Severity("P0".into()),
-        service: "shop".into(),
-        mode: Mode::Auto,
         on_no_answer: *rng.pick(&[OnNoAnswer::Failover, OnNoAnswer::Hold]),
-        approvals: 1,
-        failback: None,
-        fence_returned: None,
-        watches_after: None,
-        when: Condition::AtLeast { weight, of: terms },
-        unless: vec![],
         requires: vec![probe_is(STANDBY, Health::Up)],
         confirm_for: HumanDuration::secs(rng.between(4, 9)),
-        local_failover_first: None,
         rto: HumanDuration::secs(90),
         rpo: Some(HumanDuration::secs(10)),
         replication: vec![ReplicationPair { standby: STANDBY.into(), primary: Some("db".into()) }],
-        replica_veto: true,
         plan: Some(plan.clone()),
+        ..fixtures::scenario(name, Condition::AtLeast { weight, of: terms })
     }
 }
 
@@ -516,20 +488,11 @@ fn plan(rng: &mut Rng) -> Plan {
 
 fn action(rng: &mut Rng, name: &str, after: &[&str], effect: EffectKind, repeat: Repeat) -> Step {
     let spec = ActionSpec {
-        kind: format!("test.{name}").into(),
-        effect,
         repeat,
         target: name.to_owned(),
         service: (effect == EffectKind::Promote).then(|| "shop".into()),
-        region: None,
-        estimate: failoverd_kernel::model::HumanDuration::secs(1),
-        messages: Vec::new(),
-        syntax: std::collections::BTreeMap::new(),
-        makes: false,
-        works: false,
-        in_place: false,
-        role: None,
         params: if name == "scale" { json!({ "replicas": 10 }) } else { Value::Null },
+        ..fixtures::action(&format!("test.{name}"), effect)
     };
     step(rng, name, after, Work::Action(spec))
 }

@@ -1,50 +1,20 @@
 use super::*;
 use crate::Engine;
-use crate::model::{HumanDuration, Mode, Now, ProbeSettings, WallTime};
+use crate::model::{HumanDuration, Mode, Now, ProbeSettings, WallTime, fixtures};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 fn settings() -> Settings {
-    let probe = |name: &str| ProbeSettings {
-        name: name.into(),
-        region: None,
-        zone: None,
-        target: "here".into(),
-        interval: HumanDuration::secs(1),
-        fast_interval: HumanDuration::secs(1),
-        timeout: HumanDuration::secs(1),
-        fall: 3,
-        rise: 2,
-        max_age: HumanDuration::secs(4),
-        causes: std::collections::BTreeMap::new(),
-        window: None,
-    };
+    let probe = |name: &str| fixtures::probe(name);
     Settings {
         name: "shop".into(),
         domain: "us-west-2".into(),
-        mode: Mode::Auto,
         quorum: 2,
-        witnesses: Vec::new(),
-        on_silent_witnesses: Default::default(),
-        flap_damping: None,
-        startup_grace: HumanDuration::ZERO,
-        cool_down: HumanDuration::ZERO,
-        failover_limit: 1,
         failover_window: HumanDuration::secs(60),
-        failovers_at_once: None,
         tilt_for: HumanDuration::secs(1),
         safety_percent: 100,
         probes: vec![probe("api"), probe("db")],
-        anchors: Vec::new(),
-        anchors_at_least: 0,
-        severities: Vec::new(),
-        services: Vec::new(),
-        scenarios: Vec::new(),
-        plans: Vec::new(),
-        manual_scenario: None,
-        drills: Default::default(),
-        approvers: None,
-        public_routes: Vec::new(),
+        ..fixtures::settings()
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::fixtures;
 use failoverd_kernel::model::*;
 use failoverd_kernel::plan::with_target_scenarios;
 
@@ -41,20 +42,7 @@ impl Default for Setup {
 }
 
 fn probe(name: &str, region: &str) -> ProbeSettings {
-    ProbeSettings {
-        name: name.into(),
-        region: Some(region.into()),
-        zone: None,
-        target: name.into(),
-        interval: HumanDuration::secs(1),
-        fast_interval: HumanDuration::secs(1),
-        timeout: HumanDuration::secs(1),
-        fall: 3,
-        rise: 2,
-        max_age: HumanDuration::secs(5),
-        causes: BTreeMap::new(),
-        window: None,
-    }
+    ProbeSettings { region: Some(region.into()), ..fixtures::probe(name) }
 }
 
 fn step(name: &str, after: &[&str], work: Work) -> Step {
@@ -80,20 +68,9 @@ fn action(verb: &str, side: &str, after: &[&str]) -> Step {
         _ => (EffectKind::Scale, "cluster"),
     };
     let spec = ActionSpec {
-        kind: format!("test.{verb}").into(),
-        effect,
-        repeat: Repeat::ByObservation,
         target: format!("{resource} {side}"),
         service: (effect == EffectKind::Promote).then(|| "shop".into()),
-        region: None,
-        estimate: HumanDuration::secs(1),
-        messages: Vec::new(),
-        syntax: BTreeMap::new(),
-        makes: false,
-        works: false,
-        in_place: false,
-        role: None,
-        params: serde_json::Value::Null,
+        ..fixtures::action(&format!("test.{verb}"), effect)
     };
     step(verb, after, Work::Action(spec))
 }
@@ -135,25 +112,19 @@ impl Setup {
     fn scenarios(self) -> Vec<ScenarioSettings> {
         let pair = ReplicationPair { standby: "standby".into(), primary: Some("db".into()) };
         let outage = ScenarioSettings {
-            name: SCENARIO.into(),
-            severity: Severity("P0".into()),
-            service: "shop".into(),
-            mode: Mode::Auto,
-            on_no_answer: OnNoAnswer::Hold,
             approvals: self.approvals,
-            when: Condition::All(vec![probe_is("api", ExpectedState::Down), probe_is("db", ExpectedState::Down)]),
-            unless: Vec::new(),
             requires: vec![probe_is("backup-api", ExpectedState::Up), probe_is("standby", ExpectedState::Up)],
             confirm_for: HumanDuration::secs(4),
-            local_failover_first: None,
             rto: HumanDuration::secs(300),
             rpo: self.is_measured.then_some(HumanDuration::secs(RPO_SECS)),
             replication: self.is_measured.then_some(pair).into_iter().collect(),
-            replica_veto: true,
             plan: Some("failover".into()),
             failback: Some("back".into()),
             fence_returned: self.fences_returned.then(|| "fence-old".into()),
-            watches_after: None,
+            ..fixtures::scenario(
+                SCENARIO,
+                Condition::All(vec![probe_is("api", ExpectedState::Down), probe_is("db", ExpectedState::Down)]),
+            )
         };
         let narrow = self.has_narrow_scenario.then(|| ScenarioSettings {
             name: "database".into(),
@@ -169,29 +140,16 @@ impl Setup {
 
     pub fn settings(self) -> Settings {
         with_target_scenarios(Settings {
-            name: "here".into(),
-            domain: "here".into(),
-            mode: Mode::Auto,
-            quorum: 1,
-            witnesses: Vec::new(),
             on_silent_witnesses: OnSilentWitnesses::Approve,
-            flap_damping: None,
             startup_grace: HumanDuration::secs(2),
             cool_down: HumanDuration::secs(COOL_DOWN_SECS),
             failover_limit: FAILOVER_LIMIT as u32,
-            failover_window: HumanDuration::secs(86_400),
-            failovers_at_once: None,
-            tilt_for: HumanDuration::secs(10),
-            safety_percent: 120,
             probes: vec![
                 probe("api", "east"),
                 probe("backup-api", "west"),
                 probe("db", "east"),
                 probe("standby", "west"),
             ],
-            anchors: Vec::new(),
-            anchors_at_least: 0,
-            severities: Vec::new(),
             services: vec![ServiceSettings {
                 name: "shop".into(),
                 slo: "99.9%".parse().ok().map(slo),
@@ -199,10 +157,9 @@ impl Setup {
             }],
             scenarios: self.scenarios(),
             plans: self.plans(),
-            manual_scenario: None,
             drills: Drills::default(),
-            approvers: None,
             public_routes: vec!["customers".into()],
+            ..fixtures::settings()
         })
     }
 }

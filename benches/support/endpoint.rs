@@ -8,7 +8,7 @@ use axum::extract::Path;
 use axum::routing::any;
 use tokio::task::JoinHandle;
 
-use crate::stats::now_micros;
+use crate::support::stats::now_micros;
 
 /// A running endpoint.
 pub struct Endpoint {

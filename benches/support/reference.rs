@@ -13,8 +13,8 @@ use tokio::task::JoinHandle;
 
 use crate::fleet::child::{Proc, command};
 use crate::fleet::{START_TIMEOUT, eventually, scratch_dir};
-use crate::stats::now_micros;
-use crate::target::Kind;
+use crate::support::stats::now_micros;
+use crate::support::target::Kind;
 
 /// The path of HAProxy on Debian.
 pub const HAPROXY: &str = "/usr/sbin/haproxy";

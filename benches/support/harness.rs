@@ -3,11 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::support::reference::DownReports;
 use anyhow::{Context, Result, ensure};
 use failoverd::api::client::Client;
+use futures::StreamExt;
 use kernel::model::Health;
 use kernel::report::view::StatusView;
 use tempfile::TempDir;
+use tokio::task::JoinHandle;
 
 use crate::fleet::process::{Failoverd, RunningProcess};
 use crate::fleet::{port, scratch_dir};
@@ -62,6 +65,19 @@ impl Harness {
                 Ok(status)
             })
             .await
+    }
+
+    /// Records the verdicts that the daemon pushes to its watchers, which happens once the incident is on disk. `label`
+    /// returns the checker under which a scenario is reported.
+    pub async fn spawn_watcher(&self, reports: DownReports, label: fn(&str) -> &'static str) -> Result<JoinHandle<()>> {
+        let mut views = Box::pin(self.client.watch().await?);
+        Ok(tokio::spawn(async move {
+            while let Some(Ok(view)) = views.next().await {
+                for scenario in &view.scenarios {
+                    reports.record(label(scenario.name.as_str()), scenario.name.as_str(), scenario.incident.is_some());
+                }
+            }
+        }))
     }
 
     /// Returns the number of journal writes so far and their total time in milliseconds.

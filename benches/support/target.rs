@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use crate::fleet::child::{Proc, command};
 use crate::fleet::{START_TIMEOUT, scratch_dir};
-use crate::stats::now_micros;
+use crate::support::stats::now_micros;
 
 /// The argument that runs this program as a target.
 pub const FLAG: &str = "--target";
