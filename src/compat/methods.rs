@@ -150,7 +150,7 @@ impl crate::readiness::Evaluator {
     pub async fn in_the_way(
         &self,
         subject: &crate::readiness::ReadinessConfig,
-        argument2: (&kernel::model::ids::PlanName, &kernel::model::execution::reference::Arguments),
+        argument2: (&kernel::model::ids::PlanName, &kernel::model::execution::parameter::Arguments),
         kind: kernel::model::execution::terms::RunKind,
         deadline: std::time::Instant,
     ) -> Vec<String> {

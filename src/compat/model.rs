@@ -7,14 +7,15 @@ pub use kernel::model::detection::facts::{Facts, Lag, Measurement as Figure, Rol
 pub use kernel::model::detection::health::{Cause, CauseKind, Health, Meaning, Observation};
 pub use kernel::model::detection::vote::{Inconclusive, ReplicationEvidence, Verdict, Vote, VoteEvidence};
 pub use kernel::model::detection::window::{BurnRate, LatencyLimit, WindowSettings};
+pub use kernel::model::execution::parameter::{
+    Arguments as Given, InvalidValue as WrongValue, Parameter, ParameterKind,
+};
 pub use kernel::model::execution::plan::{ActionSpec, EffectKind, OnError, Plan, Repeat, Retry, Step, Work};
 pub use kernel::model::execution::readiness::{
     Aspect, Dependency, DependencyKind, DependencyLocation as Place, Drift, Finding, PlanReadiness, Readiness,
     StepCheck as Looked, StepReadiness,
 };
-pub use kernel::model::execution::reference::{
-    Arguments as Given, InvalidValue as WrongValue, Parameter, ParameterKind, Reference,
-};
+pub use kernel::model::execution::reference::Reference;
 pub use kernel::model::execution::schedule::{BlackoutWindow as Blocked, Schedule};
 pub use kernel::model::execution::step::{Applied, CallOutcome, Observed, Outputs, Phase, StepCall, Verified};
 pub use kernel::model::execution::terms::{RunKind, StepEndKind as Ended, StepGuard, Terms};
@@ -86,10 +87,12 @@ pub mod record {
     pub use kernel::model::record::{Entry, Record, RunResult, StepEnd};
 }
 pub mod reference {
-    pub use kernel::model::execution::reference::{
-        Arguments as Given, InvalidValue as WrongValue, Parameter, ParameterKind, Reference, bind_parameters as give,
-        format_value as shown, resolve,
+    pub use kernel::model::execution::parameter::{
+        Arguments as Given, InvalidValue as WrongValue, Parameter, ParameterKind,
     };
+    pub use kernel::model::execution::reference::{Reference, format_value as shown, resolve};
+    #[allow(deprecated)]
+    pub use kernel::model::reference::give;
 }
 pub mod sabotage {
     pub use kernel::model::sabotage::Sabotage;

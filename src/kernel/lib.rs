@@ -7,12 +7,12 @@
 //! |---|---|
 //! | [`model`] | domain types: names, times, health, plans, records, settings |
 //! | [`event`] | the engine's inputs and outputs |
-//! | [`plan`] | values derived from the settings alone: order, critical path, detection budget |
-//! | [`detect`] | `Monitor`: turns observations into votes, verdicts and conditions |
+//! | [`plan`] | values derived from the settings alone: step order, critical path, detection and recovery times |
+//! | [`detect`] | `Monitor`: turns observations into votes, verdicts, conditions and the predicted data loss |
 //! | [`journal`] | `Journal`: the replayed state; `DaemonStatus`: membership and doubt; the lease |
-//! | [`report`] | reports derived from the journal alone |
+//! | [`report`] | views of the state, and reports derived from the journal |
 //! | [`notify`] | `Notifier`: notices, escalation, tasks, follow-ups |
-//! | [`decide`] | `Decider`: incidents, guards, predicted loss, authorization, decisions |
+//! | [`decide`] | `Decider`: incidents, guards, authorization, decisions |
 //! | [`run`] | `Runs`: pre-failover check, steps, undo, drills |
 //! | [`engine`] | [`Engine`]: evaluation order, commands, views, cluster membership |
 

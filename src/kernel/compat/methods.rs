@@ -253,13 +253,13 @@ impl crate::model::execution::plan::Plan {
     #[deprecated = "use `parse_arguments`"]
     pub fn read(
         &self,
-        raw: &crate::model::execution::reference::Arguments,
-    ) -> Result<crate::model::execution::reference::Arguments, String> {
-        self.parse_arguments(raw)
+        raw: &crate::model::execution::parameter::Arguments,
+    ) -> Result<crate::model::execution::parameter::Arguments, String> {
+        Ok(self.parse_arguments(raw)?)
     }
     #[deprecated = "use `bind`"]
-    pub fn with(&self, arguments: &crate::model::execution::reference::Arguments) -> Result<Self, String> {
-        self.bind(arguments)
+    pub fn with(&self, arguments: &crate::model::execution::parameter::Arguments) -> Result<Self, String> {
+        Ok(self.bind(arguments)?)
     }
 }
 
@@ -360,7 +360,7 @@ impl crate::model::settings::Settings {
 impl crate::model::syntax::Syntax {
     #[deprecated = "use `escape`"]
     pub fn write(self, text: &str, value: &str) -> Result<crate::model::syntax::Escaped, String> {
-        self.escape(text, value)
+        Ok(self.escape(text, value)?)
     }
 }
 

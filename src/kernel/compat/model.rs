@@ -2,8 +2,8 @@
 
 pub use crate::model::detection::condition::ExpectedState as Is;
 pub use crate::model::detection::facts::Measurement as Figure;
+pub use crate::model::execution::parameter::{Arguments as Given, InvalidValue as WrongValue};
 pub use crate::model::execution::readiness::{DependencyLocation as Place, StepCheck as Looked};
-pub use crate::model::execution::reference::{Arguments as Given, InvalidValue as WrongValue};
 pub use crate::model::execution::schedule::BlackoutWindow as Blocked;
 pub use crate::model::execution::terms::StepEndKind as Ended;
 pub use crate::model::execution::touch::{ResourceKind as Thing, UNRESOLVED as OPEN};
@@ -71,10 +71,14 @@ pub mod readiness {
     };
 }
 pub mod reference {
-    pub use crate::model::execution::reference::{
-        Arguments as Given, InvalidValue as WrongValue, Parameter, ParameterKind, Reference, bind_parameters as give,
-        format_value as shown, resolve, resolve_at,
+    pub use crate::model::execution::parameter::{
+        Arguments as Given, InvalidValue as WrongValue, Parameter, ParameterKind,
     };
+    pub use crate::model::execution::reference::{Reference, format_value as shown, resolve, resolve_at};
+    #[deprecated = "use `execution::parameter::bind_parameters`"]
+    pub fn give(parameters: &[Parameter], arguments: &Given) -> Result<Vec<Parameter>, String> {
+        Ok(crate::model::execution::parameter::bind_parameters(parameters, arguments)?)
+    }
 }
 pub mod said {
     pub use crate::model::time_format::{
@@ -111,7 +115,11 @@ pub mod terms {
     pub use crate::model::execution::terms::{RunKind, StepEndKind as Ended, StepGuard, Terms};
 }
 pub mod text {
-    pub use crate::model::text::{escape_line as line, escape_lines as lines, validate_note as note};
+    pub use crate::model::text::{escape_line as line, escape_lines as lines};
+    #[deprecated = "use `validate_note`"]
+    pub fn note(note: Option<&str>) -> Result<(), String> {
+        Ok(crate::model::text::validate_note(note)?)
+    }
 }
 pub mod touch {
     pub use crate::model::execution::touch::{ResourceKind as Thing, Touch, UNRESOLVED as OPEN};

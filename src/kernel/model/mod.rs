@@ -16,7 +16,6 @@ pub mod response;
 pub mod sabotage;
 pub(crate) mod serde_helpers;
 pub mod settings;
-mod sql;
 pub mod syntax;
 pub mod template;
 pub mod text;
@@ -34,12 +33,13 @@ pub use detection::vote::{Inconclusive, ReplicationEvidence, Verdict, Vote, Vote
 pub use detection::window::{BurnRate, LatencyLimit, WindowSettings};
 pub use execution::drill::{DrillSettings, DrillTerms, DrillVerdict, Drills};
 pub use execution::guard::{Gate, GuardStop, StopReason};
+pub use execution::parameter::{Arguments, BindError, InvalidValue, Parameter, ParameterKind};
 pub use execution::plan::{ActionSpec, AwsRole, EffectKind, OnError, Plan, Repeat, Retry, Step, Work};
 pub use execution::readiness::{
     Aspect, Dependency, DependencyKind, DependencyLocation, Drift, Finding, PlanReadiness, Readiness, StepCheck,
     StepReadiness,
 };
-pub use execution::reference::{Arguments, InvalidValue, Parameter, ParameterKind, Reference};
+pub use execution::reference::Reference;
 pub use execution::schedule::{BlackoutWindow, Schedule};
 pub use execution::step::{Applied, CallOutcome, Observed, Outputs, Phase, StepCall, Urgency, Verified};
 pub use execution::terms::{DrillPart, RunKind, StepEndKind, StepGuard, Terms};
@@ -60,8 +60,8 @@ pub use response::trigger::Trigger;
 pub use settings::{
     FlapDamping, LocalFailover, ProbeSettings, ReplicationPair, ScenarioSettings, Settings, WitnessSettings,
 };
-pub use sql::literal as sql_literal;
-pub use syntax::Syntax;
+pub use syntax::sql::literal as sql_literal;
+pub use syntax::{EscapeError, Syntax};
 pub use time::{HumanDuration, MonoTime, Now, WallTime};
 
 #[doc(hidden)]

@@ -1,9 +1,12 @@
 //! Escaping of external values that are inserted into a URL, path, template, shell command or SQL statement. A value
 //! either stays a single value or is rejected.
 
+mod error;
+pub(super) mod sql;
+
 use serde::{Deserialize, Serialize};
 
-use super::sql;
+pub use error::EscapeError;
 
 #[doc(hidden)]
 pub use crate::compat::model::syntax::*;
@@ -33,10 +36,10 @@ impl Syntax {
     /// Escapes `value` for insertion after `text`, which is the preceding string as far as it is known.
     ///
     /// # Errors
-    /// Returns a one-line reason if the value cannot be escaped at that position.
-    pub fn escape(self, text: &str, value: &str) -> Result<Escaped, String> {
+    /// Fails if the value cannot be escaped at that position.
+    pub fn escape(self, text: &str, value: &str) -> Result<Escaped, EscapeError> {
         if value.contains('\0') {
-            return Err("a value holds a NUL character".into());
+            return Err(EscapeError::Nul);
         }
         match self {
             Self::Template => escape_template(text, value),
@@ -64,15 +67,13 @@ impl From<String> for Escaped {
 }
 
 /// Escapes a value as a quoted template string if it could be interpreted as template syntax.
-fn escape_template(text: &str, value: &str) -> Result<Escaped, String> {
+fn escape_template(text: &str, value: &str) -> Result<Escaped, EscapeError> {
     let plain = |c: char| c.is_alphanumeric() || " -._~:/,@".contains(c);
     let is_plain = value.chars().all(plain) && value.trim() == value;
     let opened = ["{{", "{%", "{#"].iter().filter_map(|open| text.rfind(open)).max();
     let closed = ["}}", "%}", "#}"].iter().filter_map(|close| text.rfind(close)).max();
     if opened > closed {
-        let reason =
-            format!("`{value}` cannot stand within {{{{ … }}}} of a message: name the value there as `param.NAME`");
-        return if is_plain { Ok(value.to_owned().into()) } else { Err(reason) };
+        return if is_plain { Ok(value.to_owned().into()) } else { Err(EscapeError::InTemplateTag(value.to_owned())) };
     }
     // A preceding brace would open a tag together with the inserted text.
     let takes_last = text.ends_with('{');
@@ -92,7 +93,7 @@ fn escape_template(text: &str, value: &str) -> Result<Escaped, String> {
 }
 
 /// Percent-encodes the characters that would end the current URL component.
-fn escape_url(text: &str, value: &str) -> Result<String, String> {
+fn escape_url(text: &str, value: &str) -> Result<String, EscapeError> {
     // The value is the whole URL or its prefix.
     if text.is_empty() {
         return Ok(value.to_owned());
@@ -101,12 +102,12 @@ fn escape_url(text: &str, value: &str) -> Result<String, String> {
     let in_host = text.contains("://") && !rest.contains(['/', '?', '#']);
     if in_host {
         let is_valid = value.chars().all(|c| c.is_alphanumeric() || "-._:,[]".contains(c));
-        return if is_valid { Ok(value.to_owned()) } else { Err(format!("`{value}` is not the name of a host")) };
+        return if is_valid { Ok(value.to_owned()) } else { Err(EscapeError::InvalidHost(value.to_owned())) };
     }
     let in_path = !rest.contains(['?', '#']);
     let is_dot_or_empty = |part: &str| matches!(part, "." | ".." | "");
     if in_path && text.ends_with('/') && matches!(value, "." | "..") {
-        return Err(format!("`{value}` in the path of an address would name another path"));
+        return Err(EscapeError::DotSegment(value.to_owned()));
     }
     let keep_slashes = !in_path || !value.split('/').any(is_dot_or_empty);
     let is_safe = |c: char| c.is_ascii_alphanumeric() || "-._~:@,".contains(c) || (c == '/' && keep_slashes);
@@ -122,13 +123,13 @@ fn escape_url(text: &str, value: &str) -> Result<String, String> {
 }
 
 /// Quotes a value as a single shell word.
-fn escape_shell(text: &str, value: &str) -> Result<String, String> {
+fn escape_shell(text: &str, value: &str) -> Result<String, EscapeError> {
     let is_plain = !value.is_empty() && value.chars().all(|c| c.is_alphanumeric() || "_@%+=:,./-".contains(c));
     if is_plain {
         return Ok(value.to_owned());
     }
     if text.contains("$(") || text.contains('`') || text.contains("<<") || text.contains('#') {
-        return Err(format!("`{value}` cannot be quoted here: hand it to the script as an argument, as \"$1\""));
+        return Err(EscapeError::UnquotableInShell(value.to_owned()));
     }
     let (mut quote, mut escaped) = (None, false);
     for c in text.chars() {
@@ -150,9 +151,9 @@ fn escape_shell(text: &str, value: &str) -> Result<String, String> {
 }
 
 /// Rejects a value that would escape the directory that precedes it.
-fn validate_path(text: &str, value: &str) -> Result<String, String> {
+fn validate_path(text: &str, value: &str) -> Result<String, EscapeError> {
     if !text.is_empty() && value.split('/').any(|part| part == "..") {
-        return Err(format!("`{value}` leads out of the folder {text}"));
+        return Err(EscapeError::PathTraversal { value: value.to_owned(), directory: text.to_owned() });
     }
     Ok(value.to_owned())
 }

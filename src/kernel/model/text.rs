@@ -24,17 +24,27 @@ pub fn quoted(text: &str) -> String {
 /// Maximum length of a note, in characters.
 const MAX_NOTE_CHARS: usize = 1000;
 
+/// An operator's note is too long to store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the note has {length} characters, and at most {MAX_NOTE_CHARS} are kept: shorten it, and link to the rest")]
+pub struct NoteTooLong {
+    /// The note's length, in characters.
+    pub length: usize,
+}
+
+impl From<NoteTooLong> for String {
+    fn from(error: NoteTooLong) -> Self {
+        error.to_string()
+    }
+}
+
 /// Checks that an operator's note is short enough to store. Notes are never truncated.
 ///
 /// # Errors
-/// Returns a message that asks for a shorter note.
-pub fn validate_note(note: Option<&str>) -> Result<(), String> {
-    match note.map_or(0, |note| note.chars().count()) {
-        length if length > MAX_NOTE_CHARS => Err(format!(
-            "the note has {length} characters, and at most {MAX_NOTE_CHARS} are kept: shorten it, and link to the rest"
-        )),
-        _ => Ok(()),
-    }
+/// Fails if the note is too long.
+pub fn validate_note(note: Option<&str>) -> Result<(), NoteTooLong> {
+    let length = note.map_or(0, |note| note.chars().count());
+    if length > MAX_NOTE_CHARS { Err(NoteTooLong { length }) } else { Ok(()) }
 }
 
 /// Returns true for control and invisible formatting characters.

@@ -1,8 +1,8 @@
 use std::time::Duration;
 
 use crate::model::{
-    ActionSpec, Condition, EffectKind, ExpectedState, HumanDuration, Mode, OnError, Plan, ProbeName, ProbeSettings,
-    Repeat, Retry, Settings, Step, StepName, Subject, Weighted, Work, fixtures,
+    ActionSpec, Condition, EffectKind, ExpectedState, HumanDuration, OnError, Plan, ProbeName, ProbeSettings, Retry,
+    Settings, Step, StepName, Subject, Weighted, Work, fixtures,
 };
 
 use super::*;

@@ -49,7 +49,10 @@ kubernetes.scale = { deployment = { join = ["shop/", { param = "who" }] }, repli
     assert_eq!(spec.params["kubernetes"]["scale"]["deployment"], "shop/api");
     assert_eq!(spec.params["kubernetes"]["scale"]["replicas"], 3);
     assert_eq!(spec.target, "Deployment shop/api to 3 replicas");
-    assert_eq!(plan.bind(&Arguments::new()).unwrap_err(), "the parameter `who` () is missing: add --set who=…");
+    assert_eq!(
+        plan.bind(&Arguments::new()).unwrap_err().to_string(),
+        "the parameter `who` () is missing: add --set who=…"
+    );
 }
 
 #[test]
@@ -214,7 +217,7 @@ fn parameter_must_be_in_one_of() {
     let plan = load_plan(&text("a", "b"));
     let bound = |value: &str| plan.bind(&[("how".to_owned(), value.into())].into());
     assert!(bound("b").is_ok());
-    assert_eq!(bound("c").unwrap_err(), "the parameter `how`: `c` is none of a, b");
+    assert_eq!(bound("c").unwrap_err().to_string(), "the parameter `how`: `c` is none of a, b");
     for (default, value) in [("c", "a"), ("a", "c")] {
         let messages = errors(&text(default, value));
         assert!(messages.len() == 1 && messages[0].contains("`c` is none of a, b"), "{messages:?}");

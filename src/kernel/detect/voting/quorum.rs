@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::detect::detector::Detector;
 use crate::model::sabotage::{Sabotage, is_broken};
-use crate::model::{Cause, FailureDomain, Health, HumanDuration, Inconclusive, MonoTime, VantageId, Verdict, fixtures};
+use crate::model::{Cause, FailureDomain, Health, HumanDuration, Inconclusive, MonoTime, VantageId, Verdict};
 
 /// Another vantage's newest vote on one probe.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -140,6 +140,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::model::fixtures;
     use crate::model::{CauseKind, Observation, ProbeSettings};
 
     fn local_detector(health: Health) -> Detector {

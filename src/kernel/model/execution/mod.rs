@@ -2,6 +2,7 @@
 
 pub mod drill;
 pub mod guard;
+pub mod parameter;
 pub mod plan;
 pub mod readiness;
 pub mod reference;

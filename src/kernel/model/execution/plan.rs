@@ -6,8 +6,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::reference::{self, Arguments, Parameter, Reference};
-use super::terms::Terms;
+use super::parameter::{Arguments, BindError, Parameter, bind_parameters};
+use super::reference::{self, Reference};
+use super::terms::{StepGuard, Terms};
 use crate::model::ids::{ActionKind, PlanHash, PlanName, ProbeName, RegionName, ServiceName, StepName};
 use crate::model::syntax::Syntax;
 use crate::model::time::HumanDuration;
@@ -39,37 +40,37 @@ impl Plan {
     ///
     /// # Errors
     /// Fails if a parameter is unknown, missing or of the wrong type.
-    pub fn bind(&self, arguments: &Arguments) -> Result<Self, String> {
-        let parameters = reference::bind_parameters(&self.parameters, arguments)?;
+    pub fn bind(&self, arguments: &Arguments) -> Result<Self, BindError> {
+        let parameters = bind_parameters(&self.parameters, arguments)?;
         let value = |name: &str| parameters.iter().find(|parameter| parameter.name == name)?.value.clone();
         let mut resolver = |reference: &Reference| match reference {
-            Reference::Parameter(name) => {
-                value(name).map(Some).ok_or_else(|| format!("the plan has no parameter `{name}`"))
-            }
+            Reference::Parameter(name) => value(name).map(Some).ok_or_else(|| BindError::Undeclared(name.clone())),
             Reference::Output { .. } | Reference::Join(_) | Reference::Item(_) => Ok(None),
         };
         let mut steps = self.steps.clone();
         for step in &mut steps {
-            for guard in &mut step.terms.when {
-                guard.bind(&mut resolver)?;
-            }
-            for value in step.terms.values.values_mut() {
-                *value = reference::resolve(value, &mut resolver)?;
+            let guard_values = step.terms.when.iter_mut().filter_map(|guard| match guard {
+                StepGuard::Parameter { value, .. } => Some(value),
+                StepGuard::Step { .. } | StepGuard::Holds(_) => None,
+            });
+            for value in guard_values.chain(step.terms.values.values_mut()) {
+                *value = reference::substitute("", value, &|_| None, &mut resolver)?;
             }
             if let Work::Action(spec) = &mut step.work {
                 for (_, unresolved) in Reference::find_all(&spec.params) {
-                    let filled = reference::resolve(&unresolved.to_value(), &mut resolver)?;
+                    let filled = reference::substitute("", &unresolved.to_value(), &|_| None, &mut resolver)?;
                     let replacement = Reference::from_value(&filled)
                         .map_or_else(|| reference::format_for_target(&filled), |remaining| remaining.to_string());
                     spec.target = spec.target.replace(&unresolved.to_string(), &replacement);
                 }
-                let filled = reference::resolve_at(
+                let filled = reference::substitute(
                     "",
                     &spec.params,
                     &|pointer_path| spec.syntax_at(pointer_path),
                     &mut resolver,
                 );
-                spec.params = filled.map_err(|reason| format!("step {}: {reason}", step.name))?;
+                spec.params =
+                    filled.map_err(|error| BindError::InStep { step: step.name.clone(), error: Box::new(error) })?;
             }
         }
         Ok(Self { steps, parameters, ..self.clone() })
@@ -79,12 +80,12 @@ impl Plan {
     ///
     /// # Errors
     /// Fails if a value is not valid for its parameter.
-    pub fn parse_arguments(&self, raw: &Arguments) -> Result<Arguments, String> {
+    pub fn parse_arguments(&self, raw: &Arguments) -> Result<Arguments, BindError> {
         let parse_entry = |(name, value): (&String, &serde_json::Value)| {
             let parameter = self.parameters.iter().find(|parameter| parameter.name == *name);
             let value = match (parameter, value.as_str()) {
                 (Some(parameter), Some(text)) => {
-                    parameter.kind.parse(text).map_err(|reason| format!("the parameter `{name}`: {reason}"))?
+                    parameter.kind.parse(text).map_err(|reason| BindError::Invalid { name: name.clone(), reason })?
                 }
                 _ => value.clone(),
             };

@@ -1,15 +1,11 @@
 //! References in a plan to values that are supplied later: plan parameters and outputs of earlier steps.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::model::ids::StepName;
-use crate::model::syntax::Syntax;
-use crate::model::time::HumanDuration;
+use crate::model::syntax::{EscapeError, Syntax};
 
 /// A placeholder that is resolved later. It can replace any value of an action in the configuration file.
 #[derive(Clone, Debug, PartialEq)]
@@ -135,6 +131,16 @@ pub fn resolve_at(
     syntax: &impl Fn(&str) -> Option<Syntax>,
     lookup: &mut impl FnMut(&Reference) -> Result<Option<Value>, String>,
 ) -> Result<Value, String> {
+    substitute(pointer, value, syntax, lookup)
+}
+
+/// Like [`resolve_at`], with the error type of `lookup`.
+pub(crate) fn substitute<E: From<EscapeError>>(
+    pointer: &str,
+    value: &Value,
+    syntax: &impl Fn(&str) -> Option<Syntax>,
+    lookup: &mut impl FnMut(&Reference) -> Result<Option<Value>, E>,
+) -> Result<Value, E> {
     match Reference::from_value(value) {
         Some(Reference::Join(parts)) => {
             let mut joined = JoinBuilder::default();
@@ -150,15 +156,15 @@ pub fn resolve_at(
                 table
                     .iter()
                     .map(|(key, value)| {
-                        Ok((key.clone(), resolve_at(&child_pointer(pointer, key), value, syntax, lookup)?))
+                        Ok((key.clone(), substitute(&child_pointer(pointer, key), value, syntax, lookup)?))
                     })
-                    .collect::<Result<_, String>>()?,
+                    .collect::<Result<_, E>>()?,
             ),
             Value::Array(items) => {
                 let entries = items.iter().enumerate();
                 entries
-                    .map(|(index, value)| resolve_at(&format!("{pointer}/{index}"), value, syntax, lookup))
-                    .collect::<Result<_, String>>()?
+                    .map(|(index, value)| substitute(&format!("{pointer}/{index}"), value, syntax, lookup))
+                    .collect::<Result<_, E>>()?
             }
             other => other.clone(),
         }),
@@ -179,12 +185,12 @@ struct JoinBuilder {
 }
 
 impl JoinBuilder {
-    fn add(
+    fn add<E: From<EscapeError>>(
         &mut self,
         parts: &[Value],
         syntax: Option<Syntax>,
-        lookup: &mut impl FnMut(&Reference) -> Result<Option<Value>, String>,
-    ) -> Result<(), String> {
+        lookup: &mut impl FnMut(&Reference) -> Result<Option<Value>, E>,
+    ) -> Result<(), E> {
         for part in parts {
             match Reference::from_value(part) {
                 None => self.push(format_value(part), part.clone()),
@@ -255,141 +261,6 @@ pub(crate) fn format_for_target(value: &Value) -> String {
     format_value(value).replace('‹', "<").replace('›', ">")
 }
 
-/// An invalid value in the parameters of an action.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InvalidValue {
-    /// The JSON pointer of the value in the parameters; empty if no single value is at fault.
-    pub pointer: String,
-    /// A one-line description of the problem.
-    pub why: String,
-}
-
-/// The type of a parameter.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum ParameterKind {
-    /// Any string.
-    #[default]
-    Text,
-    /// An integer.
-    Integer,
-    /// `true` or `false`.
-    Boolean,
-    /// `90s`, `15m`.
-    Duration,
-    /// An RFC 3339 timestamp: `2026-01-15T03:30:00Z`.
-    Time,
-}
-
-impl ParameterKind {
-    /// Parses the value of `--set NAME=VALUE`.
-    ///
-    /// # Errors
-    /// Fails if the value is not of this type.
-    pub fn parse(self, text: &str) -> Result<Value, String> {
-        let value = match self {
-            Self::Text | Self::Duration | Self::Time => Value::String(text.to_owned()),
-            Self::Integer => text.parse::<i64>().map(Value::from).unwrap_or_else(|_| text.into()),
-            Self::Boolean => text.parse::<bool>().map(Value::from).unwrap_or_else(|_| text.into()),
-        };
-        self.accepts(&value).map(|()| value)
-    }
-
-    /// Checks that `value` is of this type.
-    ///
-    /// # Errors
-    /// Returns a message that names the expected type.
-    pub fn accepts(self, value: &Value) -> Result<(), String> {
-        let is_valid = match (self, value) {
-            (Self::Text, Value::String(text)) => !text.is_empty(),
-            (Self::Integer, Value::Number(number)) => number.is_i64(),
-            (Self::Boolean, Value::Bool(_)) => true,
-            (Self::Duration, Value::String(text)) => text.parse::<HumanDuration>().is_ok(),
-            (Self::Time, Value::String(text)) => text.parse::<jiff::Timestamp>().is_ok(),
-            _ => false,
-        };
-        let expected = match self {
-            Self::Text => "a text with at least one character",
-            Self::Integer => "a whole number",
-            Self::Boolean => "`true` or `false`",
-            Self::Duration => "a duration, for example `15m`",
-            Self::Time => "a moment in RFC 3339, for example `2026-01-15T03:30:00Z`",
-        };
-        if is_valid { Ok(()) } else { Err(format!("`{}` is not {expected}", format_value(value))) }
-    }
-
-    /// Returns a placeholder of this type for a value that is not known yet.
-    pub fn sample(self) -> Value {
-        match self {
-            Self::Text => "sample".into(),
-            Self::Integer => 1.into(),
-            Self::Boolean => true.into(),
-            Self::Duration => "1m".into(),
-            Self::Time => "2026-01-15T03:30:00Z".into(),
-        }
-    }
-}
-
-/// A parameter of a plan, supplied with `failoverd execute PLAN --set NAME=VALUE`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Parameter {
-    /// The parameter's name.
-    pub name: String,
-    /// The parameter's type.
-    pub kind: ParameterKind,
-    /// The allowed values; if empty, any value of the type is allowed.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub one_of: Vec<Value>,
-    /// The parameter's purpose.
-    pub description: String,
-    /// The default value. In the plan of a run, the actual value.
-    pub value: Option<Value>,
-}
-
-impl Parameter {
-    /// Checks that `value` is allowed for this parameter.
-    ///
-    /// # Errors
-    /// Returns a one-line reason.
-    pub fn accepts(&self, value: &Value) -> Result<(), String> {
-        self.kind.accepts(value)?;
-        if self.one_of.is_empty() || self.one_of.contains(value) {
-            return Ok(());
-        }
-        let available: Vec<String> = self.one_of.iter().map(format_value).collect();
-        Err(format!("`{}` is none of {}", format_value(value), available.join(", ")))
-    }
-}
-
-/// Parameter values by name.
-pub type Arguments = BTreeMap<String, Value>;
-
-/// Returns the parameters with their defaults overridden by `arguments`.
-///
-/// # Errors
-/// Fails if a parameter is unknown, missing or of the wrong type.
-pub fn bind_parameters(parameters: &[Parameter], arguments: &Arguments) -> Result<Vec<Parameter>, String> {
-    let names: Vec<&str> = parameters.iter().map(|parameter| parameter.name.as_str()).collect();
-    if let Some(unknown) = arguments.keys().find(|name| !names.contains(&name.as_str())) {
-        let available =
-            if names.is_empty() { "it has none".to_owned() } else { format!("it has {}", names.join(", ")) };
-        return Err(format!("the plan has no parameter `{unknown}`: {available}"));
-    }
-    let mut values = Vec::new();
-    for parameter in parameters {
-        let value = arguments.get(&parameter.name).or(parameter.value.as_ref());
-        let value = value.ok_or_else(|| {
-            format!(
-                "the parameter `{}` ({}) is missing: add --set {}=…",
-                parameter.name, parameter.description, parameter.name
-            )
-        })?;
-        parameter.accepts(value).map_err(|reason| format!("the parameter `{}`: {reason}", parameter.name))?;
-        values.push(Parameter { value: Some(value.clone()), ..parameter.clone() });
-    }
-    Ok(values)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -450,49 +321,5 @@ mod tests {
         let references = Reference::find_all(&value);
         assert_eq!(references, [("/a~1b/1".to_owned(), Reference::Parameter("x".into()))]);
         assert!(value.pointer(&references[0].0).is_some());
-    }
-
-    #[test]
-    fn parameters_are_validated() {
-        let at_param = Parameter {
-            name: "at".into(),
-            kind: ParameterKind::Time,
-            one_of: Vec::new(),
-            description: "when".into(),
-            value: None,
-        };
-        let count_param = Parameter {
-            name: "many".into(),
-            kind: ParameterKind::Integer,
-            one_of: vec![2.into(), 5.into()],
-            description: "n".into(),
-            value: Some(2.into()),
-        };
-        let parameters = [at_param, count_param];
-        let arguments = |pairs: &[(&str, Value)]| {
-            pairs.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect::<Arguments>()
-        };
-        let error = |pairs: &[(&str, Value)]| bind_parameters(&parameters, &arguments(pairs)).unwrap_err();
-        assert!(error(&[]).contains("`at` (when) is missing"));
-        assert!(error(&[("at", json!("now"))]).contains("RFC 3339"));
-        assert!(error(&[("when", json!("x"))]).contains("it has at, many"));
-        let timestamp = ParameterKind::Time.parse("2026-01-15T03:30:00Z").unwrap();
-        assert_eq!(error(&[("at", timestamp), ("many", json!(3))]), "the parameter `many`: `3` is none of 2, 5");
-        let timestamp = ParameterKind::Time.parse("2026-01-15T03:30:00Z").unwrap();
-        let values = bind_parameters(
-            &parameters,
-            &arguments(&[("at", timestamp), ("many", ParameterKind::Integer.parse("5").unwrap())]),
-        );
-        assert_eq!(values.unwrap()[1].value, Some(5.into()));
-        assert!(ParameterKind::Integer.parse("five").is_err() && ParameterKind::Boolean.parse("yes").is_err());
-        for kind in [
-            ParameterKind::Text,
-            ParameterKind::Integer,
-            ParameterKind::Boolean,
-            ParameterKind::Duration,
-            ParameterKind::Time,
-        ] {
-            assert_eq!(kind.accepts(&kind.sample()), Ok(()));
-        }
     }
 }

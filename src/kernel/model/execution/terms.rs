@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::reference::{self, Reference};
+use super::reference;
 use crate::model::detection::condition::Condition;
 use crate::model::ids::{ProbeName, StepName};
 
@@ -106,17 +106,6 @@ impl StepGuard {
             Self::Step { step, .. } => Some(step),
             Self::Parameter { .. } | Self::Holds(_) => None,
         }
-    }
-
-    /// Resolves the guard's parameter reference.
-    pub(crate) fn bind(
-        &mut self,
-        resolver: &mut impl FnMut(&Reference) -> Result<Option<Value>, String>,
-    ) -> Result<(), String> {
-        if let Self::Parameter { value, .. } = self {
-            *value = reference::resolve(value, resolver)?;
-        }
-        Ok(())
     }
 }
 

@@ -3,8 +3,8 @@ use std::time::Duration;
 
 use crate::model::{
     ActionSpec, Aspect, Dependency, DependencyKind, DependencyLocation, EffectKind, Finding, HumanDuration, Lag,
-    MonoTime, OnError, Plan, PlanHash, PlanReadiness, Readiness, RegionName, Repeat, Retry, Step, StepCheck,
-    StepReadiness, Terms, WallTime, Work, fixtures,
+    MonoTime, OnError, Plan, PlanHash, PlanReadiness, Readiness, RegionName, Retry, Step, StepCheck, StepReadiness,
+    Terms, WallTime, Work, fixtures,
 };
 use crate::report::view::VantageView;
 

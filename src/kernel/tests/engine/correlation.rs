@@ -1,7 +1,6 @@
 //! Correlation of scenarios that are met at the same time: only the most specific one that explains every failure acts.
 
 use crate::commands::failover;
-use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
 
 use crate::harness::Harness;

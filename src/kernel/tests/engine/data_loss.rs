@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::commands::{approve_with_loss, failover};
+use crate::commands::approve_with_loss;
 use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
 

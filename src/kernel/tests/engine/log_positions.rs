@@ -1,7 +1,6 @@
 //! Data loss predicted from the log positions of the primary and the standby.
 
 use crate::commands::failover_with_loss;
-use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
 
 use crate::harness::Harness;

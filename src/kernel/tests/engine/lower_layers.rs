@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use crate::commands::failover;
-use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
 
 use crate::harness::Harness;

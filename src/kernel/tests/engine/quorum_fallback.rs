@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use crate::commands::{approve, failover};
+use failoverd_kernel::Event;
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Command, Event};
 
 use crate::harness::Harness;
 use crate::settings::*;

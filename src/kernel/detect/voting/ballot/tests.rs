@@ -1,11 +1,12 @@
+use std::sync::Arc;
+
 use super::*;
-use crate::Engine;
-use crate::model::{HumanDuration, Mode, Now, ProbeSettings, WallTime, fixtures};
+use crate::detect::monitor::Monitor;
+use crate::model::{HumanDuration, Now, WallTime, fixtures};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 fn settings() -> Settings {
-    let probe = |name: &str| fixtures::probe(name);
     Settings {
         name: "shop".into(),
         domain: "us-west-2".into(),
@@ -13,7 +14,7 @@ fn settings() -> Settings {
         failover_window: HumanDuration::secs(60),
         tilt_for: HumanDuration::secs(1),
         safety_percent: 100,
-        probes: vec![probe("api"), probe("db")],
+        probes: ["api", "db"].map(fixtures::probe).into(),
         ..fixtures::settings()
     }
 }
@@ -156,10 +157,12 @@ fn down_vote_requires_valid_first_bad() {
 
 #[test]
 fn newer_ballot_replaces_all_votes() {
-    let now = |milliseconds| Now { mono: at(milliseconds), wall: WallTime(1_700_000_000_000) };
-    let mut engine = Engine::new(Settings { quorum: 1, ..settings() }, &[], now(9_000)).expect("an empty journal");
-    let health = |engine: &Engine| engine.status(now(11_500)).probes[0].health;
-    let event = |votes: Vec<ReceivedVote>| Event::Ballot { vantage: "eu".into(), domain: "eu-central-1".into(), votes };
+    let started = Now { mono: at(9_000), wall: WallTime(1_700_000_000_000) };
+    let mut monitor = Monitor::new(Arc::new(Settings { quorum: 1, ..settings() }), started);
+    let mut health_after = |votes| {
+        monitor.record_ballot(at(11_000), &"eu".into(), &"eu-central-1".into(), votes);
+        monitor.verdict(0, at(11_500)).health()
+    };
     let vote_at = |seen, health: Health| ReceivedVote {
         probe: "api".into(),
         health,
@@ -168,13 +171,9 @@ fn newer_ballot_replaces_all_votes() {
         degraded: false,
         cause: None,
     };
-    let _effects = engine.handle(now(11_000), event(vec![vote_at(10_900, Health::Up)]));
-    assert_eq!(health(&engine), Health::Up);
-    let _effects = engine.handle(now(11_000), event(vec![vote_at(10_800, Health::Down)]));
-    assert_eq!(health(&engine), Health::Down);
-    let _effects = engine.handle(now(11_000), event(Vec::new()));
-    assert_eq!(health(&engine), Health::Unknown, "what it does not say any more does not count");
-    let seen_up =
-        engine.decider.monitor.last_writes_of(engine.decider.monitor.index[&"api".into()], at(11_500)).trusted_until;
-    assert_eq!(seen_up, Some(at(10_900)), "who answered then may have taken a write then, whoever says so still");
+    assert_eq!(health_after(vec![vote_at(10_900, Health::Up)]), Health::Up);
+    assert_eq!(health_after(vec![vote_at(10_800, Health::Down)]), Health::Down);
+    assert_eq!(health_after(Vec::new()), Health::Unknown, "an omitted vote no longer counts");
+    let seen_up = monitor.last_writes_of(0, at(11_500)).trusted_until;
+    assert_eq!(seen_up, Some(at(10_900)), "a primary that responded may have accepted a write, whatever came later");
 }

@@ -1,7 +1,5 @@
 //! The configuration of a two-region service, in the variants that users write.
 
-use std::collections::BTreeMap;
-
 use crate::fixtures;
 use failoverd_kernel::model::*;
 use failoverd_kernel::plan::with_target_scenarios;

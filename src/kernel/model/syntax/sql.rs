@@ -1,6 +1,8 @@
 //! Quotes a value according to its position in a PostgreSQL statement.
 //! <https://www.postgresql.org/docs/current/sql-syntax-lexical.html>
 
+use super::error::EscapeError;
+
 /// The lexical state at the end of a statement prefix.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum LexState {
@@ -165,10 +167,8 @@ pub(crate) fn expects_value(text: &str) -> bool {
 ///
 /// # Errors
 /// Fails if the value cannot be escaped at that position.
-pub(crate) fn escape(text: &str, value: &str) -> Result<String, String> {
-    let reject = |position: &str| {
-        Err(format!("`{value}` cannot stand {position} of a statement: write $1 there, and the value in `parameters`"))
-    };
+pub(crate) fn escape(text: &str, value: &str) -> Result<String, EscapeError> {
+    let reject = |position| Err(EscapeError::UnquotableInSql { value: value.to_owned(), position });
     let is_number = value.parse::<f64>().is_ok() && value.chars().all(|c| c.is_ascii_digit() || "+-.eE".contains(c));
     let is_name = |name: &str| {
         name.chars().all(|c| is_word_char(c) && c != '$') && name.chars().next().is_some_and(|c| !c.is_ascii_digit())
@@ -273,7 +273,7 @@ mod tests {
             ("SELECT 1 -- ", "a\nDROP TABLE x"),
             ("SELECT 1 /* /* a */ ", "*/ , 2"),
         ] {
-            assert!(escape(text, value).is_err_and(|reason| reason.contains("`parameters`")), "{text}");
+            assert!(escape(text, value).is_err_and(|reason| reason.to_string().contains("`parameters`")), "{text}");
         }
     }
 }
