@@ -29,7 +29,7 @@ impl Clock {
     }
 
     /// Returns the first simulation millisecond at which the monotonic clock has reached `at`.
-    pub fn to_sim_time(&self, at: MonoTime) -> u64 {
+    pub fn sim_time_of(&self, at: MonoTime) -> u64 {
         at.0.div_ceil(1_000 * self.rate).saturating_sub(self.uptime_offset)
     }
 

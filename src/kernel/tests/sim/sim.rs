@@ -242,7 +242,7 @@ impl Sim {
     /// Returns the earliest requested wake-up and the index of its daemon.
     fn next_wake(&self) -> Option<(u64, usize)> {
         let wake = |(index, node): (usize, &Node)| {
-            let at = node.clock.to_sim_time(node.engine.as_ref()?.next_wake()?);
+            let at = node.clock.sim_time_of(node.engine.as_ref()?.next_wake()?);
             Some((at.max(self.now).max(node.frozen_until.unwrap_or(0)), index))
         };
         self.nodes.iter().enumerate().filter_map(wake).min()
