@@ -2,20 +2,16 @@ use super::*;
 use kernel::model::{EffectKind, HumanDuration, Mode, OnError, Work};
 
 mod aws_actions;
-mod cloud_probes;
-mod correlation;
-mod damping;
 mod database_actions;
+mod detection;
 mod diagnostics;
 mod drills;
 mod escalation;
 mod health_switch;
 mod members;
 mod plan_language;
-mod probes;
 mod renamed;
 mod services;
-mod windows;
 mod witnesses;
 
 fn example(name: &str) -> PathBuf {
