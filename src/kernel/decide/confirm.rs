@@ -65,7 +65,7 @@ fn notify_flapping(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, s
             let until = now.wall_of(until);
             let subject = format!(
                 "{} {}: {probe} goes up and down again and again; nothing is done until it is steady ({until} at \
-                     the earliest), and no incident that comes of it pages meanwhile",
+                 the earliest), and no incident that comes of it pages meanwhile",
                 scenario.severity,
                 scenario.name,
                 until = format_dated(until)

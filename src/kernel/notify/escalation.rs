@@ -39,7 +39,7 @@ pub(crate) fn escalate(cx: &mut NotifyContext<'_>, now: Now, id: &IncidentId, fl
     if (!escalates && unanswered.is_none()) || is_suppressed(incident, flapping) {
         return;
     }
-    let (incident, severity) = (incident.clone(), severity.clone());
+    let incident = incident.clone();
     let status_text = if awaits_response { "nobody has answered for" } else { "it is not over after" };
     for level in severity.escalate.iter().filter(|level| escalates && level.after.get() <= age) {
         if incident.told.rungs.contains(&level.after) {
@@ -142,7 +142,6 @@ pub(crate) fn notify_receivers(
         has_approval_request(cx.settings, cx.journal.ledger(), incident) && incident.answered.is_none()
     });
     let request = request.and_then(|incident| incident.asked.clone()).filter(|request| now.wall < request.until);
-
     if let Some(request) = request.filter(|_| matches!(kind, NoticeKind::Escalated | NoticeKind::Unanswered)) {
         let ApprovalRequest { plan_hash, epoch, until, .. } = request;
         let prompt = {

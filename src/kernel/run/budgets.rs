@@ -55,7 +55,7 @@ fn notify_budget(cx: &mut RunContext<'_>, now: Now, updated: &Budget, fits: bool
     } else {
         format!(
             "{}: plan {} no longer fits into the RTO of {rto}: by what was measured it takes {total} ({} before it \
-                 begins, p95 {}): failoverd plan {}",
+             begins, p95 {}): failoverd plan {}",
             updated.scenario, updated.plan, updated.before, updated.p95, updated.plan
         )
     };

@@ -110,7 +110,7 @@ pub(crate) fn record_loss(cx: &mut DecideContext<'_>, now: Now, scenario: &Scena
         if cx.commit(now, entry) && underpredicted {
             let subject = format!(
                 "{} {}: more was lost than predicted ({}): {text}; keep the old primary until somebody has \
-                     looked at it",
+                 looked at it",
                 scenario.severity,
                 scenario.name,
                 PredictedLoss { time: predicted.0, writes: predicted.1 }

@@ -80,7 +80,7 @@ pub(crate) fn notify_two_primaries(
             Importance::Page,
             format!(
                 "two primaries: {old} and {new} both take writes, and what goes to one is missing on the other; \
-                     fence one of them now"
+                 fence one of them now"
             ),
         ),
         None => (Importance::Info, "one primary again".to_owned()),

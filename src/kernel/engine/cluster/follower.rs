@@ -29,10 +29,13 @@ pub(crate) fn on_store_status(cx: &mut RunContext<'_>, now: Now, error: Option<S
 /// Returns a follower's refusal of a command.
 pub(crate) fn not_leading(settings: &Settings, status: &DaemonStatus) -> Refusal {
     let hint = match status.membership() {
-            Membership::Follows { leader: Some(leader) } => format!("{leader} leads: ask it"),
-            _ if status.store_error().is_some() => "nobody leads now, since etcd cannot be used: `failoverd failover SCENARIO --without-cluster` works without it".to_owned(),
-_ => "nobody leads now: wait until a member does, or see `failoverd members`".to_owned(),
-        };
+        Membership::Follows { leader: Some(leader) } => &format!("{leader} leads: ask it"),
+        _ if status.store_error().is_some() => {
+            "nobody leads now, since etcd cannot be used: `failoverd failover SCENARIO --without-cluster` works \
+             without it"
+        }
+        _ => "nobody leads now: wait until a member does, or see `failoverd members`",
+    };
     refuse(RefusalCode::NotLeading, format!("{} does not lead; {hint}", settings.name))
 }
 

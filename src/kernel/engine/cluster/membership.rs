@@ -3,6 +3,8 @@
 //! A follower processes all observations, so that it can decide as soon as it leads. It writes no records, starts no
 //! runs and sends no notices. It receives the leader's writes as records.
 
+use std::sync::Arc;
+
 use crate::decide::replication::evidence::restore_replication;
 use crate::decide::replication::roles::sync_roles;
 use crate::decide::state::ScenarioState;
@@ -112,7 +114,7 @@ impl Engine {
         self.monitor.expire_tilt(now.mono);
         self.monitor.record_flaps(now.mono);
         sync_roles(&mut self.decide_context());
-        let settings = std::sync::Arc::clone(&self.settings);
+        let settings = Arc::clone(&self.settings);
         for (index, scenario) in ScenarioIndex::enumerate(&settings.scenarios) {
             let outage = self.monitor.outage(&scenario.when, now.mono);
             self.decider.state_mut(index).confirm(now.mono, outage);

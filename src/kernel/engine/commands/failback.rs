@@ -180,7 +180,7 @@ fn check_failback_loss(
                 let (target, source) = (&pair.standby, primary_name(pair));
                 return Err(guard_refusal(format!(
                     "{target} lacks up to {} of the writes that {source} acknowledged. Make it follow {source} and \
-                         let it catch up, or accept the loss: `{execute} {}`",
+                     let it catch up, or accept the loss: `{execute} {}`",
                     format_span(loss),
                     format_allowance(loss)
                 )));

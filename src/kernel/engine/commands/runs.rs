@@ -103,7 +103,7 @@ pub(crate) fn abort(
             RefusalCode::PointOfNoReturn,
             format!(
                 "run {id} is past its point of no return (step {step}): it can only go forward. \
-                     `failoverd pause` stops it at the next step"
+                 `failoverd pause` stops it at the next step"
             ),
         ));
     }
@@ -142,7 +142,7 @@ fn abandon_run(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, run: RunId
     cx.commit(now, Entry::RunAborting { run: run.clone(), by: by.to_string(), compensate: false });
     let text = format!(
         "run {run} is given up as it stands: it is past its point of no return, so nothing is undone. If it has \
-             promoted a server, fence that one or make it follow the primary"
+         promoted a server, fence that one or make it follow the primary"
     );
     Answer::for_run(text, run)
 }

@@ -10,6 +10,9 @@ use crate::run::state::activity::{Activity, ActivityState};
 use crate::run::state::driver::Driver;
 use crate::run::steps::retry::{is_optional, may_resume};
 
+/// The actor recorded when a stopped step resumes automatically.
+const DAEMON_ACTOR: &str = "failoverd";
+
 /// Records the end of a step, so that its successors may start.
 pub(crate) fn end_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, end: StepEnd) {
     let step = cx.journal.run(&driver.run).plan.steps[index].name.clone();
@@ -99,7 +102,7 @@ fn stop_and_page(
         let resume_hint = if recheck.is_some() { "; it goes on by itself if that passes" } else { "" };
         let subject = format!(
             "run {id} is parked at step {step}: {reason} (failoverd step retry {step} --run {id}, or step \
-                 skip{abort}){resume_hint}"
+             skip{abort}){resume_hint}"
         );
         // An API that serves reads but throttles changes would otherwise page at every timeout.
         let is_repeat = recheck.is_some() && driver.steps[index].has_resumed;
@@ -132,9 +135,6 @@ fn fail_drill(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: Ste
     let reason = run.failure_actor(index, reason);
     record_drill_verdict(&mut cx.decide_context(), now, &driver.run, DrillVerdict::Failed { reason })
 }
-
-/// The actor recorded when a stopped step resumes automatically.
-const DAEMON_ACTOR: &str = "failoverd";
 
 /// Resumes a stopped step automatically. Returns false if that could not be recorded.
 pub(crate) fn resume_step(

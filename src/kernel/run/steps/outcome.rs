@@ -15,6 +15,11 @@ use crate::run::steps::call::dispatch_call;
 use crate::run::steps::end::{done, end_step, fail_step, resume_step, stop_step, time_out};
 use crate::run::steps::retry::{backoff, is_out_of_attempts, response_deadline};
 
+/// Interval between checks of a stopped step's target, and the time limit of each.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// A run older than this resumes only on an operator's command.
+const MAX_AUTO_RESUME_AGE: Duration = Duration::from_secs(12 * 3600);
+
 /// Treats a call for which the executor never responded as having an unknown outcome.
 pub(crate) fn on_call_lost(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, call: CallId) {
     let ActivityState::Calling { phase, .. } = driver.steps[index].state else { return };
@@ -196,12 +201,6 @@ fn reason_of(outcome: &Applied) -> &str {
         Applied::Refused { reason, .. } | Applied::Unknown { reason } => reason,
     }
 }
-
-/// Interval between checks of a stopped step's target, and the time limit of each.
-const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
-
-/// A run older than this resumes only on an operator's command.
-const MAX_AUTO_RESUME_AGE: Duration = Duration::from_secs(12 * 3600);
 
 /// Checks the target of a stopped step, without changing it.
 pub(crate) fn recheck_target(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex) {
