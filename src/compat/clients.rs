@@ -44,6 +44,7 @@ pub mod failure {
     };
 }
 pub mod health_switch {
+    #[allow(deprecated)]
     pub use providers::compat::health_switch::set;
     pub use providers::health_switch::client::{
         DEFAULT_DIRECTORY as DIRECTORY, Setting, SwitchError, Switches, is_valid_name as is_name, read,
