@@ -50,11 +50,13 @@ pub mod action {
         };
     }
     pub mod phases {
+        pub use providers::compat::halt::Halt;
         pub use providers::sdk::action::phases::{
-            FencedReadError as Halt, MAX_OUTPUT_CHARS as VALUE_CHARS, READ_TIMEOUT as LOOK, WRITE_TIMEOUT as CHANGE,
-            as_verified, call_deadline as until, check_backup_age as young_enough, fenced_message as fenced, is_enough,
-            refuse_read_only as only_looks, run_blocking as on_disk, sanitize_output as value, single_output as output,
+            MAX_OUTPUT_CHARS as VALUE_CHARS, READ_TIMEOUT as LOOK, WRITE_TIMEOUT as CHANGE, as_verified,
+            call_deadline as until, check_backup_age as young_enough, is_enough, refuse_read_only as only_looks,
+            run_blocking as on_disk, sanitize_output as value, single_output as output,
         };
+        pub use providers::sdk::traits::fenced_message as fenced;
     }
     pub mod touches {
         pub use providers::sdk::action::touches::{database, file, record, server, url};

@@ -187,22 +187,6 @@ impl crate::sdk::action::count::Count {
 }
 
 #[doc(hidden)]
-impl crate::sdk::action::phases::FencedReadError {
-    #[deprecated = "use `into_not_sent`"]
-    pub fn not_sent(self) -> kernel::model::execution::step::Applied {
-        self.into_not_sent()
-    }
-    #[deprecated = "use `into_observed`"]
-    pub fn observed(self) -> kernel::model::execution::step::Observed {
-        self.into_observed()
-    }
-    #[deprecated = "use `into_verified`"]
-    pub fn verified(self) -> kernel::model::execution::step::Verified {
-        self.into_verified()
-    }
-}
-
-#[doc(hidden)]
 impl crate::sdk::clients::Clients {
     #[deprecated = "use `with_home`"]
     pub fn at(self, home: crate::sdk::clients::Home) -> Self {
@@ -392,6 +376,10 @@ impl crate::sdk::prober::runner::RunnerHandle {
 
 #[doc(hidden)]
 impl crate::sdk::traits::ActionContext {
+    #[deprecated = "use `acquire_permit`"]
+    pub fn permit(&self) -> Result<(), crate::sdk::traits::Denied> {
+        self.acquire_permit().map(drop)
+    }
     #[deprecated = "use `remaining`"]
     pub fn left(&self) -> std::time::Duration {
         self.remaining()

@@ -11,8 +11,7 @@ use crate::health_switch::client::{DEFAULT_DIRECTORY, Setting, SwitchError, is_v
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, run_blocking};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::net::http::send;
-use crate::sdk::traits::action::fenced_message;
-use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
+use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction, fenced_message};
 use kernel::model::{Applied, Observed, Verified};
 
 /// Sets a switch, unless a newer epoch has set it.

@@ -17,8 +17,7 @@ use super::quote::quote_literal;
 use crate::postgres::client::Session;
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::failure::WriteFailure;
-use crate::sdk::traits::action::fenced_message;
-use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult, fenced_message};
 
 /// Selects the highest recorded epoch, or 0 if there is none.
 const NEWEST_EPOCH_QUERY: &str = "SELECT coalesce(max(substring(name from '^failoverd\\.epoch_([0-9]{1,18})$')::bigint), 0) AS newest \

@@ -71,9 +71,10 @@ macro_rules! action {
             /// # Errors
             /// Fails if the parameters contradict each other.
             pub fn build(self, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
-                match self {
+                let result = match self {
                     $( Self::$family(action) => action.build(clients), )+
-                }
+                };
+                result.map_err(|error| error.to_string())
             }
         }
     };

@@ -19,8 +19,7 @@ use crate::postgres::client::{Session, connect};
 use crate::postgres::quote::{quote_identifier, quote_literal};
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, run_blocking, single_output};
 use crate::sdk::clients::Failure;
-use crate::sdk::traits::action::fenced_message;
-use crate::sdk::traits::{ActionContext, ActionResult, Denied, ParameterError, TryAction};
+use crate::sdk::traits::{ActionContext, ActionResult, Denied, ParameterError, TryAction, fenced_message};
 use kernel::model::{Applied, Observed, Outputs, Verified};
 
 /// Counts the user tables.

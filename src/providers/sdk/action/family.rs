@@ -62,8 +62,8 @@ macro_rules! actions {
             pub(crate) fn build(
                 self,
                 clients: std::sync::Arc<$crate::sdk::clients::Clients>,
-            ) -> Result<Box<dyn $crate::sdk::traits::AnyAction>, String> {
-                build(self, clients).map_err(|error| error.to_string())
+            ) -> Result<Box<dyn $crate::sdk::traits::AnyAction>, $crate::sdk::traits::ParameterError> {
+                build(self, clients)
             }
         }
 

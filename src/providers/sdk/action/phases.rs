@@ -6,7 +6,6 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::sdk::clients::Failure;
 use crate::sdk::traits::ActionContext;
-pub use crate::sdk::traits::action::fenced_message;
 use kernel::model::{Applied, HumanDuration, Observed, Outputs, Verified};
 
 /// Timeout of a read.
@@ -51,46 +50,6 @@ pub fn sanitize_output(text: &str) -> String {
 /// Returns outputs that consist of one value.
 pub fn single_output(name: &str, text: &str) -> Outputs {
     Outputs::from([(name.to_owned(), sanitize_output(text))])
-}
-
-/// The reason that reading an epoch-fenced target gave no usable result.
-pub enum FencedReadError {
-    /// The read failed.
-    Blind(Failure),
-    /// The target was written under a higher epoch.
-    Overtaken(String),
-}
-
-impl From<Failure> for FencedReadError {
-    fn from(failure: Failure) -> Self {
-        Self::Blind(failure)
-    }
-}
-
-impl FencedReadError {
-    /// Converts the error to the result of `observe`.
-    pub fn into_observed(self) -> Observed {
-        match self {
-            Self::Blind(failure) => failure.into_observed(),
-            Self::Overtaken(reason) => Observed::Impossible { reason },
-        }
-    }
-
-    /// Converts the error to the result of an `apply` whose mutating call was not sent.
-    pub fn into_not_sent(self) -> Applied {
-        match self {
-            Self::Blind(failure) => failure.into_not_sent(),
-            Self::Overtaken(reason) => Applied::Refused { reason, again: false },
-        }
-    }
-
-    /// Converts the error to the result of `verify`.
-    pub fn into_verified(self) -> Verified {
-        match self {
-            Self::Blind(failure) => failure.into_verified(),
-            Self::Overtaken(reason) => Verified::Failed { reason },
-        }
-    }
 }
 
 /// Rejects a backup older than `max_age`, since restoring it would lose more data than allowed.

@@ -31,14 +31,6 @@ pub struct ActionContext {
 }
 
 impl ActionContext {
-    /// Checks that a change is allowed. Call this immediately before each call that changes an external system.
-    ///
-    /// # Errors
-    /// Returns [`Denied`], which the action must return unchanged.
-    pub fn permit(&self) -> Result<(), Denied> {
-        self.authority.permit(self.epoch)
-    }
-
     /// Asks the authority for the permit for one change.
     ///
     /// # Errors
@@ -100,7 +92,7 @@ pub trait Action: Send + Sync {
     /// Checks whether the change is already in place. Read-only.
     fn observe(&self, context: &ActionContext) -> impl Future<Output = Observed> + Send;
 
-    /// Makes the change, after calling [`ActionContext::acquire_permit`].
+    /// Makes the change, with a permit from [`ActionContext::acquire_permit`].
     ///
     /// # Errors
     /// Returns [`Denied`] if the permit was refused. Nothing was changed.

@@ -2,7 +2,7 @@
 //!
 //! Providers and state stores implement them, the daemon wires them together, and tests replace them with doubles.
 
-pub(crate) mod action;
+mod action;
 mod any;
 mod error;
 mod journal;
@@ -11,7 +11,7 @@ mod permit;
 mod probe;
 mod try_action;
 
-pub use action::{Action, ActionContext, ReadyContext, ReadyLimits};
+pub use action::{Action, ActionContext, ReadyContext, ReadyLimits, fenced_message};
 pub use any::{AnyAction, AnyNotifier, AnyProbe};
 pub use error::{ActionError, ParameterError};
 pub use journal::{AddressedNotice, Delivery, Journal, JournalError, Outbox, OutboxItem, Undelivered};
