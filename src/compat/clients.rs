@@ -19,16 +19,13 @@ pub mod dial {
     pub use providers::sdk::net::dial::{dial, race};
 }
 pub mod dns {
+    pub use providers::compat::clients::name;
     pub use providers::sdk::net::dns::{
         RETRANSMIT_INTERVAL as AGAIN, build_query as question, exchange_framed as over_stream,
         exchange_tcp as exchange, exchange_udp as over_udp, frame as framed, is_response_to as belongs,
         normalize_rdata as normal, normalize_text as normal_text, parse_host_and_port as host_and_port,
         query_any as ask_any, query_server as ask, resolve_host as addresses,
     };
-    #[deprecated = "use `parse_name`"]
-    pub fn name(text: &str) -> Result<hickory_resolver::proto::rr::Name, String> {
-        providers::sdk::net::dns::parse_name(text).map_err(|error| error.to_string())
-    }
     #[deprecated = "use `system_resolvers`"]
     pub fn resolvers() -> Result<Vec<std::net::SocketAddr>, String> {
         providers::sdk::net::dns::system_resolvers().map_err(|error| error.to_string())
@@ -64,15 +61,10 @@ pub mod http_body {
     }
 }
 pub mod kubernetes {
+    pub use providers::compat::clients::connect;
     pub use providers::kubernetes::client::{
         build, call, classify, classify_response as answer, load_config as configuration,
     };
-    /// Builds a client from a cluster's kubeconfig.
-    pub async fn connect(
-        cluster: &providers::sdk::config::KubernetesCluster,
-    ) -> Result<kube::Client, providers::sdk::failure::Failure> {
-        build(configuration(cluster).await?).await
-    }
 }
 pub mod postgres {
     pub use providers::postgres::client::{

@@ -1,7 +1,7 @@
 //! Public paths and names of earlier releases, so that programs written against them keep compiling. Do not use them in
 //! new code. The modules here mirror the former layout; a module that still exists re-exports its mirror.
 
-#![allow(missing_docs, clippy::all, reason = "each item is documented and linted under its present name")]
+#![allow(missing_docs, deprecated, clippy::all, reason = "each item is documented and linted under its present name")]
 
 pub mod actions;
 pub mod cli;

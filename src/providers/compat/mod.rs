@@ -4,6 +4,7 @@
 #![allow(missing_docs, clippy::all, reason = "each item is documented and linted under its present name")]
 
 pub mod aws;
+pub mod clients;
 pub mod halt;
 pub mod health_switch;
 mod kubernetes;
