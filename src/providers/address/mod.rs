@@ -12,11 +12,11 @@ use crate::sdk::traits::{AnyAction, ParameterError};
 pub use settings::{AddressRead, AddressSet};
 
 actions! {
-    /// Actions on server URLs that are stored in local files.
+    /// Addresses in files of this host.
     AddressAction {
         /// Changes the host of the URL in a file.
         Set(AddressSet) = "address.set",
-        /// Reads the server address from the URL in a file.
+        /// Reads which server the URL in a file leads to.
         Read(AddressRead) = "address.read",
     }
 }

@@ -16,7 +16,7 @@ pub use probe_settings::ExecProbe;
 pub use settings::{ExecEffect, ExecRun};
 
 actions! {
-    /// Actions that run local programs.
+    /// Programs of this host.
     ExecAction {
         /// Runs a program on this host.
         Run(ExecRun) = "exec.run",

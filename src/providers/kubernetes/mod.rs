@@ -49,9 +49,9 @@ actions! {
     KubernetesAction {
         /// Scales a Deployment, a StatefulSet or an Argo Rollout.
         Scale(KubernetesScale) = "kubernetes.scale",
-        /// Stops Argo CD or Flux from reverting changes.
+        /// Stops Argo CD or Flux from setting changes back.
         Suspend(KubernetesSuspend) = "kubernetes.suspend",
-        /// Resumes reconciliation by Argo CD or Flux.
+        /// Lets Argo CD or Flux work again.
         Resume(KubernetesSuspend) = "kubernetes.resume",
         /// Sets and removes environment variables of a Deployment.
         SetEnv(KubernetesSetEnv) = "kubernetes.set_env",

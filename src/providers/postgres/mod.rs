@@ -30,11 +30,11 @@ pub use promote::Promote;
 pub use settings::{PostgresFence, PostgresPromote, PostgresSql, PostgresVerifyWrite};
 
 actions! {
-    /// Actions that connect directly to PostgreSQL.
+    /// PostgreSQL, asked directly.
     PostgresAction {
         /// Promotes a standby.
         Promote(PostgresPromote) = "postgres.promote",
-        /// Runs SQL statements, or waits until a query returns the expected result.
+        /// Runs SQL statements, or waits until a query has the expected answer.
         Sql(PostgresSql) = "postgres.sql",
         /// Waits until the server accepts writes.
         VerifyWrite(PostgresVerifyWrite) = "postgres.verify_write",

@@ -25,11 +25,11 @@ pub use promote::Promote;
 pub use settings::{FlushScope, RedisFlush, RedisFollow, RedisPromote};
 
 actions! {
-    /// Actions that connect directly to Redis.
+    /// Redis, asked directly.
     RedisAction {
         /// Promotes a replica (`REPLICAOF NO ONE`).
         Promote(RedisPromote) = "redis.promote",
-        /// Sends a command that is safe to repeat, or waits for an expected reply.
+        /// Sends a command that is safe to repeat, or waits for an expected answer.
         Command(RedisCommand) = "redis.command",
         /// Makes a server a replica of another one.
         Follow(RedisFollow) = "redis.follow",
