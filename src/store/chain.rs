@@ -4,13 +4,12 @@
 //! zeros as the checksum before the first row. Input and output are text, so an auditor can verify the chain with a few
 //! lines in any language, without failoverd.
 
-use std::fmt::Write;
-
 use rusqlite::Connection;
 use sha2::{Digest, Sha256};
 
 use super::schema::{self, to_sql_int};
 use kernel::model::{Entry, Epoch, Record, WallTime};
+use providers::sdk::hex;
 use providers::sdk::traits::JournalError;
 
 /// The checksum that precedes the first row.
@@ -107,10 +106,7 @@ pub(super) fn compute_checksum(previous: &str, seq: i64, at: i64, entry: &str) -
     hasher.update(previous);
     hasher.update(format!("\n{seq}\n{at}\n"));
     hasher.update(entry);
-    hasher.finalize().iter().fold(String::with_capacity(64), |mut hex, byte| {
-        let _ = write!(hex, "{byte:02x}");
-        hex
-    })
+    hex::encode(hasher.finalize())
 }
 
 /// Reads and verifies the rows after `tail`, up to and including `last`.

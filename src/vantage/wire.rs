@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use super::identity::{Identity, is_signed, parse_subject};
 use kernel::BallotRejection;
 use kernel::model::Ballot;
+use providers::sdk::hex;
 
 #[doc(hidden)]
 pub use crate::compat::vantage::wire::*;
@@ -29,7 +30,7 @@ fn signing_input(body: &[u8]) -> Vec<u8> {
 pub fn random_id() -> Option<String> {
     let mut bytes = [0; 16];
     SystemRandom::new().fill(&mut bytes).ok()?;
-    Some(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+    Some(hex::encode(bytes))
 }
 
 /// Serializes and signs a ballot. Returns its bytes and the signature.

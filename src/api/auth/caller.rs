@@ -7,6 +7,7 @@ use sha2::{Digest, Sha256};
 use super::peer::{Gate, Peer, Role};
 use crate::api::handle::Handle;
 use kernel::model::text;
+use providers::sdk::hex;
 
 /// Prefix of every API token, so that secret scanners can recognize one.
 pub const TOKEN_PREFIX: &str = "failoverd_";
@@ -40,7 +41,7 @@ pub struct Identity {
 
 /// Returns the stored form of a token. The secret is 256 random bits, so a slow hash would add nothing.
 pub fn token_hash(secret: &str) -> String {
-    Sha256::digest(secret.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(secret.as_bytes()))
 }
 
 impl Caller {

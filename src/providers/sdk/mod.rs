@@ -4,7 +4,7 @@ pub mod action;
 pub mod clients;
 pub mod config;
 pub mod failure;
-pub(crate) mod hex;
+pub mod hex;
 pub mod host;
 pub mod net;
 pub mod probe;
