@@ -67,7 +67,7 @@ fn hour_of_events() -> Vec<(Now, Event)> {
 
 fn time_engine(events: Vec<(Now, Event)>) -> Duration {
     let first = events[0].0;
-    let mut engine = Engine::new(settings(), &[], first).expect("a brain");
+    let mut engine = Engine::new(settings(), &[], first).expect("an engine");
     black_box(engine.begin(first, "bench"));
     let start = Instant::now();
     for (now, event) in events {
@@ -100,7 +100,7 @@ fn main() {
     let (engine, map) = (best_time(time_engine), best_time(time_hash_map));
     let count = PROBES * ROUNDS;
     println!(
-        "{count} observations: brain {:.2} ms ({} ns each), a map alone {:.2} ms, ratio {:.1}; limit {} ms",
+        "{count} observations: engine {:.2} ms ({} ns each), a map alone {:.2} ms, ratio {:.1}; limit {} ms",
         engine.as_secs_f64() * 1e3,
         engine.as_nanos() / u128::from(count),
         map.as_secs_f64() * 1e3,

@@ -186,7 +186,7 @@ impl Region {
 fn measure(services: usize) -> (Duration, Duration) {
     let settings = settings(services);
     let now = Now { mono: MonoTime(SECOND), wall: WallTime(1_767_571_200_000) };
-    let engine = Engine::new(settings, &[], now).expect("a brain");
+    let engine = Engine::new(settings, &[], now).expect("an engine");
     let mut region = Region { engine, now: SECOND, is_down: false, pending: BTreeMap::new(), next_seq: 0 };
     let effects = region.engine.begin(now, "bench");
     region.dispatch(effects);

@@ -13,7 +13,7 @@
 //! and add a line to the list of actions or of probes. The configuration schema, `failoverd actions`,
 //! `failoverd probes`, the permissions and the reference are derived from these lists.
 //!
-//! A provider may use another one, but cycles are forbidden (`tests/architecture.rs`).
+//! A provider may use another one, but cycles are forbidden (`tests/architecture`).
 
 #![warn(missing_docs)]
 

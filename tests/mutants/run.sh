@@ -20,7 +20,7 @@ export RUSTFLAGS=--cap-lints=allow INSTA_UPDATE=no SIM_SEEDS="${SIM_SEEDS:-100}"
 # What the packages share, from the manifest of the workspace. All mutants are compiled at once, and then each runs all
 # the tests.
 workspace() {
-  sed '/^\[package\]/,$d; /^members = /d' "$root/Cargo.toml"
+  sed '/^\[package\]/,$d; /^members = /d; /^default-members = /d; /^providers = /d' "$root/Cargo.toml"
   printf '[profile.dev]\nopt-level = 1\ndebug = false\nincremental = true\n'
 }
 
@@ -34,11 +34,23 @@ kernel() {
 journal() {
   mkdir -p src tests/disk
   cp -r "$root/src/kernel" "$root/Cargo.lock" .
-  cp -r "$root/src/state" "$root/src/ports" src/
+  cp -r "$root/src/store" "$root/src/sync.rs" "$root"/src/providers/sdk/traits/{authority,journal}.rs src/
   rm -r src/store/etcd
   sed -i '/^pub mod etcd;$/d' src/store/mod.rs
-  printf 'pub mod ports;\npub mod state;\n' >src/lib.rs
-  cp "$root/tests/it/state.rs" tests/disk/
+  # It stands in for the providers too, whose dependencies take minutes to build.
+  cat >src/lib.rs <<'RUST'
+extern crate self as providers;
+mod authority;
+mod journal;
+mod sync;
+pub mod store;
+pub mod sdk {
+    pub mod traits {
+        pub use crate::{authority::*, journal::*};
+    }
+}
+RUST
+  sed 's/^use providers::/use failoverd::/' "$root/tests/it/state.rs" >tests/disk/state.rs
   printf 'mod state;\n' >tests/disk/main.rs
   { cat "$here/journal.toml"; workspace; } >Cargo.toml
 }
@@ -88,7 +100,7 @@ done
 failed=0
 set +e
 if ((${#in_kernel[@]})); then
-  (set -e; play kernel lib,brain,sim "${in_kernel[@]}")
+  (set -e; play kernel lib,engine,sim "${in_kernel[@]}")
   failed=$?
 fi
 if ((${#in_state[@]})); then

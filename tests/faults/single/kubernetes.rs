@@ -1,5 +1,5 @@
 //! Faults of the Kubernetes API. These tests use the test double, because only it can fail on request. Faults that a
-//! real server can produce too are in `kube_faults.rs` and `actions/kubernetes.rs`.
+//! real server can produce too are in `kube_faults.rs` and `actions/kube`.
 
 use std::time::Duration;
 

@@ -400,5 +400,5 @@ async fn watch_follows_a_run_to_its_end() {
     for word in ["step promote PARKED", "run RUN-20260730-001 ended", "ABORTED", "time      detect"] {
         assert!(out.contains(word), "{word} is not in\n{out}");
     }
-    // Waiting for the next run when none is active is tested on a real daemon in `operations/watch.rs`.
+    // Waiting for the next run when none is active is tested on a real daemon in `operations/incidents/watch.rs`.
 }

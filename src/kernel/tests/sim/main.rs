@@ -328,7 +328,7 @@ fn engine_restored_from_checkpoint_gives_same_trace() {
 
 /// Tests the checker: each mutation around the engine must be detected as a violation of the expected promise.
 #[test]
-#[cfg_attr(not(feature = "sabotage"), ignore = "`make sim` plays it, with an optimised brain")]
+#[cfg_attr(not(feature = "sabotage"), ignore = "`make sim` runs it, with an optimized engine")]
 fn each_mutation_is_detected() {
     let mut undetected = Vec::new();
     for results in parallel(Mutation::ALL.len() as u64, |index| {

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
+use super::authority::{Authority, Denied};
 use super::error::ActionError;
-use super::permit::{Authority, Denied, Permit};
+use super::permit::Permit;
 use kernel::model::{Applied, Epoch, Finding, Observed, RunId, StepName, Verified};
 
 pub(super) const CANNOT_BE_UNDONE: &str = "this action cannot be undone";

@@ -12,8 +12,8 @@ use futures::future::BoxFuture;
 use serde_json::Value;
 
 use super::action::{Action, ActionContext, ReadyContext};
+use super::authority::Denied;
 use super::notifier::{Notifier, Threads};
-use super::permit::Denied;
 use super::probe::Probe;
 use crate::sdk::sanitize::secrets::Scrub;
 use kernel::model::{Applied, Finding, Notice, Observation, Observed, Verified};

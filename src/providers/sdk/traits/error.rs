@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-use super::permit::Denied;
+use super::authority::Denied;
 use crate::sdk::failure::{Failure, FailureKind, WriteFailure};
 use kernel::model::{Applied, Observed, Verified};
 

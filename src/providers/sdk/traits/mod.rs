@@ -4,6 +4,7 @@
 
 mod action;
 mod any;
+mod authority;
 mod error;
 mod journal;
 mod notifier;
@@ -13,9 +14,10 @@ mod try_action;
 
 pub use action::{Action, ActionContext, ReadyContext, ReadyLimits, fenced_message};
 pub use any::{AnyAction, AnyNotifier, AnyProbe};
+pub use authority::{Authority, Denied};
 pub use error::{ActionError, ParameterError};
 pub use journal::{AddressedNotice, Delivery, Journal, JournalError, Outbox, OutboxItem, Undelivered};
 pub use notifier::{Notifier, Threads};
-pub use permit::{Authority, Denied, Permit};
+pub use permit::Permit;
 pub use probe::Probe;
 pub use try_action::{ActionResult, TryAction};

@@ -4,36 +4,9 @@ use std::marker::PhantomData;
 
 use futures::TryFutureExt;
 
+use super::authority::{Authority, Denied};
 use crate::sdk::failure::{Failure, WriteFailure};
 use kernel::model::Epoch;
-
-/// The reason that an external call is not allowed now.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Denied {
-    /// A newer run of the same service, or another leader, was granted a higher epoch.
-    #[error("epoch {ours} was overtaken by epoch {highest}")]
-    Overtaken {
-        /// The caller's epoch.
-        ours: Epoch,
-        /// The highest epoch granted.
-        highest: Epoch,
-    },
-    /// The lease has expired or is too close to expiry.
-    #[error("the lease is over or within its margin")]
-    LeaseOver,
-    /// The state store does not respond.
-    #[error("the state store is in doubt: {0}")]
-    StoreInDoubt(String),
-}
-
-/// Decides whether an external call is allowed (S3). Consulted immediately before each change.
-pub trait Authority: Send + Sync {
-    /// Checks that a call may be made under `epoch` now.
-    ///
-    /// # Errors
-    /// Returns [`Denied`] if the epoch was overtaken, the lease has expired, or the store is in doubt.
-    fn permit(&self, epoch: Epoch) -> Result<(), Denied>;
-}
 
 /// Proof that the [`Authority`] has just allowed one change. Every function that changes an external system consumes
 /// one.

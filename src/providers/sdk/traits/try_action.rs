@@ -7,8 +7,8 @@ use futures::FutureExt;
 use serde_json::Value;
 
 use super::action::{Action, ActionContext, CANNOT_BE_UNDONE, DEFAULT_VERIFY_INTERVAL, ReadyContext};
+use super::authority::Denied;
 use super::error::ActionError;
-use super::permit::Denied;
 use kernel::model::{Applied, Finding, Observed, Verified};
 
 /// The result of a phase of a [`TryAction`], or of a part of one.

@@ -443,7 +443,7 @@ impl Checker {
     /// Checks, between two events, that the engine's ledger equals the durable one.
     pub fn check_ledger_matches(&self, engine_ledger: &Ledger) -> Result<(), Violation> {
         ensure(*engine_ledger == self.durable_ledger, "S12", || {
-            format!("the brain is at record {}, the journal at {}", engine_ledger.seq, self.durable_ledger.seq)
+            format!("the engine is at record {}, the journal at {}", engine_ledger.seq, self.durable_ledger.seq)
         })
     }
 
