@@ -59,8 +59,8 @@ fn cycles(edges: impl IntoIterator<Item = (String, String)>) -> Vec<String> {
 fn imports_follow_the_order_in_lib_rs() {
     for krate in ["src", "src/kernel"].map(Crate::load) {
         let map = read(krate.dir.join("lib.rs"));
-        let rows = map.lines().filter_map(|line| line.strip_prefix("//! | [`")?.split_once('`'));
-        let order: Vec<&str> = rows.map(|(name, _)| name).collect();
+        let rows = map.lines().filter_map(|line| line.strip_prefix("//! | ")?.split('`').nth(1));
+        let order: Vec<&str> = rows.collect();
         let rank = |module: &Segments| {
             let rank = order.iter().position(|name| *name == module[0]);
             rank.unwrap_or_else(|| panic!("{} is not in the table of lib.rs", module[0]))

@@ -34,17 +34,19 @@ kernel() {
 journal() {
   mkdir -p src tests/disk
   cp -r "$root/src/kernel" "$root/Cargo.lock" .
-  cp -r "$root/src/store" "$root/src/sync.rs" "$root"/src/providers/sdk/traits/{authority,journal}.rs src/
+  cp -r "$root/src/store" "$root/src/sync.rs" "$root"/src/providers/sdk/{hex,traits/authority,traits/journal}.rs src/
   rm -r src/store/etcd
   sed -i '/^pub mod etcd;$/d' src/store/mod.rs
   # It stands in for the providers too, whose dependencies take minutes to build.
   cat >src/lib.rs <<'RUST'
 extern crate self as providers;
 mod authority;
+pub mod hex;
 mod journal;
 mod sync;
 pub mod store;
 pub mod sdk {
+    pub use crate::hex;
     pub mod traits {
         pub use crate::{authority::*, journal::*};
     }
