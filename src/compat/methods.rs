@@ -181,3 +181,276 @@ impl crate::vantage::poll::Witness {
         self.timeout()
     }
 }
+
+#[doc(hidden)]
+impl crate::cli::context::Context {
+    #[deprecated = "use `send_command`"]
+    pub async fn give(&self, command: kernel::Command) -> Result<kernel::Answer, crate::cli::exit::Failure> {
+        self.send_command(command).await
+    }
+}
+
+#[doc(hidden)]
+impl<'a> crate::config::validate::detection::conditions::Resolver<'a> {
+    #[deprecated = "use `validate_groups`"]
+    pub fn all_groups(&mut self, report: &mut providers::sdk::config::diagnostics::report::Report<'_>) {
+        self.validate_groups(report);
+    }
+    #[deprecated = "use `resolve`"]
+    pub fn condition(
+        &mut self,
+        report: &mut providers::sdk::config::diagnostics::report::Report<'_>,
+        path: &providers::sdk::config::path::Path,
+        config: &crate::config::raw::ConditionConfig,
+        bare: kernel::model::detection::health::Health,
+    ) -> Option<kernel::model::detection::condition::Condition> {
+        self.resolve(report, path, config, bare)
+    }
+}
+
+#[doc(hidden)]
+impl crate::config::validate::recovery::steps::StepBuilder<'_, '_> {
+    #[deprecated = "use `build`"]
+    pub fn step(
+        &mut self,
+        report: &mut providers::sdk::config::diagnostics::report::Report<'_>,
+        at: &providers::sdk::config::path::Path,
+        name: &str,
+        table: &crate::config::raw::Step,
+    ) -> kernel::model::execution::plan::Step {
+        self.build(report, at, name, table)
+    }
+}
+
+#[doc(hidden)]
+impl crate::config::raw::Vantages {
+    #[deprecated = "use `from_file`"]
+    pub fn of(file: &crate::config::raw::File) -> Self {
+        Self::from_file(file)
+    }
+}
+
+#[doc(hidden)]
+impl crate::console::Access {
+    #[deprecated = "use `link_line`"]
+    pub fn invitation(
+        &self,
+        notice: &kernel::model::response::notice::Notice,
+        approver: Option<&str>,
+    ) -> Option<String> {
+        self.link_line(notice, approver)
+    }
+}
+
+#[doc(hidden)]
+impl crate::metrics::Metrics {
+    #[deprecated = "use `set_witnesses`"]
+    pub fn witnesses(&self, names: impl Iterator<Item = (String, bool)>) {
+        self.set_witnesses(names);
+    }
+}
+
+#[doc(hidden)]
+impl crate::readiness::PeerCertificates {
+    #[deprecated = "use `record`"]
+    pub fn note(&self, vantage: &kernel::model::ids::VantageId, certificate: Vec<u8>) {
+        self.record(vantage, certificate);
+    }
+}
+
+#[doc(hidden)]
+impl crate::readiness::ReadinessConfig {
+    #[deprecated = "use `from_config`"]
+    pub fn of(loaded: &crate::config::load::Loaded) -> Self {
+        Self::from_config(loaded)
+    }
+    #[deprecated = "use `with_location`"]
+    pub fn placed(
+        &self,
+        dependency: kernel::model::execution::readiness::Dependency,
+    ) -> kernel::model::execution::readiness::Dependency {
+        self.with_location(dependency)
+    }
+}
+
+#[doc(hidden)]
+impl crate::store::SealedArchive {
+    #[deprecated = "use `relocate`"]
+    pub fn moved(self, prefix: &str) -> Self {
+        self.relocate(prefix)
+    }
+    #[deprecated = "use `last_seq`"]
+    pub fn last(&self) -> u64 {
+        self.last_seq()
+    }
+}
+
+#[doc(hidden)]
+impl crate::store::Archiver {
+    #[deprecated = "use `register`"]
+    pub fn take_in(&self, sealed: &crate::store::SealedArchive) -> Result<(), providers::sdk::traits::JournalError> {
+        self.register(sealed)
+    }
+    #[deprecated = "use `delete_archived_rows`"]
+    pub fn clear(&self) -> Result<(), providers::sdk::traits::JournalError> {
+        self.delete_archived_rows()
+    }
+}
+
+#[doc(hidden)]
+impl crate::store::etcd::Cluster {
+    #[deprecated = "use `peers`"]
+    pub fn others(&self) -> crate::store::etcd::PeerState {
+        self.peers()
+    }
+    #[deprecated = "use `standalone_journal`"]
+    pub fn side(&self) -> std::sync::MutexGuard<'_, crate::store::etcd::StandaloneJournal> {
+        self.standalone_journal()
+    }
+    #[deprecated = "use `act_denial`"]
+    pub fn may_not_act(&self) -> Option<String> {
+        self.act_denial()
+    }
+    #[deprecated = "use `acting_term`"]
+    pub fn acts_under(&self) -> Option<kernel::model::ids::Term> {
+        self.acting_term()
+    }
+    #[deprecated = "use `resign`"]
+    pub fn give_up(&self, term: kernel::model::ids::Term) {
+        self.resign(term);
+    }
+    #[deprecated = "use `transfer_leadership`"]
+    pub fn hand_over(&self, term: kernel::model::ids::Term, successor: Option<kernel::model::ids::VantageId>) {
+        self.transfer_leadership(term, successor);
+    }
+    #[deprecated = "use `set_config_hashes`"]
+    pub fn set_decides(&self, hashes: std::collections::BTreeMap<String, String>) {
+        self.set_config_hashes(hashes);
+    }
+    #[deprecated = "use `forward_detached`"]
+    pub fn note(&self, request: crate::store::etcd::ForwardedRequest) {
+        self.forward_detached(request);
+    }
+    #[deprecated = "use `send_reply`"]
+    pub fn answer(&self, id: String, reply: crate::store::etcd::Reply) {
+        self.send_reply(id, reply);
+    }
+    #[deprecated = "use `shutdown`"]
+    pub fn finish(&mut self) {
+        self.shutdown();
+    }
+}
+
+#[doc(hidden)]
+impl crate::store::etcd::PeerState {
+    #[deprecated = "use `query`"]
+    pub fn ask<T>(
+        &self,
+        query: impl FnOnce(&kernel::journal::cluster::peers::Peers, kernel::model::time::Now) -> T,
+    ) -> T {
+        self.query(query)
+    }
+    #[deprecated = "use `record_response`"]
+    pub fn heard(
+        &self,
+        name: &kernel::model::ids::VantageId,
+        latency: std::time::Duration,
+        status: Option<kernel::journal::cluster::peers::PeerStatus>,
+    ) {
+        self.record_response(name, latency, status);
+    }
+    #[deprecated = "use `retain`"]
+    pub fn only(&self, is_polled: impl Fn(&kernel::model::ids::VantageId) -> bool) {
+        self.retain(is_polled);
+    }
+    #[deprecated = "use `record_replicated`"]
+    pub fn copied(&self, records: u64, new_records: &[kernel::model::record::Record]) {
+        self.record_replicated(records, new_records);
+    }
+}
+
+#[doc(hidden)]
+impl crate::store::etcd::StandaloneJournal {
+    #[deprecated = "use `is_standalone`"]
+    pub fn is_apart(&self) -> bool {
+        self.is_standalone()
+    }
+    #[deprecated = "use `save_copy`"]
+    pub fn keep(
+        &self,
+        at: kernel::model::time::WallTime,
+    ) -> Result<std::path::PathBuf, providers::sdk::traits::JournalError> {
+        self.save_copy(at)
+    }
+}
+
+#[doc(hidden)]
+impl crate::store::HistoryFile {
+    #[deprecated = "use `store`"]
+    pub fn keep(
+        &mut self,
+        runs: &[kernel::model::detection::sample_run::SampleRun],
+        now: kernel::model::time::WallTime,
+    ) -> Result<(), crate::store::HistoryError> {
+        self.store(runs, now)
+    }
+}
+
+#[doc(hidden)]
+impl crate::store::InputsWriter {
+    #[deprecated = "use `start_segment`"]
+    pub fn begin(&mut self, checkpoint: &[u8]) -> Result<(), crate::store::InputsError> {
+        self.start_segment(checkpoint)
+    }
+    #[deprecated = "use `mark_incident`"]
+    pub fn keep(&self) -> Result<(), crate::store::InputsError> {
+        self.mark_incident()
+    }
+}
+
+#[doc(hidden)]
+impl crate::store::Replay {
+    #[deprecated = "use `push`"]
+    pub fn take(&mut self, record: kernel::model::Record) {
+        self.push(record);
+    }
+    #[deprecated = "use `start`"]
+    pub fn begin(
+        argument0: (kernel::journal::state::ledger::Ledger, Option<kernel::model::time::WallTime>),
+    ) -> std::io::Result<Self> {
+        Self::start(argument0)
+    }
+}
+
+#[doc(hidden)]
+impl crate::store::LockedStore {
+    #[deprecated = "use `archived_ledger`"]
+    pub fn base(
+        &self,
+    ) -> Result<
+        (kernel::journal::state::ledger::Ledger, Option<kernel::model::time::WallTime>),
+        providers::sdk::traits::JournalError,
+    > {
+        self.archived_ledger()
+    }
+}
+
+#[doc(hidden)]
+impl crate::store::SqliteState {
+    #[deprecated = "use `unclean_holder`"]
+    pub fn left_behind(&self) -> Option<&str> {
+        self.unclean_holder()
+    }
+    #[deprecated = "use `archiver`"]
+    pub fn archivist(&self) -> crate::store::Archiver {
+        self.archiver()
+    }
+}
+
+#[doc(hidden)]
+impl crate::store::SqliteAuthority {
+    #[deprecated = "use `highest_epoch`"]
+    pub fn highest(&self) -> kernel::model::ids::Epoch {
+        self.highest_epoch()
+    }
+}

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
@@ -15,6 +15,7 @@ use super::digest;
 use super::digest::DeliveryBatch;
 use crate::daemon::clock::wall_now;
 use crate::metrics::Metrics;
+use crate::sync::lock;
 use kernel::model::{Audience, Importance, IncidentId, Notice, NoticeKind};
 use kernel::report::view::{NoticeState, NoticeView};
 use providers::notify::NotifyFrom;
@@ -404,10 +405,6 @@ fn abandon_removed_routes(outbox: &Mutex<dyn Outbox>, routes: &[Route], metrics:
     if let Err(error) = abandon_all() {
         tracing::error!(%error, "the outbox cannot be tidied");
     }
-}
-
-fn lock<T: ?Sized>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

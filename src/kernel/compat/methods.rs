@@ -31,6 +31,33 @@ impl crate::detect::voting::ballot::BallotValidator {
 
 #[doc(hidden)]
 impl crate::engine::Engine {
+    #[deprecated = "use `initial_checkpoint`"]
+    pub fn beginning(
+        &self,
+        now: crate::model::time::Now,
+        version: &str,
+    ) -> crate::engine::recording::checkpoint::Checkpoint {
+        self.initial_checkpoint(now, version)
+    }
+    #[deprecated = "use `probe_index`"]
+    pub fn place(&self, probe: &crate::model::ids::ProbeName) -> Option<usize> {
+        self.probe_index(probe)
+    }
+    #[deprecated = "use `is_busy`"]
+    pub fn is_occupied(&self) -> bool {
+        self.is_busy()
+    }
+    #[deprecated = "use `awaits_second_approver`"]
+    pub fn waits_for_second(&self, now: crate::model::time::Now) -> bool {
+        self.awaits_second_approver(now)
+    }
+    #[deprecated = "use `report_data`"]
+    pub fn known(
+        &self,
+        id: &crate::model::ids::IncidentId,
+    ) -> Option<crate::report::incident_context::IncidentContext> {
+        self.report_data(id)
+    }
     #[deprecated = "use `from_ledger`"]
     pub fn of(
         settings: crate::model::settings::Settings,
@@ -48,6 +75,15 @@ impl crate::engine::Engine {
 
 #[doc(hidden)]
 impl crate::engine::recording::codec::Writer {
+    #[deprecated = "use `ingested_input`"]
+    pub fn taken_in(
+        &mut self,
+        now: crate::model::time::Now,
+        event: &crate::event::Event,
+        probe_index: impl Fn(&crate::model::ids::ProbeName) -> Option<usize>,
+    ) {
+        self.ingested_input(now, event, probe_index);
+    }
     #[deprecated = "use `buffered_len`"]
     pub fn waiting(&self) -> usize {
         self.buffered_len()
@@ -72,6 +108,10 @@ impl crate::journal::cluster::lease::Lease {
 
 #[doc(hidden)]
 impl crate::journal::cluster::peers::Peers {
+    #[deprecated = "use `retain`"]
+    pub fn only(&mut self, keep: impl Fn(&crate::model::ids::VantageId) -> bool) {
+        self.retain(keep);
+    }
     #[deprecated = "use `all_aware`"]
     pub fn all_know(&self) -> bool {
         self.all_aware()
@@ -265,6 +305,18 @@ impl crate::model::execution::plan::Plan {
 
 #[doc(hidden)]
 impl crate::model::execution::readiness::Finding {
+    #[deprecated = "use `from_problem`"]
+    pub fn judged(
+        subject: impl Into<String>,
+        aspect: crate::model::execution::readiness::Aspect,
+        problem: Option<String>,
+    ) -> Self {
+        Self::from_problem(subject, aspect, problem)
+    }
+    #[deprecated = "use `with_measurement`"]
+    pub fn measuring(self, key: &str, value: impl std::fmt::Display) -> Self {
+        self.with_measurement(key, value)
+    }
     #[deprecated = "use `from_observed`"]
     pub fn observed(subject: &str, observed: crate::model::execution::step::Observed) -> Self {
         Self::from_observed(subject, observed)
@@ -432,5 +484,75 @@ impl crate::report::view::StepStateView {
     #[deprecated = "use `is_terminal`"]
     pub fn is_over(self) -> bool {
         self.is_terminal()
+    }
+}
+
+#[doc(hidden)]
+impl crate::engine::recording::history::Recorder {
+    #[deprecated = "use `record`"]
+    pub fn look(
+        &mut self,
+        probe: &crate::model::ProbeName,
+        at: crate::model::WallTime,
+        interval: std::time::Duration,
+        observation: &crate::model::Observation,
+        took: std::time::Duration,
+    ) -> Option<crate::model::SampleRun> {
+        self.record(probe, at, interval, observation, took)
+    }
+    #[deprecated = "use `open_runs`"]
+    pub fn open(&self) -> impl Iterator<Item = &crate::model::detection::sample_run::SampleRun> {
+        self.open_runs()
+    }
+    #[deprecated = "use `finish`"]
+    pub fn end(&mut self) -> Vec<crate::model::detection::sample_run::SampleRun> {
+        self.finish()
+    }
+}
+
+#[doc(hidden)]
+impl crate::engine::recording::checkpoint::Checkpoint {
+    #[deprecated = "use `is_initial`"]
+    pub fn is_beginning(&self) -> bool {
+        self.is_initial()
+    }
+}
+
+#[doc(hidden)]
+impl crate::journal::cluster::restore::Copies<'_> {
+    #[deprecated = "use `should_write_back`"]
+    pub fn puts_back(&self, local_id: &crate::model::ids::VantageId, local_records: u64, end: u64) -> bool {
+        self.should_write_back(local_id, local_records, end)
+    }
+    #[deprecated = "use `check_all_reported`"]
+    pub fn are_all_known(&self) -> Result<(), crate::journal::cluster::campaign::UnverifiedJournal> {
+        self.check_all_reported()
+    }
+}
+
+#[doc(hidden)]
+impl crate::model::execution::drill::Drills {
+    #[deprecated = "use `for_plan`"]
+    pub fn of<'a, 'b>(
+        &'a self,
+        plan: &'b crate::model::ids::PlanName,
+    ) -> impl Iterator<Item = &'a crate::model::execution::drill::DrillSettings> + use<'a, 'b> {
+        self.for_plan(plan)
+    }
+}
+
+#[doc(hidden)]
+impl crate::report::scope::IncidentScope {
+    #[deprecated = "use `from_journal`"]
+    pub fn of(journal: &[crate::report::incident::ChainedRecord], id: &crate::model::ids::IncidentId) -> Option<Self> {
+        Self::from_journal(journal, id)
+    }
+}
+
+#[doc(hidden)]
+impl crate::report::view::EscalationView {
+    #[deprecated = "use `time_to_respond`"]
+    pub fn left(&self, now: crate::model::time::WallTime) -> Option<crate::model::time::HumanDuration> {
+        self.time_to_respond(now)
     }
 }

@@ -44,7 +44,7 @@ pub enum Event {
         /// The cause, if the target is not Up.
         cause: Option<Cause>,
     },
-    /// Another vantage sent all its votes, and [`super::BallotValidator`] accepted the ballot.
+    /// Another vantage sent all its votes, and [`BallotValidator`](crate::BallotValidator) accepted the ballot.
     Ballot {
         /// The voting vantage.
         vantage: VantageId,

@@ -46,6 +46,19 @@ impl SignedRequest {
 #[doc(hidden)]
 impl AwsProbeClient {
     #[deprecated = "takes no permit"]
+    #[allow(deprecated)]
+    pub async fn ask<T, E>(
+        &self,
+        operation: &str,
+        deadline: Instant,
+        request: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
+    ) -> Result<T, ProbeError>
+    where
+        E: ProvideErrorMetadata + Error + Send + Sync + 'static,
+    {
+        self.call(operation, deadline, request).await
+    }
+    #[deprecated = "takes no permit"]
     pub async fn read(&self, request: Request) -> Result<serde_json::Value, ProbeError> {
         let deadline = self.deadline();
         let region = self.clients(deadline).await?;

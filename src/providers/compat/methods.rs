@@ -280,6 +280,10 @@ impl crate::sdk::config::values::server_name::ServerName {
 
 #[doc(hidden)]
 impl crate::sdk::failure::Failure {
+    #[deprecated = "use `retryable`"]
+    pub fn again(reason: impl AsRef<str>) -> Self {
+        Self::retryable(reason)
+    }
     #[deprecated = "use `into_applied`"]
     pub fn applied(self) -> kernel::model::execution::step::Applied {
         self.into_applied()
@@ -328,6 +332,14 @@ impl crate::sdk::prober::aws_client::AwsProbeClient {
 
 #[doc(hidden)]
 impl crate::sdk::prober::classify::ProbeError {
+    #[deprecated = "use `target`"]
+    pub fn theirs(kind: kernel::model::CauseKind, detail: impl Into<String>) -> Self {
+        Self::target(kind, detail)
+    }
+    #[deprecated = "use `local`"]
+    pub fn ours(kind: kernel::model::CauseKind, detail: impl Into<String>) -> Self {
+        Self::local(kind, detail)
+    }
     #[deprecated = "use `is_connection_reset`"]
     pub fn is_cut(&self) -> bool {
         self.is_connection_reset()
@@ -403,5 +415,175 @@ impl crate::notify::NotifyRoute {
         report: &mut crate::sdk::config::diagnostics::report::Report<'_>,
     ) -> Option<String> {
         self.validate(path, report)
+    }
+}
+
+#[doc(hidden)]
+impl crate::redis::client::Address {
+    #[deprecated = "use `wrap_stream`"]
+    pub async fn over<S>(
+        &self,
+        stream: S,
+    ) -> Result<(redis::aio::MultiplexedConnection, impl Future<Output = ()> + use<S>), redis::RedisError>
+    where
+        S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,
+    {
+        self.wrap_stream(stream).await
+    }
+}
+
+#[doc(hidden)]
+impl crate::notify::WaitReason {
+    #[deprecated = "use `alert_name`"]
+    pub fn of(self, id: &str) -> String {
+        self.alert_name(id)
+    }
+}
+
+#[doc(hidden)]
+impl crate::notify::receivers::registry::NotifyRoute {
+    #[deprecated = "use `supports_acknowledgement`"]
+    pub fn is_acknowledged(&self) -> bool {
+        self.supports_acknowledgement()
+    }
+}
+
+#[doc(hidden)]
+impl crate::notify::Templates {
+    #[deprecated = "use `for_audience`"]
+    pub fn of(&self, audience: kernel::model::response::notice::Audience) -> Option<&crate::notify::AudienceTemplates> {
+        self.for_audience(audience)
+    }
+}
+
+#[doc(hidden)]
+impl<C> crate::sdk::prober::connection_cache::ConnectionCache<C> {
+    #[deprecated = "use `put_back`"]
+    pub fn give_back(&self, connection: crate::sdk::prober::connection_cache::CachedConnection<C>) {
+        self.put_back(connection);
+    }
+}
+
+#[doc(hidden)]
+impl crate::http::StepText {
+    #[deprecated = "use `has_secret`"]
+    pub fn is_ours(&self) -> bool {
+        self.has_secret()
+    }
+}
+
+#[doc(hidden)]
+impl crate::postgres::PostgresCompareCounts {
+    #[deprecated = "use `validate_counts`"]
+    pub fn sound(counts: &std::collections::BTreeMap<String, u64>) -> Result<(), (String, &'static str)> {
+        Self::validate_counts(counts)
+    }
+}
+
+#[doc(hidden)]
+impl crate::postgres::PostgresSql {
+    #[deprecated = "use `validate`"]
+    pub fn sound(&self) -> Result<(), (String, &'static str)> {
+        self.validate()
+    }
+}
+
+#[doc(hidden)]
+impl crate::redis::RedisCommand {
+    #[deprecated = "use `classify`"]
+    pub fn treated(&self) -> Result<crate::redis::command_settings::CommandKind, (String, &'static str)> {
+        self.classify()
+    }
+    #[deprecated = "use `describe`"]
+    pub fn shown(&self) -> String {
+        self.describe()
+    }
+}
+
+#[doc(hidden)]
+impl<P: 'static> crate::sdk::action::requirements::Requirement<P> {
+    #[deprecated = "use `kms_key`"]
+    pub const fn key(
+        actions: &'static [&'static str],
+        subject: &'static str,
+        via: &'static str,
+        region: fn(&P) -> Option<String>,
+    ) -> Self {
+        Self::kms_key(actions, subject, via, region)
+    }
+    #[deprecated = "use `manual`"]
+    pub const fn words(text: &'static str) -> Self {
+        Self::manual(text)
+    }
+    #[deprecated = "use `conditional`"]
+    pub const fn only(self, condition: &'static str) -> Self {
+        self.conditional(condition)
+    }
+    #[deprecated = "use `optional`"]
+    pub const fn dispensable(self, purpose: &'static str) -> Self {
+        self.optional(purpose)
+    }
+}
+
+#[doc(hidden)]
+impl crate::sdk::action::requirements::Requirements {
+    #[deprecated = "use `for_parameters`"]
+    pub fn of<P: crate::sdk::action::requirements::RequiredPermissions>(parameters: &P, region: Option<&str>) -> Self {
+        Self::for_parameters(parameters, region)
+    }
+}
+
+#[doc(hidden)]
+impl crate::sdk::config::KubernetesCluster {
+    #[deprecated = "use `context_suffix`"]
+    pub fn shown(&self) -> String {
+        self.context_suffix()
+    }
+}
+
+#[doc(hidden)]
+impl<'a> crate::sdk::config::diagnostics::report::Report<'a> {
+    #[deprecated = "use `source_order`"]
+    pub fn written_order(&self, path: &crate::sdk::config::path::Path) -> (usize, usize) {
+        self.source_order(path)
+    }
+    #[deprecated = "use `set_deferred`"]
+    pub fn set_open(&mut self, path: &crate::sdk::config::path::Path) {
+        self.set_deferred(path);
+    }
+    #[deprecated = "use `overlaps_broken`"]
+    pub fn touches_broken(&self, path: &crate::sdk::config::path::Path) -> bool {
+        self.overlaps_broken(path)
+    }
+    #[deprecated = "use `overlaps_unparsed`"]
+    pub fn touches_unread(&self, path: &crate::sdk::config::path::Path) -> bool {
+        self.overlaps_unparsed(path)
+    }
+}
+
+#[doc(hidden)]
+impl crate::ProbeKind {
+    #[deprecated = "use `is_active`"]
+    pub fn asks(&self) -> bool {
+        self.is_active()
+    }
+}
+
+#[doc(hidden)]
+impl crate::http::HttpSend {
+    #[deprecated = "is internal"]
+    pub fn texts(&self) -> Result<Vec<crate::http::BodyField>, String> {
+        self.body_fields().map_err(|error| error.to_string())
+    }
+}
+
+#[doc(hidden)]
+impl crate::http::request::Request {
+    #[deprecated = "use `ActionConfig::build`"]
+    pub fn new(
+        params: crate::http::HttpRequest,
+        clients: std::sync::Arc<crate::sdk::clients::Clients>,
+    ) -> Result<Self, String> {
+        Self::try_new(params, clients).map_err(|error| error.to_string())
     }
 }

@@ -35,7 +35,7 @@ pub(crate) fn build(
     HttpAction::Request(params): HttpAction,
     clients: Arc<Clients>,
 ) -> Result<Box<dyn AnyAction>, ParameterError> {
-    Ok(Box::new(request::Request::new(params, clients)?))
+    Ok(Box::new(request::Request::try_new(params, clients)?))
 }
 
 #[cfg(test)]

@@ -59,7 +59,7 @@ impl Request {
     ///
     /// # Errors
     /// Fails if the method or a header name is invalid, or if both `body` and `json` are set.
-    pub fn new(params: HttpRequest, clients: Arc<Clients>) -> Result<Self, ParameterError> {
+    pub(crate) fn try_new(params: HttpRequest, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         let method = Method::from_bytes(params.method.to_uppercase().as_bytes())
             .map_err(|_| ParameterError::invalid(&params.method, "an HTTP method"))?;
         if params.body.is_some() && params.json.is_some() {

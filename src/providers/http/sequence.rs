@@ -149,7 +149,7 @@ impl Step {
         }
         let send = match &config.send {
             Some(send) => {
-                let texts = send.texts().map_err(|error| ProbeBuildError::new("send", error.to_string()))?;
+                let texts = send.body_fields().map_err(|error| ProbeBuildError::new("send", error.to_string()))?;
                 Some((send.clone(), texts))
             }
             None => None,

@@ -196,7 +196,7 @@ impl HttpSend {
     ///
     /// # Errors
     /// Fails if a reference table is malformed.
-    pub fn texts(&self) -> Result<Vec<BodyField>, InvalidReference> {
+    pub(crate) fn body_fields(&self) -> Result<Vec<BodyField>, InvalidReference> {
         let mut body_fields = Vec::new();
         match self {
             Self::Body(text) => {
@@ -353,7 +353,7 @@ impl HttpStep {
             HttpSend::Body(_) => "body",
         };
         let path = path.key(key);
-        match send.texts() {
+        match send.body_fields() {
             Ok(texts) => {
                 for BodyField { name, text, .. } in &texts {
                     let field_path = if matches!(send, HttpSend::Form(_)) { path.key(name) } else { path.clone() };

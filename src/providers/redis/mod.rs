@@ -2,7 +2,7 @@
 
 pub mod client;
 mod command;
-mod command_settings;
+pub(crate) mod command_settings;
 mod epoch;
 mod flush;
 mod follow;

@@ -8,7 +8,7 @@ use super::shared::Shared;
 use super::snapshot::ClusterSnapshot;
 use kernel::journal::cluster::restore::{Position, RESTORED, is_restored};
 
-/// Returns true if etcd was restored since the journal was last [confirmed complete](vouch).
+/// Returns true if etcd was restored since the journal was last [confirmed complete](confirm_complete).
 ///
 /// # Errors
 /// Returns [`EtcdError`] if a request fails.

@@ -29,7 +29,7 @@ mod spec;
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use tokio::runtime::Handle;
@@ -39,6 +39,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::schedule::{Schedule, Slot, SlotId};
 pub use self::spec::{Pace, ProbeSpec};
+use crate::sdk::sync::lock;
 use crate::sdk::traits::AnyProbe;
 use kernel::model::{CauseKind, Health, HumanDuration, Observation, ProbeName};
 
@@ -138,10 +139,6 @@ impl Shared {
         request(&mut lock(&self.inbox));
         self.wake.notify_one();
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Sends requests to a runner. Never blocks and is cheap to clone.
