@@ -69,37 +69,48 @@ pub async fn dispatch(global: &Global, subcommand: &CliCommand) -> Result<(), Fa
 
 /// Executes the subcommands that connect to the daemon.
 async fn dispatch_to_daemon(context: &Context, subcommand: &CliCommand) -> Result<(), Failure> {
+    use commands::cluster::members;
+    use commands::history::{grade, slo};
+    use commands::operate::{
+        approve, declare, drill, execute, failover, follow_up, incidents, region, runs, status, step, watch,
+    };
+    use commands::setup::token;
+
     let send = async |command| context.send_command(command).await.map(drop);
     match subcommand {
-        CliCommand::Status { all } => context.status(*all).await,
+        CliCommand::Status { all } => status::status(context, *all).await,
         CliCommand::Watch { until_run_ends } => {
-            context.watch(if *until_run_ends { Until::NextRunEnds } else { Until::Stopped }).await
+            watch::watch(context, if *until_run_ends { Until::NextRunEnds } else { Until::Stopped }).await
         }
-        CliCommand::Incidents { id, limit } => context.incidents(id.as_deref(), *limit).await,
-        CliCommand::Explain { scenario } => context.explain(scenario.as_deref()).await,
-        CliCommand::Runs { id, limit } => context.runs(id.as_deref(), *limit).await,
-        CliCommand::Approve(args) if args.of.region.is_some() => context.respond_for_region(&args.of, Some(args)).await,
-        CliCommand::Approve(args) => context.approve(args).await,
-        CliCommand::Deny { of: scope, .. } if scope.region.is_some() => context.respond_for_region(scope, None).await,
-        CliCommand::Deny { incident, .. } => context.deny(incident.as_deref()).await,
-        CliCommand::Ack { incident } => context.ack(incident.as_deref()).await,
-        CliCommand::Declare(args) => context.declare(args).await,
-        CliCommand::Close { incident, note } => context.close(incident.as_deref(), note.clone()).await,
-        CliCommand::Failover(args) if args.of.region.is_some() => context.failover_region(args).await,
-        CliCommand::Failover(args) => context.failover(args).await,
-        CliCommand::Failback(args) if args.of.region.is_some() => context.failback_region(args).await,
-        CliCommand::Failback(args) => context.failback(args).await,
-        CliCommand::Execute(args) => context.execute(args).await,
-        CliCommand::Drill(args) if args.of.region.is_some() => context.drill_region(args).await,
-        CliCommand::Drill(args) => context.drill(args).await,
-        CliCommand::Step(subcommand) => context.step(subcommand).await,
-        CliCommand::FollowUp(subcommand) => context.follow_up(subcommand).await,
-        CliCommand::Token(subcommand) => context.token(subcommand).await,
-        CliCommand::Notices => context.notices().await,
-        CliCommand::Members => context.members().await,
-        CliCommand::HandOver { to } => context.hand_over(to.as_deref()).await,
-        CliCommand::Slo => context.slo().await,
-        CliCommand::Grade(args) => context.grade(args).await,
+        CliCommand::Incidents { id, limit } => incidents::incidents(context, id.as_deref(), *limit).await,
+        CliCommand::Explain { scenario } => status::explain(context, scenario.as_deref()).await,
+        CliCommand::Runs { id, limit } => runs::runs(context, id.as_deref(), *limit).await,
+        CliCommand::Approve(args) if args.of.region.is_some() => {
+            region::respond_for_region(context, &args.of, Some(args)).await
+        }
+        CliCommand::Approve(args) => approve::approve(context, args).await,
+        CliCommand::Deny { of: scope, .. } if scope.region.is_some() => {
+            region::respond_for_region(context, scope, None).await
+        }
+        CliCommand::Deny { incident, .. } => approve::deny(context, incident.as_deref()).await,
+        CliCommand::Ack { incident } => incidents::ack(context, incident.as_deref()).await,
+        CliCommand::Declare(args) => declare::declare(context, args).await,
+        CliCommand::Close { incident, note } => declare::close(context, incident.as_deref(), note.clone()).await,
+        CliCommand::Failover(args) if args.of.region.is_some() => region::failover_region(context, args).await,
+        CliCommand::Failover(args) => failover::failover(context, args).await,
+        CliCommand::Failback(args) if args.of.region.is_some() => region::failback_region(context, args).await,
+        CliCommand::Failback(args) => failover::failback(context, args).await,
+        CliCommand::Execute(args) => execute::execute(context, args).await,
+        CliCommand::Drill(args) if args.of.region.is_some() => region::drill_region(context, args).await,
+        CliCommand::Drill(args) => drill::drill(context, args).await,
+        CliCommand::Step(subcommand) => step::step(context, subcommand).await,
+        CliCommand::FollowUp(subcommand) => follow_up::follow_up(context, subcommand).await,
+        CliCommand::Token(subcommand) => token::token(context, subcommand).await,
+        CliCommand::Notices => follow_up::notices(context).await,
+        CliCommand::Members => members::members(context).await,
+        CliCommand::HandOver { to } => members::hand_over(context, to.as_deref()).await,
+        CliCommand::Slo => slo::slo(context).await,
+        CliCommand::Grade(args) => grade::grade(context, args).await,
         CliCommand::Abort { run, all } => send(Command::Abort { run: run.as_deref().map(Into::into), all: *all }).await,
         CliCommand::Pause { run: None } => send(Command::Pause).await,
         CliCommand::Pause { run: Some(run) } => send(Command::PauseRun { run: run.as_str().into() }).await,

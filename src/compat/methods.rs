@@ -184,6 +184,124 @@ impl crate::vantage::poll::Witness {
 
 #[doc(hidden)]
 impl crate::cli::context::Context {
+    #[deprecated = "use `cli::dispatch`"]
+    pub async fn ack(&self, incident: Option<&str>) -> Result<(), crate::cli::exit::Failure> {
+        crate::cli::commands::operate::incidents::ack(self, incident).await
+    }
+    #[deprecated = "use `cli::dispatch`"]
+    pub async fn approve(
+        &self,
+        args: &crate::cli::commands::operate::approve::ApproveArgs,
+    ) -> Result<(), crate::cli::exit::Failure> {
+        crate::cli::commands::operate::approve::approve(self, args).await
+    }
+    #[deprecated = "use `cli::dispatch`"]
+    pub async fn close(
+        &self,
+        incident_id: Option<&str>,
+        note: Option<String>,
+    ) -> Result<(), crate::cli::exit::Failure> {
+        crate::cli::commands::operate::declare::close(self, incident_id, note).await
+    }
+    #[deprecated = "use `cli::dispatch`"]
+    pub async fn declare(
+        &self,
+        args: &crate::cli::commands::operate::declare::DeclareArgs,
+    ) -> Result<(), crate::cli::exit::Failure> {
+        crate::cli::commands::operate::declare::declare(self, args).await
+    }
+    #[deprecated = "use `cli::dispatch`"]
+    pub async fn deny(&self, incident: Option<&str>) -> Result<(), crate::cli::exit::Failure> {
+        crate::cli::commands::operate::approve::deny(self, incident).await
+    }
+    #[deprecated = "use `cli::dispatch`"]
+    pub async fn drill(
+        &self,
+        args: &crate::cli::commands::operate::drill::DrillArgs,
+    ) -> Result<(), crate::cli::exit::Failure> {
+        crate::cli::commands::operate::drill::drill(self, args).await
+    }
+    #[deprecated = "use `cli::dispatch`"]
+    pub async fn execute(
+        &self,
+        args: &crate::cli::commands::operate::execute::ExecuteArgs,
+    ) -> Result<(), crate::cli::exit::Failure> {
+        crate::cli::commands::operate::execute::execute(self, args).await
+    }
+    #[deprecated = "use `cli::dispatch`"]
+    pub async fn explain(&self, scenario: Option<&str>) -> Result<(), crate::cli::exit::Failure> {
+        crate::cli::commands::operate::status::explain(self, scenario).await
+    }
+    #[deprecated = "use `cli::dispatch`"]
+    pub async fn failback(
+        &self,
+        args: &crate::cli::commands::operate::failover::FailbackArgs,
+    ) -> Result<(), crate::cli::exit::Failure> {
+        crate::cli::commands::operate::failover::failback(self, args).await
+    }
+    #[deprecated = "use `cli::dispatch`"]
+    pub async fn failover(
+        &self,
+        args: &crate::cli::commands::operate::failover::FailoverArgs,
+    ) -> Result<(), crate::cli::exit::Failure> {
+        crate::cli::commands::operate::failover::failover(self, args).await
+    }
+    #[deprecated = "use `cli::dispatch`"]
+    pub async fn follow_up(
+        &self,
+        subcommand: &crate::cli::commands::operate::follow_up::FollowUpCommand,
+    ) -> Result<(), crate::cli::exit::Failure> {
+        crate::cli::commands::operate::follow_up::follow_up(self, subcommand).await
+    }
+    #[deprecated = "use `cli::dispatch`"]
+    pub async fn grade(
+        &self,
+        args: &crate::cli::commands::history::grade::GradeArgs,
+    ) -> Result<(), crate::cli::exit::Failure> {
+        crate::cli::commands::history::grade::grade(self, args).await
+    }
+    #[deprecated = "use `cli::dispatch`"]
+    pub async fn hand_over(&self, to: Option<&str>) -> Result<(), crate::cli::exit::Failure> {
+        crate::cli::commands::cluster::members::hand_over(self, to).await
+    }
+    #[deprecated = "use `cli::dispatch`"]
+    pub async fn incidents(&self, id: Option<&str>, limit: Option<usize>) -> Result<(), crate::cli::exit::Failure> {
+        crate::cli::commands::operate::incidents::incidents(self, id, limit).await
+    }
+    #[deprecated = "use `cli::dispatch`"]
+    pub async fn members(&self) -> Result<(), crate::cli::exit::Failure> {
+        crate::cli::commands::cluster::members::members(self).await
+    }
+    #[deprecated = "use `cli::dispatch`"]
+    pub async fn notices(&self) -> Result<(), crate::cli::exit::Failure> {
+        crate::cli::commands::operate::follow_up::notices(self).await
+    }
+    #[deprecated = "use `cli::dispatch`"]
+    pub async fn runs(&self, id: Option<&str>, limit: Option<usize>) -> Result<(), crate::cli::exit::Failure> {
+        crate::cli::commands::operate::runs::runs(self, id, limit).await
+    }
+    #[deprecated = "use `cli::dispatch`"]
+    pub async fn slo(&self) -> Result<(), crate::cli::exit::Failure> {
+        crate::cli::commands::history::slo::slo(self).await
+    }
+    #[deprecated = "use `cli::dispatch`"]
+    pub async fn status(&self, all: bool) -> Result<(), crate::cli::exit::Failure> {
+        crate::cli::commands::operate::status::status(self, all).await
+    }
+    #[deprecated = "use `cli::dispatch`"]
+    pub async fn step(
+        &self,
+        subcommand: &crate::cli::commands::operate::step::StepCommand,
+    ) -> Result<(), crate::cli::exit::Failure> {
+        crate::cli::commands::operate::step::step(self, subcommand).await
+    }
+    #[deprecated = "use `cli::dispatch`"]
+    pub async fn watch(
+        &self,
+        until: crate::cli::commands::operate::watch::Until,
+    ) -> Result<(), crate::cli::exit::Failure> {
+        crate::cli::commands::operate::watch::watch(self, until).await
+    }
     #[deprecated = "use `send_command`"]
     pub async fn give(&self, command: kernel::Command) -> Result<kernel::Answer, crate::cli::exit::Failure> {
         self.send_command(command).await

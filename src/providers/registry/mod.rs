@@ -3,6 +3,7 @@
 
 pub mod actions;
 mod builder;
+mod dump_format;
 #[doc(hidden)]
 #[cfg(any(test, feature = "test-support"))]
 pub mod examples;
@@ -10,4 +11,5 @@ mod expansion;
 pub mod probes;
 
 pub use builder::{BuildError, action_facts, build, validate_spec};
+pub use dump_format::require_dump_formats;
 pub use expansion::{possible_actions, touches};

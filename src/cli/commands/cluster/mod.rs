@@ -2,7 +2,7 @@
 
 mod check;
 mod init;
-mod members;
+pub(crate) mod members;
 
 use clap::Subcommand;
 

@@ -41,13 +41,11 @@ impl GradeArg {
     }
 }
 
-impl Context {
-    /// Runs `failoverd grade`.
-    ///
-    /// # Errors
-    /// Returns a [`Failure`] if the request fails.
-    pub async fn grade(&self, args: &GradeArgs) -> Result<(), Failure> {
-        let (incident, grade) = (args.incident.as_str().into(), args.grade.grade());
-        self.send_command(Command::Grade { incident, grade, note: args.note.clone() }).await.map(drop)
-    }
+/// Runs `failoverd grade`.
+///
+/// # Errors
+/// Returns a [`Failure`] if the request fails.
+pub(crate) async fn grade(context: &Context, args: &GradeArgs) -> Result<(), Failure> {
+    let (incident, grade) = (args.incident.as_str().into(), args.grade.grade());
+    context.send_command(Command::Grade { incident, grade, note: args.note.clone() }).await.map(drop)
 }

@@ -7,4 +7,4 @@ pub mod matrix;
 pub mod replay;
 pub mod report;
 pub mod scorecard;
-mod slo;
+pub(crate) mod slo;

@@ -4,13 +4,11 @@ use crate::cli::context::Context;
 use crate::cli::exit::Failure;
 use crate::cli::render::history::scorecard::render_slo;
 
-impl Context {
-    /// Runs `failoverd slo`.
-    ///
-    /// # Errors
-    /// Returns a [`Failure`] if the request fails.
-    pub async fn slo(&self) -> Result<(), Failure> {
-        let services = self.client.status().await?.services;
-        self.print_view(&services, || render_slo(&services, &self.style))
-    }
+/// Runs `failoverd slo`.
+///
+/// # Errors
+/// Returns a [`Failure`] if the request fails.
+pub(crate) async fn slo(context: &Context) -> Result<(), Failure> {
+    let services = context.client.status().await?.services;
+    context.print_view(&services, || render_slo(&services, &context.style))
 }

@@ -45,44 +45,43 @@ fn parse_since(text: &str) -> Result<Since, InvalidSince> {
     Ok(Since::At(WallTime(at.as_millisecond())))
 }
 
-impl Context {
-    /// Runs `failoverd declare`.
-    ///
-    /// # Errors
-    /// Returns a [`Failure`] if the request fails.
-    pub async fn declare(&self, args: &DeclareArgs) -> Result<(), Failure> {
-        let since = args.since.map(|since| match since {
-            Since::At(at) => at,
-            Since::Ago(ago) => now().minus(ago.get()),
-        });
-        let severity = Severity(args.severity.clone());
-        self.send_command(Command::Declare { severity, what: args.what.clone(), since, public: args.public })
-            .await
-            .map(drop)
-    }
+/// Runs `failoverd declare`.
+///
+/// # Errors
+/// Returns a [`Failure`] if the request fails.
+pub(crate) async fn declare(context: &Context, args: &DeclareArgs) -> Result<(), Failure> {
+    let since = args.since.map(|since| match since {
+        Since::At(at) => at,
+        Since::Ago(ago) => now().minus(ago.get()),
+    });
+    let severity = Severity(args.severity.clone());
+    context
+        .send_command(Command::Declare { severity, what: args.what.clone(), since, public: args.public })
+        .await
+        .map(drop)
+}
 
-    /// Runs `failoverd close`.
-    ///
-    /// # Errors
-    /// Returns a [`Failure`] if no single declared incident matches or the request fails.
-    pub async fn close(&self, incident_id: Option<&str>, note: Option<String>) -> Result<(), Failure> {
-        let incident = match incident_id {
-            Some(id) => id.into(),
-            None => {
-                let declared = self.client.status().await?.declared;
-                let [candidate] = declared.as_slice() else {
-                    let ids: Vec<String> = declared
-                        .iter()
-                        .map(|candidate| format!("{} ({})", candidate.incident, sanitize(&candidate.what)))
-                        .collect();
-                    return Err(match ids.is_empty() {
-                        true => Failure::new(Exit::Failed, "not_found", "no declared incident is open".to_owned()),
-                        false => Failure::usage(format!("several are open; name one of: {}", ids.join(", "))),
-                    });
-                };
-                candidate.incident.clone()
-            }
-        };
-        self.send_command(Command::Close { incident, note }).await.map(drop)
-    }
+/// Runs `failoverd close`.
+///
+/// # Errors
+/// Returns a [`Failure`] if no single declared incident matches or the request fails.
+pub(crate) async fn close(context: &Context, incident_id: Option<&str>, note: Option<String>) -> Result<(), Failure> {
+    let incident = match incident_id {
+        Some(id) => id.into(),
+        None => {
+            let declared = context.client.status().await?.declared;
+            let [candidate] = declared.as_slice() else {
+                let ids: Vec<String> = declared
+                    .iter()
+                    .map(|candidate| format!("{} ({})", candidate.incident, sanitize(&candidate.what)))
+                    .collect();
+                return Err(match ids.is_empty() {
+                    true => Failure::new(Exit::Failed, "not_found", "no declared incident is open".to_owned()),
+                    false => Failure::usage(format!("several are open; name one of: {}", ids.join(", "))),
+                });
+            };
+            candidate.incident.clone()
+        }
+    };
+    context.send_command(Command::Close { incident, note }).await.map(drop)
 }

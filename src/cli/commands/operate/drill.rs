@@ -2,6 +2,7 @@
 
 use clap::Args;
 
+use super::watch::start_run;
 use crate::cli::context::{Context, confirm, now};
 use crate::cli::exit::{Failure, not_found};
 use crate::cli::options::RegionArgs;
@@ -31,24 +32,22 @@ pub struct DrillArgs {
     pub watch: bool,
 }
 
-impl Context {
-    /// Runs `failoverd drill`.
-    ///
-    /// # Errors
-    /// Returns a [`Failure`] if the plan has no drill, the user declines, or the request fails.
-    pub async fn drill(&self, args: &DrillArgs) -> Result<(), Failure> {
-        let view = self.client.evidence().await?;
-        let Some(plan) = &args.plan else {
-            return self.print_view(&view.drills, || render_drills(&view, now(), &self.style));
-        };
-        let plan_drills: Vec<_> = view.drills.iter().filter(|drill| drill.plan.as_str() == plan).collect();
-        if plan_drills.is_empty() {
-            return Err(not_found("plan with a drill", plan, view.drills.iter().map(|drill| drill.plan.as_str())));
-        }
-        if !args.yes {
-            confirm(&render_confirmation(plan, args.target.as_deref(), &plan_drills))?;
-        }
-        let command = Command::Drill { plan: plan.as_str().into(), target: args.target.as_deref().map(Into::into) };
-        self.start_run(command, args.watch).await
+/// Runs `failoverd drill`.
+///
+/// # Errors
+/// Returns a [`Failure`] if the plan has no drill, the user declines, or the request fails.
+pub(crate) async fn drill(context: &Context, args: &DrillArgs) -> Result<(), Failure> {
+    let view = context.client.evidence().await?;
+    let Some(plan) = &args.plan else {
+        return context.print_view(&view.drills, || render_drills(&view, now(), &context.style));
+    };
+    let plan_drills: Vec<_> = view.drills.iter().filter(|drill| drill.plan.as_str() == plan).collect();
+    if plan_drills.is_empty() {
+        return Err(not_found("plan with a drill", plan, view.drills.iter().map(|drill| drill.plan.as_str())));
     }
+    if !args.yes {
+        confirm(&render_confirmation(plan, args.target.as_deref(), &plan_drills))?;
+    }
+    let command = Command::Drill { plan: plan.as_str().into(), target: args.target.as_deref().map(Into::into) };
+    start_run(context, command, args.watch).await
 }

@@ -2,6 +2,7 @@
 
 use clap::Args;
 
+use super::watch::start_run;
 use crate::cli::context::{Context, confirm};
 use crate::cli::exit::Failure;
 use crate::cli::options::parse_key_value;
@@ -36,28 +37,25 @@ pub struct ExecuteArgs {
     pub watch: bool,
 }
 
-impl Context {
-    /// Runs `failoverd execute`.
-    ///
-    /// # Errors
-    /// Returns a [`Failure`] if the user declines or the request fails.
-    pub async fn execute(&self, args: &ExecuteArgs) -> Result<(), Failure> {
-        let kind = if args.graceful { RunKind::Graceful } else { RunKind::Ungraceful };
-        if !args.yes {
-            let arguments: Vec<String> = args.set.iter().map(|(name, value)| format!("{name} = {value}")).collect();
-            let arguments =
-                if arguments.is_empty() { String::new() } else { format!(" with {}", arguments.join(", ")) };
-            confirm(&format!("Carry out plan {}{arguments} now ({kind})?", args.plan))?;
-        }
-        let parameters = args.set.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect();
-        let command = Command::Execute {
-            plan: args.plan.as_str().into(),
-            parameters,
-            kind,
-            allow_data_loss: args.allow_data_loss,
-            incident: args.incident.as_deref().map(Into::into),
-            anyway: args.anyway,
-        };
-        self.start_run(command, args.watch).await
+/// Runs `failoverd execute`.
+///
+/// # Errors
+/// Returns a [`Failure`] if the user declines or the request fails.
+pub(crate) async fn execute(context: &Context, args: &ExecuteArgs) -> Result<(), Failure> {
+    let kind = if args.graceful { RunKind::Graceful } else { RunKind::Ungraceful };
+    if !args.yes {
+        let arguments: Vec<String> = args.set.iter().map(|(name, value)| format!("{name} = {value}")).collect();
+        let arguments = if arguments.is_empty() { String::new() } else { format!(" with {}", arguments.join(", ")) };
+        confirm(&format!("Carry out plan {}{arguments} now ({kind})?", args.plan))?;
     }
+    let parameters = args.set.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect();
+    let command = Command::Execute {
+        plan: args.plan.as_str().into(),
+        parameters,
+        kind,
+        allow_data_loss: args.allow_data_loss,
+        incident: args.incident.as_deref().map(Into::into),
+        anyway: args.anyway,
+    };
+    start_run(context, command, args.watch).await
 }

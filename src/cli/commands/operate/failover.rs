@@ -2,6 +2,7 @@
 
 use clap::Args;
 
+use super::watch::start_run;
 use crate::cli::context::{Context, confirm, now};
 use crate::cli::exit::{Failure, not_found, print_stderr};
 use crate::cli::options::RegionArgs;
@@ -56,58 +57,56 @@ pub struct FailbackArgs {
     pub watch: bool,
 }
 
-impl Context {
-    /// Runs `failoverd failover`.
-    ///
-    /// # Errors
-    /// Returns a [`Failure`] if the scenario is unknown, the user declines, or the request fails.
-    pub async fn failover(&self, args: &FailoverArgs) -> Result<(), Failure> {
-        let scenario_name = args.scenario.as_deref().unwrap_or_default();
-        let name = ScenarioName::from(scenario_name);
-        let mut view = self.client.status().await?;
-        if args.without_cluster {
-            view.scenarios.iter_mut().for_each(|scenario| scenario.guards.retain(|guard| guard.name != "leads"));
-        }
-        let scenario = view.scenarios.iter().find(|scenario| scenario.name == name).ok_or_else(|| {
-            not_found("scenario", scenario_name, view.scenarios.iter().map(|scenario| scenario.name.as_str()))
-        })?;
-        print_stderr(&format_impact(scenario, args.allow_data_loss, now(), &self.style));
-        print_stderr(&format_voters(&view.vantages));
-        if !args.yes {
-            confirm(&format!("Fail over {name} now?"))?;
-        }
-        self.lead_without_cluster(args).await?;
-        let command = Command::Failover { scenario: name, allow_data_loss: args.allow_data_loss };
-        self.start_run(command, args.watch).await
+/// Runs `failoverd failover`.
+///
+/// # Errors
+/// Returns a [`Failure`] if the scenario is unknown, the user declines, or the request fails.
+pub(crate) async fn failover(context: &Context, args: &FailoverArgs) -> Result<(), Failure> {
+    let scenario_name = args.scenario.as_deref().unwrap_or_default();
+    let name = ScenarioName::from(scenario_name);
+    let mut view = context.client.status().await?;
+    if args.without_cluster {
+        view.scenarios.iter_mut().for_each(|scenario| scenario.guards.retain(|guard| guard.name != "leads"));
     }
+    let scenario = view.scenarios.iter().find(|scenario| scenario.name == name).ok_or_else(|| {
+        not_found("scenario", scenario_name, view.scenarios.iter().map(|scenario| scenario.name.as_str()))
+    })?;
+    print_stderr(&format_impact(scenario, args.allow_data_loss, now(), &context.style));
+    print_stderr(&format_voters(&view.vantages));
+    if !args.yes {
+        confirm(&format!("Fail over {name} now?"))?;
+    }
+    lead_without_cluster(context, args).await?;
+    let command = Command::Failover { scenario: name, allow_data_loss: args.allow_data_loss };
+    start_run(context, command, args.watch).await
+}
 
-    /// Runs `failoverd failback`.
-    ///
-    /// # Errors
-    /// Returns a [`Failure`] if the user declines or the request fails.
-    pub async fn failback(&self, args: &FailbackArgs) -> Result<(), Failure> {
-        let name = ScenarioName::from(args.scenario.as_deref().unwrap_or_default());
-        if !args.yes {
-            let discard = if args.discard { ", and give up what only the old primary has" } else { "" };
-            confirm(&format!("Bring {name} back now{discard}?"))?;
-        }
-        self.start_run(Command::Failback { scenario: name, discard: args.discard }, args.watch).await
+/// Runs `failoverd failback`.
+///
+/// # Errors
+/// Returns a [`Failure`] if the user declines or the request fails.
+pub(crate) async fn failback(context: &Context, args: &FailbackArgs) -> Result<(), Failure> {
+    let name = ScenarioName::from(args.scenario.as_deref().unwrap_or_default());
+    if !args.yes {
+        let discard = if args.discard { ", and give up what only the old primary has" } else { "" };
+        confirm(&format!("Bring {name} back now{discard}?"))?;
     }
+    start_run(context, Command::Failback { scenario: name, discard: args.discard }, args.watch).await
+}
 
-    /// Handles `--without-cluster`: makes the contacted member lead without the cluster, if necessary.
-    pub(super) async fn lead_without_cluster(&self, args: &FailoverArgs) -> Result<(), Failure> {
-        if !args.without_cluster {
-            return Ok(());
-        }
-        let members = self.client.status().await?.members;
-        if members.is_none_or(|members| members.leader.is_some() && members.trouble.is_none()) {
-            return Ok(());
-        }
-        let response = self.client.command(&Command::LeadWithoutCluster).await?;
-        response.text.lines().for_each(|line| eprintln!("{}", sanitize(line)));
-        if !args.yes && response.text.lines().count() > 1 {
-            confirm("Go on?")?;
-        }
-        Ok(())
+/// Handles `--without-cluster`: makes the contacted member lead without the cluster, if necessary.
+pub(super) async fn lead_without_cluster(context: &Context, args: &FailoverArgs) -> Result<(), Failure> {
+    if !args.without_cluster {
+        return Ok(());
     }
+    let members = context.client.status().await?.members;
+    if members.is_none_or(|members| members.leader.is_some() && members.trouble.is_none()) {
+        return Ok(());
+    }
+    let response = context.client.command(&Command::LeadWithoutCluster).await?;
+    response.text.lines().for_each(|line| eprintln!("{}", sanitize(line)));
+    if !args.yes && response.text.lines().count() > 1 {
+        confirm("Go on?")?;
+    }
+    Ok(())
 }

@@ -24,30 +24,28 @@ pub enum FollowUpCommand {
     },
 }
 
-impl Context {
-    /// Runs `failoverd follow-up`.
-    ///
-    /// # Errors
-    /// Returns a [`Failure`] if the request fails.
-    pub async fn follow_up(&self, subcommand: &FollowUpCommand) -> Result<(), Failure> {
-        match subcommand {
-            FollowUpCommand::Done { incident, name, note } => {
-                let (incident, duty) = (incident.as_str().into(), name.as_str().into());
-                self.send_command(Command::DutyDone { incident, duty, note: note.clone() }).await.map(drop)
-            }
-            FollowUpCommand::List => {
-                let follow_ups = self.client.status().await?.duties;
-                self.print_view(&follow_ups, || render_follow_ups(&follow_ups, now(), &self.style))
-            }
+/// Runs `failoverd follow-up`.
+///
+/// # Errors
+/// Returns a [`Failure`] if the request fails.
+pub(crate) async fn follow_up(context: &Context, subcommand: &FollowUpCommand) -> Result<(), Failure> {
+    match subcommand {
+        FollowUpCommand::Done { incident, name, note } => {
+            let (incident, duty) = (incident.as_str().into(), name.as_str().into());
+            context.send_command(Command::DutyDone { incident, duty, note: note.clone() }).await.map(drop)
+        }
+        FollowUpCommand::List => {
+            let follow_ups = context.client.status().await?.duties;
+            context.print_view(&follow_ups, || render_follow_ups(&follow_ups, now(), &context.style))
         }
     }
+}
 
-    /// Runs `failoverd notices`.
-    ///
-    /// # Errors
-    /// Returns a [`Failure`] if the request fails.
-    pub async fn notices(&self) -> Result<(), Failure> {
-        let notices = self.client.notices().await?;
-        self.print_view(&notices, || render_notices(&notices, now(), &self.style))
-    }
+/// Runs `failoverd notices`.
+///
+/// # Errors
+/// Returns a [`Failure`] if the request fails.
+pub(crate) async fn notices(context: &Context) -> Result<(), Failure> {
+    let notices = context.client.notices().await?;
+    context.print_view(&notices, || render_notices(&notices, now(), &context.style))
 }

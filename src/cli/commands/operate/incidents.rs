@@ -9,66 +9,62 @@ use kernel::Command;
 use kernel::model::IncidentId;
 use kernel::report::view::IncidentView;
 
-impl Context {
-    /// Runs `failoverd incidents [ID]`.
-    ///
-    /// # Errors
-    /// Returns a [`Failure`] if the incident is unknown or the request fails.
-    pub async fn incidents(&self, id: Option<&str>, limit: Option<usize>) -> Result<(), Failure> {
-        if let Some(id) = id {
-            let incident = self.fetch_incident(id).await?;
-            return self.print_view(&incident, || render_incident(&incident, now(), &self.style));
+/// Runs `failoverd incidents [ID]`.
+///
+/// # Errors
+/// Returns a [`Failure`] if the incident is unknown or the request fails.
+pub(crate) async fn incidents(context: &Context, id: Option<&str>, limit: Option<usize>) -> Result<(), Failure> {
+    if let Some(id) = id {
+        let incident = fetch_incident(context, id).await?;
+        return context.print_view(&incident, || render_incident(&incident, now(), &context.style));
+    }
+    let max_rows = context.row_limit(limit);
+    let incidents = context.client.newest_incidents(max_rows).await?;
+    context.print_view(&incidents, || {
+        render_incidents(&incidents, now(), &context.style) + &truncation_note(incidents.len(), max_rows, limit)
+    })
+}
+
+/// Runs `failoverd ack`.
+///
+/// # Errors
+/// Returns a [`Failure`] if no single incident matches or the request fails.
+pub(crate) async fn ack(context: &Context, incident: Option<&str>) -> Result<(), Failure> {
+    let incident = resolve_incident(context, incident, "is open", |_| true).await?;
+    context.send_command(Command::Ack { incident }).await.map(drop)
+}
+
+/// Fetches an incident by ID. If it does not exist, the error suggests the nearest ID.
+pub(super) async fn fetch_incident(context: &Context, id: &str) -> Result<IncidentView, Failure> {
+    match context.client.incident(&id.into()).await {
+        Err(ClientError::Refused(refusal)) if refusal.code == "not_found" => {
+            let incidents = context.client.newest_incidents(DEFAULT_ROW_LIMIT).await?;
+            Err(not_found("incident", id, incidents.iter().map(|incident| incident.id.as_str())))
         }
-        let max_rows = self.row_limit(limit);
-        let incidents = self.client.newest_incidents(max_rows).await?;
-        self.print_view(&incidents, || {
-            render_incidents(&incidents, now(), &self.style) + &truncation_note(incidents.len(), max_rows, limit)
-        })
-    }
-
-    /// Runs `failoverd ack`.
-    ///
-    /// # Errors
-    /// Returns a [`Failure`] if no single incident matches or the request fails.
-    pub async fn ack(&self, incident: Option<&str>) -> Result<(), Failure> {
-        let incident = self.resolve_incident(incident, "is open", |_| true).await?;
-        self.send_command(Command::Ack { incident }).await.map(drop)
-    }
-
-    /// Fetches an incident by ID. If it does not exist, the error suggests the nearest ID.
-    pub(super) async fn fetch_incident(&self, id: &str) -> Result<IncidentView, Failure> {
-        match self.client.incident(&id.into()).await {
-            Err(ClientError::Refused(refusal)) if refusal.code == "not_found" => {
-                let incidents = self.client.newest_incidents(DEFAULT_ROW_LIMIT).await?;
-                Err(not_found("incident", id, incidents.iter().map(|incident| incident.id.as_str())))
-            }
-            // An older daemon only serves the full list.
-            Err(ClientError::Refused(refusal)) if refusal.code == "no_route" => {
-                let incidents = self.client.incidents().await?;
-                let matching = incidents.iter().find(|incident| incident.id.as_str() == id).cloned();
-                matching.ok_or_else(|| not_found("incident", id, incidents.iter().map(|incident| incident.id.as_str())))
-            }
-            other => Ok(other?),
+        // An older daemon only serves the full list.
+        Err(ClientError::Refused(refusal)) if refusal.code == "no_route" => {
+            let incidents = context.client.incidents().await?;
+            let matching = incidents.iter().find(|incident| incident.id.as_str() == id).cloned();
+            matching.ok_or_else(|| not_found("incident", id, incidents.iter().map(|incident| incident.id.as_str())))
         }
+        other => Ok(other?),
     }
+}
 
-    /// Returns the named incident, or the only open one that matches.
-    pub(super) async fn resolve_incident(
-        &self,
-        incident_id: Option<&str>,
-        description: &str,
-        predicate: impl Fn(&IncidentView) -> bool,
-    ) -> Result<IncidentId, Failure> {
-        match incident_id {
-            // Skip the lookup, because the daemon gives a better error message.
-            Some(id) => Ok(id.into()),
-            None => {
-                let incidents = self.client.open_incidents().await?;
-                select_incident(&incidents, None, description, |incident| {
-                    incident.closed.is_none() && predicate(incident)
-                })
+/// Returns the named incident, or the only open one that matches.
+pub(super) async fn resolve_incident(
+    context: &Context,
+    incident_id: Option<&str>,
+    description: &str,
+    predicate: impl Fn(&IncidentView) -> bool,
+) -> Result<IncidentId, Failure> {
+    match incident_id {
+        // Skip the lookup, because the daemon gives a better error message.
+        Some(id) => Ok(id.into()),
+        None => {
+            let incidents = context.client.open_incidents().await?;
+            select_incident(&incidents, None, description, |incident| incident.closed.is_none() && predicate(incident))
                 .map(|candidate| candidate.id.clone())
-            }
         }
     }
 }

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::approve::ApproveArgs;
 use super::drill::DrillArgs;
+use super::failover::lead_without_cluster;
 use super::failover::{FailbackArgs, FailoverArgs};
 use crate::api::ClientError;
 use crate::cli::context::{Context, confirm, load_options, load_or_report, now};
@@ -30,236 +31,234 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A command for one service of the region.
 type ServiceCommand<'a> = (&'a ScenarioView, Command);
 
-impl Context {
-    /// Approves or denies every open approval request of the region.
-    pub(crate) async fn respond_for_region(
-        &self,
-        scope: &RegionArgs,
-        approve: Option<&ApproveArgs>,
-    ) -> Result<(), Failure> {
-        let view = self.client.status().await?;
-        let candidates = region_scenarios(&view, scope)?;
-        let incidents = self.client.open_incidents().await?;
-        let pending = |scenario: &&ScenarioView| -> Option<IncidentView> {
-            let incident = incidents.iter().find(|entry| entry.scenario == scenario.name && entry.approval.is_some());
-            incident.cloned()
-        };
-        let pending: Vec<(&ScenarioView, IncidentView)> =
-            candidates.iter().filter_map(|scenario| Some((*scenario, pending(scenario)?))).collect();
-        if pending.is_empty() {
-            let region = scope.region.as_deref().unwrap_or_default();
-            return Err(Failure::new(Exit::Failed, "not_found", format!("nothing of {region} waits for approval now")));
-        }
-        let shown: Vec<&ScenarioView> = pending.iter().map(|(scenario, _)| *scenario).collect();
-        eprint!("{}", self.format_impact_table(&shown));
-        if approve.is_some_and(|args| !args.yes) {
-            confirm(&format!("Fail over {} now?", format_service_count(pending.len())))?;
-        }
-        // The response is bound to what was shown. A service that fails meanwhile, or whose plan changes, needs a new
-        // one.
-        if pending.len() > MAX_UNBATCHED && !self.json && approve.is_none_or(|args| args.allow_data_loss.is_none()) {
-            let requests = pending
-                .into_iter()
-                .filter_map(|(_, entry)| entry.approval.map(|approval| (entry.id, approval.plan_hash, approval.epoch)));
-            let batch = |chunk: &[_]| {
-                (
-                    format_service_count(chunk.len()),
-                    Command::AnswerMany { approve: approve.is_some(), questions: chunk.to_vec() },
-                )
-            };
-            let commands: Vec<_> = requests.collect::<Vec<_>>().chunks(BATCH_SIZE).map(batch).collect();
-            return self.send_all(&commands).await.map(drop);
-        }
-        let to_command = |(scenario, incident): (&'_ ScenarioView, IncidentView)| -> (String, Command) {
-            let approval = incident.approval.as_ref();
-            let command = match approve {
-                Some(args) => Command::Approve {
-                    plan_hash: approval.map(|approval| approval.plan_hash.clone()),
-                    epoch: approval.map(|approval| approval.epoch),
-                    allow_data_loss: args.allow_data_loss,
-                    incident: incident.id,
-                },
-                None => Command::Deny { incident: incident.id },
-            };
-            (scenario.name.to_string(), command)
-        };
-        let commands: Vec<(String, Command)> = pending.into_iter().map(to_command).collect();
-        self.send_all(&commands).await.map(drop)
+/// Approves or denies every open approval request of the region.
+pub(crate) async fn respond_for_region(
+    context: &Context,
+    scope: &RegionArgs,
+    approve: Option<&ApproveArgs>,
+) -> Result<(), Failure> {
+    let view = context.client.status().await?;
+    let candidates = region_scenarios(&view, scope)?;
+    let incidents = context.client.open_incidents().await?;
+    let pending = |scenario: &&ScenarioView| -> Option<IncidentView> {
+        let incident = incidents.iter().find(|entry| entry.scenario == scenario.name && entry.approval.is_some());
+        incident.cloned()
+    };
+    let pending: Vec<(&ScenarioView, IncidentView)> =
+        candidates.iter().filter_map(|scenario| Some((*scenario, pending(scenario)?))).collect();
+    if pending.is_empty() {
+        let region = scope.region.as_deref().unwrap_or_default();
+        return Err(Failure::new(Exit::Failed, "not_found", format!("nothing of {region} waits for approval now")));
     }
-
-    /// Runs `failoverd failover --region`.
-    pub(crate) async fn failover_region(&self, args: &FailoverArgs) -> Result<(), Failure> {
-        let view = self.client.status().await?;
-        let is_at_home = |scenario: &&ScenarioView| view.moved.iter().all(|moved| moved.scenario != scenario.name);
-        let selected: Vec<&ScenarioView> = most_severe_per_service(region_scenarios(&view, &args.of)?)
+    let shown: Vec<&ScenarioView> = pending.iter().map(|(scenario, _)| *scenario).collect();
+    eprint!("{}", format_impact_table(context, &shown));
+    if approve.is_some_and(|args| !args.yes) {
+        confirm(&format!("Fail over {} now?", format_service_count(pending.len())))?;
+    }
+    // The response is bound to what was shown. A service that fails meanwhile, or whose plan changes, needs a new
+    // one.
+    if pending.len() > MAX_UNBATCHED && !context.json && approve.is_none_or(|args| args.allow_data_loss.is_none()) {
+        let requests = pending
             .into_iter()
-            .filter(|scenario| is_at_home(scenario))
-            .collect();
-        eprint!("{}", self.format_impact_table(&selected));
-        let kind = if args.graceful { RunKind::Graceful } else { RunKind::Ungraceful };
-        if !args.yes {
-            confirm(&format!("Fail over {} now ({kind})?", format_service_count(selected.len())))?;
-        }
-        self.lead_without_cluster(args).await?;
-        let commands = selected.into_iter().filter_map(|scenario| {
-            let command = match &scenario.plan {
-                Some(plan) if args.graceful => Command::Execute {
-                    plan: plan.clone(),
-                    parameters: Default::default(),
-                    kind,
-                    allow_data_loss: args.allow_data_loss,
-                    incident: None,
-                    anyway: false,
-                },
-                Some(_) => Command::Failover { scenario: scenario.name.clone(), allow_data_loss: args.allow_data_loss },
-                None => return None,
-            };
-            Some((scenario, command))
-        });
-        self.send_in_waves(&commands.collect::<Vec<_>>()).await
+            .filter_map(|(_, entry)| entry.approval.map(|approval| (entry.id, approval.plan_hash, approval.epoch)));
+        let batch = |chunk: &[_]| {
+            (
+                format_service_count(chunk.len()),
+                Command::AnswerMany { approve: approve.is_some(), questions: chunk.to_vec() },
+            )
+        };
+        let commands: Vec<_> = requests.collect::<Vec<_>>().chunks(BATCH_SIZE).map(batch).collect();
+        return send_all(context, &commands).await.map(drop);
     }
+    let to_command = |(scenario, incident): (&'_ ScenarioView, IncidentView)| -> (String, Command) {
+        let approval = incident.approval.as_ref();
+        let command = match approve {
+            Some(args) => Command::Approve {
+                plan_hash: approval.map(|approval| approval.plan_hash.clone()),
+                epoch: approval.map(|approval| approval.epoch),
+                allow_data_loss: args.allow_data_loss,
+                incident: incident.id,
+            },
+            None => Command::Deny { incident: incident.id },
+        };
+        (scenario.name.to_string(), command)
+    };
+    let commands: Vec<(String, Command)> = pending.into_iter().map(to_command).collect();
+    send_all(context, &commands).await.map(drop)
+}
 
-    /// Runs `failoverd failback --region` for the services that failed over from the region.
-    pub(crate) async fn failback_region(&self, args: &FailbackArgs) -> Result<(), Failure> {
-        let view = self.client.status().await?;
-        let is_away =
-            |scenario: &&ScenarioView| view.moved.iter().any(|moved| moved.scenario == scenario.name && moved.failback);
-        let selected: Vec<&ScenarioView> = region_scenarios(&view, &args.of)?.into_iter().filter(is_away).collect();
-        if selected.is_empty() {
-            let message = "no service of it was failed over that has a `failback` plan";
-            return Err(Failure::new(Exit::Failed, "not_found", message));
-        }
-        if !args.yes {
-            let names: Vec<String> = selected.iter().map(|scenario| sanitize(scenario.name.as_str())).collect();
-            let discard = if args.discard { ", and give up what only the old primaries have" } else { "" };
-            confirm(&format!("Bring back {}{discard}?", names.join(", ")))?;
-        }
-        let commands = selected
-            .into_iter()
-            .map(|scenario| (scenario, Command::Failback { scenario: scenario.name.clone(), discard: args.discard }));
-        self.send_in_waves(&commands.collect::<Vec<_>>()).await
+/// Runs `failoverd failover --region`.
+pub(crate) async fn failover_region(context: &Context, args: &FailoverArgs) -> Result<(), Failure> {
+    let view = context.client.status().await?;
+    let is_at_home = |scenario: &&ScenarioView| view.moved.iter().all(|moved| moved.scenario != scenario.name);
+    let selected: Vec<&ScenarioView> = most_severe_per_service(region_scenarios(&view, &args.of)?)
+        .into_iter()
+        .filter(|scenario| is_at_home(scenario))
+        .collect();
+    eprint!("{}", format_impact_table(context, &selected));
+    let kind = if args.graceful { RunKind::Graceful } else { RunKind::Ungraceful };
+    if !args.yes {
+        confirm(&format!("Fail over {} now ({kind})?", format_service_count(selected.len())))?;
     }
+    lead_without_cluster(context, args).await?;
+    let commands = selected.into_iter().filter_map(|scenario| {
+        let command = match &scenario.plan {
+            Some(plan) if args.graceful => Command::Execute {
+                plan: plan.clone(),
+                parameters: Default::default(),
+                kind,
+                allow_data_loss: args.allow_data_loss,
+                incident: None,
+                anyway: false,
+            },
+            Some(_) => Command::Failover { scenario: scenario.name.clone(), allow_data_loss: args.allow_data_loss },
+            None => return None,
+        };
+        Some((scenario, command))
+    });
+    send_in_waves(context, &commands.collect::<Vec<_>>()).await
+}
 
-    /// Runs `failoverd drill --region`. The drills run in sequence, because only one can be active.
-    pub(crate) async fn drill_region(&self, args: &DrillArgs) -> Result<(), Failure> {
-        let view = self.client.status().await?;
-        let evidence = self.client.evidence().await?;
-        let mut plans: Vec<_> =
-            region_scenarios(&view, &args.of)?.into_iter().filter_map(|entry| entry.plan.clone()).collect();
-        plans.dedup();
-        plans.retain(|plan| evidence.drills.iter().any(|drill| drill.plan == *plan));
-        if plans.is_empty() {
-            return Err(Failure::new(Exit::Failed, "not_found", "no plan of its services has a drill"));
-        }
-        if !args.yes {
-            let names: Vec<&str> = plans.iter().map(|plan| plan.as_str()).collect();
-            confirm(&format!("Rehearse {}, one after the other?", names.join(", ")))?;
-        }
-        for plan in plans {
-            let target = args.target.as_deref().map(Into::into);
-            let response = self.send_command(Command::Drill { plan, target }).await?;
-            self.wait_for_runs(&response.run.into_iter().collect::<Vec<_>>()).await?;
-        }
-        Ok(())
+/// Runs `failoverd failback --region` for the services that failed over from the region.
+pub(crate) async fn failback_region(context: &Context, args: &FailbackArgs) -> Result<(), Failure> {
+    let view = context.client.status().await?;
+    let is_away =
+        |scenario: &&ScenarioView| view.moved.iter().any(|moved| moved.scenario == scenario.name && moved.failback);
+    let selected: Vec<&ScenarioView> = region_scenarios(&view, &args.of)?.into_iter().filter(is_away).collect();
+    if selected.is_empty() {
+        let message = "no service of it was failed over that has a `failback` plan";
+        return Err(Failure::new(Exit::Failed, "not_found", message));
     }
+    if !args.yes {
+        let names: Vec<String> = selected.iter().map(|scenario| sanitize(scenario.name.as_str())).collect();
+        let discard = if args.discard { ", and give up what only the old primaries have" } else { "" };
+        confirm(&format!("Bring back {}{discard}?", names.join(", ")))?;
+    }
+    let commands = selected
+        .into_iter()
+        .map(|scenario| (scenario, Command::Failback { scenario: scenario.name.clone(), discard: args.discard }));
+    send_in_waves(context, &commands.collect::<Vec<_>>()).await
+}
 
-    /// Sends each command once the services that it depends on have recovered.
-    async fn send_in_waves(&self, planned: &[ServiceCommand<'_>]) -> Result<(), Failure> {
-        let waves = dependency_waves(planned);
-        for (index, wave) in waves.iter().enumerate() {
-            if waves.len() > 1 && !self.json {
-                eprintln!("wave {} of {}:", index + 1, waves.len());
+/// Runs `failoverd drill --region`. The drills run in sequence, because only one can be active.
+pub(crate) async fn drill_region(context: &Context, args: &DrillArgs) -> Result<(), Failure> {
+    let view = context.client.status().await?;
+    let evidence = context.client.evidence().await?;
+    let mut plans: Vec<_> =
+        region_scenarios(&view, &args.of)?.into_iter().filter_map(|entry| entry.plan.clone()).collect();
+    plans.dedup();
+    plans.retain(|plan| evidence.drills.iter().any(|drill| drill.plan == *plan));
+    if plans.is_empty() {
+        return Err(Failure::new(Exit::Failed, "not_found", "no plan of its services has a drill"));
+    }
+    if !args.yes {
+        let names: Vec<&str> = plans.iter().map(|plan| plan.as_str()).collect();
+        confirm(&format!("Rehearse {}, one after the other?", names.join(", ")))?;
+    }
+    for plan in plans {
+        let target = args.target.as_deref().map(Into::into);
+        let response = context.send_command(Command::Drill { plan, target }).await?;
+        wait_for_runs(context, &response.run.into_iter().collect::<Vec<_>>()).await?;
+    }
+    Ok(())
+}
+
+/// Sends each command once the services that it depends on have recovered.
+async fn send_in_waves(context: &Context, planned: &[ServiceCommand<'_>]) -> Result<(), Failure> {
+    let waves = dependency_waves(planned);
+    for (index, wave) in waves.iter().enumerate() {
+        if waves.len() > 1 && !context.json {
+            eprintln!("wave {} of {}:", index + 1, waves.len());
+        }
+        let commands: Vec<(String, Command)> =
+            wave.iter().map(|(scenario, command)| (scenario.name.to_string(), command.clone())).collect();
+        let runs = send_all(context, &commands).await?;
+        if index + 1 < waves.len() {
+            wait_for_runs(context, &runs).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Sends the commands and prints the responses. Fails if any command was rejected.
+async fn send_all(context: &Context, commands: &[(String, Command)]) -> Result<Vec<RunId>, Failure> {
+    let (mut runs, mut rejected, mut results) = (Vec::new(), 0, Vec::new());
+    for (scenario, command) in commands {
+        let response: Result<Answer, ClientError> = context.client.command(command).await;
+        let line: Value = match response {
+            Ok(response) => {
+                runs.extend(response.run.clone());
+                json!({ "scenario": scenario, "text": response.text, "run": response.run })
             }
-            let commands: Vec<(String, Command)> =
-                wave.iter().map(|(scenario, command)| (scenario.name.to_string(), command.clone())).collect();
-            let runs = self.send_all(&commands).await?;
-            if index + 1 < waves.len() {
-                self.wait_for_runs(&runs).await?;
+            Err(ClientError::Refused(refusal)) => {
+                rejected += 1;
+                json!({ "scenario": scenario, "code": refusal.code, "message": refusal.message })
             }
+            Err(error) => return Err(error.into()),
+        };
+        if !context.json {
+            let text = line["text"].as_str().map(str::to_owned);
+            let text = text.unwrap_or_else(|| format!("REFUSED: {}", line["message"].as_str().unwrap_or_default()));
+            print(&format!("{}: {}\n", sanitize(scenario), kernel::model::text::escape_lines(&text)))?;
         }
-        Ok(())
+        results.push(line);
     }
+    if context.json {
+        print_json(&results)?;
+    }
+    if rejected == 0 { Ok(runs) } else { Err(Failure::silent(Exit::Failed)) }
+}
 
-    /// Sends the commands and prints the responses. Fails if any command was rejected.
-    async fn send_all(&self, commands: &[(String, Command)]) -> Result<Vec<RunId>, Failure> {
-        let (mut runs, mut rejected, mut results) = (Vec::new(), 0, Vec::new());
-        for (scenario, command) in commands {
-            let response: Result<Answer, ClientError> = self.client.command(command).await;
-            let line: Value = match response {
-                Ok(response) => {
-                    runs.extend(response.run.clone());
-                    json!({ "scenario": scenario, "text": response.text, "run": response.run })
+/// Waits for the runs to finish. Fails as soon as one is aborted or needs an operator.
+async fn wait_for_runs(context: &Context, runs: &[RunId]) -> Result<(), Failure> {
+    for id in runs {
+        loop {
+            let run = context.client.run(id).await?;
+            let stopped = run.steps.iter().find(|step| step.state == StepStateView::Parked);
+            match (run.result, stopped) {
+                (Some(RunResult::Done), _) => break,
+                (Some(result), _) => {
+                    let message = format!("run {id} was {result}: what comes after it was not begun");
+                    return Err(Failure::new(Exit::Failed, "stopped", message));
                 }
-                Err(ClientError::Refused(refusal)) => {
-                    rejected += 1;
-                    json!({ "scenario": scenario, "code": refusal.code, "message": refusal.message })
+                (None, Some(step)) => {
+                    let message = format!(
+                        "step {} of run {id} waits for a person ({}): what comes after it was not begun. Give the \
+                         same command again once it is done",
+                        step.name,
+                        sanitize(&step.detail)
+                    );
+                    return Err(Failure::new(Exit::Failed, "stopped", message));
                 }
-                Err(error) => return Err(error.into()),
-            };
-            if !self.json {
-                let text = line["text"].as_str().map(str::to_owned);
-                let text = text.unwrap_or_else(|| format!("REFUSED: {}", line["message"].as_str().unwrap_or_default()));
-                print(&format!("{}: {}\n", sanitize(scenario), kernel::model::text::escape_lines(&text)))?;
-            }
-            results.push(line);
-        }
-        if self.json {
-            print_json(&results)?;
-        }
-        if rejected == 0 { Ok(runs) } else { Err(Failure::silent(Exit::Failed)) }
-    }
-
-    /// Waits for the runs to finish. Fails as soon as one is aborted or needs an operator.
-    async fn wait_for_runs(&self, runs: &[RunId]) -> Result<(), Failure> {
-        for id in runs {
-            loop {
-                let run = self.client.run(id).await?;
-                let stopped = run.steps.iter().find(|step| step.state == StepStateView::Parked);
-                match (run.result, stopped) {
-                    (Some(RunResult::Done), _) => break,
-                    (Some(result), _) => {
-                        let message = format!("run {id} was {result}: what comes after it was not begun");
-                        return Err(Failure::new(Exit::Failed, "stopped", message));
-                    }
-                    (None, Some(step)) => {
-                        let message = format!(
-                            "step {} of run {id} waits for a person ({}): what comes after it was not begun. Give the \
-                             same command again once it is done",
-                            step.name,
-                            sanitize(&step.detail)
-                        );
-                        return Err(Failure::new(Exit::Failed, "stopped", message));
-                    }
-                    (None, None) => tokio::time::sleep(POLL_INTERVAL).await,
-                }
+                (None, None) => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
-        Ok(())
     }
+    Ok(())
+}
 
-    /// Formats the services that would fail over, one per line.
-    fn format_impact_table(&self, scenarios: &[&ScenarioView]) -> String {
-        let mut table = self.style.table(&["SCENARIO", "SEV", "DOWN SINCE", "PLAN", "TAKES", "RTO ENDS", "LOSS / RPO"]);
-        for scenario in scenarios {
-            let time = |at: Option<kernel::model::WallTime>| at.map_or("-".to_owned(), |at| timestamp(now(), at));
-            let loss = match (scenario.predicted_loss, scenario.rpo) {
-                (_, None) => "-".to_owned(),
-                (None, Some(rpo)) => format!("UNKNOWN / {}", format_span(rpo.get())),
-                (Some(loss), Some(rpo)) => format!("{} / {}", format_span(loss.get()), format_span(rpo.get())),
-            };
-            let plan = scenario.plan.as_ref().map_or("none", |plan| plan.as_str());
-            table.add_row([
-                self.style.cell(Tone::Head, scenario.name.as_str()),
-                self.style.cell(Tone::Plain, scenario.severity.to_string()),
-                self.style.cell(Tone::Plain, time(scenario.outage_start)),
-                self.style.cell(Tone::Plain, plan),
-                self.style.cell(Tone::Plain, format_span(scenario.budget.get())),
-                self.style.cell(Tone::Plain, time(scenario.deadline)),
-                self.style.cell(Tone::Plain, loss),
-            ]);
-        }
-        render_table(&table)
+/// Formats the services that would fail over, one per line.
+fn format_impact_table(context: &Context, scenarios: &[&ScenarioView]) -> String {
+    let mut table = context.style.table(&["SCENARIO", "SEV", "DOWN SINCE", "PLAN", "TAKES", "RTO ENDS", "LOSS / RPO"]);
+    for scenario in scenarios {
+        let time = |at: Option<kernel::model::WallTime>| at.map_or("-".to_owned(), |at| timestamp(now(), at));
+        let loss = match (scenario.predicted_loss, scenario.rpo) {
+            (_, None) => "-".to_owned(),
+            (None, Some(rpo)) => format!("UNKNOWN / {}", format_span(rpo.get())),
+            (Some(loss), Some(rpo)) => format!("{} / {}", format_span(loss.get()), format_span(rpo.get())),
+        };
+        let plan = scenario.plan.as_ref().map_or("none", |plan| plan.as_str());
+        table.add_row([
+            context.style.cell(Tone::Head, scenario.name.as_str()),
+            context.style.cell(Tone::Plain, scenario.severity.to_string()),
+            context.style.cell(Tone::Plain, time(scenario.outage_start)),
+            context.style.cell(Tone::Plain, plan),
+            context.style.cell(Tone::Plain, format_span(scenario.budget.get())),
+            context.style.cell(Tone::Plain, time(scenario.deadline)),
+            context.style.cell(Tone::Plain, loss),
+        ]);
     }
+    render_table(&table)
 }
 
 /// Runs `failoverd plan --region`: a dry run of each plan of the region.

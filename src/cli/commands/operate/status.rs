@@ -5,23 +5,21 @@ use crate::cli::exit::Failure;
 use crate::cli::render::operate::explain::render_explain;
 use crate::cli::render::operate::status::{render_full_status, render_status};
 
-impl Context {
-    /// Runs `failoverd status`.
-    ///
-    /// # Errors
-    /// Returns a [`Failure`] if the request fails.
-    pub async fn status(&self, all: bool) -> Result<(), Failure> {
-        let view = self.client.status().await?;
-        let render = if all { render_full_status } else { render_status };
-        self.print_view(&view, || render(&view, now(), &self.style))
-    }
+/// Runs `failoverd status`.
+///
+/// # Errors
+/// Returns a [`Failure`] if the request fails.
+pub(crate) async fn status(context: &Context, all: bool) -> Result<(), Failure> {
+    let view = context.client.status().await?;
+    let render = if all { render_full_status } else { render_status };
+    context.print_view(&view, || render(&view, now(), &context.style))
+}
 
-    /// Runs `failoverd explain [SCENARIO]`.
-    ///
-    /// # Errors
-    /// Returns a [`Failure`] if the request fails.
-    pub async fn explain(&self, scenario: Option<&str>) -> Result<(), Failure> {
-        let scenarios = self.client.explain(scenario.map(Into::into).as_ref()).await?;
-        self.print_view(&scenarios, || render_explain(&scenarios, now(), &self.style))
-    }
+/// Runs `failoverd explain [SCENARIO]`.
+///
+/// # Errors
+/// Returns a [`Failure`] if the request fails.
+pub(crate) async fn explain(context: &Context, scenario: Option<&str>) -> Result<(), Failure> {
+    let scenarios = context.client.explain(scenario.map(Into::into).as_ref()).await?;
+    context.print_view(&scenarios, || render_explain(&scenarios, now(), &context.style))
 }

@@ -53,45 +53,48 @@ pub struct StepArgs {
     pub run: Option<String>,
 }
 
-impl Context {
-    /// Runs `failoverd step`.
-    ///
-    /// # Errors
-    /// Returns a [`Failure`] if the user declines or the request fails.
-    pub async fn step(&self, subcommand: &StepCommand) -> Result<(), Failure> {
-        let (StepCommand::Retry { of: target, .. }
-        | StepCommand::Skip(target)
-        | StepCommand::Approve { of: target, .. }
-        | StepCommand::Done { of: target, .. }) = subcommand;
-        let (run, step) = (target.run.as_deref().map(Into::into), target.step.as_str().into());
-        let command = match subcommand {
-            StepCommand::Retry { all, .. } => Command::StepRetry { run, all: *all, step },
-            StepCommand::Skip(_) => Command::StepSkip { run, step },
-            StepCommand::Approve { yes, .. } => return self.approve_step(run, step, *yes).await,
-            StepCommand::Done { note, .. } => Command::StepDone { run, step, note: note.clone() },
-        };
-        self.send_command(command).await.map(drop)
-    }
+/// Runs `failoverd step`.
+///
+/// # Errors
+/// Returns a [`Failure`] if the user declines or the request fails.
+pub(crate) async fn step(context: &Context, subcommand: &StepCommand) -> Result<(), Failure> {
+    let (StepCommand::Retry { of: target, .. }
+    | StepCommand::Skip(target)
+    | StepCommand::Approve { of: target, .. }
+    | StepCommand::Done { of: target, .. }) = subcommand;
+    let (run, step) = (target.run.as_deref().map(Into::into), target.step.as_str().into());
+    let command = match subcommand {
+        StepCommand::Retry { all, .. } => Command::StepRetry { run, all: *all, step },
+        StepCommand::Skip(_) => Command::StepSkip { run, step },
+        StepCommand::Approve { yes, .. } => return approve_step(context, run, step, *yes).await,
+        StepCommand::Done { note, .. } => Command::StepDone { run, step, note: note.clone() },
+    };
+    context.send_command(command).await.map(drop)
+}
 
-    /// Shows a step's approval request and asks for confirmation. Without a terminal, the command itself is the
-    /// confirmation.
-    pub(super) async fn approve_step(&self, run: Option<RunId>, step: StepName, yes: bool) -> Result<(), Failure> {
-        if !yes && is_interactive() {
-            let runs = self.client.runs().await?;
-            // If there is no such step, the daemon rejects the command with a reason.
-            if let Some((run, step_view)) = find_step(&runs, run.as_ref(), &step) {
-                print_stderr(&format!(
-                    "{} of {} ({}) asks:\n  {}\n",
-                    sanitize(step.as_str()),
-                    run.id,
-                    run.plan,
-                    sanitize(if step_view.stopped_by.is_some() { &step_view.detail } else { &step_view.target })
-                ));
-                confirm("Approve it?")?;
-            }
+/// Shows a step's approval request and asks for confirmation. Without a terminal, the command itself is the
+/// confirmation.
+pub(super) async fn approve_step(
+    context: &Context,
+    run: Option<RunId>,
+    step: StepName,
+    yes: bool,
+) -> Result<(), Failure> {
+    if !yes && is_interactive() {
+        let runs = context.client.runs().await?;
+        // If there is no such step, the daemon rejects the command with a reason.
+        if let Some((run, step_view)) = find_step(&runs, run.as_ref(), &step) {
+            print_stderr(&format!(
+                "{} of {} ({}) asks:\n  {}\n",
+                sanitize(step.as_str()),
+                run.id,
+                run.plan,
+                sanitize(if step_view.stopped_by.is_some() { &step_view.detail } else { &step_view.target })
+            ));
+            confirm("Approve it?")?;
         }
-        self.send_command(Command::StepApprove { run, step }).await.map(drop)
     }
+    context.send_command(Command::StepApprove { run, step }).await.map(drop)
 }
 
 /// Finds the step in the given run, or in the newest active run that has it.

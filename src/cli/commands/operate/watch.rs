@@ -40,109 +40,105 @@ impl Until {
     }
 }
 
-impl Context {
-    /// Follows the daemon's status until `until` is met.
-    ///
-    /// # Errors
-    /// Returns a [`Failure`] if the daemon cannot be reached, or with exit code 1 if the run was aborted.
-    pub async fn watch(&self, until: Until) -> Result<(), Failure> {
-        let mut screen = Screen::new(self.json, self.style);
-        let mut wait = RunWait::new(until);
-        let mut disconnected_since: Option<Instant> = None;
-        let run = loop {
-            match self.follow(&mut screen, &mut wait, &mut disconnected_since).await {
-                Ok(run) => break run,
-                Err(FollowError::Fatal(failure)) => return Err(failure),
-                Err(FollowError::Lost(error)) => {
-                    // Do not retry if the daemon was never reachable, or if a program is reading the output.
-                    if !screen.has_drawn() || self.json {
-                        return Err(error.into());
-                    }
-                    let since = *disconnected_since.get_or_insert_with(Instant::now);
-                    if since.elapsed() > RECONNECT_TIMEOUT {
-                        return Err(error.into());
-                    }
-                    screen.show_disconnected(since.elapsed())?;
-                    tokio::time::sleep(Duration::from_secs(1)).await;
+/// Follows the daemon's status until `until` is met.
+///
+/// # Errors
+/// Returns a [`Failure`] if the daemon cannot be reached, or with exit code 1 if the run was aborted.
+pub(crate) async fn watch(context: &Context, until: Until) -> Result<(), Failure> {
+    let mut screen = Screen::new(context.json, context.style);
+    let mut wait = RunWait::new(until);
+    let mut disconnected_since: Option<Instant> = None;
+    let run = loop {
+        match follow(context, &mut screen, &mut wait, &mut disconnected_since).await {
+            Ok(run) => break run,
+            Err(FollowError::Fatal(failure)) => return Err(failure),
+            Err(FollowError::Lost(error)) => {
+                // Do not retry if the daemon was never reachable, or if a program is reading the output.
+                if !screen.has_drawn() || context.json {
+                    return Err(error.into());
+                }
+                let since = *disconnected_since.get_or_insert_with(Instant::now);
+                if since.elapsed() > RECONNECT_TIMEOUT {
+                    return Err(error.into());
+                }
+                screen.show_disconnected(since.elapsed())?;
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+        }
+    };
+    screen.finish();
+    report_result(context, &run).await
+}
+
+/// Sends a command that starts a run and, if `watch` is set, follows the run until it ends.
+pub(super) async fn start_run(context: &Context, command: Command, watch: bool) -> Result<(), Failure> {
+    let response = context.send_command(command).await?;
+    if watch { self::watch(context, Until::after(response.run)).await } else { Ok(()) }
+}
+
+/// Follows one connection, and returns the awaited run once it has finished.
+async fn follow(
+    context: &Context,
+    screen: &mut Screen,
+    wait: &mut RunWait,
+    disconnected_since: &mut Option<Instant>,
+) -> Result<RunView, FollowError> {
+    let mut views = Box::pin(context.client.watch().await?);
+    let mut redraw = tokio::time::interval(Duration::from_secs(1));
+    loop {
+        tokio::select! {
+            view = views.next() => {
+                let view = view.unwrap_or_else(|| Err(stream_ended_error(context)))?;
+                *disconnected_since = None;
+                show_finished_runs(context, screen, &view).await?;
+                let progress = wait.observe(&view);
+                if !screen.has_drawn() && wait.until == Until::NextRunEnds {
+                    screen.note("no run is active; waiting for the next one").map_err(FollowError::Fatal)?;
+                }
+                screen.show(view).map_err(FollowError::Fatal)?;
+                match progress {
+                    RunProgress::Pending => {}
+                    RunProgress::Finished(run) => return Ok(context.client.run(&run).await?),
+                    RunProgress::FinishedUnseen => return fetch_newest_run(context).await,
                 }
             }
-        };
-        screen.finish();
-        self.report_result(&run).await
-    }
-
-    /// Sends a command that starts a run and, if `watch` is set, follows the run until it ends.
-    pub(super) async fn start_run(&self, command: Command, watch: bool) -> Result<(), Failure> {
-        let response = self.send_command(command).await?;
-        if watch { self.watch(Until::after(response.run)).await } else { Ok(()) }
-    }
-
-    /// Follows one connection, and returns the awaited run once it has finished.
-    async fn follow(
-        &self,
-        screen: &mut Screen,
-        wait: &mut RunWait,
-        disconnected_since: &mut Option<Instant>,
-    ) -> Result<RunView, FollowError> {
-        let mut views = Box::pin(self.client.watch().await?);
-        let mut redraw = tokio::time::interval(Duration::from_secs(1));
-        loop {
-            tokio::select! {
-                view = views.next() => {
-                    let view = view.unwrap_or_else(|| Err(self.stream_ended_error()))?;
-                    *disconnected_since = None;
-                    self.show_finished_runs(screen, &view).await?;
-                    let progress = wait.observe(&view);
-                    if !screen.has_drawn() && wait.until == Until::NextRunEnds {
-                        screen.note("no run is active; waiting for the next one").map_err(FollowError::Fatal)?;
-                    }
-                    screen.show(view).map_err(FollowError::Fatal)?;
-                    match progress {
-                        RunProgress::Pending => {}
-                        RunProgress::Finished(run) => return Ok(self.client.run(&run).await?),
-                        RunProgress::FinishedUnseen => return self.fetch_newest_run().await,
-                    }
-                }
-                _ = redraw.tick() => screen.tick().map_err(FollowError::Fatal)?,
-            }
+            _ = redraw.tick() => screen.tick().map_err(FollowError::Fatal)?,
         }
     }
+}
 
-    /// Fetches each run that has left the status view and prints its last changes, which would otherwise never be
-    /// shown.
-    async fn show_finished_runs(&self, screen: &Screen, view: &StatusView) -> Result<(), FollowError> {
-        let before = screen.previous_view().map_or(&[][..], StatusView::active_runs);
-        let is_gone = |before: &&RunView| view.active_runs().iter().all(|run| run.id != before.id);
-        for before in before.iter().filter(is_gone) {
-            let after = self.client.run(&before.id).await?;
-            for line in render_run_changes(before, &after, view.at) {
-                print(&format!("{line}\n")).map_err(FollowError::Fatal)?;
-            }
+/// Fetches each run that has left the status view and prints its last changes, which would otherwise never be
+/// shown.
+async fn show_finished_runs(context: &Context, screen: &Screen, view: &StatusView) -> Result<(), FollowError> {
+    let before = screen.previous_view().map_or(&[][..], StatusView::active_runs);
+    let is_gone = |before: &&RunView| view.active_runs().iter().all(|run| run.id != before.id);
+    for before in before.iter().filter(is_gone) {
+        let after = context.client.run(&before.id).await?;
+        for line in render_run_changes(before, &after, view.at) {
+            print(&format!("{line}\n")).map_err(FollowError::Fatal)?;
         }
-        Ok(())
     }
+    Ok(())
+}
 
-    /// Fetches the newest run, which started and finished between two views.
-    async fn fetch_newest_run(&self) -> Result<RunView, FollowError> {
-        let newest = self.client.newest_runs(1).await?.into_iter().next();
-        newest.ok_or_else(|| FollowError::Fatal(Failure::new(Exit::Failed, "not_found", "the run is gone")))
+/// Fetches the newest run, which started and finished between two views.
+async fn fetch_newest_run(context: &Context) -> Result<RunView, FollowError> {
+    let newest = context.client.newest_runs(1).await?.into_iter().next();
+    newest.ok_or_else(|| FollowError::Fatal(Failure::new(Exit::Failed, "not_found", "the run is gone")))
+}
+
+fn stream_ended_error(context: &Context) -> ClientError {
+    ClientError::Broken { socket: context.client.socket().into(), why: "it has stopped".into() }
+}
+
+/// Prints a finished run and converts its result into an exit code.
+async fn report_result(context: &Context, run: &RunView) -> Result<(), Failure> {
+    if !context.json {
+        print(&format!("\n{}", render_run(run, now(), &context.style)))?;
     }
-
-    fn stream_ended_error(&self) -> ClientError {
-        ClientError::Broken { socket: self.client.socket().into(), why: "it has stopped".into() }
-    }
-
-    /// Prints a finished run and converts its result into an exit code.
-    async fn report_result(&self, run: &RunView) -> Result<(), Failure> {
-        if !self.json {
-            print(&format!("\n{}", render_run(run, now(), &self.style)))?;
-        }
-        match run.result {
-            Some(RunResult::Done) | None => Ok(()),
-            Some(RunResult::Aborted) => {
-                Err(Failure::new(Exit::Failed, "aborted", format!("run {} was aborted", run.id)))
-            }
-        }
+    match run.result {
+        Some(RunResult::Done) | None => Ok(()),
+        Some(RunResult::Aborted) => Err(Failure::new(Exit::Failed, "aborted", format!("run {} was aborted", run.id))),
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 
+use crate::cli::commands::operate;
 use crate::cli::context::Context;
 use crate::cli::exit::{Exit, Failure, print, print_json};
 use crate::cli::options::{DEFAULT_CONFIG, Global};
@@ -218,7 +219,7 @@ async fn show_daemon_status(global: &Global) -> Result<(), Failure> {
     {
         if !status.probes.is_empty() && status.probes.iter().all(|probe| probe.since.is_some()) {
             print("\nThe daemon is watching:\n")?;
-            return context.status(false).await;
+            return operate::status::status(&context, false).await;
         }
         tokio::time::sleep(Duration::from_millis(300)).await;
     }

@@ -46,49 +46,51 @@ pub enum RoleArg {
     Approver,
 }
 
-impl Context {
-    pub(crate) async fn token(&self, subcommand: &TokenCommand) -> Result<(), Failure> {
-        match subcommand {
-            TokenCommand::Create { name, role, expires } => self.create_token(name.clone(), *role, *expires).await,
-            TokenCommand::Revoke { name } => {
-                self.send_command(Command::TokenRevoke { name: name.clone() }).await.map(drop)
-            }
-            TokenCommand::List => self.list_tokens().await,
+pub(crate) async fn token(context: &Context, subcommand: &TokenCommand) -> Result<(), Failure> {
+    match subcommand {
+        TokenCommand::Create { name, role, expires } => create_token(context, name.clone(), *role, *expires).await,
+        TokenCommand::Revoke { name } => {
+            context.send_command(Command::TokenRevoke { name: name.clone() }).await.map(drop)
         }
+        TokenCommand::List => list_tokens(context).await,
     }
+}
 
-    async fn create_token(&self, name: Option<String>, role: RoleArg, expires: HumanDuration) -> Result<(), Failure> {
-        let role = match role {
-            RoleArg::Viewer => Role::Viewer,
-            RoleArg::Operator => Role::Operator,
-            RoleArg::Approver => Role::Approver,
-        };
-        let half =
-            || random_id().ok_or_else(|| Failure::new(Exit::Failed, "random", "the system gives no random numbers"));
-        let secret = format!("{TOKEN_PREFIX}{}{}", half()?, half()?);
-        let hash = token_hash(&secret);
-        let name = name.unwrap_or_else(|| format!("{role}-{hash:.8}"));
-        let response = self.client.command(&Command::TokenCreate { name: name.clone(), role, expires, hash }).await?;
-        if self.json {
-            return print_json(&serde_json::json!({ "name": name, "role": role, "token": secret }));
-        }
-        eprintln!("{}. It is not shown again.", response.text);
-        print(&format!("{secret}\n"))
+async fn create_token(
+    context: &Context,
+    name: Option<String>,
+    role: RoleArg,
+    expires: HumanDuration,
+) -> Result<(), Failure> {
+    let role = match role {
+        RoleArg::Viewer => Role::Viewer,
+        RoleArg::Operator => Role::Operator,
+        RoleArg::Approver => Role::Approver,
+    };
+    let half = || random_id().ok_or_else(|| Failure::new(Exit::Failed, "random", "the system gives no random numbers"));
+    let secret = format!("{TOKEN_PREFIX}{}{}", half()?, half()?);
+    let hash = token_hash(&secret);
+    let name = name.unwrap_or_else(|| format!("{role}-{hash:.8}"));
+    let response = context.client.command(&Command::TokenCreate { name: name.clone(), role, expires, hash }).await?;
+    if context.json {
+        return print_json(&serde_json::json!({ "name": name, "role": role, "token": secret }));
     }
+    eprintln!("{}. It is not shown again.", response.text);
+    print(&format!("{secret}\n"))
+}
 
-    async fn list_tokens(&self) -> Result<(), Failure> {
-        let tokens = self.client.tokens().await?;
-        if self.json {
-            return print_json(&tokens);
-        }
-        if tokens.is_empty() {
-            return print("There is no token. `failoverd token create` makes one.\n");
-        }
-        let mut table = self.style.table(&["TOKEN", "ROLE", "OWNER", "EXPIRES"]);
-        for token in tokens {
-            let cells = [token.name, token.role.to_string(), token.owner, absolute(token.expires)];
-            table.add_row(cells.map(|cell| self.style.cell(Tone::Plain, cell)));
-        }
-        print(&render_table(&table))
+async fn list_tokens(context: &Context) -> Result<(), Failure> {
+    let tokens = context.client.tokens().await?;
+    if context.json {
+        return print_json(&tokens);
     }
+    if tokens.is_empty() {
+        return print("There is no token. `failoverd token create` makes one.\n");
+    }
+    let mut table = context.style.table(&["TOKEN", "ROLE", "OWNER", "EXPIRES"]);
+    for token in tokens {
+        let cells = [token.name, token.role.to_string(), token.owner, absolute(token.expires)];
+        table.add_row(cells.map(|cell| context.style.cell(Tone::Plain, cell)));
+    }
+    print(&render_table(&table))
 }

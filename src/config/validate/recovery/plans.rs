@@ -10,7 +10,7 @@ use crate::config::validate::Names;
 use crate::config::validate::detection::conditions::Resolver;
 use kernel::model::{EffectKind, OnError, Parameter, Plan, Step, StepName, Work};
 use kernel::plan as arithmetic;
-use providers::postgres::backup::dump_format::require_dump_formats;
+use providers::registry::require_dump_formats;
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::diagnostics::suggest;
 use providers::sdk::config::path::Path;
