@@ -42,6 +42,16 @@ fn read(path: impl AsRef<Path>) -> String {
     std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap()
 }
 
+/// Returns the top folder of a module, or its AWS service. The vendors' clients that the SDK's `Clients` caches count as
+/// part of the SDK.
+fn folder(module: &Segments) -> String {
+    match module.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["aws" | "kubernetes", "client", ..] => "sdk".to_owned(),
+        ["aws", service, ..] => format!("aws::{service}"),
+        _ => module[0].clone(),
+    }
+}
+
 /// Returns the sets of nodes that depend on each other.
 fn cycles(edges: impl IntoIterator<Item = (String, String)>) -> Vec<String> {
     let mut graph = petgraph::Graph::<String, ()>::new();
@@ -81,14 +91,8 @@ fn files_have_no_import_cycles() {
 
 #[test]
 fn providers_have_no_import_cycles() {
-    // The SDK's `Clients` caches the vendors' clients, so those count as part of the SDK.
-    let provider = |module: &Segments| match module.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["aws" | "kubernetes", "client", ..] => "sdk".to_owned(),
-        ["aws", service, ..] => format!("aws::{service}"),
-        _ => module[0].clone(),
-    };
     let providers = Crate::load("src/providers");
-    let edges = providers.dependencies().into_iter().map(|(from, to)| (provider(from), provider(to)));
+    let edges = providers.dependencies().into_iter().map(|(from, to)| (folder(from), folder(to)));
     assert_none("these providers use each other", cycles(edges));
 }
 
@@ -104,7 +108,9 @@ fn methods_of_a_type_stay_in_few_files_of_one_folder() {
             }
         }
         assert!(impls.len() > 50, "only {} types were found", impls.len());
-        impls.retain(|(home, _), files| files.len() > MAX_IMPL_FILES || files.iter().any(|file| file[0] != home[0]));
+        impls.retain(|(home, _), files| {
+            files.len() > MAX_IMPL_FILES || files.iter().any(|file| folder(file) != folder(home))
+        });
         let scattered = impls.iter().map(|((_, name), files)| format!("{name}: {files:?}"));
         assert_none("the methods of these types are scattered", scattered);
     }
