@@ -32,7 +32,8 @@ async fn successor_finishes_twenty_runs_of_frozen_leader() -> Result<()> {
     let done = async || {
         let runs = cluster.member(new).client.runs().await?;
         let done = runs.iter().filter(|run| run.result == Some(RunResult::Done)).count();
-        ensure!(done == SERVICES + 1, "{done} of {} runs are done", runs.len());
+        let unfinished = runs.iter().find(|run| run.result != Some(RunResult::Done)).map(|run| &run.steps);
+        ensure!(done == SERVICES + 1, "{done} of {} runs are done; one of the others: {unfinished:?}", runs.len());
         Ok(())
     };
     eventually(2 * WAIT_TIMEOUT, "all runs to be done", done).await?;

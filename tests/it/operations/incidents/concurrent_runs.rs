@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 use kernel::model::{Entry, RunResult};
-use kernel::report::view::StepStateView;
+use kernel::report::view::{StatusView, StepStateView};
 
 use crate::fleet::eventually;
 use crate::fleet::servers::http_app::MockResponse;
@@ -104,7 +104,9 @@ async fn recovery_before_first_change_aborts_all_runs() -> Result<()> {
     shop.break_api();
     shop.wait_for_status("all runs to be active", |status| status.runs.len() >= SERVICES).await?;
     shop.heal_api();
-    shop.wait_for_status("all runs to be over", |status| status.runs.is_empty()).await?;
+    // The shop's own run does not wait. If it has already made a change, it stops for an operator and stays active.
+    let is_over = |status: &StatusView| status.runs.iter().all(|run| run.scenario.as_str() == "outage");
+    shop.wait_for_status("the services' runs to be over", is_over).await?;
     let runs = shop.client()?.runs().await?;
     let service_runs: Vec<_> = runs.iter().filter(|run| run.scenario.as_str() != "outage").collect();
     ensure!(service_runs.iter().all(|run| run.result == Some(RunResult::Aborted)), "{service_runs:?}");
