@@ -13,7 +13,8 @@ const SERVICES: usize = 20;
 /// Returns the configuration of the services. Each plan posts to the chat that its service has moved.
 fn config() -> String {
     let request = |service| format!(r#"url = {{ env = "CHAT_WEBHOOK" }}, body = "s{service} has moved.""#);
-    services_config(SERVICES, "P0", "2s", request) + "[notify.critical]"
+    // The leader must freeze during the wait. A post that is in flight then has an unknown outcome, and stops its run.
+    services_config(SERVICES, "P0", "6s", request) + "[notify.critical]"
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
