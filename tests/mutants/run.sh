@@ -63,6 +63,9 @@ for test in each_mutation_is_detected each_sabotage_is_detected same_seed_gives_
   engine_restored_from_checkpoint_gives_same_trace; do
   skipped+=(--skip "$test")
 done
+# This one runs the daemon's binary, which the store's package does not build.
+skipped+=(--skip read_only_disk_is_reported)
+export CARGO_BIN_EXE_failoverd=/nonexistent
 
 # play PACKAGE TARGETS FILE...: breaks these files in a package that one of the functions above makes.
 play() {
