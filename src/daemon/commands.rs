@@ -5,6 +5,7 @@ use super::driver::EngineDriver;
 use super::handle::{ReplySender, Request};
 use super::voting::witness_poller::WitnessPoller;
 use crate::metrics::Metrics;
+use crate::readiness::PlannedRun;
 use crate::store::etcd::Reply;
 use kernel::model::access::Role;
 use kernel::report::event::EventContext;
@@ -45,7 +46,12 @@ impl<'a> Commands<'a> {
             Request::EventContext(id, page, reply) => {
                 drop(reply.send(EventContext::from_ledger(engine.ledger(), &id, &page).map(Box::new)));
             }
-            Request::Command { by, role, command, reply } => self.on_command(by, role, command, reply)?,
+            Request::Command { by, role, command, precheck, reply } => {
+                match precheck.and_then(|precheck| Some((precheck, PlannedRun::from_command(&command, engine, now)?))) {
+                    Some((precheck, run)) => drop(precheck.send(run)),
+                    None => self.on_command(by, role, command, reply)?,
+                }
+            }
             // The event loop reloads by itself, and never passes this on.
             Request::Reload(_) => {}
             Request::Refused { by, what } => self.audit_denied(by, what)?,

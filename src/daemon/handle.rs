@@ -13,11 +13,12 @@ use super::reload::reply::ReloadSender;
 use super::tasks::readiness::ReadinessMonitor;
 use crate::api::health::STUCK_AFTER;
 use crate::api::{Heartbeat, Reloaded};
+use crate::readiness::PlannedRun;
 use crate::store::read_range;
 use kernel::event::permissions::rule_for;
 use kernel::model::access::Role;
 use kernel::model::token::Token;
-use kernel::model::{Entry, EventName, IncidentId, RunId, WallTime};
+use kernel::model::{Entry, EventName, IncidentId, PlanName, RunId, WallTime};
 use kernel::report::event::EventContext;
 use kernel::report::incident::{ChainedRecord, Report};
 use kernel::report::incident_context::IncidentContext;
@@ -51,6 +52,8 @@ pub(crate) enum Request {
         by: String,
         role: Role,
         command: Command,
+        /// If the command would start a run that needs a precheck, that run is sent here and nothing is executed.
+        precheck: Option<oneshot::Sender<PlannedRun>>,
         reply: ReplySender,
     },
     Reload(ReloadSender),
@@ -80,6 +83,19 @@ impl DaemonHandle {
         let (sender, receiver) = oneshot::channel();
         self.requests.send(make_request(sender)).await.ok()?;
         receiver.await.ok()
+    }
+
+    /// Sends a command to the event loop. Returns the channel of its result.
+    async fn submit(
+        &self,
+        by: String,
+        role: Role,
+        command: Command,
+        precheck: Option<oneshot::Sender<PlannedRun>>,
+    ) -> Result<oneshot::Receiver<Result<Answer, Refusal>>, Refusal> {
+        let (reply, receiver) = oneshot::channel();
+        let sent = self.requests.send(Request::Command { by, role, command, precheck, reply }).await;
+        sent.map(|()| receiver).map_err(|_| refuse("ending", "the daemon is shutting down; nothing was done".into()))
     }
 
     /// Fetches the ledger state from which reports on an incident start.
@@ -115,6 +131,21 @@ impl DaemonHandle {
 
 fn refuse(code: &str, message: String) -> Refusal {
     Refusal { code: code.to_owned(), message }
+}
+
+fn not_ready(command: &Command, plan: &PlanName, obstacles: &[String]) -> Refusal {
+    let override_hint = match command {
+        Command::Execute { .. } => "--anyway".to_owned(),
+        Command::Failback { .. } | Command::Switchover { .. } => {
+            format!("`failoverd execute {plan} --graceful --anyway`")
+        }
+        _ => format!("`failoverd execute {plan} --anyway`"),
+    };
+    let obstacles = obstacles.join("; ");
+    refuse(
+        "not_ready",
+        format!("nothing was done: plan {plan} would fail at {obstacles}; {override_hint} runs it anyway"),
+    )
 }
 
 fn no_such_incident(id: &IncidentId) -> Refusal {
@@ -194,37 +225,23 @@ impl crate::api::Handle for DaemonHandle {
     }
 
     async fn command(&self, by: String, role: Role, command: Command) -> Result<Answer, Refusal> {
-        let shutdown_error = |message: &str| Refusal { code: "ending".into(), message: message.to_owned() };
-        let starts_run = matches!(
-            command,
-            Command::Execute { .. } | Command::Failover { .. } | Command::Failback { .. } | Command::Switchover { .. }
-        );
-        if starts_run && role >= rule_for(&command).least {
-            // Check readiness before the first change, not halfway through the run.
-            let status = Arc::clone(&self.status.borrow());
-            if let Some((plan, obstacles)) = self.readiness.obstacles(&command, &status).await {
-                let override_hint = match command {
-                    Command::Execute { .. } => "--anyway".to_owned(),
-                    Command::Failback { .. } | Command::Switchover { .. } => {
-                        format!("`failoverd execute {plan} --graceful --anyway`")
-                    }
-                    _ => format!("`failoverd execute {plan} --anyway`"),
-                };
-                let obstacles = obstacles.join("; ");
-                let message =
-                    format!("nothing was done: plan {plan} would fail at {obstacles}; {override_hint} runs it anyway");
-                self.audit_refused(by, format!("{} {plan}: {message}", command.name()));
-                return Err(Refusal { code: "not_ready".into(), message });
+        let (precheck, planned_run) = oneshot::channel();
+        let precheck = (role >= rule_for(&command).least).then_some(precheck);
+        let mut reply = self.submit(by.clone(), role, command.clone(), precheck).await?;
+        // Check readiness before the first change, not halfway through the run.
+        if let Ok(run) = planned_run.await {
+            let obstacles = self.readiness.obstacles(&run).await;
+            if !obstacles.is_empty() {
+                let refusal = not_ready(&command, &run.plan, &obstacles);
+                self.audit_refused(by, format!("{} {}: {}", command.name(), run.plan, refusal.message));
+                return Err(refusal);
             }
-        }
-        let (reply, receiver) = oneshot::channel();
-        if self.requests.send(Request::Command { by, role, command, reply }).await.is_err() {
-            return Err(shutdown_error("the daemon is shutting down; nothing was done"));
+            reply = self.submit(by, role, command, None).await?;
         }
         // The event loop accepted the command but exited before replying.
         let unknown_outcome =
             "the daemon exited before it answered; the command may have run: check with `failoverd status`";
-        receiver.await.unwrap_or_else(|_| Err(shutdown_error(unknown_outcome)))
+        reply.await.unwrap_or_else(|_| Err(refuse("ending", unknown_outcome.into())))
     }
 
     async fn reload(&self) -> Result<Reloaded, Refusal> {

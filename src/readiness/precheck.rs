@@ -1,13 +1,9 @@
 //! The precheck of a run that an operator starts. It finds obstacles before anything is fenced.
 
-use kernel::Command;
 use kernel::model::{
-    Arguments, Aspect, EffectKind, Finding, Plan, PlanName, RunKind, ScenarioName, ScenarioSettings, Step,
+    Arguments, Aspect, EffectKind, Finding, Health, Now, Plan, PlanName, RunKind, ScenarioSettings, Step,
 };
-use kernel::report::view::StatusView;
-
-use super::applicable::is_in_outage;
-use super::inputs::ReadinessConfig;
+use kernel::{Command, Engine};
 
 /// A run that is checked before it starts.
 pub(crate) struct PlannedRun {
@@ -23,35 +19,32 @@ pub(crate) struct PlannedRun {
 impl PlannedRun {
     /// Returns the run that a command would start. Returns `None` if it starts none, or one that must not wait: a
     /// failover during an outage, or one that fences nothing.
-    pub(crate) fn from_command(command: &Command, subject: &ReadinessConfig, status: &StatusView) -> Option<Self> {
-        let scenario = |name: &ScenarioName| subject.scenarios.iter().find(|scenario| scenario.name == *name);
+    ///
+    /// It reads the engine, because the published status can be seconds behind the state that the command will meet.
+    pub(crate) fn from_command(command: &Command, engine: &Engine, now: Now) -> Option<Self> {
+        let settings = engine.settings();
         let (plan, parameters, kind) = match command {
             Command::Execute { plan, parameters, kind, anyway: false, .. } => (plan, parameters.clone(), *kind),
-            Command::Failback { scenario: name, .. } if status.moved.iter().any(|moved| moved.scenario == *name) => {
-                (scenario(name)?.failback.as_ref()?, Arguments::new(), RunKind::Graceful)
+            Command::Failback { scenario, .. } if engine.has_failed_over(scenario) => {
+                (settings.scenario(scenario)?.failback.as_ref()?, Arguments::new(), RunKind::Graceful)
             }
-            Command::Failover { scenario: name, .. } => {
-                let scenario = scenario(name).filter(|scenario| !is_in_outage(status, scenario))?;
-                let plan = subject.plans.iter().find(|plan| Some(&plan.name) == scenario.plan.as_ref())?;
-                (Some(&plan.name).filter(|_| has_fence(plan))?, Arguments::new(), RunKind::Ungraceful)
+            Command::Failover { scenario, .. } => {
+                let scenario = settings.scenario(scenario).filter(|scenario| !is_in_outage(engine, now, scenario))?;
+                let plan = settings.plan(scenario.plan.as_ref()?).filter(|plan| has_fence(plan))?;
+                (&plan.name, Arguments::new(), RunKind::Ungraceful)
             }
             Command::Switchover { service: Some(service), to, .. } => {
-                let placement = status.placement(service)?;
-                let direction = (&placement.active, to.as_ref().unwrap_or(&placement.target));
-                let own = subject.scenarios.iter().filter(|scenario| scenario.service == *service);
-                let pair = own
-                    .filter_map(|scenario| scenario.regions.as_deref())
-                    .find(|pair| (&pair.from, &pair.to) == direction)?;
+                let plan = engine.switchover_plan(now, service, to.as_ref())?;
                 // The run itself waits until the standby has caught up.
-                let run = Self::new(pair.switchover.as_ref()?, &Arguments::new(), RunKind::Graceful);
+                let run = Self::new(plan, &Arguments::new(), RunKind::Graceful);
                 return Some(Self { guarded_aspects: &[Aspect::Fresh], is_switchover: true, ..run });
             }
             _ => return None,
         };
-        let failback_scenario = subject.scenarios.iter().find(|scenario| scenario.failback.as_ref() == Some(plan));
+        let failback_scenario = settings.scenarios.iter().find(|scenario| scenario.failback.as_ref() == Some(plan));
         let guarded_aspects: &[Aspect] = match failback_scenario {
             Some(scenario) if !scenario.replication.is_empty() => &[Aspect::Fresh, Aspect::Matches],
-            Some(scenario) if is_active_side_down(status, scenario) => &[Aspect::Fresh],
+            Some(scenario) if is_active_side_down(engine, scenario) => &[Aspect::Fresh],
             _ => &[],
         };
         Some(Self { plan: plan.clone(), parameters, kind, guarded_aspects, is_switchover: false })
@@ -81,9 +74,15 @@ fn has_fence(plan: &Plan) -> bool {
     plan.steps.iter().filter_map(|step| step.work.action()).any(|spec| spec.effect == EffectKind::Fence)
 }
 
+/// True if the scenario has an open incident, or a primary database that it watches is down.
+fn is_in_outage(engine: &Engine, now: Now, scenario: &ScenarioSettings) -> bool {
+    let mut primaries = scenario.replication.iter().filter_map(|pair| engine.probe_status(now, pair.primary.as_ref()?));
+    engine.ledger().open_incident(&scenario.name).is_some() || primaries.any(|probe| probe.verdict == Health::Down)
+}
+
 /// Returns true if the side that was failed over to has an open incident. A replica has no link to a source that is
 /// down, which is the very reason to promote it.
-fn is_active_side_down(status: &StatusView, scenario: &ScenarioSettings) -> bool {
+fn is_active_side_down(engine: &Engine, scenario: &ScenarioSettings) -> bool {
     let prefix = format!("{}@", scenario.name);
-    status.scenarios.iter().any(|view| view.incident.is_some() && view.name.as_str().starts_with(&prefix))
+    engine.ledger().open_incidents().any(|incident| incident.scenario.as_str().starts_with(&prefix))
 }

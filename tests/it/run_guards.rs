@@ -3,7 +3,8 @@
 use std::io::{Seek, SeekFrom, Write};
 
 use anyhow::{Context, Result, ensure};
-use kernel::model::{RunResult, StopReason};
+use kernel::Command;
+use kernel::model::{Health, RunResult, StopReason};
 use kernel::report::protection::Reason;
 use kernel::report::view::{RunView, StatusView};
 
@@ -183,6 +184,30 @@ async fn failback_that_would_hang_is_refused_before_fencing() -> Result<()> {
         .wait_for_run("the failback", |run| run.plan.as_str() == "back" && run.result == Some(RunResult::Done))
         .await?;
     assert_eq!(fixture.old.value("SELECT count(*) FROM orders").await?, "1");
+    Ok(())
+}
+
+/// With many probes, the published status lags behind the journal.
+#[tokio::test]
+async fn failback_right_after_failover_is_checked_in_large_installation() -> Result<()> {
+    let shop = Shop::open(ShopOptions::default()).await?;
+    let (program, address) = (shop.dir().join("move-back"), shop.metrics());
+    std::fs::copy("/bin/true", &program)?;
+    let probes = (0..3_000).map(|n| format!("[probes.p{n}]\ntcp.address = '{address}'\ninterval = '10m'\n"));
+    let extra_config =
+        format!("[plans.back.steps.move]\nexec.run.argv = ['{}']\n{}", program.display(), probes.collect::<String>());
+    shop.configure(ShopOptions { scenario: "failback = 'back'", extra_config: &extra_config, ..Default::default() })?;
+    let _daemon = shop.start_unchecked().await?;
+    let is_up = |status: &StatusView| status.probe(&"backup".into()).is_some_and(|probe| probe.health == Health::Up);
+    shop.wait_for_status("the backup to be up", is_up).await?;
+    std::fs::remove_file(&program)?;
+
+    let client = shop.client()?;
+    client.command(&Command::Failover { scenario: "outage".into(), allow_data_loss: None }).await?;
+    assert_eq!(shop.wait_for_run_end().await?.result, Some(RunResult::Done));
+    let response = client.command(&Command::Failback { scenario: "outage".into(), discard: false }).await;
+    let refusal = response.err().context("the failback started")?;
+    assert_contains(&refusal.to_string(), &["nothing was done", "plan back would fail at move"]);
     Ok(())
 }
 

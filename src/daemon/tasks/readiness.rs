@@ -12,7 +12,6 @@ use tokio_util::sync::CancellationToken;
 use super::receivers::{ALERT_PREFIX, monitor_receivers, not_ready};
 use crate::daemon::clock::Clock;
 use crate::readiness::{Baseline, Evaluator, PeerCertificates, PlannedRun, ReadinessConfig, Standbys, StatusSummary};
-use kernel::Command;
 use kernel::model::{Alert, AlertCause, AlertKey, Importance, Notice, NoticeKind, PlanName, PlanReadiness, Readiness};
 use kernel::report::protection::Reason;
 use kernel::report::readiness::{ReadinessChange, has_unchecked_move, next_due, readiness_change};
@@ -91,12 +90,10 @@ impl ReadinessMonitor {
         (monitor, notices)
     }
 
-    /// Returns the plan that a command would run and the obstacles that would stop it, or `None` if there are none.
-    pub(crate) async fn obstacles(&self, command: &Command, status: &StatusView) -> Option<(PlanName, Vec<String>)> {
+    /// Returns the obstacles that would stop a run.
+    pub(crate) async fn obstacles(&self, run: &PlannedRun) -> Vec<String> {
         let config = Arc::clone(&self.0.config.borrow());
-        let run = PlannedRun::from_command(command, &config, status)?;
-        let obstacles = self.0.evaluator.obstacles(&config, &run, Instant::now() + PRECHECK_TIMEOUT).await;
-        (!obstacles.is_empty()).then_some((run.plan, obstacles))
+        self.0.evaluator.obstacles(&config, run, Instant::now() + PRECHECK_TIMEOUT).await
     }
 
     /// Returns the importance of a notice that a plan is not ready or a service is unprotected.

@@ -7,8 +7,10 @@ use crate::decide::approval::authorization::APPROVAL_TTL;
 use crate::decide::location::moved_services;
 use crate::decide::new_side::is_dormant;
 use crate::decide::policy::daemon_mode;
+use crate::decide::roles::stored::active_legs;
 use crate::detect::voting::verdict::ProbeStatus;
 use crate::engine::Engine;
+use crate::engine::commands::roles::switchover::choose_leg;
 use crate::engine::views::alerts::{open_alerts, restate_alerts};
 use crate::engine::views::events::{event_view, open_events, open_requests, page_of_events};
 use crate::engine::views::incidents::{declared_incidents, escalation_views, incident_view};
@@ -22,7 +24,10 @@ use crate::journal::state::compacted::{CompactedMap, Keyed};
 use crate::journal::state::incident::Incident;
 use crate::journal::state::run::RunLedger;
 use crate::model::indexes::ScenarioIndex;
-use crate::model::{AlertKey, BallotVote, EventName, IncidentId, Notice, Now, ProbeName, RunId, ScenarioName};
+use crate::model::{
+    AlertKey, BallotVote, EventName, IncidentId, Notice, Now, PlanName, ProbeName, RegionName, RunId, ScenarioName,
+    ServiceName,
+};
 use crate::notify::duties::open_duties;
 use crate::notify::escalation::is_escalating;
 use crate::notify::tasks::open_tasks;
@@ -45,6 +50,17 @@ impl Engine {
     /// Returns this daemon's votes, as published to other vantages.
     pub fn own_votes(&self, now: Now) -> Vec<BallotVote> {
         self.monitor.local_votes(now)
+    }
+
+    /// True if the scenario has failed over since its last failback.
+    pub fn has_failed_over(&self, scenario: &ScenarioName) -> bool {
+        self.journal.ledger().last_failover(scenario).is_some()
+    }
+
+    /// Returns the plan that a switchover of the service to `to`, or else to the best region, would run now.
+    pub fn switchover_plan(&self, now: Now, service: &ServiceName, to: Option<&RegionName>) -> Option<&PlanName> {
+        let legs = active_legs(&self.settings, self.inputs(), service);
+        choose_leg(self.inputs(), now, &legs, to).ok()?.pair.switchover.as_ref()
     }
 
     /// Returns the scorecard of alert-only mode.

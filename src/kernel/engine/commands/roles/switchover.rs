@@ -67,22 +67,29 @@ fn not_recorded() -> Refusal {
     refuse(RefusalCode::State, "the journal cannot be written; see `failoverd status`")
 }
 
-/// Returns the leg to `to`, or else to the best region that is ready, and its plan.
+/// Returns the leg to `to`, or else to the best region that is ready.
+pub(crate) fn choose_leg<'a>(
+    inputs: Inputs<'_>,
+    now: Now,
+    legs: &[Leg<'a>],
+    to: Option<&RegionName>,
+) -> Result<Leg<'a>, Refusal> {
+    if let Some(to) = to {
+        return require_leg_to(legs, to);
+    }
+    let ready: Vec<Leg<'a>> = legs.iter().copied().filter(|leg| check_switchover(inputs, now, *leg).is_ok()).collect();
+    let best = best_leg(inputs, now, if ready.is_empty() { legs } else { &ready });
+    best.ok_or_else(|| refuse(RefusalCode::Internal, "the service has no standby region"))
+}
+
+/// Returns the chosen leg and its plan, if the service can move along it.
 fn choose<'a>(
     inputs: Inputs<'_>,
     now: Now,
     legs: &[Leg<'a>],
     to: Option<&RegionName>,
 ) -> Result<(Leg<'a>, Plan), Refusal> {
-    let leg = match to {
-        Some(to) => require_leg_to(legs, to)?,
-        None => {
-            let ready: Vec<Leg<'a>> =
-                legs.iter().copied().filter(|leg| check_switchover(inputs, now, *leg).is_ok()).collect();
-            let best = best_leg(inputs, now, if ready.is_empty() { legs } else { &ready });
-            best.ok_or_else(|| refuse(RefusalCode::Internal, "the service has no standby region"))?
-        }
-    };
+    let leg = choose_leg(inputs, now, legs, to)?;
     let plan = check_switchover(inputs, now, leg).map_err(|obstacle| {
         refuse(RefusalCode::Guard, format!("{} cannot be switched over to {}: {obstacle}", leg.service(), leg.pair.to))
     })?;
