@@ -15,7 +15,7 @@ use crate::detect::replication::replica_position::ReplicaPosition;
 use crate::detect::settings_ref::SettingsRef;
 use crate::detect::sparse::{Empty, Sparse};
 use crate::detect::voting::last_up::LastUpByDomain;
-use crate::model::{Cause, Facts, Follower, Health, Lag, MonoTime, Observation, ProbeName, Role, Vote};
+use crate::model::{Cause, CauseKind, Facts, Follower, Health, Lag, MonoTime, Observation, ProbeName, Role, Vote};
 
 /// Maximum number of lag samples: twenty minutes at a 2 s interval.
 const MAX_LAG_SAMPLES: usize = 600;
@@ -85,6 +85,9 @@ pub(crate) struct Detector {
     first_bad: Option<MonoTime>,
     /// The first failed observation since the last success. It is not a vote, so dropping votes after a stall keeps it.
     failing_since: Option<MonoTime>,
+    /// The duration of that failed attempt, unless it timed out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    failed_after: Option<Duration>,
     /// The start of the newest observation that supports the concluded health.
     seen: MonoTime,
     pub(crate) latest: Option<LatestObservation>,
@@ -157,6 +160,7 @@ impl Detector {
             unknown_streak: 0,
             first_bad: None,
             failing_since: None,
+            failed_after: None,
             seen: MonoTime::ZERO,
             latest: None,
             last_up: None,
@@ -223,6 +227,25 @@ impl Detector {
         }
     }
 
+    /// Records that the result of the newest attempt had arrived by `now`, unless an earlier time is known.
+    pub(crate) fn record_arrival(&mut self, now: MonoTime) {
+        if let Some(received) = &mut self.received {
+            received.replayed_by.get_or_insert(now);
+        }
+        let first_failure = self.latest.as_ref().filter(|latest| Some(latest.started) == self.failing_since);
+        if let Some(LatestObservation { started, cause: Some(cause) }) = first_failure
+            && cause.kind != CauseKind::Timeout
+        {
+            self.failed_after.get_or_insert(now.since(*started).min(self.settings.timeout.get()));
+        }
+    }
+
+    /// Returns how long the target may have kept working after the first failed attempt started. If that attempt timed
+    /// out, this is the latency of the last success: a target that worked for longer would have responded.
+    pub(crate) fn time_to_failure(&self) -> Duration {
+        self.failed_after.or(self.latency).unwrap_or_default()
+    }
+
     /// Returns the last reported role.
     pub(crate) fn role(&self) -> Option<Role> {
         self.facts.as_ref().and_then(|facts| facts.role)
@@ -251,7 +274,7 @@ impl Detector {
 
     fn record_success(&mut self, started: MonoTime) {
         self.last_up = Some(started);
-        self.failing_since = None;
+        (self.failing_since, self.failed_after) = (None, None);
         self.failure_streak = 0;
         self.unknown_streak = 0;
         self.success_streak = self.success_streak.saturating_add(1);
@@ -302,7 +325,7 @@ impl Detector {
             self.success_streak = 0;
             self.failure_streak = 0;
             self.first_bad = None;
-            self.failing_since = None;
+            (self.failing_since, self.failed_after) = (None, None);
             self.conclude(Health::Unknown, started);
         }
     }

@@ -24,11 +24,9 @@ impl Monitor {
         self.detectors[index].observe(started, observation)
     }
 
-    /// Records that a replica had replayed its reported position by `now`, unless an earlier time is known.
-    pub(crate) fn mark_replayed(&mut self, index: usize, now: MonoTime) {
-        if let Some(received) = &mut self.detectors[index].received {
-            received.replayed_by.get_or_insert(now);
-        }
+    /// Records that the result of a probe's newest attempt had arrived by `now`.
+    pub(crate) fn record_arrival(&mut self, index: usize, now: MonoTime) {
+        self.detectors[index].record_arrival(now);
     }
 
     /// Stores one vote of another vantage.

@@ -30,7 +30,7 @@ impl Engine {
         let Some(observation) = self.monitor.admit(index, started, observation) else { return false };
         let sample = Sample::from_observation(&observation);
         let changed = self.apply_observation(index, started, observation);
-        self.monitor.mark_replayed(index, now.mono);
+        self.monitor.record_arrival(index, now.mono);
         self.feed_windows(now, index, started, sample) || changed
     }
 

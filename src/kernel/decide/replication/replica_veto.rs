@@ -35,7 +35,8 @@ fn pair_veto(monitor: &Monitor, now: Now, pair: &ReplicationPair) -> Option<Hold
     // Applies only if every vantage reports the primary down, and only from the time that the last one did.
     let failed = monitor.last_writes_of(index, now.mono).ended_at?;
     // A primary that dies during a probe attempt may send until the attempt times out.
-    let dead = failed + monitor.detector_at(index).settings.timeout.get();
+    let detector = monitor.detector_at(index);
+    let dead = failed.minus(detector.time_to_failure()) + detector.settings.timeout.get();
     let is_recent = now.mono.since(observed_at) <= standby.settings.max_age.get()
         && now.mono.since(received_at) <= MAX_HEARTBEAT_AGE;
     (received_at > dead && is_recent).then(|| HoldReason::ReplicaStreams {

@@ -28,11 +28,11 @@ pub(crate) struct LastWrites {
 impl Monitor {
     /// Returns the time bounds of the last writes of a pair's primary.
     ///
-    /// Writes ended at the first failed observation of the primary, by the last vantage that reached it. The incident
-    /// may have started much earlier, with whatever failed first. A standby is trusted only up to the primary's last
-    /// successful observation: if it is cut off afterwards, it reports no lag. Any vantage that reports the primary up
-    /// therefore increases the loss, but extending the trust in the standby takes a local observation or a quorum of
-    /// other vantages.
+    /// Writes ended during the first failed observation of the primary, by the last vantage that reached it. The
+    /// incident may have started much earlier, with whatever failed first. A standby is trusted only up to the
+    /// primary's last successful observation: if it is cut off afterwards, it reports no lag. Any vantage that reports
+    /// the primary up therefore increases the loss, but extending the trust in the standby takes a local observation or
+    /// a quorum of other vantages.
     pub(crate) fn last_writes(&self, scenario: &ScenarioSettings, pair: &ReplicationPair, now: MonoTime) -> LastWrites {
         if let Some(index) = pair.primary.as_ref().and_then(|primary| self.index.get(primary)) {
             return self.last_writes_of(*index, now);
@@ -59,6 +59,7 @@ impl Monitor {
         // One successful response does not make it Up, but a server that responds may accept writes.
         let ended = first_failure.filter(|_| is_down).map(|first_failure| {
             local.last_up.max(elsewhere.latest()).map_or(first_failure, |up| up.max(first_failure))
+                + local.time_to_failure()
         });
         LastWrites {
             trusted_until: local.last_up.max(elsewhere.latest_confirmed_by(self.settings.quorum)),

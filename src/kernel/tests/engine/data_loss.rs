@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::commands::approve_with_loss;
-use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
+use failoverd_kernel::{Command, Event};
 
 use crate::harness::Harness;
 use crate::settings::*;
@@ -81,6 +81,31 @@ fn loss_counts_from_last_write_not_first_symptom() {
     harness.start_outage();
     harness.run_for(30);
     assert_eq!(harness.decision(), "hold:lag_above_rpo");
+}
+
+/// Returns the predicted loss if the first failed attempt of the database's probe takes `duration`.
+fn loss_after_failed_attempt(cause: CauseKind, duration: Duration) -> Duration {
+    let latency = Duration::from_millis(30);
+    let mut harness = Harness::settled(settings());
+    harness.set_observation("db", Observation::up(latency));
+    harness.run_for(5);
+    let started = harness.now.mono + Duration::from_millis(1);
+    harness.set_time(started + duration);
+    harness.send_event(Event::Observed { probe: "db".into(), started, observation: Observation::down(cause, "") });
+    harness.start_outage();
+    harness.run_for(30);
+    harness.latest_run().predicted_loss.expect("a prediction").get()
+}
+
+#[test]
+fn writes_during_first_failed_attempt_count_as_lost() {
+    let ms = Duration::from_millis;
+    let base = loss_after_failed_attempt(CauseKind::ConnectionReset, Duration::ZERO);
+    assert_eq!(loss_after_failed_attempt(CauseKind::ConnectionReset, ms(400)), base + ms(400));
+    assert_eq!(loss_after_failed_attempt(CauseKind::Timeout, ms(400)), base + ms(30), "the last latency");
+    let timeout = settings().probe(&"db".into()).expect("the probe").timeout.get();
+    let late = loss_after_failed_attempt(CauseKind::ConnectionReset, timeout + ms(300));
+    assert_eq!(late, base + timeout, "the attempt had ended before its result was read");
 }
 
 #[test]
