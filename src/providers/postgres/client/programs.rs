@@ -170,9 +170,9 @@ impl Program {
         };
         group.0 = None;
         let (out, err) = (join_output(out).await, join_output(err).await);
-        // Put stderr last, since only the end of the text is retained.
-        let summary = summarize_tail(&format!("{out} {err}"));
-        let summary = target.map_or(summary.clone(), |target| target.clean(&summary));
+        // Put stderr last, since only the end of the text is retained. Redact before that can split a password.
+        let clean = |text: &str| target.map_or_else(|| text.to_owned(), |target| target.clean(text));
+        let summary = summarize_tail(&format!("{} {}", clean(&out), clean(&err)));
         Ok(ProcessOutput { well: status.success(), said: summary, output: out, how: describe_status(&name, status) })
     }
 }
@@ -243,6 +243,14 @@ mod tests {
             let failure = Target::read(&SecretText::Plain(text.into())).err().expect("refused");
             assert!(!failure.reason.contains("canary"), "{failure}");
         }
+    }
+
+    #[tokio::test]
+    async fn password_is_redacted_where_output_is_truncated() {
+        let target = Target::read(&SecretText::Plain("postgresql://u:long-canary@h/d".into())).expect("an address");
+        let program = shell("printf 'long-canary %0273d' 0 >&2");
+        let output = program.output(test_deadline(), Some(&target)).await.expect("it ran");
+        assert!(output.said.starts_with("…acted] 000"), "{}", output.said);
     }
 
     #[tokio::test]
