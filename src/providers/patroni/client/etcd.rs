@@ -9,7 +9,7 @@ use futures::stream::FuturesUnordered;
 use serde_json::{Value, json};
 
 use super::config::DynamicConfig;
-use super::http::{call, first_success, most_telling, read_urls};
+use super::http::{call, first_success, most_specific, read_urls};
 use super::snapshot::{Member, Origin, Snapshot};
 use crate::patroni::settings::PatroniEtcd;
 use crate::sdk::clients::{Failure, FailureKind};
@@ -77,7 +77,7 @@ impl Etcd<'_> {
     pub(super) async fn read(&self, deadline: Instant) -> Result<Snapshot, Failure> {
         let endpoints = read_urls(&self.settings.endpoints)?;
         let reads: FuturesUnordered<_> = endpoints.into_iter().map(|url| self.read_from(url, deadline)).collect();
-        first_success(reads).await.map_err(most_telling)
+        first_success(reads).await.map_err(most_specific)
     }
 
     /// Replaces the configuration, unless it has changed since `revision`.

@@ -56,8 +56,8 @@ pub(crate) async fn first_success<T, E>(
     Err(errors)
 }
 
-/// Returns the failure that says the most: one of a server that answered, or else the last.
-pub(super) fn most_telling(failures: Vec<Failure>) -> Failure {
+/// Returns the most specific failure: that of a server that responded, or else the last.
+pub(super) fn most_specific(failures: Vec<Failure>) -> Failure {
     let is_definite = |failure: &Failure| !matches!(failure.kind, FailureKind::Again | FailureKind::Unknown);
     failures.into_iter().max_by_key(is_definite).unwrap_or_else(|| Failure::refused("Patroni: there is no URL to call"))
 }

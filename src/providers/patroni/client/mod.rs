@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use self::access::{Access, config_file, process_environment};
 use self::config::{DynamicConfig, diff};
 use self::etcd::Etcd;
-use self::http::{call, first_success, most_telling, read_urls};
+use self::http::{call, first_success, most_specific, read_urls};
 use self::snapshot::{Member, Origin, Snapshot};
 use super::settings::PatroniCluster;
 use crate::postgres::client::{Session, connect};
@@ -84,7 +84,7 @@ impl Client {
     pub(crate) async fn find_api(&self, deadline: Instant) -> Result<String, Failure> {
         let check = |api: String| async move { self.status(&api, deadline).await.map(|_| api) };
         let checks: FuturesUnordered<_> = read_urls(&self.cluster.api)?.into_iter().map(check).collect();
-        first_success(checks).await.map_err(most_telling)
+        first_success(checks).await.map_err(most_specific)
     }
 
     pub(crate) async fn read_from(&self, api: String, deadline: Instant) -> Result<Snapshot, Failure> {
