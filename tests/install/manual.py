@@ -210,8 +210,8 @@ def sidecar(terminal: Terminal) -> None:
     pod.fetch(9464, "/healthz")
     pod.fetch(9465, "/health/east")
     pod.failoverd("failover", "shop-east-to-west", "--yes", "--watch")
-    pod.fetch(9465, "/health/west")
-    pod.fetch(9465, "/health/east", fails=True)
+    until(lambda: pod.fetch(9465, "/health/west"))
+    until(lambda: pod.fetch(9465, "/health/east", fails=True))
 
 
 os.umask(0o022)
