@@ -27,11 +27,18 @@ pub fn collect(permissions: &mut Permissions, required: &[Requirements], request
 fn add_kms_permissions(permissions: &mut Permissions, need: &KmsPermission, requester: &str) {
     let is_in_region =
         |key: &&Arn| need.region.as_ref().is_none_or(|region| region == key.region() || region.contains(UNRESOLVED));
-    let keys: Vec<Arn> = permissions.keys.iter().filter(is_in_region).cloned().collect();
+    let mut keys: Vec<Arn> = permissions.keys.iter().filter(is_in_region).cloned().collect();
     if keys.is_empty() {
-        permissions
-            .aws_notes
-            .insert(format!("{requester}: needs {}; name a key of your own with `--kms-key`", need.told));
+        let note = match need.region.as_deref() {
+            // RDS needs the key only for the instances that the policy names, and a refusal would come halfway through
+            // a recovery.
+            Some(region) if need.via == "rds" && !region.contains(UNRESOLVED) => {
+                keys.push(Arn::new("kms", region, "key/", UNRESOLVED));
+                "every key of the region is permitted, but only through RDS; `--kms-key` narrows that"
+            }
+            _ => "name a key of your own with `--kms-key`",
+        };
+        permissions.aws_notes.insert(format!("{requester}: needs {}; {note}", need.told));
     }
     for key in keys {
         // The DNS suffix that China uses here is unverified, so both are allowed.

@@ -204,6 +204,32 @@ fn kms_key_is_limited_to_its_region_and_service() {
 }
 
 #[test]
+fn rejoin_may_use_keys_through_rds_and_delete_only_on_request() {
+    let rejoin = |delete_retired: bool| {
+        let params = json!({
+            "region": "us-west-2", "instance": "shop", "source_region": "us-east-1", "source": "shop",
+            "delete_retired": delete_retired,
+        });
+        policies(&step_permissions("rds.rejoin", params))
+    };
+    let retired = format!("arn:aws:rds:us-west-2:{ACCOUNT_NUMBER}:db:shop-retired-1234abcd");
+    for delete_retired in [false, true] {
+        assert_eq!(
+            allows(&rejoin(delete_retired), "rds:DeleteDBInstance", &[&retired], &BTreeMap::new()),
+            delete_retired
+        );
+    }
+    let shop = load_permissions(&Path::new(env!("CARGO_MANIFEST_DIR")).join("config/examples/shop.toml"));
+    assert!(shop.aws.iter().all(|permission| permission.action != "rds:DeleteDBInstance"));
+    assert_eq!(policies(&shop).len(), 1);
+
+    let key = format!("arn:aws:kms:us-west-2:{ACCOUNT_NUMBER}:key/1234");
+    let via_rds = BTreeMap::from([("kms:ViaService", vec!["rds.us-west-2.amazonaws.com"])]);
+    assert!(allows(&rejoin(false), "kms:CreateGrant", &[&key], &via_rds));
+    assert!(!allows(&rejoin(false), "kms:CreateGrant", &[&key], &BTreeMap::new()));
+}
+
+#[test]
 fn route53_policy_allows_one_name_and_its_sentinel() {
     let policies = policies(&minimal_permissions());
     let zone = "arn:aws:route53:::hostedzone/Z123";

@@ -9,12 +9,12 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
 use super::applicable::{PlanRole, is_in_outage};
-use super::dependencies;
 use super::inputs::ReadinessConfig;
 use super::peer_certificates::PeerCertificates;
 use super::precheck::PlannedRun;
 use super::status_checks::{check_probe, status_findings};
 use super::summary::StatusSummary;
+use super::{accepted, dependencies, keys};
 use kernel::model::{
     ActionSpec, Arguments, Aspect, DependencyLocation, Epoch, Finding, HumanDuration, Plan, PlanName, PlanReadiness,
     ProbeName, Readiness, Reference, RegionName, RunKind, Step, StepCheck, StepGuard, StepReadiness, WallTime, Work,
@@ -256,7 +256,11 @@ impl Evaluator {
                 optional.kubernetes.clear();
                 findings.extend(self.check_permissions(config, spec, &optional, permission_deadline).await);
             }
-            findings
+            if config.table.iam_simulation {
+                findings
+                    .extend(keys::check_permissions(spec, &needs, &findings, &self.clients, permission_deadline).await);
+            }
+            findings.into_iter().map(|finding| accepted::apply(finding, &config.table.accepts)).collect::<Vec<_>>()
         };
         let Ok(findings) = tokio::time::timeout_at(deadline.into(), checks).await else {
             let reason = format!("no answer within {}", config.table.step_timeout);

@@ -7,11 +7,13 @@
 //! Every check is a dry run in which no permit is granted, so an action that tried to change something would be
 //! refused.
 
+mod accepted;
 mod applicable;
 mod baseline;
 mod dependencies;
 mod evaluator;
 mod inputs;
+mod keys;
 mod peer_certificates;
 mod precheck;
 pub(crate) mod receivers;

@@ -4,6 +4,7 @@ use kernel::model::{
     Arguments, Aspect, EffectKind, Finding, Health, Now, Plan, PlanName, RunKind, ScenarioSettings, Step,
 };
 use kernel::{Command, Engine};
+use providers::sdk::readiness::ACCEPT_AS;
 
 /// A run that is checked before it starts.
 pub(crate) struct PlannedRun {
@@ -62,6 +63,8 @@ impl PlannedRun {
     /// Returns true if the run continues despite this finding.
     pub(super) fn tolerates(&self, step: &Step, finding: &Finding) -> bool {
         match step.work.action().map(|spec| spec.effect) {
+            // A standby that is weaker than its primary is still a way out.
+            _ if finding.seen.contains_key(ACCEPT_AS) => true,
             // A DNS record moves even if its target does not serve yet, and pods start even if they may not stay up.
             Some(EffectKind::Route | EffectKind::Scale) => finding.aspect == Aspect::Serves,
             Some(EffectKind::Promote) => self.guarded_aspects.contains(&finding.aspect),

@@ -21,6 +21,8 @@ pub const RECORD: &str = "api.shop.example";
 /// The load balancers on the pages about AWS. A switchover would resolve their names, so the tests use [`ADDRESSES`].
 const BALANCERS: &str =
     r#"target = { us-east-1 = "lb-1.us-east-1.elb.amazonaws.com", us-west-2 = "lb-2.us-west-2.elb.amazonaws.com" }"#;
+/// The same in the RDS guide, which names them.
+const NAMED_BALANCERS: &str = r#"load_balancer = "shop""#;
 /// The address of each region.
 pub const ADDRESSES: [&str; 2] = ["127.0.1.1", "127.0.2.1"];
 
@@ -70,7 +72,8 @@ pub async fn open_aws_page(moto: &Moto, page: &str, values: &[(&str, &str)], ext
     moto.change_records(&zone, &[("CREATE", &record_xml(RECORD, "A", 60, ADDRESSES[0]))]).await?;
     let addresses = format!("values = {{ us-east-1 = [{:?}], us-west-2 = [{:?}] }}", ADDRESSES[0], ADDRESSES[1]);
     let mut values: Vec<(&str, &str)> = values.to_vec();
-    values.extend([("Z123", zone.as_str()), (BALANCERS, addresses.as_str())]);
+    let balancers = if page == "rds.md" { NAMED_BALANCERS } else { BALANCERS };
+    values.extend([("Z123", zone.as_str()), (balancers, addresses.as_str())]);
     let mut shop = open_page(page, &values, extra).await?;
     for (name, value) in moto.env() {
         shop.set_env(&name, value);

@@ -53,7 +53,8 @@ pub struct Readiness {
     #[serde(default)]
     pub places: BTreeMap<String, String>,
     /// Dependencies that you accept in the region that would be lost. Write the names that the dependency proof shows,
-    /// for example `route53.amazonaws.com`.
+    /// for example `route53.amazonaws.com`. Also the findings that offer it, such as `shop-west:class` for a smaller
+    /// standby.
     #[serde(default)]
     pub accepts: Vec<String>,
 }

@@ -1,4 +1,5 @@
-//! Periodically measures the capacity of the regions that steps refer to with `like`.
+//! Periodically measures what a run needs from a region that may be lost by then, such as the capacity that a step
+//! refers to with `like`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,14 +13,18 @@ use providers::sdk::clients::Clients;
 
 const INTERVAL: Duration = Duration::from_secs(300);
 const MAX_CONCURRENCY: usize = 4;
+/// The kinds of action that measure something, besides those that scale.
+const MEASURING_KINDS: [&str; 2] = ["rds.promote_read_replica", "route53.upsert_alias"];
+
+fn measures(spec: &ActionSpec) -> bool {
+    spec.effect == EffectKind::Scale || MEASURING_KINDS.contains(&spec.kind.as_str())
+}
 
 /// Starts measuring for these plans. Measuring stops when the handle is dropped.
 pub(crate) fn spawn_measurements(settings: &Settings, clients: &Arc<Clients>) -> AbortOnDropHandle<()> {
     let mut actions = Vec::new();
     for plan in settings.plans.iter().chain(settings.drills.all.iter().map(|drill| &drill.plan)) {
-        for spec in
-            plan.steps.iter().filter_map(|step| step.work.action()).filter(|spec| spec.effect == EffectKind::Scale)
-        {
+        for spec in plan.steps.iter().filter_map(|step| step.work.action()).filter(|spec| measures(spec)) {
             let candidates = possible_actions(spec, &plan.parameters).unwrap_or_default();
             let resolved = candidates
                 .iter()

@@ -30,6 +30,8 @@ pub async fn discover_replicas(
                 .filter(|arn| arn.split(':').nth(3) == Some(primary))?;
             Some((source.rsplit(':').next()?, replica.db_instance_identifier()?))
         })
+        // A former primary that `rds.rejoin` has kept still has its other replicas.
+        .filter(|(source, _)| !source.contains("-retired-"))
         .take(MAX_RESOURCES)
         .collect();
     // One replica of each source is its standby.

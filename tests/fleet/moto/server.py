@@ -77,6 +77,7 @@ import honest_rds_backups  # noqa: E402
 import honest_route53  # noqa: E402
 import publish  # noqa: E402
 import rds_data  # noqa: E402
+import rds_dependents  # noqa: E402, F401
 import settings  # noqa: E402
 import signatures  # noqa: E402
 import simulated_iam  # noqa: E402

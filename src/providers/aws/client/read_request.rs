@@ -24,6 +24,14 @@ impl ReadRequest {
         Self(Request::json("application-autoscaling", "1.1", "AnyScaleFrontendService.DescribeScalableTargets", input))
     }
 
+    pub(crate) fn describe_key(key: &str) -> Self {
+        Self(Request::json("kms", "1.1", "TrentService.DescribeKey", &json!({ "KeyId": key })))
+    }
+
+    pub(crate) fn describe_load_balancer(name: &str) -> Self {
+        Self(Request::query("elasticloadbalancing", "2015-12-01", "DescribeLoadBalancers", &[("Names.member.1", name)]))
+    }
+
     pub(crate) fn describe_security_group(id: &str) -> Self {
         Self(Request::query("ec2", "2016-11-15", "DescribeSecurityGroups", &[("GroupId.1", id)]))
     }

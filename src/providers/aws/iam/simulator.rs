@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use aws_sdk_iam::types::PolicyEvaluationDecisionType;
+use aws_sdk_iam::types::{ContextEntry, ContextKeyTypeEnum, PolicyEvaluationDecisionType};
 
 use crate::aws::client::Region;
 use crate::sdk::clients::{Api, Clients, Failure};
@@ -64,7 +64,8 @@ pub(super) async fn simulate(
                 .simulate_principal_policy()
                 .policy_source_arn(&principal.arn)
                 .action_names(need.action.as_str())
-                .resource_arns(&resource.name);
+                .resource_arns(&resource.name)
+                .set_context_entries(via_service(need).map(|entry| vec![entry]));
             let response = aws::read("iam SimulatePrincipalPolicy", deadline, request.send()).await?;
             let evaluation = response.evaluation_results().first();
             let decision = evaluation.map(|evaluation| evaluation.eval_decision());
@@ -77,6 +78,13 @@ pub(super) async fn simulate(
         }
     }
     Ok(findings.into_values().collect())
+}
+
+/// Returns the service through which a KMS key is used, without which a policy that limits the key to it is not met.
+fn via_service(need: &AwsPermission) -> Option<ContextEntry> {
+    let service = need.condition.as_ref()?["StringEquals"]["kms:ViaService"].as_str()?;
+    let entry = ContextEntry::builder().context_key_name("kms:ViaService").context_key_values(service);
+    Some(entry.context_key_type(ContextKeyTypeEnum::String).build())
 }
 
 /// The resource on which a permission is required.

@@ -3,6 +3,8 @@
 mod api;
 mod backups;
 mod cluster;
+mod dependents;
+mod encryption;
 pub mod instance;
 mod part;
 mod placement;

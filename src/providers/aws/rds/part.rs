@@ -14,15 +14,14 @@ use kernel::model::HumanDuration;
 /// An RDS DB instance in each region: the primary, and its read replicas.
 ///
 /// A failover fences the primary if RDS answers there, and promotes the replica. A former primary that returns is
-/// fenced, saved in a snapshot, and replaced by a new replica with the same identifier and endpoint (`rds.rejoin`).
+/// fenced, saved in a snapshot, renamed and kept. A new replica gets its identifier and endpoint (`rds.rejoin`).
 ///
 /// RDS has no switchover for PostgreSQL, MySQL and MariaDB. A switchover fences, waits until CloudWatch shows that the
 /// replica has the last write, and promotes. Writes pause for several minutes.
 ///
 /// The fence replaces the security groups by one without inbound rules, and reboots the instance. Each rejoin leaves a
-/// snapshot, also after a switchover. RDS cannot count the writes that only the snapshot has. Only
-/// `failoverd reprotect --discard` needs `rds:DeleteDBInstance` on the identifier itself, so you can remove that from
-/// the policy. If the former primary no longer exists, set `subnet_group` and `security_groups`.
+/// snapshot and a retired instance, also after a switchover, and AWS bills both. RDS cannot count the writes that only
+/// they have. If the former primary no longer exists, set `subnet_group` and `security_groups`.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RdsPart {
@@ -53,6 +52,9 @@ pub struct RdsPart {
     kms_key: Option<String>,
     /// Further tags of a new replica.
     tags: Option<BTreeMap<String, String>>,
+    /// Whether to delete a former primary once it is saved and replaced, and nothing uses it (default: false). Without
+    /// it, `failoverd iam` grants no deletion, not even for `failoverd reprotect --discard`.
+    delete_retired: Option<bool>,
 }
 
 /// A database engine that failoverd can log in to.
@@ -137,6 +139,7 @@ impl Part for RdsPart {
                     "source_region": to.region, "source": to.settings.instance, "discard": { "param": "discard" },
                     "class": class, "subnet_group": subnet_group, "security_groups": security_groups,
                     "multi_az": multi_az, "kms_key": kms_key, "tags": tags,
+                    "delete_retired": from.settings.delete_retired,
                 });
                 vec![PartStep::new("rejoin", json!({ "rds": { "rejoin": rejoin }, "timeout": "24h" }))]
             }

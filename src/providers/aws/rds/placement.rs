@@ -92,7 +92,11 @@ pub(crate) fn attached_groups(groups: &[VpcSecurityGroupMembership]) -> Vec<Stri
 
 /// Returns a custom parameter group only if it fits the backup. A group is tied to one major version, and the source
 /// may have been upgraded since.
-fn if_same_family(group: Option<&str>, source_version: Option<&str>, backup_version: Option<&str>) -> Option<String> {
+pub(crate) fn if_same_family(
+    group: Option<&str>,
+    source_version: Option<&str>,
+    backup_version: Option<&str>,
+) -> Option<String> {
     let family = |version: &str| {
         version.rsplit_once('.').map(|(major, _)| major.split('.').take(2).collect::<Vec<_>>().join("."))
     };

@@ -36,6 +36,9 @@ pub(crate) const SAVED_TAG: &str = "failoverd:saved-to";
 /// The tag for the backup retention period, in days, that a replica gets when it is promoted.
 pub(crate) const RETENTION_TAG: &str = "failoverd:backup-retention";
 
+/// The tag for the purposes of the IAM roles that were requested for a new replica, whatever the answer.
+pub(crate) const COPIED_TAG: &str = "failoverd:roles-requested";
+
 /// Maximum time that a change waits for the epoch tag to be written.
 const TAG_EPOCH_TIMEOUT: Duration = Duration::from_secs(3);
 

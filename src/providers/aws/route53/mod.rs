@@ -2,6 +2,7 @@
 
 mod api;
 mod batch_queue;
+mod load_balancer;
 mod part;
 mod record_action;
 pub(crate) mod records;
@@ -36,10 +37,17 @@ actions! {
 /// # Errors
 /// Fails if the parameters are inconsistent.
 pub(crate) fn build(action: Route53Action, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, ParameterError> {
-    Ok(Box::new(match action {
-        Route53Action::UpsertAlias(params) => {
-            record_action::RecordAction::new(&params.scope(), upsert_alias::Upsert::new(&params)?, clients)
+    Ok(match action {
+        Route53Action::UpsertAlias(params) => match params.load_balancer() {
+            Some(balancer) => Box::new(load_balancer::LoadBalancerAlias { params, balancer, clients }),
+            None => Box::new(record_action::RecordAction::new(
+                &params.scope(),
+                upsert_alias::Upsert::new(&params)?,
+                clients,
+            )),
+        },
+        Route53Action::Shift(params) => {
+            Box::new(record_action::RecordAction::new(&params.scope(), params.clone(), clients))
         }
-        Route53Action::Shift(params) => record_action::RecordAction::new(&params.scope(), params.clone(), clients),
-    }))
+    })
 }

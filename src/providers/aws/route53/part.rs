@@ -14,9 +14,9 @@ const DEFAULT_WEIGHT: u32 = 100;
 
 /// Route 53 records that send clients to the active region.
 ///
-/// With `target` or `values`, one record is pointed to the active region, as by `route53.upsert_alias`. Without them,
-/// each region has a weighted or failover record of its own, named by `set_identifier`, and traffic moves as by
-/// `route53.shift`. A service that is active in all regions needs weighted records.
+/// With `load_balancer`, `target` or `values`, one record is pointed to the active region, as by `route53.upsert_alias`.
+/// Without them, each region has a weighted or failover record of its own, named by `set_identifier`, and traffic moves
+/// as by `route53.shift`. A service that is active in all regions needs weighted records.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Route53Part {
@@ -24,6 +24,9 @@ pub struct Route53Part {
     zone: String,
     /// Name of the record.
     name: String,
+    /// Name of the region's Application or Network Load Balancer, for an alias record. It must be in the account of the
+    /// zone; otherwise use `target`.
+    load_balancer: Option<String>,
     /// DNS name of the region's target, for an alias record.
     target: Option<String>,
     /// ID of the hosted zone of the target. Not needed for load balancers, CloudFront and Global Accelerator.
@@ -60,18 +63,20 @@ pub struct Route53Part {
 impl Route53Part {
     /// True if each region has a record of its own.
     fn shifts(&self) -> bool {
-        self.target.is_none() && self.values.is_none() && self.set_identifier.is_some()
+        self.load_balancer.is_none() && self.target.is_none() && self.values.is_none() && self.set_identifier.is_some()
     }
 
-    fn upsert(&self) -> Vec<PartStep> {
+    /// Returns the steps that point the record to `region`.
+    fn upsert(&self, region: &str) -> Vec<PartStep> {
+        let target = self.load_balancer.as_ref().map(|name| format!("{region}:{name}")).or_else(|| self.target.clone());
         let upsert = json!({
             "zone": self.zone, "name": self.name, "record": self.record, "dual_stack": self.dual_stack,
             "set_identifier": self.set_identifier, "health_check": self.health_check,
-            "target": self.target, "target_zone": self.target_zone, "evaluate_target_health": self.evaluate_target_health,
+            "target": target, "target_zone": self.target_zone, "evaluate_target_health": self.evaluate_target_health,
             "values": self.values, "ttl": self.ttl, "sentinel": self.sentinel, "region": self.region,
         });
         let mut steps = vec![PartStep::new("route", json!({ "route53": { "upsert_alias": upsert } }))];
-        if self.verify {
+        if self.verify && self.load_balancer.is_none() {
             // The answer to one query has one address family.
             let is_queried = |value: &&String| self.dual_stack != Some(true) || !value.contains(':');
             let values = self.values.as_ref().map(|values| values.iter().filter(is_queried).collect::<Vec<_>>());
@@ -97,7 +102,7 @@ impl Part for Route53Part {
     fn probe(site: &Site<'_, Self>) -> Option<Value> {
         let part = site.settings;
         let mut step = match (part.shifts(), part.failover) {
-            (false, _) => part.upsert(),
+            (false, _) => part.upsert(site.region),
             (true, true) => part.shift("primary", json!(part.set_identifier)),
             (true, false) => part.shift("weights", Map::from_iter([part.weight_at(100)]).into()),
         }
@@ -113,7 +118,7 @@ impl Part for Route53Part {
     fn steps(stage: Stage, change: &Change<'_, Self>) -> Vec<PartStep> {
         let (from, to) = (change.from.settings, change.to.settings);
         match stage {
-            Stage::Route if !to.shifts() => to.upsert(),
+            Stage::Route if !to.shifts() => to.upsert(change.to.region),
             Stage::Route if to.failover => to.shift("primary", json!(to.set_identifier)),
             Stage::Route => {
                 let weight = |site: &Site<'_, Self>| {
@@ -176,7 +181,16 @@ impl Part for Route53Part {
             "use weighted records for more than two regions",
         );
         reject(
-            any(|part| part.verify && part.shifts()),
+            any(|part| {
+                part.load_balancer.is_some()
+                    && (part.target.is_some() || part.target_zone.is_some() || part.values.is_some())
+            }),
+            "load_balancer",
+            "the record has two targets",
+            "leave out `target`, `target_zone` and `values`, or `load_balancer`",
+        );
+        reject(
+            any(|part| part.verify && (part.shifts() || part.load_balancer.is_some())),
             "verify",
             "the expected answer is not known without `target` or `values`",
             "leave `verify` out",

@@ -47,7 +47,8 @@ pub struct Route53UpsertAlias {
     /// ID of the health check that the record gets (default: the one that it has).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health_check: Option<String>,
-    /// DNS name of the target, for an alias record. For a plain record, use `values`.
+    /// Target of an alias record: a DNS name, or `REGION:NAME` for an Application or Network Load Balancer in the same
+    /// account. For a plain record, use `values`.
     #[serde(default)]
     pub target: Option<String>,
     /// ID of the hosted zone of the target, for an alias record. Not needed for load balancers, CloudFront and Global
@@ -86,7 +87,26 @@ pub(super) struct RecordScope<'p> {
     pub types: Vec<&'static str>,
 }
 
+/// A load balancer by the name that its owner gave it.
+#[derive(Clone, Debug)]
+pub(super) struct LoadBalancer {
+    pub region: String,
+    pub name: String,
+}
+
+impl std::fmt::Display for LoadBalancer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "load balancer {} in {}", self.name, self.region)
+    }
+}
+
 impl Route53UpsertAlias {
+    /// Returns the load balancer if `target` is `REGION:NAME`.
+    pub(super) fn load_balancer(&self) -> Option<LoadBalancer> {
+        let (region, name) = self.target.as_deref()?.split_once(':')?;
+        Some(LoadBalancer { region: region.to_owned(), name: name.to_owned() })
+    }
+
     pub(super) fn scope(&self) -> RecordScope<'_> {
         let types = if self.dual_stack { vec!["A", "AAAA"] } else { vec![self.record.as_str()] };
         RecordScope { zone: &self.zone, name: &self.name, sentinel: &self.sentinel, region: &self.region, types }
@@ -163,6 +183,10 @@ impl RequiredPermissions for Route53UpsertAlias {
             |params| Some(params.scope().iam_condition()),
         ),
         Requirement::aws(&["route53:GetChange"], |params| params.scope().change_arns()),
+        Requirement::aws_everywhere_if(&["elasticloadbalancing:DescribeLoadBalancers"], |params: &Self| {
+            params.load_balancer().is_some()
+        })
+        .optional("for a load balancer by name; a run can use the address that was last read"),
     ];
 }
 
@@ -272,7 +296,9 @@ fn validate_alias_record(report: &mut Report<'_>, at: &Path, alias: &Route53Upse
             format!("{target} is in the zone {known_zone}, and Route 53 refuses an alias to it in {configured}");
         report.warn("bad_zone", &at.key("target_zone"), problem, "leave `target_zone` out");
     }
-    if alias.target_zone.is_none() && known_zone.is_none() {
+    if let Some(balancer) = alias.load_balancer() {
+        validate_load_balancer(report, &at.key("target"), &balancer);
+    } else if alias.target_zone.is_none() && known_zone.is_none() {
         report.error(
             "missing_key",
             &at.key("target"),
@@ -296,6 +322,18 @@ fn validate_alias_record(report: &mut Report<'_>, at: &Path, alias: &Route53Upse
     }
     if alias.ttl.is_some() {
         report.error("bad_record", &at.key("ttl"), "an alias has the TTL of its target", "leave `ttl` out");
+    }
+}
+
+fn validate_load_balancer(report: &mut Report<'_>, at: &Path, LoadBalancer { region, name }: &LoadBalancer) {
+    validate_aws_region(report, at, region);
+    if !(1..=32).contains(&name.len()) || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
+        report.error(
+            "bad_name",
+            at,
+            format!("{name:?} is not the name of a load balancer"),
+            "write the name that it was created with, not its ARN or DNS name: at most 32 letters, digits and `-`",
+        );
     }
 }
 

@@ -14,6 +14,7 @@ pub mod autoscaler;
 pub mod capacity_mirror;
 pub mod count;
 pub mod family;
+pub(crate) mod last_known;
 pub mod objects;
 pub mod parameters;
 pub mod phases;

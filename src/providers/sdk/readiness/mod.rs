@@ -12,6 +12,17 @@ use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::traits::ReadyContext;
 use kernel::model::{Aspect, Finding};
 
+/// The fact of a finding that holds the name under which `readiness.accepts` accepts its problem.
+pub const ACCEPT_AS: &str = "accept as";
+
+/// The fact of a finding that names a customer-managed KMS key, on which the step needs its key permissions.
+pub const CUSTOMER_KEY: &str = "customer-managed key";
+
+/// Creates the finding for a problem that does not stop the step, and that an operator may accept under `name`.
+pub(crate) fn acceptable_finding(subject: String, aspect: Aspect, name: &str, problem: String) -> Finding {
+    Finding::not_ready(subject, aspect, problem).with(ACCEPT_AS, name)
+}
+
 /// Converts a failed read to a finding about `subject`.
 pub fn finding_from_failure(subject: &str, failure: Failure) -> Finding {
     match failure.kind {

@@ -1,10 +1,14 @@
 //! Actions on single DB instances.
 
 pub(super) mod create_replica;
+mod differences;
 pub mod failover;
 pub(super) mod fence;
+mod inherit;
+mod primary;
 pub(super) mod promote;
 pub(super) mod rejoin;
 pub(super) mod restore;
+mod retired;
 pub(super) mod stop;
 pub(super) mod wait_replica;

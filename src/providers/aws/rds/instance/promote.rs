@@ -1,14 +1,15 @@
 //! `rds.promote_read_replica` and `rds.switchover_read_replica`.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use aws_sdk_rds::types::DbInstance;
 use serde_json::Value;
 
 use super::fence::is_fenced;
+use super::primary::Primary;
 use crate::aws;
-use crate::aws::rds::api::{fetch_instance, paced_client};
+use crate::aws::rds::api::{fetch_instance, find_instance, paced_client};
 use crate::aws::rds::status::{
     Replication, instance_status, is_same_instance, is_serving, is_unrecoverable, parent_cluster, replication_source,
 };
@@ -52,6 +53,14 @@ impl PromoteReadReplica {
     async fn fetch(&self, context: &ActionContext) -> Result<DbInstance, Failure> {
         fetch_instance(&self.clients, &self.params.region, &self.params.instance, call_deadline(context, READ_TIMEOUT))
             .await
+    }
+
+    /// Returns the primary whose settings a promotion has to match. After a switchover RDS keeps both instances.
+    fn primary_of<'a>(&'a self, db_instance: &'a DbInstance) -> Option<Primary<'a>> {
+        match self.method {
+            Method::Promotion => Primary::of(&self.clients, db_instance, &self.params.region),
+            Method::Switchover => None,
+        }
     }
 
     /// Checks whether the replica could be promoted now without losing more than its lag.
@@ -138,7 +147,20 @@ impl TryAction for PromoteReadReplica {
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let name = format!("RDS instance {}", self.params.instance);
         let db_instance = self.fetch(&context.context).await.map_err(|failure| finding_from_failure(&name, failure))?;
-        Ok(self.check_readiness(&name, &db_instance))
+        let mut findings = self.check_readiness(&name, &db_instance);
+        if let Some(primary) = self.primary_of(&db_instance) {
+            findings.extend(primary.compare(&context.context).await);
+        }
+        Ok(findings)
+    }
+
+    async fn try_measure(&self) -> ActionResult<()> {
+        let RdsPromoteReadReplica { region, instance, .. } = &self.params;
+        let db_instance = find_instance(&self.clients, region, instance, Instant::now() + READ_TIMEOUT).await?;
+        if let Some(primary) = db_instance.as_ref().and_then(|db_instance| self.primary_of(db_instance)) {
+            primary.record_retention().await?;
+        }
+        Ok(())
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
@@ -187,12 +209,17 @@ impl TryAction for PromoteReadReplica {
             // A promotion in progress also ends replication, so leave the decision to the next observation.
             if is_serving(instance_status(&db_instance)) { refusal } else { Failure::retryable(refusal.reason) }
         })?;
+        // Without a retention period, RDS would keep backups for one day.
+        let mut retention = backup_retention(&db_instance);
+        if let Some(primary) = self.primary_of(&db_instance) {
+            retention = retention.max(primary.retention(context).await);
+        }
         let client = paced_client(&self.clients, &self.params.region, deadline).await?;
         let note = tag_epoch(context, &client, db_instance.db_instance_arn(), db_instance.tag_list(), deadline).await?;
         let client = paced_client(&self.clients, &self.params.region, deadline).await?;
         let (operation, updated) = if self.method == Method::Promotion {
             let request = client.promote_read_replica().db_instance_identifier(name);
-            let request = request.set_backup_retention_period(backup_retention(&db_instance));
+            let request = request.set_backup_retention_period(retention);
             let permit = context.acquire_permit()?;
             ("promotion", aws::write(permit, "rds PromoteReadReplica", deadline, request.send()).await?.db_instance)
         } else {

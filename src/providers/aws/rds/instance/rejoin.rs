@@ -1,6 +1,7 @@
 //! `rds.rejoin`. The retired instance holds the settings of its successor, so every stage can be resumed from what RDS
 //! reports.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -10,11 +11,15 @@ use serde_json::Value;
 
 use super::create_replica::{is_replicating, presign_for_source};
 use super::fence::{is_fenced, unfenced_groups};
+use super::inherit::{Role, with_portable_settings, with_regional_settings, with_safeguards};
+use super::retired::{Replaced, Retired, identity, name};
 use crate::aws;
 use crate::aws::rds::RdsRejoin;
 use crate::aws::rds::api::{fetch_instance, find_instance, paced_client};
+use crate::aws::rds::encryption::check_key;
 use crate::aws::rds::placement::Placement;
 use crate::aws::rds::reconcile::{Progress, reconcile};
+use crate::aws::rds::settings::rejoin::{RETIRED, derived_name};
 use crate::aws::rds::status::{
     Replication, instance_status, is_same_instance, is_serving, is_unrecoverable, parent_cluster, replication_source,
 };
@@ -22,8 +27,9 @@ use crate::aws::rds::tags::{
     RETENTION_TAG, SAVED_TAG, add_tags, backup_retention, check_epoch, creation_tags, epoch_tag, is_created_by_step,
     new_tag, tag_value,
 };
-use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, single_output};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, sanitize_output};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
+use crate::sdk::failure::WriteFailure;
 use crate::sdk::hex;
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
@@ -32,11 +38,16 @@ use kernel::model::{Applied, Aspect, Finding, Observed, Outputs, Verified};
 /// The value of the tag [`SAVED_TAG`] if no snapshot was taken.
 const DISCARDED: &str = "discarded";
 
+/// The time that the outputs wait for the list of proxies.
+const PROXY_TIMEOUT: Duration = Duration::from_secs(4);
+
 pub(crate) struct Rejoin {
     params: RdsRejoin,
     clients: Arc<Clients>,
     /// An instance that had to be deleted under its own name, for the settings of its successor.
     deleted: OnceLock<DbInstance>,
+    /// True once RDS has answered the request to give the primary the safeguards of the former one.
+    has_passed_safeguards: AtomicBool,
 }
 
 /// The instances that the step concerns.
@@ -44,28 +55,31 @@ struct Instances {
     source: DbInstance,
     /// The instance that has the identifier now.
     current: Option<DbInstance>,
-    retired_name: String,
-    retired: Option<DbInstance>,
+    retired: Retired,
 }
 
 /// The next thing that the step has to do.
 enum Next<'a> {
-    Done(&'a DbInstance),
+    Done {
+        replica: &'a DbInstance,
+        /// The reason why the retired instance is kept despite `delete_retired`.
+        blocker: Option<String>,
+    },
     Wait(String),
     /// Takes the snapshot of an instance, and then renames it.
     Retire(&'a DbInstance),
-    Delete(&'a DbInstance),
+    /// Deletes an instance that can be neither saved nor renamed.
+    Discard(&'a DbInstance),
+    DeleteRetired {
+        retired: &'a DbInstance,
+        replica: &'a DbInstance,
+    },
     Create,
     SetParameterGroup(String),
-}
-
-fn name(db_instance: &DbInstance) -> &str {
-    db_instance.db_instance_identifier().unwrap_or_default()
-}
-
-/// Returns a text that identifies an instance across a rename, and differs for its successor.
-fn identity(db_instance: &DbInstance) -> &str {
-    db_instance.dbi_resource_id().unwrap_or_default()
+    AttachRole {
+        role: Role<'a>,
+        replica: &'a DbInstance,
+    },
 }
 
 fn wait_for(db_instance: &DbInstance) -> Next<'static> {
@@ -74,21 +88,23 @@ fn wait_for(db_instance: &DbInstance) -> Next<'static> {
 
 impl Rejoin {
     pub(crate) fn new(params: RdsRejoin, clients: Arc<Clients>) -> Self {
-        Self { params, clients, deleted: OnceLock::new() }
+        Self { params, clients, deleted: OnceLock::new(), has_passed_safeguards: AtomicBool::new(false) }
     }
 
     async fn fetch(&self, context: &ActionContext) -> Result<Instances, Failure> {
         let RdsRejoin { region, instance, source_region, source, .. } = &self.params;
         let deadline = call_deadline(context, READ_TIMEOUT);
         let source = fetch_instance(&self.clients, source_region, source, deadline).await?;
-        // Each round has a new primary, so a retired instance that is kept does not block the name.
-        let retired_name = self.params.derived_name("retired", &hex::sha256_prefix(identity(&source), 4));
         let current = find_instance(&self.clients, region, instance, deadline).await?;
-        let retired = find_instance(&self.clients, region, &retired_name, deadline).await?;
-        for db_instance in current.iter().chain(&retired) {
+        let retired = Retired::fetch(&self.clients, &self.params, &source, deadline).await?;
+        for db_instance in current.iter().chain(&retired.newest) {
             check_epoch(context, name(db_instance), db_instance.tag_list())?;
         }
-        Ok(Instances { source, current, retired_name, retired })
+        Ok(Instances { source, current, retired })
+    }
+
+    fn replaced<'a>(&'a self, instance: &'a DbInstance, instances: &'a Instances) -> Replaced<'a> {
+        Replaced { clients: &self.clients, params: &self.params, instance, source: &instances.source }
     }
 
     /// Fails unless the source is a primary that can have a replica. Nothing is given up for one that cannot.
@@ -105,12 +121,32 @@ impl Rejoin {
         Err(Failure::refused(format!("{} in {} {problem}", self.params.source, self.params.source_region)))
     }
 
-    fn next<'a>(&self, context: &ActionContext, instances: &'a Instances) -> Result<Next<'a>, Failure> {
-        let Instances { source, current, retired, .. } = instances;
-        self.check_source(source)?;
-        if let Some(foreign) = retired.as_ref().filter(|retired| tag_value(retired, SAVED_TAG).is_none()) {
-            return Err(Failure::refused(format!("failoverd needs the name {}: rename that instance", name(foreign))));
+    /// Decides what to do next. Every deletion passes the check of what depends on the instance here.
+    async fn next<'a>(&self, context: &ActionContext, instances: &'a Instances) -> Result<Next<'a>, Failure> {
+        let (next, deadline) = (self.next_by_state(context, instances)?, call_deadline(context, READ_TIMEOUT));
+        match next {
+            Next::Discard(former) => match self.replaced(former, instances).deletion_blocker(deadline).await? {
+                Some(blocker) => Err(Failure::refused(format!(
+                    "{} is not deleted, because {blocker}: change that, and retry",
+                    name(former)
+                ))),
+                None => Ok(next),
+            },
+            Next::DeleteRetired { retired, replica } => {
+                let retired = self.replaced(retired, instances);
+                if retired.is_open() {
+                    return Ok(Next::Done { replica, blocker: Some("its fence was lifted".to_owned()) });
+                }
+                let blocker = retired.deletion_blocker(deadline).await?;
+                Ok(if blocker.is_some() { Next::Done { replica, blocker } } else { next })
+            }
+            _ => Ok(next),
         }
+    }
+
+    fn next_by_state<'a>(&self, context: &ActionContext, instances: &'a Instances) -> Result<Next<'a>, Failure> {
+        let (source, current, retired) = (&instances.source, &instances.current, &instances.retired.newest);
+        self.check_source(source)?;
         let source_arn = source.db_instance_arn().unwrap_or_default();
         let is_successor = |db_instance: &DbInstance| {
             replication_source(db_instance).is_some_and(|actual| is_same_instance(source_arn, actual))
@@ -139,10 +175,13 @@ impl Rejoin {
         if let Some(group) = self.placement(instances).parameter_group.filter(|_| !has_custom_group) {
             return Next::SetParameterGroup(group);
         }
-        let is_disposable = |retired: &&DbInstance| {
-            retired.deletion_protection() != Some(true) && instance_status(retired) != "deleting"
-        };
-        instances.retired.as_ref().filter(is_disposable).map_or(Next::Done(replica), Next::Delete)
+        let Some(retired) = instances.retired.present() else { return Next::Done { replica, blocker: None } };
+        let is_pending = |role: &Role<'_>| !role.is_attached_to(replica) && !role.was_requested_for(replica);
+        match Role::all_of(retired).into_iter().find(is_pending) {
+            Some(role) => Next::AttachRole { role, replica },
+            None if self.params.delete_retired => Next::DeleteRetired { retired, replica },
+            None => Next::Done { replica, blocker: None },
+        }
     }
 
     fn next_for_former<'a>(
@@ -153,11 +192,6 @@ impl Rejoin {
     ) -> Result<Next<'a>, Failure> {
         let (instance, status) = (name(former), instance_status(former));
         let refuse = |reason: String| Err(Failure::refused(reason));
-        let delete = |db_instance: &'a DbInstance| match db_instance.deletion_protection() {
-            _ if instance_status(db_instance) == "deleting" => Ok(wait_for(db_instance)),
-            Some(true) => refuse(format!("{} has deletion protection: turn it off, and retry", name(db_instance))),
-            _ => Ok(Next::Delete(db_instance)),
-        };
         if let Some(cluster) = parent_cluster(former) {
             return refuse(format!("{instance} is a member of the cluster {cluster}: use rds.rejoin_cluster"));
         }
@@ -168,7 +202,7 @@ impl Rejoin {
         if is_unrecoverable(status) || status == "stopped" {
             return match self.params.discard {
                 _ if is_created_by_step(former, context) => refuse(format!("the new replica {instance} is {status}")),
-                true => delete(former),
+                true => Ok(Next::Discard(former)),
                 false => refuse(format!(
                     "{instance} is {status}, so no snapshot can save the writes that only it has: make it available, \
                      or discard them with `failoverd reprotect --discard`"
@@ -183,14 +217,13 @@ impl Rejoin {
             Some(retired) if identity(retired) == identity(former) => {
                 Ok(Next::Wait(format!("{instance} is being renamed")))
             }
-            Some(retired) => delete(retired),
-            None => Ok(Next::Retire(former)),
+            _ => Ok(Next::Retire(former)),
         }
     }
 
     /// Returns the instance whose settings the replica gets.
     fn predecessor<'a>(&'a self, instances: &'a Instances) -> Option<&'a DbInstance> {
-        self.deleted.get().or(instances.retired.as_ref())
+        self.deleted.get().or(instances.retired.newest.as_ref())
     }
 
     fn placement(&self, instances: &Instances) -> Placement {
@@ -210,24 +243,25 @@ impl Rejoin {
     async fn advance(&self, context: &ActionContext) -> ActionResult<Progress> {
         let instances = self.fetch(context).await?;
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        match self.next(context, &instances)? {
-            Next::Done(_) => Ok(Progress::Done(self.evidence(&instances))),
+        match self.next(context, &instances).await? {
+            Next::Done { blocker, .. } => Ok(Progress::Done(self.evidence(&instances, blocker))),
             Next::Wait(evidence) => Ok(Progress::Waiting(evidence)),
-            Next::Retire(former) => self.retire(context, former, &instances.retired_name, deadline).await,
-            Next::Create => self.create(context, &instances, deadline).await,
-            Next::Delete(db_instance) => {
-                if name(db_instance) != instances.retired_name {
-                    self.deleted.get_or_init(|| db_instance.clone());
-                }
-                let request = self.client(deadline).await?.delete_db_instance();
-                let request = request
-                    .db_instance_identifier(name(db_instance))
-                    .skip_final_snapshot(true)
-                    .delete_automated_backups(false);
-                let permit = context.acquire_permit()?;
-                aws::write(permit, "rds DeleteDBInstance", deadline, request.send()).await?;
-                Ok(Progress::Changed(format!("RDS is deleting {}", name(db_instance))))
+            Next::Retire(former) => {
+                self.pass_safeguards(context, former, &instances.source, deadline).await?;
+                let Some(free_name) = &instances.retired.free_name else {
+                    let pattern = derived_name(&self.params.instance, RETIRED, "*");
+                    return Err(Failure::refused(format!("too many instances {pattern} are kept: delete some")).into());
+                };
+                self.retire(context, former, free_name, deadline).await
             }
+            Next::Create => self.create(context, &instances, deadline).await,
+            Next::Discard(former) => {
+                self.pass_safeguards(context, former, &instances.source, deadline).await?;
+                self.deleted.get_or_init(|| former.clone());
+                self.delete(context, former, deadline).await
+            }
+            Next::DeleteRetired { retired, .. } => self.delete(context, retired, deadline).await,
+            Next::AttachRole { role, replica } => self.attach_role(context, role, replica, deadline).await,
             // It takes effect at the next reboot, at the latest that of a promotion.
             Next::SetParameterGroup(group) => {
                 let request = self.client(deadline).await?.modify_db_instance();
@@ -237,6 +271,79 @@ impl Rejoin {
                 Ok(Progress::Waiting(format!("{} gets the parameter group {group}", self.params.instance)))
             }
         }
+    }
+
+    async fn delete(
+        &self,
+        context: &ActionContext,
+        db_instance: &DbInstance,
+        deadline: Instant,
+    ) -> ActionResult<Progress> {
+        let request = self.client(deadline).await?.delete_db_instance();
+        let request =
+            request.db_instance_identifier(name(db_instance)).skip_final_snapshot(true).delete_automated_backups(false);
+        let permit = context.acquire_permit()?;
+        match aws::write(permit, "rds DeleteDBInstance", deadline, request.send()).await {
+            Ok(_) => Ok(Progress::Changed(format!("RDS is deleting {}", name(db_instance)))),
+            Err(WriteFailure(failure)) if failure.kind == FailureKind::Denied => {
+                let fix = "set `delete_retired = true`, and attach the policy that `failoverd iam` then prints";
+                let reason = format!("failoverd may not delete {}: {fix}: {failure}", name(db_instance));
+                Err(Failure::new(FailureKind::Denied, reason).into())
+            }
+            Err(failure) => Err(failure.into()),
+        }
+    }
+
+    /// Gives the primary the safeguards that only the former primary has. A refusal does not stop the rejoin.
+    async fn pass_safeguards(
+        &self,
+        context: &ActionContext,
+        former: &DbInstance,
+        primary: &DbInstance,
+        deadline: Instant,
+    ) -> ActionResult<()> {
+        if replication_source(former).is_some() || self.has_passed_safeguards.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let client = paced_client(&self.clients, &self.params.source_region, deadline).await?;
+        let request = client.modify_db_instance().db_instance_identifier(name(primary));
+        if let Some(request) = with_safeguards(request, primary, former) {
+            let permit = context.acquire_permit()?;
+            let result = aws::write(permit, "rds ModifyDBInstance", deadline, request.send()).await;
+            tolerate_refusal(result.map(drop), &format!("{} lacks settings of the former primary", name(primary)))?;
+        }
+        self.has_passed_safeguards.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Requests a role for the replica, and records that, so that one that is refused is not requested for ever.
+    async fn attach_role(
+        &self,
+        context: &ActionContext,
+        role: Role<'_>,
+        replica: &DbInstance,
+        deadline: Instant,
+    ) -> ActionResult<Progress> {
+        let (client, instance) = (self.client(deadline).await?, name(replica));
+        let result = match role {
+            Role::Monitoring { arn, interval } => {
+                let request = client.modify_db_instance().db_instance_identifier(instance);
+                let request = request.monitoring_role_arn(arn).monitoring_interval(interval);
+                let permit = context.acquire_permit()?;
+                aws::write(permit, "rds ModifyDBInstance", deadline, request.send()).await.map(drop)
+            }
+            Role::Feature { arn, feature } => {
+                let request = client.add_role_to_db_instance().db_instance_identifier(instance);
+                let request = request.role_arn(arn).feature_name(feature);
+                let permit = context.acquire_permit()?;
+                aws::write(permit, "rds AddRoleToDBInstance", deadline, request.send()).await.map(drop)
+            }
+        };
+        tolerate_refusal(result, &format!("{instance} lacks the role {}", role.arn()))?;
+        let (client, tags) = (self.client(deadline).await?, vec![role.requested_tag(replica)]);
+        let permit = context.acquire_permit()?;
+        add_tags(permit, &client, replica.db_instance_arn(), tags, deadline).await?;
+        Ok(Progress::Waiting(format!("the role {} was requested for {instance}", role.arn())))
     }
 
     /// Saves the instance in a snapshot and, once that is complete, frees its identifier.
@@ -250,7 +357,7 @@ impl Rejoin {
         // A snapshot of an earlier run does not count, because somebody may have lifted the fence since.
         let run = context.run.as_ref().map_or("", |run| run.as_str());
         let suffix = hex::sha256_prefix(format!("{run} {} {}", context.epoch, identity(former)), 4);
-        let snapshot = self.params.derived_name("stranded", &suffix);
+        let snapshot = derived_name(&self.params.instance, "stranded", &suffix);
         if !self.params.discard
             && let Some(progress) = self.save(context, &snapshot, deadline).await?
         {
@@ -348,47 +455,93 @@ impl Rejoin {
             .set_db_parameter_group_name(placement.parameter_group.filter(|_| takes_group))
             .set_multi_az(placement.multi_az)
             .set_publicly_accessible(placement.publicly_accessible)
-            .set_port(former.endpoint().and_then(|endpoint| endpoint.port()))
             .set_kms_key_id(kms_key)
-            .set_deletion_protection(former.deletion_protection())
-            .set_auto_minor_version_upgrade(former.auto_minor_version_upgrade())
-            .set_copy_tags_to_snapshot(former.copy_tags_to_snapshot())
-            .set_enable_iam_database_authentication(former.iam_database_authentication_enabled())
-            .set_enable_cloudwatch_logs_exports(
-                former.enabled_cloudwatch_logs_exports.clone().filter(|logs| !logs.is_empty()),
-            )
-            .set_ca_certificate_identifier(former.ca_certificate_identifier.clone())
             .set_pre_signed_url(presigned_url)
             .set_tags(Some(tags));
+        let request = with_portable_settings(request, self.predecessor(instances).unwrap_or(source), source);
+        let request = with_regional_settings(request, former, source);
         let permit = context.acquire_permit()?;
         aws::write(permit, "rds CreateDBInstanceReadReplica", deadline, request.send()).await?;
         Ok(Progress::Changed(format!("RDS is creating {instance} as a replica of {source_arn}")))
     }
 
-    fn evidence(&self, instances: &Instances) -> String {
+    fn evidence(&self, instances: &Instances, blocker: Option<String>) -> String {
         let RdsRejoin { instance, source, source_region, .. } = &self.params;
-        let kept = instances.retired.as_ref().filter(|retired| retired.deletion_protection() == Some(true));
-        let kept = kept.map(|retired| format!("; {} has deletion protection: delete it yourself", name(retired)));
-        format!("{instance} is a replica of {source} in {source_region}{}", kept.unwrap_or_default())
+        let kept = instances.retired.present().map(|retired| format!("; {} is kept", name(retired)));
+        let reason = blocker.map(|blocker| format!(", because {blocker}"));
+        let kept = kept.unwrap_or_default() + &reason.unwrap_or_default();
+        format!("{instance} is a replica of {source} in {source_region}{kept}")
+    }
+
+    /// Returns where the former data is, and what is left for a person.
+    async fn outputs(
+        &self,
+        context: &ActionContext,
+        instances: &Instances,
+        replica: &DbInstance,
+        blocker: Option<&str>,
+    ) -> Outputs {
+        let (mut places, mut follow_up) = (Vec::new(), Vec::new());
+        if let Some(retired) = instances.retired.present() {
+            let retired = self.replaced(retired, instances);
+            follow_up.push(retired.describe_kept(blocker, call_deadline(context, PROXY_TIMEOUT)).await);
+            follow_up.extend(retired.describe_losses(replica));
+        }
+        // A run that only finishes the work of an earlier one still has to report the instance that is kept.
+        if (is_created_by_step(replica, context) || !follow_up.is_empty())
+            && let Some(snapshot) = tag_value(replica, SAVED_TAG).filter(|snapshot| *snapshot != DISCARDED)
+        {
+            places.push(format!("the RDS snapshot {snapshot}"));
+        }
+        places.extend(instances.retired.present().map(|retired| format!("the retired instance {}", name(retired))));
+        let mut outputs = Outputs::new();
+        if !places.is_empty() {
+            outputs.insert("saved_to".to_owned(), format!("{} in {}", places.join(" and "), self.params.region));
+        }
+        if !follow_up.is_empty() {
+            outputs.insert("follow_up".to_owned(), follow_up.join(". "));
+        }
+        outputs.into_iter().map(|(name, value)| (name, sanitize_output(&value))).collect()
+    }
+}
+
+/// Logs a change that RDS has refused for good. Any other failure is returned, so that the change is tried again.
+fn tolerate_refusal(result: Result<(), WriteFailure>, consequence: &str) -> Result<(), WriteFailure> {
+    match result {
+        Err(WriteFailure(failure)) if failure.kind.before_sending() != FailureKind::Again => {
+            tracing::warn!("{consequence}: {failure}");
+            Ok(())
+        }
+        result => result,
     }
 }
 
 impl TryAction for Rejoin {
-    /// Checks only that both instances exist. Their roles are the reverse of those in a run for as long as the service
-    /// is protected.
+    /// Checks that both instances exist, and the key of the replica. Their roles are the reverse of those in a run for
+    /// as long as the service is protected.
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let subject = format!("RDS instance {}", self.params.instance);
         let instances =
             self.fetch(&context.context).await.map_err(|failure| finding_from_failure(&subject, failure))?;
-        let is_lost = instances.current.or(instances.retired).is_none() && self.params.subnet_group.is_none();
+        let former = instances.current.or(instances.retired.newest);
+        let is_lost = former.is_none() && self.params.subnet_group.is_none();
         let problem = is_lost.then(|| format!("it does not exist in {}", self.params.region));
-        Ok(vec![Finding::from_problem(&subject, Aspect::Exists, problem)])
+        let mut findings = vec![Finding::from_problem(&subject, Aspect::Exists, problem)];
+        if let Some(key) = self.params.kms_key.as_deref().or(former.as_ref().and_then(DbInstance::kms_key_id)) {
+            let deadline = call_deadline(&context.context, READ_TIMEOUT);
+            findings.push(check_key(&self.clients, &self.params.region, key, deadline).await);
+        }
+        for role in former.iter().flat_map(Role::all_of) {
+            let finding = Finding::ready(format!("role for {}", role.purpose()), Aspect::Matches);
+            findings.push(finding.with("a new replica gets it only with iam:PassRole on", role.arn()));
+        }
+        Ok(findings)
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let instances = self.fetch(context).await?;
-        let evidence = match self.next(context, &instances)? {
-            Next::Done(_) => return Ok(Observed::Done { evidence: self.evidence(&instances) }),
+        let evidence = match self.next(context, &instances).await? {
+            Next::Done { blocker, .. } => return Ok(Observed::Done { evidence: self.evidence(&instances, blocker) }),
             Next::Wait(evidence) => evidence,
             _ => format!("{} has not been replaced yet", self.params.instance),
         };
@@ -401,17 +554,14 @@ impl TryAction for Rejoin {
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let instances = self.fetch(context).await?;
-        Ok(match self.next(context, &instances) {
-            Ok(Next::Done(replica)) => {
-                let snapshot = tag_value(replica, SAVED_TAG).filter(|snapshot| *snapshot != DISCARDED);
-                let outputs =
-                    snapshot.filter(|_| is_created_by_step(replica, context)).map_or_else(Outputs::new, |name| {
-                        single_output("saved_to", &format!("the RDS snapshot {name} in {}", self.params.region))
-                    });
-                Verified::Yes { evidence: self.evidence(&instances), outputs }
+        Ok(match self.next(context, &instances).await {
+            Ok(Next::Done { replica, blocker }) => {
+                let outputs = self.outputs(context, &instances, replica, blocker.as_deref()).await;
+                Verified::Yes { evidence: self.evidence(&instances, blocker), outputs }
             }
             Ok(Next::Wait(evidence)) => Verified::NotYet { evidence },
             Ok(_) => Verified::Lost { reason: format!("{} has not been replaced yet", self.params.instance) },
+            Err(failure) if failure.kind.before_sending() == FailureKind::Again => failure.into_verified(),
             Err(failure) => Verified::Lost { reason: failure.reason },
         })
     }

@@ -24,6 +24,9 @@ pub(crate) const ENDPOINT: Output =
 
 pub(crate) const PORT: Output = Output { name: "port", meaning: "the port to connect to", sample: "5432" };
 
+/// The IAM actions that find the proxies of an instance.
+pub(crate) const PROXY_READS: &[&str] = &["rds:DescribeDBProxies", "rds:DescribeDBProxyTargets"];
+
 /// A rule that the parameters break. It is reported by validation, and again when the action is built.
 #[derive(Debug, thiserror::Error)]
 #[error("{problem}: {fix}")]

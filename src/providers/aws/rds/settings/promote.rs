@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::common::{instance_arn, marker_tags_condition, validate_identifier};
+use super::common::{PROXY_READS, instance_arn, marker_tags_condition, validate_identifier};
 use crate::Parameters;
 use crate::sdk::action::parameters::validate_service;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
@@ -19,6 +19,9 @@ use kernel::model::{EffectKind, HumanDuration, Touch};
 /// With `replica_of`, a replica of another database is refused. So is one whose replication is `terminated` or
 /// `stopped`. While the replica is being modified, maintained, rebooted or backed up, the step waits.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_PromoteReadReplica.html>
+///
+/// The instance keeps backups for at least as long as its primary did. The daemon reads that period every five minutes
+/// and stores it, so the primary need not answer. Readiness lists the other settings that the replica lacks.
 ///
 /// Not guaranteed: that the replica has all data, that the old primary stops accepting writes, or how long the reboot
 /// of the replica takes.
@@ -46,6 +49,16 @@ impl RdsPromoteReadReplica {
     fn arns(&self) -> Vec<Arn> {
         vec![instance_arn(&self.region, &self.instance)]
     }
+
+    /// Returns the ARN of the primary, as far as `replica_of` names it.
+    fn primary_arns(&self) -> Vec<Arn> {
+        let Some(primary) = &self.replica_of else { return Vec::new() };
+        vec![match primary.split_once(':') {
+            Some(("arn", _)) => instance_arn(&self.region, primary),
+            Some((region, name)) => instance_arn(region, name),
+            None => instance_arn(&self.region, primary).in_any_region(),
+        }]
+    }
 }
 
 impl RequiredPermissions for RdsPromoteReadReplica {
@@ -53,6 +66,8 @@ impl RequiredPermissions for RdsPromoteReadReplica {
         Requirement::aws(&["rds:DescribeDBInstances", "rds:PromoteReadReplica"], Self::arns),
         Requirement::aws_if(&["rds:AddTagsToResource"], Self::arns, marker_tags_condition)
             .optional("for the epoch's tag"),
+        Requirement::aws(&["rds:DescribeDBInstances"], Self::primary_arns).optional("for the settings of the primary"),
+        Requirement::aws_everywhere(PROXY_READS).optional("to compare the proxies"),
     ];
 }
 

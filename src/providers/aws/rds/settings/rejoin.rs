@@ -6,7 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::common::{
-    cluster_arn, global_arns, group_arns, instance_arn, kms_permissions, validate_identifier, validate_tags,
+    PROXY_READS, cluster_arn, global_arns, group_arns, instance_arn, kms_permissions, validate_identifier,
+    validate_tags,
 };
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
@@ -19,28 +20,49 @@ use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
 /// The start of the names of the snapshots that Aurora takes of a lost primary, after `rds:`.
 pub(crate) const FAILOVER_SNAPSHOT: &str = "unplanned-global-failover-";
 
-const SAVED_TO: &[Output] = &[Output {
+/// The word in the name of an instance that was replaced.
+pub(crate) const RETIRED: &str = "retired";
+
+const SAVED_TO: Output = Output {
     name: "saved_to",
     meaning: "the snapshot with the writes that only the former primary had, if this step took one",
     sample: "sample-snapshot",
-}];
+};
+
+const FOLLOW_UP: Output = Output {
+    name: "follow_up",
+    meaning: "what is left for a person: the instance that is kept, what uses it, and settings that were not carried over",
+    sample: "Delete sample-instance",
+};
+
+/// Returns `INSTANCE-WORD-SUFFIX`, with the identifier shortened so that the name has at most 63 characters.
+pub(crate) fn derived_name(instance: &str, word: &str, suffix: &str) -> String {
+    let stem = format!("{:.44}", instance.to_ascii_lowercase());
+    format!("{}-{word}-{suffix}", stem.trim_end_matches('-'))
+}
 
 /// `rds.rejoin` replaces a former primary by a new read replica of the current one. The replica gets the same
 /// identifier, and so the same endpoint. Done when it is `available` and replicates. An instance that already is a
 /// replica of the source is left alone.
 ///
-/// 1. The instance is saved in a manual snapshot, `INSTANCE-stranded-…`, which failoverd never deletes.
-/// 2. It is renamed to `INSTANCE-retired-…`.
-/// 3. The replica is created with the class, network, parameter group, KMS key, options and tags that it had.
-/// 4. The retired instance is deleted, unless it has deletion protection. Its automated backups are kept.
+/// 1. The current primary gets the backup retention, deletion protection, storage autoscaling, log exports and tags on
+///    snapshots of the former one, where it has less.
+/// 2. The instance is saved in a manual snapshot, `INSTANCE-stranded-…`, which failoverd never deletes.
+/// 3. It is renamed to `INSTANCE-retired-…`. It stays fenced, and AWS bills it until it is deleted.
+/// 4. The replica is created with the class, storage, network, parameter and option group, KMS key, options and tags
+///    that it had. It gets the roles for Enhanced Monitoring and other features if failoverd may pass them.
+/// 5. With `delete_retired`, the retired instance is deleted. Its automated backups are kept.
+///
+/// No instance is deleted while it has deletion protection, a read replica in any region, an RDS Proxy, a blue/green
+/// deployment or a zero-ETL integration, or if these cannot be read.
 ///
 /// A primary must be fenced first, with `rds.fence`. If no snapshot can be taken, the step fails, unless `discard` is
 /// set. After a crash it continues where it was. Give it a long `timeout`: a large database takes hours.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/USER_RenameInstance.html>
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_CreateDBInstanceReadReplica.html>
 ///
-/// Not guaranteed: that the replica equals the former instance. Enhanced Monitoring, Performance Insights and the
-/// option group are not carried over.
+/// Not guaranteed: that the replica equals the former instance. Read replicas and proxies stay with the retired
+/// instance. Directory membership, processor features and the windows for backups and maintenance are not carried over.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RdsRejoin {
@@ -52,9 +74,13 @@ pub struct RdsRejoin {
     pub source_region: String,
     /// DB instance identifier of the current primary.
     pub source: String,
-    /// Whether to replace the instance without a snapshot (default: false). Writes that only it has are lost.
+    /// Whether to replace the instance without a snapshot (default: false). A failed or stopped instance cannot be
+    /// renamed, so it is then deleted, with the writes that only it has.
     #[serde(default)]
     pub discard: bool,
+    /// Whether to delete the retired instance once its replacement replicates (default: false).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub delete_retired: bool,
     /// DB instance class of the replica (default: that of the instance that it replaces).
     #[serde(default)]
     pub class: Option<String>,
@@ -77,12 +103,10 @@ pub struct RdsRejoin {
 
 impl RdsRejoin {
     /// The outputs available to later steps.
-    pub const OUTPUTS: &'static [Output] = SAVED_TO;
+    pub const OUTPUTS: &'static [Output] = &[SAVED_TO, FOLLOW_UP];
 
-    /// Returns `INSTANCE-WORD-SUFFIX`, with the identifier shortened so that the name has at most 63 characters.
-    pub(crate) fn derived_name(&self, word: &str, suffix: &str) -> String {
-        let stem = format!("{:.44}", self.instance.to_ascii_lowercase());
-        format!("{}-{word}-{suffix}", stem.trim_end_matches('-'))
+    fn may_delete(&self) -> bool {
+        self.delete_retired || self.discard
     }
 
     fn arn(&self) -> Vec<Arn> {
@@ -94,11 +118,11 @@ impl RdsRejoin {
     }
 
     fn retired_arn(&self) -> Vec<Arn> {
-        vec![instance_arn(&self.region, &self.derived_name("retired", UNRESOLVED))]
+        vec![instance_arn(&self.region, &derived_name(&self.instance, RETIRED, UNRESOLVED))]
     }
 
     fn snapshot_arn(&self) -> Vec<Arn> {
-        vec![Arn::new("rds", &self.region, "snapshot:", &self.derived_name("stranded", UNRESOLVED))]
+        vec![Arn::new("rds", &self.region, "snapshot:", &derived_name(&self.instance, "stranded", UNRESOLVED))]
     }
 
     fn group_arns(&self) -> Vec<Arn> {
@@ -120,8 +144,30 @@ impl RequiredPermissions for RdsRejoin {
         Requirement::aws(&["rds:CreateDBInstanceReadReplica"], |params| {
             [params.arn(), params.group_arns(), params.source_arn()].concat()
         }),
-        Requirement::aws(&["rds:DeleteDBInstance"], Self::retired_arn),
-        Requirement::aws(&["rds:DeleteDBInstance"], Self::arn).optional("to `discard` a failed or stopped instance"),
+        Requirement::aws(&["rds:DeleteDBInstance"], |params: &Self| {
+            if params.delete_retired { params.retired_arn() } else { Vec::new() }
+        })
+        .conditional("with `delete_retired`"),
+        Requirement::aws(
+            &["rds:DeleteDBInstance"],
+            |params: &Self| {
+                if params.may_delete() { params.arn() } else { Vec::new() }
+            },
+        )
+        .optional("with `discard` or `delete_retired`, to discard a failed or stopped instance"),
+        Requirement::aws_everywhere_if(
+            &["rds:DescribeBlueGreenDeployments", "rds:DescribeIntegrations"],
+            Self::may_delete,
+        )
+        .optional("to delete"),
+        Requirement::aws_everywhere(PROXY_READS).optional("to delete, and to name the proxies"),
+        Requirement::aws(&["rds:ModifyDBInstance"], Self::source_arn).optional("for the settings of the primary"),
+        Requirement::aws(&["rds:AddRoleToDBInstance"], Self::arn).optional("for associated roles"),
+        Requirement::manual("`iam:PassRole` on the roles of the instance").optional("to carry them over"),
+        Requirement::aws(&["kms:DescribeKey"], |params: &Self| {
+            vec![Arn::new("kms", &params.region, "key/", UNRESOLVED)]
+        })
+        .optional("to check the key"),
         kms_permissions(),
     ];
 }
@@ -194,7 +240,7 @@ pub struct RdsRejoinCluster {
 
 impl RdsRejoinCluster {
     /// The outputs available to later steps.
-    pub const OUTPUTS: &'static [Output] = SAVED_TO;
+    pub const OUTPUTS: &'static [Output] = &[SAVED_TO];
 
     fn snapshot_arns(&self) -> Vec<Arn> {
         let arn = |prefix| {

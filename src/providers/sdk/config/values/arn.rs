@@ -178,6 +178,11 @@ impl Arn {
         Self { resource, ..self.clone() }
     }
 
+    /// Returns the pattern for a resource of this name in every region of the partition.
+    pub(crate) fn in_any_region(self) -> Self {
+        Self { region: UNRESOLVED.to_string(), ..self }
+    }
+
     /// Lowercases RDS and ElastiCache resource names: those services store them in lower case, and IAM compares
     /// case-sensitively.
     fn normalize(mut self) -> Self {

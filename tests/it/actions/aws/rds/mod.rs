@@ -6,3 +6,4 @@ mod instance;
 pub mod promote;
 mod rejoin;
 mod restore;
+mod settings;

@@ -6,35 +6,37 @@ use anyhow::{Context, Result, ensure};
 use kernel::model::Verified;
 use serde_json::{Value, json};
 
+use super::fence::xml_value;
 use crate::actions::{
     ActionUnderTest, aws_clients, expect_done, expect_impossible, expect_not_yet, expect_refused, expect_unknown,
 };
+use crate::fleet::aws::api::db_arn;
 use crate::fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
 use crate::fleet::merged;
 
-const EAST: &str = "us-east-1";
-const WEST: &str = "us-west-2";
+pub(super) const EAST: &str = "us-east-1";
+pub(super) const WEST: &str = "us-west-2";
 
-fn action(moto: &Moto, kind: &str, params: Value) -> ActionUnderTest {
+pub(super) fn action(moto: &Moto, kind: &str, params: Value) -> ActionUnderTest {
     ActionUnderTest::new(kind, params, &aws_clients(moto.port()))
 }
 
-fn fence(moto: &Moto) -> ActionUnderTest {
+pub(super) fn fence(moto: &Moto) -> ActionUnderTest {
     action(moto, "rds.fence", json!({ "region": EAST, "instance": "shop", "if_primary": true }))
 }
 
-fn rejoin(moto: &Moto, extra: Value) -> ActionUnderTest {
+pub(super) fn rejoin(moto: &Moto, extra: Value) -> ActionUnderTest {
     let params = json!({ "region": EAST, "instance": "shop", "source_region": WEST, "source": "shop-west" });
     action(moto, "rds.rejoin", merged(params, extra))
 }
 
-async fn modify(moto: &Moto, settings: &[(&str, &str)]) -> Result<()> {
+pub(super) async fn modify(moto: &Moto, settings: &[(&str, &str)]) -> Result<()> {
     let params = [&[("DBInstanceIdentifier", "shop")], settings].concat();
     moto.query("rds", EAST, "ModifyDBInstance", &params).await.map(drop)
 }
 
 /// Returns a double in which `shop-west` was promoted, and only the former primary `shop` has the row 7.
-async fn after_failover() -> Result<Moto> {
+pub(super) async fn after_failover() -> Result<Moto> {
     let moto = Moto::start().await?;
     moto.create_db_with_replica("shop", "shop-west").await?;
     let settings = [
@@ -46,6 +48,21 @@ async fn after_failover() -> Result<Moto> {
     action(&moto, "rds.promote_read_replica", json!({ "region": WEST, "instance": "shop-west" })).run().await?;
     ensure!(moto.write_row(EAST, "shop", 7, "sg-app").await?);
     Ok(moto)
+}
+
+/// Creates the proxy `pool` in front of an instance.
+pub(super) async fn create_proxy(moto: &Moto, instance: &str) -> Result<()> {
+    let subnet = xml_value(&moto.query("ec2", EAST, "DescribeSubnets", &[]).await?, "subnetId")?;
+    let proxy = [
+        ("DBProxyName", "pool"),
+        ("EngineFamily", "POSTGRESQL"),
+        ("Auth.member.1.AuthScheme", "SECRETS"),
+        ("RoleArn", "arn:aws:iam::123456789012:role/pool"),
+        ("VpcSubnetIds.member.1", subnet.as_str()),
+    ];
+    moto.query("rds", EAST, "CreateDBProxy", &proxy).await?;
+    let target = [("DBProxyName", "pool"), ("DBInstanceIdentifiers.member.1", instance)];
+    moto.query("rds", EAST, "RegisterDBProxyTargets", &target).await.map(drop)
 }
 
 async fn instance_names(moto: &Moto) -> Result<Vec<String>> {
@@ -86,7 +103,11 @@ async fn former_primary_is_saved_and_replaced_under_its_name() -> Result<()> {
     let snapshots = state["rows"]["snapshots"].as_object().context("snapshots")?;
     let (name, rows) = snapshots.iter().find(|(name, _)| name.contains("stranded")).context("a snapshot")?;
     assert_eq!((outputs["saved_to"].contains(name), rows), (true, &json!([7])));
-    assert_eq!(instance_names(&moto).await?, ["us-east-1/shop", "us-west-2/shop-west"]);
+    let names = instance_names(&moto).await?;
+    let kept = names.iter().find_map(|name| name.strip_prefix("us-east-1/").filter(|name| name.contains("retired")));
+    let kept = kept.context("the former primary is kept")?;
+    ensure!(outputs["saved_to"].contains(kept) && outputs["follow_up"].contains(&format!("{kept} in {EAST}, fenced")));
+    ensure!(!moto.write_row(EAST, kept, 9, "sg-app").await?, "it is still fenced");
     let replica = &state["rds"]["us-east-1/shop"];
     assert_eq!(replica["source"], "arn:aws:rds:us-west-2:123456789012:db:shop-west");
     assert_eq!((&replica["class"], &replica["security_groups"]), (&json!("db.r6g.large"), &json!(["sg-app"])));
@@ -123,14 +144,69 @@ async fn instance_that_cannot_be_saved_is_kept_until_a_person_discards_it() -> R
 }
 
 #[tokio::test]
-async fn instance_with_deletion_protection_is_not_deleted() -> Result<()> {
+async fn retired_instance_is_deleted_only_on_request_and_when_nothing_uses_it() -> Result<()> {
     let moto = after_failover().await?;
-    modify(&moto, &[("DeletionProtection", "true")]).await?;
+    moto.create_replica(EAST, "shop-reader", EAST, "shop").await?;
     fence(&moto).run().await?;
-    let step = rejoin(&moto, json!({}));
+    let step = rejoin(&moto, json!({ "delete_retired": true }));
     step.run().await?;
-    ensure!(step.verify().await?.contains("has deletion protection"));
-    assert_eq!(instance_names(&moto).await?.len(), 3);
+    let (evidence, outputs) = step.verify_with_outputs().await?;
+    ensure!(evidence.contains("is kept, because it is used by the read replica shop-reader"), "{evidence}");
+    ensure!(outputs["follow_up"].contains("replace them first: shop-reader"), "{outputs:?}");
+
+    let retired = evidence.split(' ').find(|word| word.contains("retired")).context("a name")?;
+    let change = async |key, value| {
+        moto.query("rds", EAST, "ModifyDBInstance", &[("DBInstanceIdentifier", retired), (key, value)]).await
+    };
+    change("DeletionProtection", "true").await?;
+    ensure!(step.verify().await?.contains("it has deletion protection"));
+    change("VpcSecurityGroupIds.VpcSecurityGroupId.1", "sg-app").await?;
+    ensure!(step.verify().await?.contains("its fence was lifted"));
+    ensure!(moto.calls_of("DeleteDBInstance").await?.is_empty());
+    Ok(())
+}
+
+#[tokio::test]
+async fn retired_instance_is_kept_while_its_users_cannot_be_read() -> Result<()> {
+    let moto = after_failover().await?;
+    fence(&moto).run().await?;
+    moto.inject_fault(Fault::new(FaultKind::AccessDenied).action("DescribeDBProxies")).await?;
+    let step = rejoin(&moto, json!({ "delete_retired": true }));
+    step.run().await?;
+    ensure!(step.verify().await?.contains("it is not known what uses it"));
+    moto.clear_faults().await?;
+    step.run().await?;
+    assert_eq!(instance_names(&moto).await?, ["us-east-1/shop", "us-west-2/shop-west"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn discard_deletes_no_instance_that_is_in_use() -> Result<()> {
+    let moto = after_failover().await?;
+    moto.create_replica("eu-west-1", "shop-reader", EAST, "shop").await?;
+    create_proxy(&moto, "shop").await?;
+    let arn = db_arn(EAST, "shop");
+    let integration = [("IntegrationName", "sales"), ("SourceArn", arn.as_str()), ("TargetArn", "arn:aws:redshift")];
+    moto.query("rds", EAST, "CreateIntegration", &integration).await?;
+    moto.set_db_status(EAST, "shop", "failed").await?;
+    let reason = expect_refused(rejoin(&moto, json!({ "discard": true })).apply().await, false)?;
+    for dependent in ["db:shop-reader", "RDS Proxy pool", "integration sales"] {
+        ensure!(reason.contains(dependent), "{reason}");
+    }
+    ensure!(moto.calls_of("DeleteDBInstance").await?.is_empty());
+    Ok(())
+}
+
+#[tokio::test]
+async fn second_rejoin_under_one_primary_keeps_both_instances() -> Result<()> {
+    let moto = after_failover().await?;
+    fence(&moto).run().await?;
+    rejoin(&moto, json!({})).run().await?;
+    moto.control("/_rds", &json!({ "region": EAST, "id": "shop", "replication": "terminated" })).await?;
+    let second = rejoin(&moto, json!({})).at_epoch(6);
+    second.run().await?;
+    ensure!(second.verify_with_outputs().await?.1["follow_up"].contains("read-only"));
+    assert_eq!(instance_names(&moto).await?.iter().filter(|name| name.contains("retired")).count(), 2);
     Ok(())
 }
 

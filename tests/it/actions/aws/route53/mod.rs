@@ -1,5 +1,6 @@
 //! The Route 53 actions.
 
 mod batches;
+mod load_balancer;
 mod policies;
 mod upsert;
