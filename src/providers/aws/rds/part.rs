@@ -113,9 +113,9 @@ impl Part for RdsPart {
                     "region": from.region, "instance": from.settings.instance,
                     "security_group": from.settings.security_group, "if_primary": true,
                 });
-                // The estimate of a fence is also the time that a failover waits for a region that does not answer.
+                // The promotion waits no longer than this, so `check` counts all of it.
                 let (estimate, timeout) =
-                    if purpose == Purpose::Failover { (Some("10s"), "4m") } else { (None, "15m") };
+                    if purpose == Purpose::Failover { (Some("40s"), "40s") } else { (None, "15m") };
                 let table = json!({ "rds": { "fence": fence }, "estimate": estimate, "timeout": timeout });
                 let mut steps = vec![PartStep::new("fence", table)];
                 steps.extend((purpose == Purpose::Switchover).then(|| wait("last-write", None)));
