@@ -12,6 +12,7 @@ pub mod elasticache;
 pub mod globalaccelerator;
 pub mod health;
 pub mod iam;
+mod local_failover;
 pub mod rds;
 pub mod route53;
 pub mod s3;

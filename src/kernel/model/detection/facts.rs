@@ -113,6 +113,11 @@ pub struct Facts {
 impl Facts {
     /// The name of the figure that a `route` probe reports: 1 if its target gets the traffic, otherwise 0.
     pub const TRAFFIC: &str = "traffic";
+    /// The name of the figure with which a provider's API reports on a primary: the seconds that its own failover
+    /// within the region may take, or 0 if it has none.
+    pub const LOCAL_FAILOVER: &str = "local_failover";
+    /// The name of the figure that is present while that provider reboots, patches, fails over or recovers the primary.
+    pub const REPAIRING: &str = "repairing";
 
     /// Returns the permanent identifier of the cluster. Redis has none: its replication id identifies a history, and
     /// each new master starts a new one.

@@ -3,11 +3,13 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use aws_sdk_elasticache::types::{NodeGroup, ReplicationGroup};
+use aws_sdk_elasticache::types::{AutomaticFailoverStatus, NodeGroup, ReplicationGroup};
 
 use super::ElasticacheProbe;
 use super::membership::Membership;
+use super::status::is_serving;
 use crate::aws::cloudwatch::replica_lag::LagMetric;
+use crate::aws::local_failover::LocalFailover;
 use crate::sdk::clients::Api;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -80,7 +82,12 @@ impl Elasticache {
         let group = response.replication_groups().first().ok_or_else(|| {
             ProbeError::local(CauseKind::ControlPlane, "elasticache DescribeReplicationGroups: an empty answer")
         })?;
-        let (degraded, latency) = (evaluate(&self.group, group)?, started.elapsed());
+        let (health, latency) = (evaluate(&self.group, group), started.elapsed());
+        let degraded = match health.map_err(Observation::from) {
+            Ok(degraded) => degraded,
+            Err(Observation::Down { cause, .. }) => return Ok(local_failover(group).down(cause)),
+            Err(failure) => return Ok(failure),
+        };
         let facts = match &self.datastore {
             Some(datastore) => Some(Box::new(self.fetch_facts(datastore, group, deadline).await?)),
             None => None,
@@ -100,7 +107,9 @@ impl Elasticache {
         let datastore = datastore
             .ok_or_else(|| ProbeError::local(CauseKind::ControlPlane, format!("{OPERATION}: an empty answer")))?;
         Ok(match Membership::of(datastore, &self.region, &self.group) {
-            Membership::Primary | Membership::Detached => Facts { role: Some(Role::Primary), ..Facts::default() },
+            Membership::Primary | Membership::Detached => {
+                Facts { role: Some(Role::Primary), figures: local_failover(group).figures(), ..Facts::default() }
+            }
             Membership::Secondary { is_associated, .. } => Facts {
                 role: Some(Role::Replica),
                 streaming: Some(is_associated),
@@ -159,6 +168,19 @@ fn evaluate(name: &str, group: &ReplicationGroup) -> Result<Option<Cause>, Probe
         format!("node group {id} of {name} is {}", one_line(status))
     });
     Ok(changing.or(unavailable).map(|message| Cause::new(CauseKind::Unhealthy, message)))
+}
+
+/// Returns what ElastiCache does by itself about a failed primary node. It promotes a replica, or replaces the node.
+/// <https://docs.aws.amazon.com/AmazonElastiCache/latest/dg/AutoFailover.html>
+fn local_failover(group: &ReplicationGroup) -> LocalFailover {
+    let is_changing = |shard: &NodeGroup| shard.status() == Some("modifying") || has_no_primary(shard);
+    LocalFailover {
+        is_automatic: group.automatic_failover() == Some(&AutomaticFailoverStatus::Enabled),
+        is_repairing: match group.status().unwrap_or_default() {
+            "modifying" => true,
+            status => is_serving(status) && group.node_groups().iter().any(is_changing),
+        },
+    }
 }
 
 /// Roles are reported only when cluster mode is disabled. Without roles, the primary is unknown, not missing.

@@ -5,6 +5,7 @@ mod backups;
 mod cluster;
 mod dependents;
 mod encryption;
+mod events;
 pub mod instance;
 mod part;
 mod placement;

@@ -7,9 +7,13 @@ use aws_sdk_rds::types::{DbCluster, DbInstance, PendingMaintenanceAction};
 
 use super::RdsProbe;
 use super::cluster::membership::{Membership, find_global};
+use super::events::RepairEvents;
 use super::instance::fence;
-use super::status::{Availability, Replication, availability, parent_cluster, replication_source};
+use super::status::{
+    Availability, Replication, availability, is_repairing, is_serving, parent_cluster, replication_source,
+};
 use crate::aws::cloudwatch::replica_lag::LagMetric;
+use crate::aws::local_failover::LocalFailover;
 use crate::sdk::clients::Api;
 use crate::sdk::config::ServerName;
 use crate::sdk::config::diagnostics::report::Report;
@@ -56,6 +60,7 @@ pub struct Rds {
     cloudwatch: AwsProbeClient,
     /// True while reading the lag fails, so that the failure is logged only once.
     lag_read_failing: AtomicBool,
+    events: RepairEvents,
     target: Target,
     region: String,
     global_cluster: Option<String>,
@@ -76,6 +81,10 @@ struct DatabaseState {
     arn: String,
     /// True for a cluster without instances, which accepts no connections whatever its status.
     has_no_instances: bool,
+    /// True if RDS replaces a failed writer within the region: a Multi-AZ instance, or any cluster.
+    fails_over_locally: bool,
+    /// The instance that takes the writes, or would.
+    writer: Option<String>,
     /// The role and replication facts, without the lag.
     facts: Facts,
     /// The reason why a replica is not replicating.
@@ -104,6 +113,8 @@ impl DatabaseState {
             status: db_instance.db_instance_status().unwrap_or_default().to_owned(),
             arn: db_instance.db_instance_arn().unwrap_or_default().to_owned(),
             has_no_instances: false,
+            fails_over_locally: db_instance.multi_az() == Some(true),
+            writer: Some(id.to_owned()),
             facts,
             lag_metric: source.map(|_| (LagMetric::ReadReplica, id.to_owned())),
             replication_problem: problem.filter(|_| source.is_some()),
@@ -115,6 +126,7 @@ impl DatabaseState {
         let problem = Replication::from_cluster(db_cluster).problem(name).filter(|_| source.is_some());
         let is_global = db_cluster.global_cluster_identifier().is_some_and(|global| !global.is_empty());
         let id = db_cluster.db_cluster_identifier().unwrap_or(name);
+        let writer = db_cluster.db_cluster_members().iter().find(|member| member.is_cluster_writer() == Some(true));
         Self {
             label: format!("cluster {name}"),
             status: db_cluster.status().unwrap_or_default().to_owned(),
@@ -122,6 +134,8 @@ impl DatabaseState {
             // Aurora Serverless v1 lists no instances.
             has_no_instances: db_cluster.db_cluster_members().is_empty()
                 && db_cluster.engine_mode() != Some("serverless"),
+            fails_over_locally: true,
+            writer: writer.and_then(|writer| writer.db_instance_identifier()).map(str::to_owned),
             facts: source.map(|source| replica_facts(source, problem.is_none())).unwrap_or_default(),
             // The primary of a global database has no datapoints.
             lag_metric: is_global.then(|| (LagMetric::AuroraGlobal, id.to_owned())),
@@ -174,6 +188,7 @@ impl Rds {
             account,
             cloudwatch,
             lag_read_failing: AtomicBool::new(false),
+            events: RepairEvents::default(),
             target,
             region: config.region.clone(),
             global_cluster: config.global_cluster.clone(),
@@ -249,10 +264,31 @@ impl Rds {
     async fn check(&self, started: Instant) -> Result<Observation, ProbeError> {
         let deadline = self.account.deadline();
         let state = self.fetch_state(deadline).await?;
-        let degraded = self.evaluate_health(&state, deadline).await?;
+        let health = self.evaluate_health(&state, deadline).await;
         let latency = started.elapsed();
-        let facts = Facts { lag: self.read_lag(&state, deadline).await, ..state.facts };
+        let local_failover = self.read_local_failover(&state, deadline).await;
+        let degraded = match (health.map_err(Observation::from), local_failover) {
+            (Ok(degraded), _) => degraded,
+            (Err(Observation::Down { cause, .. }), Some(local_failover)) => return Ok(local_failover.down(cause)),
+            (Err(failure), _) => return Ok(failure),
+        };
+        let figures = local_failover.map(LocalFailover::figures).unwrap_or_default();
+        let facts = Facts { lag: self.read_lag(&state, deadline).await, figures, ..state.facts };
         Ok(Observation::Up { latency, facts: (facts != Facts::default()).then(|| Box::new(facts)), degraded })
+    }
+
+    /// Returns what RDS does by itself about a failure of a primary.
+    async fn read_local_failover(&self, state: &DatabaseState, deadline: Instant) -> Option<LocalFailover> {
+        if state.facts.role != Some(Role::Primary) {
+            return None;
+        }
+        let is_repairing = match &state.writer {
+            Some(writer) if is_serving(&state.status) => {
+                self.events.is_repairing(&self.account, writer, deadline).await
+            }
+            _ => is_repairing(&state.status),
+        };
+        Some(LocalFailover { is_automatic: state.fails_over_locally, is_repairing })
     }
 
     async fn evaluate_health(&self, state: &DatabaseState, deadline: Instant) -> Result<Option<Cause>, ProbeError> {

@@ -25,6 +25,10 @@ use crate::sdk::config::values::server_name::ServerName;
 /// can be the `standby` in a scenario's `replication`. That needs `cloudwatch:GetMetricData`. A replica that does not
 /// replicate is degraded.
 ///
+/// For a primary, it reports whether RDS has a standby in the region, and whether its status or its events show a
+/// reboot, a patch, a failover or a recovery. A service with several regions waits for those. The events take a second
+/// API call, and need `rds:DescribeEvents`.
+///
 /// AWS limits the request rate: use an `interval` of at least 10 s and a `timeout` of 5 s. The probe needs the
 /// permission `rds:DescribeDBInstances` (for `instance`) or `rds:DescribeDBClusters` (for `cluster`), and with
 /// `pending_maintenance` also `rds:DescribePendingMaintenanceActions`.
@@ -96,5 +100,7 @@ impl RequiredPermissions for RdsProbe {
         }),
         Requirement::aws(&["rds:DescribePendingMaintenanceActions"], Self::maintenance_arns),
         Requirement::aws_everywhere(&["cloudwatch:GetMetricData"]).optional("for the lag of a replica"),
+        Requirement::aws_everywhere(&["rds:DescribeEvents"])
+            .optional("to see a failover or recovery within the region"),
     ];
 }

@@ -71,6 +71,15 @@ pub(crate) fn is_serving(status: &str) -> bool {
     availability(status) == Availability::Serving
 }
 
+/// True if RDS is doing something that can interrupt the database, and that ends by itself.
+pub(crate) fn is_repairing(status: &str) -> bool {
+    match status {
+        "backtracking" | "rebooting" | "starting" => true,
+        "delete-precheck" | "storage-initialization" => false,
+        _ => availability(status) == Availability::Changing,
+    }
+}
+
 /// True if an instance in this status will never become available.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/accessing-monitoring.html>
 pub(crate) fn is_unrecoverable(status: &str) -> bool {
