@@ -162,9 +162,22 @@ pub enum Verified {
 }
 
 impl Verified {
+    const STALLED: &str = "stalled: ";
+
     /// Creates a successful verification without outputs.
     pub fn yes(evidence: impl Into<String>) -> Self {
         Self::Yes { evidence: evidence.into(), outputs: Outputs::new() }
+    }
+
+    /// Creates the result of a change that the provider keeps trying without progress. The step goes on waiting, unless
+    /// its run can do without the rest. The provider's reason comes first, so that a shortened line still shows it.
+    pub fn stalled(reason: &str, evidence: &str) -> Self {
+        Self::NotYet { evidence: format!("{}{} ({evidence})", Self::STALLED, reason.trim_end_matches('.')) }
+    }
+
+    /// True for the evidence of [`Self::stalled`].
+    pub(crate) fn is_stalled(evidence: &str) -> bool {
+        evidence.starts_with(Self::STALLED)
     }
 }
 

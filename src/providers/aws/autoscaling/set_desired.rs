@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use aws_sdk_autoscaling::types::{AutoScalingGroup, Instance, LifecycleState, Tag};
+use aws_sdk_autoscaling::types::{AutoScalingGroup, Instance, LifecycleState, ScalingActivityStatusCode, Tag};
 use serde_json::Value;
 
 use super::AutoscalingSetDesired;
@@ -13,8 +13,12 @@ use crate::sdk::action::autoscaler::{EPOCH_TAG, TAG_TIMEOUT, warn_if_untagged};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, is_enough};
 use crate::sdk::action::serving::{healthy_targets, required_count};
 use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::failure::one_line;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
+
+/// A failed launch that is older says nothing about the present.
+const MAX_FAILURE_AGE_SECS: i64 = 600;
 
 /// Sets the desired capacity of an Auto Scaling group.
 /// <https://docs.aws.amazon.com/autoscaling/ec2/APIReference/API_SetDesiredCapacity.html>
@@ -117,6 +121,29 @@ impl SetDesired {
         Ok(instances.into_iter().map(weight).collect())
     }
 
+    /// Returns AWS's reason if the group is short of instances, none is starting, and its last launch has failed.
+    /// <https://docs.aws.amazon.com/autoscaling/ec2/APIReference/API_DescribeScalingActivities.html>
+    async fn launch_failure(&self, asg: &AutoScalingGroup, deadline: Instant) -> Option<String> {
+        let is_starting =
+            |instance: &Instance| instance.lifecycle_state().is_some_and(|state| state.as_str().starts_with("Pending"));
+        let in_service: Vec<i32> =
+            asg.instances().iter().filter(|instance| is_in_service(instance)).map(weight).collect();
+        if total(&in_service) >= self.desired || asg.instances().iter().any(is_starting) {
+            return None;
+        }
+        let client = self.clients.paced_aws(&self.params.region, deadline).await.ok()?;
+        let request = client.api(aws_sdk_autoscaling::Client::new).describe_scaling_activities();
+        // Activities in progress come first, and then the newest.
+        let request = request.auto_scaling_group_name(&self.params.group).max_records(1);
+        let response = aws::read("autoscaling DescribeScalingActivities", deadline, request.send()).await.ok()?;
+        let activity = response.activities().first()?;
+        let age = jiff::Timestamp::now().as_second() - activity.start_time()?.secs();
+        if activity.status_code() != Some(&ScalingActivityStatusCode::Failed) || age > MAX_FAILURE_AGE_SECS {
+            return None;
+        }
+        Some(one_line(activity.status_message().unwrap_or("a launch has failed, and AWS gives no reason")))
+    }
+
     /// Sets the desired capacity, which must be within the group's limits.
     async fn set_capacity(&self, context: &ActionContext, desired: i32, deadline: Instant) -> ActionResult<Applied> {
         let client = self.clients.paced_aws(&self.params.region, deadline).await?;
@@ -208,10 +235,12 @@ impl TryAction for SetDesired {
             self.params.group,
             total(&weights)
         );
-        Ok(if self.is_met(capacity) && self.is_reached(&weights) {
-            Verified::yes(evidence)
-        } else {
-            Verified::NotYet { evidence }
+        if self.is_met(capacity) && self.is_reached(&weights) {
+            return Ok(Verified::yes(evidence));
+        }
+        Ok(match self.launch_failure(&asg, deadline).await {
+            Some(reason) => Verified::stalled(&reason, &evidence),
+            None => Verified::NotYet { evidence },
         })
     }
 

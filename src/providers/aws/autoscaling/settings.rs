@@ -64,6 +64,7 @@ impl RequiredPermissions for AutoscalingSetDesired {
         Requirement::aws_everywhere(&["autoscaling:DescribeAutoScalingGroups"]),
         Requirement::aws(&["autoscaling:SetDesiredCapacity"], Self::arns),
         Requirement::aws_everywhere(&["autoscaling:DescribePolicies"]).optional("to see scaling policies"),
+        Requirement::aws_everywhere(&["autoscaling:DescribeScalingActivities"]).optional("to see why a launch fails"),
         Requirement::aws(&["autoscaling:CreateOrUpdateTags"], Self::arns).optional("to store the epoch and its limits"),
         Requirement::aws(&["autoscaling:UpdateAutoScalingGroup"], |params: &Self| {
             if params.keep_limits { Vec::new() } else { params.arns() }

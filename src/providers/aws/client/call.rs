@@ -39,6 +39,7 @@ mark_outputs! {
     ReadOutput:
     #[cfg(feature = "autoscaling")] aws_sdk_autoscaling::operation::describe_auto_scaling_groups::DescribeAutoScalingGroupsOutput,
     #[cfg(feature = "autoscaling")] aws_sdk_autoscaling::operation::describe_policies::DescribePoliciesOutput,
+    #[cfg(feature = "autoscaling")] aws_sdk_autoscaling::operation::describe_scaling_activities::DescribeScalingActivitiesOutput,
     aws_sdk_cloudwatch::operation::describe_alarms::DescribeAlarmsOutput,
     aws_sdk_cloudwatch::operation::get_metric_data::GetMetricDataOutput,
     #[cfg(feature = "ecs")] aws_sdk_ecs::operation::describe_services::DescribeServicesOutput,

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 /// For this long after a deployment starts, a stale read may omit it.
 const STALE_READ_GRACE: SignedDuration = SignedDuration::from_secs(15);
+/// A failed placement that is older says nothing about the present.
+const MAX_FAILURE_AGE_SECS: i64 = 600;
 
 /// A deployment that this process started.
 #[derive(Debug, Serialize, Deserialize)]
@@ -56,9 +58,43 @@ fn deployment_state(deployment: &Deployment) -> Rollout {
     }
 }
 
+/// Returns ECS's reason if tasks are missing, none is starting, and its newest event says that it cannot place them.
+/// <https://docs.aws.amazon.com/AmazonECS/latest/developerguide/service-event-messages-list.html>
+pub(super) fn placement_failure(service: &Service, now: Timestamp) -> Option<&str> {
+    if service.running_count() >= service.desired_count() || service.pending_count() > 0 {
+        return None;
+    }
+    let events = service.events().iter().filter_map(|event| Some((event.created_at()?.secs(), event.message()?)));
+    let (at, message) = events.max()?;
+    let is_failure = message.contains("unable to place a task") || message.contains("unable to consistently start");
+    (is_failure && now.as_second() - at <= MAX_FAILURE_AGE_SECS).then_some(message)
+}
+
 #[cfg(test)]
 mod tests {
+    use aws_sdk_ecs::primitives::DateTime;
+    use aws_sdk_ecs::types::ServiceEvent;
+
     use super::*;
+
+    #[test]
+    fn growth_has_stalled_if_the_newest_event_says_so_and_nothing_starts() {
+        let failure = "(service web) was unable to place a task. Reason: Capacity is unavailable at this time.";
+        for (events, pending, is_stalled) in [
+            (&[(990, failure), (900, "has started 4 tasks")][..], 0, true),
+            (&[(990, failure)], 1, false),
+            (&[(995, "has started 1 tasks"), (990, failure)], 0, false),
+            (&[(300, failure)], 0, false),
+        ] {
+            let event = |&(at, message): &(i64, &str)| {
+                ServiceEvent::builder().created_at(DateTime::from_secs(at)).message(message).build()
+            };
+            let service = Service::builder().desired_count(10).running_count(5).pending_count(pending);
+            let service = service.set_events(Some(events.iter().map(event).collect())).build();
+            let reason = placement_failure(&service, Timestamp::from_second(1000).unwrap());
+            assert_eq!(reason, is_stalled.then_some(failure), "{events:?}");
+        }
+    }
 
     #[test]
     fn only_the_started_deployment_completes_the_step() {

@@ -8,12 +8,13 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use super::EcsUpdateService;
-use super::deployment::{Rollout, StartedDeployment, primary_deployment, rollout_status};
+use super::deployment::{Rollout, StartedDeployment, placement_failure, primary_deployment, rollout_status};
 use crate::aws;
 use crate::sdk::action::autoscaler::{EPOCH_TAG, TAG_TIMEOUT, warn_if_untagged};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, is_enough};
 use crate::sdk::action::serving::{healthy_targets, required_count};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
+use crate::sdk::failure::one_line;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
@@ -213,10 +214,12 @@ impl TryAction for UpdateService {
             && !is_enough(ecs_service.running_count(), desired, self.params.exact);
         let is_serving = serving >= required_count(desired, self.params.done_at_percent) && !has_surplus;
         let is_deployed = deployments <= 1 && (rollout == Rollout::Completed || !self.params.force_new_deployment);
-        Ok(if self.is_met(ecs_service.desired_count()) && is_serving && is_deployed {
-            Verified::yes(evidence)
-        } else {
-            Verified::NotYet { evidence }
+        if self.is_met(ecs_service.desired_count()) && is_serving && is_deployed {
+            return Ok(Verified::yes(evidence));
+        }
+        Ok(match placement_failure(&ecs_service, Timestamp::now()) {
+            Some(reason) => Verified::stalled(&one_line(reason), &evidence),
+            None => Verified::NotYet { evidence },
         })
     }
 
