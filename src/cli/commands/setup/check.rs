@@ -8,6 +8,7 @@ use crate::cli::exit::{Exit, Failure, print, print_json};
 use crate::cli::options::Global;
 use crate::cli::render::Style;
 use crate::cli::render::region::render_regions;
+use crate::cli::render::setup::aws_timing::aws_timing_notes;
 use crate::cli::render::setup::check::{merge_directions, objectives, render_objectives};
 use crate::cli::render::style::Tone;
 use crate::config::Loaded;
@@ -27,6 +28,7 @@ pub fn check(global: &Global, inspect: bool, explain: bool) -> Result<(), Failur
     let settings = &loaded.settings;
     let budgets = recovery_budgets(settings);
     let (objectives, regions) = (objectives(settings, &budgets), region_outlooks(settings, &budgets));
+    let notes = aws_timing_notes(&loaded, &budgets);
     let receivers: Vec<&str> = loaded.file.notify.keys().map(String::as_str).collect();
     let explanations = if explain {
         crate::cli::render::setup::narrative::describe_scenarios(settings, &objectives, &receivers)
@@ -42,6 +44,7 @@ pub fn check(global: &Global, inspect: bool, explain: bool) -> Result<(), Failur
             "unknown_names": unknown_users,
             "scenarios": objectives,
             "regions": regions,
+            "notes": notes,
             "explanations": explanations,
         }));
     }
@@ -56,6 +59,7 @@ pub fn check(global: &Global, inspect: bool, explain: bool) -> Result<(), Failur
     }
     text.push_str(&format_summary(&loaded, &style));
     text.push_str(&render_objectives(&merge_directions(settings, &objectives), &style));
+    text.extend(notes.iter().map(|note| style.paint(Tone::Dim, &style.wrap(note)) + "\n"));
     text.extend(own_region_note(&loaded).map(|note| style.paint(Tone::Dim, &note) + "\n"));
     text.push_str(&render_regions(&regions, &style));
     text.extend(explanations.iter().map(|explanation| style.wrap(&format!("\n{explanation}\n"))));

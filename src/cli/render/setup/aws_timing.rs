@@ -1,0 +1,83 @@
+//! What `failoverd check` says about the times of services whose databases AWS manages.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use crate::cli::render::time::format_span;
+use crate::config::Loaded;
+use kernel::model::{Condition, EffectKind, Mode, ProbeName, ScenarioSettings, Settings, Step};
+use kernel::plan::{RecoveryBudget, ancestors, critical_path};
+use providers::ProbeKind;
+
+/// The age that CloudWatch's newest datapoint can have: its own minute, the next one, and the delay of publication.
+const DATAPOINT_AGE: Duration = Duration::from_secs(180);
+/// The longest time that AWS calls typical for a Multi-AZ failover.
+const MULTI_AZ_FAILOVER: Duration = Duration::from_secs(120);
+
+/// Returns a sentence on the region's own failover, and one on a silent region. Each names the tightest service.
+pub(crate) fn aws_timing_notes(loaded: &Loaded, budgets: &[Option<RecoveryBudget>]) -> Vec<String> {
+    let settings = &loaded.settings;
+    let kinds: HashMap<&ProbeName, &ProbeKind> = loaded.probes.iter().map(|probe| (&probe.name, &probe.kind)).collect();
+    let is_api = |probe: &ProbeName| kinds.get(probe).is_some_and(|kind| matches!(kind.name(), "rds" | "elasticache"));
+    let planned =
+        || settings.scenarios.iter().zip(budgets).filter_map(|(scenario, budget)| Some((scenario, budget.as_ref()?)));
+    let reads_api =
+        |scenario: &ScenarioSettings| scenario.replication.iter().any(|pair| pair.primary.as_ref().is_some_and(is_api));
+    let has_reports = |scenario: &ScenarioSettings| {
+        let Some(pair) = scenario.regions.as_ref().filter(|_| scenario.local_failover_first.is_none()) else {
+            return false;
+        };
+        let mut returned = pair.reprotect_when.iter().flat_map(Condition::subjects);
+        reads_api(scenario) || returned.any(|subject| is_api(&subject.probe))
+    };
+    let waits = planned().filter(|(scenario, _)| has_reports(scenario));
+    let wait = waits.map(|(scenario, budget)| (longest_wait(settings, scenario, budget), &scenario.service)).min();
+    let windows = planned().filter(|(scenario, _)| reads_api(scenario));
+    let window = windows
+        .filter_map(|(scenario, budget)| Some((approval_window(settings, scenario, budget)?, &scenario.service)))
+        .min();
+
+    let mut notes = Vec::new();
+    if let Some((wait, service)) = wait {
+        let advice =
+            if wait < MULTI_AZ_FAILOVER { " A Multi-AZ failover can take longer: allow a longer `rto`." } else { "" };
+        notes.push(format!(
+            "While AWS responds, its own failover or patch goes first, for up to {} of the outage ({service}).{advice}",
+            format_span(wait)
+        ));
+    }
+    notes.extend(window.map(|(window, service)| match window {
+        Duration::ZERO => format!(
+            "If AWS is silent in the lost region, the predicted loss grows with the clock, and can pass the RPO before \
+             a failover starts ({service}). Allow a longer `rpo`, or add a database login."
+        ),
+        window => format!(
+            "If AWS is silent in the lost region, the predicted loss grows with the clock. That leaves {} for an \
+             approval, less the replica's lag ({service}); a later one needs --allow-data-loss.",
+            format_span(window)
+        ),
+    }));
+    notes
+}
+
+/// Returns the time from the first failure to the end of the wait for AWS. Approvers keep half of it.
+fn longest_wait(settings: &Settings, scenario: &ScenarioSettings, budget: &RecoveryBudget) -> Duration {
+    let decide_by = scenario.rto.get().saturating_sub(budget.plan_with_safety);
+    if scenario.mode.max(settings.mode) == Mode::Approve { decide_by / 2 } else { decide_by }
+}
+
+/// Returns the time from the approval request until the loss would be above the RPO at the promotion.
+fn approval_window(settings: &Settings, scenario: &ScenarioSettings, budget: &RecoveryBudget) -> Option<Duration> {
+    let plan = settings.plan(&budget.plan_name)?;
+    let is_promotion = |step: &&Step| step.work.action().is_some_and(|spec| spec.effect == EffectKind::Promote);
+    let before: Vec<_> = plan.steps.iter().filter(is_promotion).flat_map(|step| ancestors(plan, &step.name)).collect();
+    let preparation =
+        critical_path(plan, |step| if before.contains(&step.name) { step.estimate.get() } else { Duration::ZERO });
+    let probes = scenario.replication.iter().filter_map(|pair| settings.probe(pair.primary.as_ref()?));
+    let interval = probes.map(|probe| probe.interval.get()).max().unwrap_or_default();
+    let decision = budget.total.saturating_sub(budget.plan_with_safety);
+    let spent = [DATAPOINT_AGE, interval, decision, preparation.total]
+        .into_iter()
+        .fold(Duration::ZERO, Duration::saturating_add);
+    Some(scenario.rpo?.get().saturating_sub(spent))
+}
