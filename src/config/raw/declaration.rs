@@ -56,7 +56,8 @@ pub(crate) struct Declaration {
     pub approvals: Option<u32>,
     /// What to do if nobody has approved or denied by the decision deadline: `hold` (default) or `failover`.
     pub on_no_answer: Option<OnNoAnswer>,
-    /// Gives a failover within the region time to repair the outage first, for example RDS Multi-AZ.
+    /// A fixed time for a failover within the region to repair the outage first. Without it, RDS, Aurora and
+    /// ElastiCache get the time that AWS's reports call for.
     pub local_failover_first: Option<LowerLayersFirst>,
     /// Whether a standby that still receives data from its primary blocks the failover (default true).
     pub replica_veto: Option<bool>,
@@ -73,7 +74,8 @@ pub(crate) struct Declaration {
     /// `best-effort` (default): a failover continues if the lost database cannot be fenced, and fences it when it
     /// returns. `required`: the promotion waits for the fence.
     pub fence: Option<FenceNeed>,
-    /// When the health check of a standby region passes (default: `after_growth` with `compute`, otherwise `always`).
+    /// When the health check of a standby region passes (default: `after_growth` if a compute part has `standby = 0`,
+    /// otherwise `always`).
     pub standby_healthy: Option<StandbyHealthy>,
     /// With `active = "all"`: how a drained region returns.
     pub restore: Option<Restore>,
@@ -140,7 +142,7 @@ pub(crate) enum Active {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum StandbyHealthy {
-    /// At all times. A failover starts only while it passes.
+    /// At all times. While it fails, a failover needs an approval of its own.
     Always,
     /// Once its compute has grown.
     AfterGrowth,

@@ -9,8 +9,10 @@ use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::guards::correlate::explain_choice;
 use crate::decide::guards::evaluate::{first_blocking_stage, startup_grace_guard};
 use crate::decide::guards::guard::GuardContext;
+use crate::decide::guards::target::lacks_only_application;
 use crate::decide::outlook::predict_outlook;
 use crate::decide::policy::{effective_mode, time_to_decide};
+use crate::decide::roles::fault::unproven_benefit;
 use crate::journal::queries::has_approval_request;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
@@ -52,22 +54,39 @@ pub(crate) fn decide(
     // S4: without a quorum, only an approval starts a run.
     let lacks_quorum = inputs.decider.scenarios[index].lacks_quorum;
     let approved = current_authorization(inputs, now, scenario, incident).is_some();
-    if approved
-        || (mode == Mode::Auto && !lacks_quorum && !has_approval_request(inputs.settings, inputs.ledger, incident))
-    {
+    // S18: nor does anything else start a move that may not help.
+    let doubt = unproven_benefit(inputs, now, index);
+    let needs_approver = lacks_quorum || doubt.is_some() || awaits_response(inputs, index, incident);
+    if approved || (mode == Mode::Auto && !needs_approver) {
         return (Decision::Act, wake);
     }
     let remaining = time_to_decide(inputs, now, scenario, incident);
     if !remaining.is_zero() {
         return (Decision::AskApproval { until: now.wall + remaining }, Some(now.mono + remaining));
     }
-    match scenario.on_no_answer {
+    match (scenario.on_no_answer, doubt) {
         _ if lacks_quorum => (
             Decision::Hold(HoldReason::NoQuorum { why: inputs.monitor.describe_no_quorum(&scenario.when, now.mono) }),
             wake,
         ),
-        OnNoAnswer::Failover => (Decision::Act, wake),
-        OnNoAnswer::Hold => (Decision::Hold(HoldReason::NoAnswer), wake),
+        (OnNoAnswer::Failover, None) => (Decision::Act, wake),
+        (OnNoAnswer::Failover, Some(condition)) => (Decision::Hold(HoldReason::StandbyUnhealthy { condition }), wake),
+        (OnNoAnswer::Hold, _) => (Decision::Hold(HoldReason::NoAnswer), wake),
+    }
+}
+
+/// True if a request is open that a change to mode `auto` does not answer.
+fn awaits_response(inputs: Inputs<'_>, index: ScenarioIndex, incident: &Incident) -> bool {
+    has_approval_request(inputs.settings, inputs.ledger, incident) && !inputs.decider.state(index).is_asked_in_auto
+}
+
+/// Returns the command with which an operator can end a hold.
+fn remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &HoldReason) -> Option<String> {
+    match reason {
+        HoldReason::StandbyUnhealthy { .. } if lacks_only_application(cx) => {
+            Some(format!("To fail over all the same: `failoverd approve {id}`"))
+        }
+        _ => reason.remedy(id),
     }
 }
 
@@ -106,8 +125,10 @@ pub(crate) fn announce(
             let is_new = !cx.notifier.scenario(index).reasons.contains(reason.name());
             if reason.pages() && is_new && needs_operator(cx.inputs(), now, index, scenario, id, reason) {
                 let acts = effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::AlertOnly;
+                let guard_cx = GuardContext { inputs: cx.inputs(), now, scenario, incident: None };
+                let remedy = if acts { remedy(guard_cx, id, reason) } else { None };
                 let subject = || {
-                    let remedy = reason.remedy(id).filter(|_| acts).map(|remedy| format!(". {remedy}"));
+                    let remedy = remedy.map(|remedy| format!(". {remedy}"));
                     format!(
                         "{} {}: the failover is {}: {reason}{}",
                         scenario.severity,
@@ -188,7 +209,7 @@ fn run_trigger(
             without_quorum: no_quorum_reason(inputs.monitor, inputs.decider, now, index, scenario),
         },
         _ if (effective_mode(inputs.settings, inputs.ledger, scenario) == Mode::Approve
-            || has_approval_request(inputs.settings, inputs.ledger, incident))
+            || awaits_response(inputs, index, incident))
             && scenario.on_no_answer == OnNoAnswer::Failover =>
         {
             Trigger::NoAnswer

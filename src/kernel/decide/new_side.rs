@@ -37,7 +37,7 @@ pub(crate) fn is_dormant(ledger: &Ledger, scenario: &ScenarioSettings) -> bool {
 
 /// True if a failure of the scenario's `from` is no outage: the service runs elsewhere, or a switchover has fenced it.
 pub(crate) fn has_left_region(ledger: &Ledger, scenario: &ScenarioSettings) -> bool {
-    let is_leaving = |run: &RunLedger| run.is_switchover() && run.has_begun_move() && !run.has_moved_roles;
+    let is_leaving = |run: &RunLedger| run.is_planned_switchover() && run.has_begun_move() && !run.has_moved_roles;
     scenario.regions.is_some()
         && (is_dormant(ledger, scenario) || ledger.active_run_of(&scenario.service).is_some_and(is_leaving))
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::detect::flap::FlapState;
+use crate::detect::local_failover::LocalFailoverReport;
 use crate::detect::replication::log_history::LogHistory;
 use crate::detect::replication::positions::Positions;
 use crate::detect::replication::replica_position::ReplicaPosition;
@@ -140,6 +141,9 @@ pub(crate) struct Detector {
     /// Primary only: the standbys that commits last waited for, and the time of that observation.
     #[serde(default)]
     waits_for: Option<Box<(MonoTime, WaitsFor)>>,
+    /// Primary only: what its provider last reported about its own failover.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) local_failover: Option<Box<LocalFailoverReport>>,
     /// The number of consecutive degraded responses. `healthy_streak` counts the healthy ones.
     #[serde(rename = "unwell")]
     degraded_streak: u32,
@@ -184,6 +188,7 @@ impl Detector {
             emptied_at: None,
             cluster: None,
             waits_for: None,
+            local_failover: None,
             degraded_streak: 0,
             healthy_streak: 0,
             degraded: false,
@@ -338,6 +343,13 @@ impl Detector {
 
     fn record_facts(&mut self, started: MonoTime, facts: Option<Box<Facts>>) {
         let Some(facts) = facts else { return };
+        if let Some(report) = LocalFailoverReport::next(self.local_failover.as_deref(), started, &facts) {
+            self.local_failover = Some(Box::new(report));
+            if facts.role.is_none() {
+                // The database is down for repair, and has said nothing itself.
+                return;
+            }
+        }
         if let Some(lag) = facts.missing.or(facts.lag) {
             // A silent source may have written since, while the replica still believes that it is caught up.
             let silence = facts.last_message.unwrap_or_default();

@@ -5,6 +5,7 @@ pub(crate) mod detector;
 pub(crate) mod extent;
 pub(crate) mod flap;
 pub(crate) mod ingest;
+pub(crate) mod local_failover;
 pub(crate) mod monitor;
 pub(crate) mod replication;
 pub(crate) mod settings_ref;

@@ -1,5 +1,6 @@
 //! Values derived from the settings alone: step order, critical path and detection time.
 
+pub(crate) mod application;
 pub(crate) mod correlation;
 mod detection_time;
 mod failover_target;

@@ -19,7 +19,8 @@ use crate::run::state::driver::{Driver, relied_on};
 use crate::run::state::precheck::Precheck;
 use crate::run::steps::begin::{begin_step, drive_verify_probe, prompt_operator};
 use crate::run::steps::call::{abandon_calls, apply_step, dispatch_call};
-use crate::run::steps::end::{done, end_step, fail_step, time_out};
+use crate::run::steps::end::{continue_short, done, end_step, fail_step, time_out};
+use crate::run::steps::growth::stall_reason;
 use crate::run::steps::outcome::{on_call_lost, on_step_outcome, recheck_target};
 use crate::run::undo::{drive_abort, on_undo_outcome};
 
@@ -87,6 +88,9 @@ fn drive_once(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> bool {
 }
 
 fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex) -> bool {
+    if stall_reason(cx, now, driver, index).is_some_and(|reason| continue_short(cx, now, driver, index, &reason)) {
+        return true;
+    }
     let run = cx.journal.run(&driver.run);
     match run.steps[index].state {
         StepState::Parked { .. } => {

@@ -1,5 +1,6 @@
 //! Starts runs, and resumes those that an earlier process or leader left.
 
+use crate::decide::roles::fault::lossless_plan;
 use crate::decide::roles::stored::is_standby_run;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::run::StepState;
@@ -23,7 +24,7 @@ pub(crate) struct NewRun<'a> {
     pub(crate) kind: RunKind,
 }
 
-/// Starts the plan of a scenario.
+/// Starts the plan of a scenario, or the switchover that takes its place.
 pub(crate) fn start_run(
     cx: &mut RunContext<'_>,
     now: Now,
@@ -31,6 +32,9 @@ pub(crate) fn start_run(
     incident: Option<&Incident>,
     trigger: Trigger,
 ) -> Option<RunId> {
+    if let Some(plan) = lossless_plan(cx.inputs(), now, cx.decider.scenario_index(&scenario.name)?) {
+        return start_plan(cx, now, NewRun { scenario, incident, trigger, plan, kind: RunKind::Graceful });
+    }
     let plan = scenario.plan.as_ref().and_then(|plan| cx.settings.plan(plan))?;
     // `check` allows a scenario to name only plans whose parameters have defaults.
     let plan = plan.bind(&Arguments::new()).ok()?;
@@ -78,9 +82,12 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, new: NewRun<'_>) -> 
         cx.notify_run(now, NoticeKind::Drill, Importance::Info, &run, subject);
         return Some(run);
     }
-    let subject = format!("{} {}: run {run} started, {trigger}", scenario.severity, scenario.name);
     let started = cx.journal.run(&run);
-    let is_routine = started.is_switchover() || trigger.is_automatic_failback() || is_standby_run(cx.inputs(), started);
+    let note =
+        if started.is_outage_switchover() { "; the database works, so it is switched over without loss" } else { "" };
+    let subject = format!("{} {}: run {run} started, {trigger}{note}", scenario.severity, scenario.name);
+    let is_routine =
+        started.is_planned_switchover() || trigger.is_automatic_failback() || is_standby_run(cx.inputs(), started);
     cx.notify_run(
         now,
         NoticeKind::RunStarted,

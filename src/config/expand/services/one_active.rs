@@ -49,8 +49,8 @@ impl<'a> Direction<'a> {
     }
 
     fn standby_healthy(&self) -> StandbyHealthy {
-        let default =
-            if self.service.has(Tier::Compute) { StandbyHealthy::AfterGrowth } else { StandbyHealthy::Always };
+        let is_pilot_light = self.service.parts_of(Tier::Compute).any(|part| part.is_idle_as_standby(self.to));
+        let default = if is_pilot_light { StandbyHealthy::AfterGrowth } else { StandbyHealthy::Always };
         self.service.declaration.standby_healthy.unwrap_or(default)
     }
 

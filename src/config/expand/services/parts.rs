@@ -137,6 +137,11 @@ impl DeclaredPart {
         sites.collect()
     }
 
+    /// True for a compute part that runs nothing while the region is a standby.
+    pub(super) fn is_idle_as_standby(&self, region: usize) -> bool {
+        self.regions[region].table.get("standby").and_then(Value::as_u64) == Some(0)
+    }
+
     /// Returns the part's probe in a region, without the `region` key.
     pub(super) fn probe(&self, region: usize) -> Option<Value> {
         self.complete_probe((self.kind.probe)(&self.sites()[region])?, region)

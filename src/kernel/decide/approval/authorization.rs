@@ -70,13 +70,31 @@ fn is_unexpired(
         return true;
     }
     let Some(event) = inputs.ledger.events.get(incident.event_id()) else { return false };
-    let is_of_event = event.responses.iter().any(|response| response.approved && response.at == approval.at);
     let has_begun_in_time = event.busy_since.is_some_and(|since| since.since(approval.at) <= APPROVAL_TTL);
     let is_in_progress = !event.running.is_empty()
         || event.last_ended.as_ref().is_some_and(|(at, service)| {
             inputs.times.since_run(service, now.mono).unwrap_or_default().max(now.wall.since(*at)) <= MAX_IDLE
         });
-    is_of_event && has_begun_in_time && is_in_progress && age <= MAX_EVENT_APPROVAL_AGE.max(scenario.rto.get())
+    is_of_event(inputs, incident, approval)
+        && has_begun_in_time
+        && is_in_progress
+        && age <= MAX_EVENT_APPROVAL_AGE.max(scenario.rto.get())
+}
+
+fn is_of_event(inputs: Inputs<'_>, incident: &Incident, approval: &ApprovalResponse) -> bool {
+    let event = inputs.ledger.events.get(incident.event_id());
+    event.is_some_and(|event| event.responses.iter().any(|response| response.approved && response.at == approval.at))
+}
+
+/// True if the incident is authorized by approvals of its own, and not as one of the services of a regional event.
+pub(crate) fn is_approved_alone(
+    inputs: Inputs<'_>,
+    now: Now,
+    scenario: &ScenarioSettings,
+    incident: &Incident,
+) -> bool {
+    current_authorization(inputs, now, scenario, incident).is_some()
+        && incident.approvals.last().is_some_and(|approval| !is_of_event(inputs, incident, approval))
 }
 
 /// Returns the authorization, or `None` while an approval is missing.

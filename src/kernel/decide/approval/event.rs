@@ -9,6 +9,7 @@ use crate::decide::approval::forecast::forecast;
 use crate::decide::context::Inputs;
 use crate::decide::guards::target::data_loss_hold;
 use crate::decide::policy::{effective_mode, time_to_decide};
+use crate::decide::roles::fault::unproven_benefit;
 use crate::journal::lookup::Group;
 use crate::journal::queries::{event_incidents, has_approval_request, is_explained};
 use crate::journal::state::incident::Incident;
@@ -156,7 +157,8 @@ fn build_request(
             acts_unanswered: scenario.on_no_answer == OnNoAnswer::Failover
                 && candidate.state == ApprovalState::Open
                 && candidate.loss == RequestedLoss::Within
-                && !inputs.decider.state(candidate.index).lacks_quorum,
+                && !inputs.decider.state(candidate.index).lacks_quorum
+                && unproven_benefit(inputs, now, candidate.index).is_none(),
             blocked: blocking_reason(incident),
         });
     }

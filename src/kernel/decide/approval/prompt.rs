@@ -3,12 +3,11 @@
 use crate::decide::context::Inputs;
 use crate::decide::decider::Decider;
 use crate::decide::policy::{decide_by, plan_duration};
+use crate::decide::roles::fault::{lossless_plan, unproven_benefit};
 use crate::detect::monitor::Monitor;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
-use crate::model::{
-    EffectKind, HumanDuration, Now, OnNoAnswer, PlanName, ScenarioSettings, Settings, WallTime, time_format,
-};
+use crate::model::{EffectKind, HumanDuration, Now, OnNoAnswer, PlanName, ScenarioSettings, WallTime, time_format};
 use crate::plan::moves::effect;
 use crate::plan::{home_region, target_region};
 use crate::report::slo::error_budget;
@@ -24,6 +23,13 @@ pub(crate) fn describe_stakes(
 }
 
 fn cost_of_acting(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> String {
+    if let Some(plan) = inputs.decider.scenario_index(&scenario.name).and_then(|at| lossless_plan(inputs, now, at)) {
+        let duration = round_to_seconds(plan_duration(inputs.ledger, &plan));
+        return format!(
+            "failing over: down for about {duration} more; while the database works, this is a switchover that loses \
+             no write"
+        );
+    }
     let plan = scenario.plan.as_ref().and_then(|plan| inputs.settings.plan(plan));
     let Some(plan) = plan else { return "failing over: the scenario names no plan".to_owned() };
     let duration = round_to_seconds(plan_duration(inputs.ledger, plan));
@@ -41,18 +47,24 @@ fn cost_of_acting(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> 
 /// Formats the request for an operator who has just been paged: the problem, the proposed action, the deadline, and
 /// the result of not responding.
 pub(crate) fn format_approval_request(
-    settings: &Settings,
-    decider: &Decider,
+    inputs: Inputs<'_>,
     now: Now,
-    scenario: &ScenarioSettings,
+    index: ScenarioIndex,
     incident: &Incident,
     until: WallTime,
-    without_quorum: Option<&str>,
 ) -> String {
+    let Inputs { settings, decider, .. } = inputs;
+    let scenario = &settings.scenarios[index];
     let ScenarioSettings { severity, name, .. } = scenario;
     let down = incident.extent.as_ref().map(|extent| format!(": {} down", extent.brief())).unwrap_or_default();
     let since = time_format::format_clock(now.wall, incident.outage_start);
-    let quorum_note = without_quorum.map(|reason| format!(" No quorum: {reason}.")).unwrap_or_default();
+    let no_quorum = no_quorum_reason(inputs.monitor, decider, now, index, scenario);
+    let doubt = unproven_benefit(inputs, now, index);
+    let notes = [
+        no_quorum.map(|reason| format!(" No quorum: {reason}.")),
+        doubt.map(|reason| format!(" A move may not help: {reason}.")),
+    ];
+    let notes: String = notes.into_iter().flatten().collect();
     let target =
         target_region(settings, scenario).filter(|target| home_region(settings, scenario).as_ref() != Some(target));
     let action = match target {
@@ -64,12 +76,12 @@ pub(crate) fn format_approval_request(
         count => format!("{count} approvers have to answer"),
     };
     let otherwise = match scenario.on_no_answer {
-        OnNoAnswer::Failover if without_quorum.is_none() => "the plan runs",
+        OnNoAnswer::Failover if notes.is_empty() => "the plan runs",
         OnNoAnswer::Failover | OnNoAnswer::Hold => "nothing is done",
     };
     let deadline = time_format::format_deadline(now.wall, until);
     format!(
-        "{severity} {name}{down} since {since}.{quorum_note} {action}? {answer} by {deadline}: failoverd approve {}. No answer: {otherwise}.",
+        "{severity} {name}{down} since {since}.{notes} {action}? {answer} by {deadline}: failoverd approve {}. No answer: {otherwise}.",
         incident.id
     )
 }

@@ -8,13 +8,14 @@ use crate::decide::approval::event::{Candidate, event_requests};
 use crate::decide::approval::pending::{DueRequest, Occasion};
 use crate::decide::approval::prompt::{describe_stakes, format_approval_request, no_quorum_reason, plan_name};
 use crate::decide::context::{DecideContext, Inputs};
-use crate::decide::policy::time_to_decide;
+use crate::decide::policy::{effective_mode, time_to_decide};
 use crate::journal::events::{Change, EventChange};
+use crate::journal::queries::has_approval_request;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{
-    ApprovalScope, Entry, Importance, IncidentId, NoticeKind, Now, PlanHash, ScenarioSettings, WallTime,
+    ApprovalScope, Entry, Importance, IncidentId, Mode, NoticeKind, Now, PlanHash, ScenarioSettings, WallTime,
 };
 use crate::notify::context::Emitter;
 use crate::notify::notices::build_notice;
@@ -72,6 +73,10 @@ pub(crate) fn request_approval(
     let without_quorum = no_quorum_reason(cx.monitor, cx.decider, now, index, scenario);
     // A first request needs no notice if the event's open one lists the service.
     let is_listed = announced.is_some() && incident.asked.is_none() && without_quorum.is_none();
+    let is_first = !has_approval_request(cx.settings, cx.journal.ledger(), incident);
+    let is_auto = effective_mode(cx.settings, cx.journal.ledger(), scenario) == Mode::Auto;
+    let state = &mut cx.decider.scenarios[index];
+    state.is_asked_in_auto = is_auto && without_quorum.is_none() && (is_first || state.is_asked_in_auto);
     let entry = Entry::ApprovalAsked { incident: id.clone(), plan_hash, epoch, until: deadline, without_quorum };
     if cx.commit(now, entry) && !is_listed {
         announce_request(cx, now, DueRequest { incident: id.clone(), deadline, occasion: Occasion::New });
@@ -179,9 +184,7 @@ fn send_single_request(cx: &mut DecideContext<'_>, now: Now, due: &DueRequest) {
         return;
     };
     let scenario = &cx.settings.scenarios[index];
-    let reason = no_quorum_reason(cx.monitor, cx.decider, now, index, scenario);
-    let subject =
-        format_approval_request(cx.settings, cx.decider, now, scenario, incident, due.deadline, reason.as_deref());
+    let subject = format_approval_request(cx.inputs(), now, index, incident, due.deadline);
     let mut lines = describe_stakes(cx.inputs(), now, scenario, incident.outage_start);
     lines.push(format!("plan {} ({})", plan_name(scenario), request.plan_hash.short()));
     send_request(cx, now, due, &subject, &lines);

@@ -20,10 +20,10 @@ use std::cmp::Reverse;
 use crate::decide::context::Inputs;
 use crate::decide::decider::Decider;
 use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
+use crate::decide::guards::local_failover::local_failover_wait;
 use crate::decide::new_side::is_dormant;
 use crate::detect::monitor::Monitor;
 use crate::journal::state::incident::Incident;
-use crate::journal::times::MonotonicTimes;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{Choice, HoldReason, MonoTime, Now, Preference, ProbeName, Reach, ScenarioSettings, Truth};
 use crate::plan::fall_budget;
@@ -31,10 +31,10 @@ use crate::plan::fall_budget;
 /// Returns the correlation and lower-layer guards, in evaluation order.
 pub(crate) fn correlation_guards(cx: GuardContext<'_>, index: ScenarioIndex) -> Vec<Guard> {
     let GuardContext { inputs, now, scenario, incident } = cx;
-    let grace = incident.and_then(|incident| lower_layers_deadline(inputs.times, now, scenario, incident));
-    let layer = scenario.local_failover_first.as_ref();
+    let wait = local_failover_wait(cx, index);
+    let grace = wait.as_ref().map(|wait| wait.until);
     let lower = Guard::timed(GuardName::LowerLayersFirst, now.mono, grace, || HoldReason::LowerLayersFirst {
-        layer: layer.map(|lower| lower.layer.clone()).unwrap_or_default(),
+        layer: wait.map(|wait| wait.layer).unwrap_or_default(),
         until: grace.map_or(now.wall, |at| now.wall_of(at)),
     });
     let better = incident.and_then(|incident| better_scenario(inputs, now, index, incident));
@@ -166,17 +166,4 @@ fn pending_probe(
     });
     let (until, probe) = pending.max()?;
     Some((until, inputs.monitor.detector_at(probe).settings.name.clone()))
-}
-
-/// Returns the end of the lower layers' grace period, measured on the monotonic clock from the first failed
-/// observation.
-fn lower_layers_deadline(
-    times: &MonotonicTimes,
-    now: Now,
-    scenario: &ScenarioSettings,
-    incident: &Incident,
-) -> Option<MonoTime> {
-    let lower = scenario.local_failover_first.as_ref()?;
-    let elapsed = times.since_outage(&incident.id, now.mono).unwrap_or_default();
-    Some(now.mono + lower.grace.get().saturating_sub(elapsed))
 }

@@ -33,6 +33,7 @@ pub(crate) enum GuardName {
     Cluster,
     Leads,
     Quorum,
+    Benefit,
 }
 
 impl GuardName {
@@ -64,6 +65,7 @@ impl GuardName {
             Self::Cluster => "cluster",
             Self::Leads => "leads",
             Self::Quorum => "quorum",
+            Self::Benefit => "benefit",
         }
     }
 }

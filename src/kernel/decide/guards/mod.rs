@@ -5,4 +5,5 @@ pub(crate) mod dependencies;
 pub(crate) mod evaluate;
 pub(crate) mod guard;
 pub(crate) mod limits;
+pub(crate) mod local_failover;
 pub(crate) mod target;

@@ -1,15 +1,40 @@
 //! The guards on the side that a service would move to: its health and the data that it lacks.
 
-use crate::decide::approval::authorization::current_authorization;
+use crate::decide::approval::authorization::{current_authorization, is_approved_alone};
 use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::UnknownLoss;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{Condition, HoldReason, HumanDuration, LossShown, MonoTime, ScenarioSettings, Truth};
+use crate::plan::application::required_application;
 
 /// Checks that the target is healthy and its data is fresh enough. With `without_quorum`, conditions are evaluated
 /// from the remaining vantages, for an operator who knows that some are missing.
 pub(crate) fn target_guards(cx: GuardContext<'_>, without_quorum: bool) -> Vec<Guard> {
+    let is_overruled = cx.incident.is_some_and(|incident| is_approved_alone(cx.inputs, cx.now, cx.scenario, incident));
+    let application = if is_overruled { StandbyApplication::Waived } else { StandbyApplication::Required };
+    target_guards_with(cx, without_quorum, application)
+}
+
+/// Whether a move needs the standby's application to be up at its start. The plan waits for it in any case.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StandbyApplication {
+    Required,
+    Waived,
+}
+
+/// True if the standby meets its requirements except for the health of its application.
+pub(crate) fn lacks_only_application(cx: GuardContext<'_>) -> bool {
+    let guards = target_guards_with(cx, true, StandbyApplication::Waived);
+    guards.iter().all(|guard| guard.name != GuardName::Standby || guard.hold_reason.is_none())
+}
+
+/// Like [`target_guards`], for an operator's command.
+pub(crate) fn target_guards_with(
+    cx: GuardContext<'_>,
+    without_quorum: bool,
+    application: StandbyApplication,
+) -> Vec<Guard> {
     let GuardContext { inputs, now, scenario, incident } = cx;
     let truth = |condition: &Condition| match without_quorum {
         true => inputs.monitor.truth_without_quorum(condition, now.mono),
@@ -17,7 +42,12 @@ pub(crate) fn target_guards(cx: GuardContext<'_>, without_quorum: bool) -> Vec<G
     };
     let vetoed = scenario.unless.iter().find(|veto| truth(veto) != Truth::False);
     let vetoed = vetoed.map(|veto| HoldReason::Vetoed { condition: veto.to_string() });
-    let unhealthy = scenario.requires.iter().find(|requirement| truth(requirement) != Truth::True);
+    let is_waived = |requirement: &Condition| {
+        application == StandbyApplication::Waived
+            && required_application(inputs.settings, scenario, requirement).is_some()
+    };
+    let unhealthy =
+        scenario.requires.iter().find(|requirement| truth(requirement) != Truth::True && !is_waived(requirement));
     let unhealthy = unhealthy.map(|requirement| Condition::Not(Box::new(requirement.clone())).to_string());
     let unhealthy = unhealthy.map(|condition| HoldReason::StandbyUnhealthy { condition });
     let allowed = incident

@@ -2,6 +2,7 @@
 
 pub(crate) mod compare;
 pub(crate) mod edited;
+pub(crate) mod fault;
 pub(crate) mod observed;
 pub(crate) mod standby;
 pub(crate) mod stored;

@@ -3,7 +3,7 @@
 use crate::decide::failback::{Direction, scenario_moved_by};
 use crate::decide::guards::evaluate::base_guards;
 use crate::decide::guards::guard::{GuardContext, GuardName};
-use crate::decide::guards::target::{data_loss_hold, target_guards};
+use crate::decide::guards::target::{StandbyApplication, data_loss_hold, target_guards_with};
 use crate::decide::policy::effective_mode;
 use crate::decide::roles::stored::Leg;
 use crate::decide::roles::target::take_over_incident;
@@ -114,7 +114,9 @@ fn start_manual_run(
     };
     let guard_cx = GuardContext { inputs: cx.inputs(), now, scenario, incident: incident.as_ref() };
     let mut guards = base_guards(guard_cx);
-    guards.extend(target_guards(guard_cx, true));
+    // In an outage, the operator may know better than the standby's health check.
+    let application = if incident.is_some() { StandbyApplication::Waived } else { StandbyApplication::Required };
+    guards.extend(target_guards_with(guard_cx, true, application));
     let allowed = allow_data_loss.map(|loss| (loss, cx.monitor.loss_shown(scenario, now.mono)));
     let loss = data_loss_hold(cx.monitor, scenario, now.mono, allowed);
     let reason = guards

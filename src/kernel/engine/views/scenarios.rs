@@ -1,15 +1,18 @@
 //! Builds the views of scenarios and their guards.
 
 use crate::decide::approval::authorization::current_authorization;
-use crate::decide::approval::prompt::describe_stakes;
+use crate::decide::approval::prompt::{describe_stakes, no_quorum_reason};
 use crate::decide::context::Inputs;
 use crate::decide::decision::decide;
 use crate::decide::guards::correlate::explain_choice;
 use crate::decide::guards::evaluate::all_guards;
 use crate::decide::guards::guard::{GuardContext, GuardName};
+use crate::decide::guards::local_failover::reporters;
 use crate::decide::new_side::evaluate_condition;
 use crate::decide::policy::{decide_by, effective_mode, plan_duration};
 use crate::decide::replication::two_primaries::split_pairs;
+use crate::decide::roles::fault::unproven_benefit;
+use crate::decide::roles::stored::Leg;
 use crate::engine::cluster::follower::not_leading;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
@@ -32,7 +35,9 @@ pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) 
         name: scenario.name.clone(),
         service: Some(scenario.service.clone()),
         fails_over_to: target_region.filter(|target_region| region.as_ref() != Some(target_region)),
-        acts_unanswered: scenario.on_no_answer == OnNoAnswer::Failover && !inputs.decider.state(index).lacks_quorum,
+        acts_unanswered: scenario.on_no_answer == OnNoAnswer::Failover
+            && !inputs.decider.state(index).lacks_quorum
+            && unproven_benefit(inputs, now, index).is_none(),
         fails_back: scenario.failback_after.is_some(),
         region,
         after: service.map(|service| service.after.clone()).unwrap_or_default(),
@@ -105,13 +110,18 @@ fn guard_views(
             },
         );
     }
-    if inputs.decider.state(index).lacks_quorum {
+    let for_approvers = [
+        (GuardName::Quorum, no_quorum_reason(inputs.monitor, inputs.decider, now, index, scenario)),
+        (GuardName::Benefit, unproven_benefit(inputs, now, index)),
+    ];
+    for (name, reason) in for_approvers {
+        let Some(reason) = reason else { continue };
         let authorization = incident.and_then(|incident| current_authorization(inputs, now, scenario, incident));
         views.push(GuardView {
-            name: GuardName::Quorum.as_str().to_owned(),
+            name: name.as_str().to_owned(),
             passes: authorization.is_some(),
             not_applicable: false,
-            detail: format!("an approver must decide: {}", inputs.monitor.describe_no_quorum(&scenario.when, now.mono)),
+            detail: format!("an approver must decide: {reason}"),
             until: None,
         });
     }
@@ -127,11 +137,15 @@ fn why_not_applicable(
 ) -> Option<&'static str> {
     let has_dependencies =
         || inputs.decider.service(&scenario.service).is_some_and(|service| !service.after.is_empty());
+    let has_provider_reports = || {
+        let leg = inputs.decider.scenario_index(&scenario.name).and_then(|index| Leg::at(inputs.settings, index));
+        leg.is_some_and(|leg| reporters(inputs, leg).next().is_some())
+    };
     Some(match guard {
         GuardName::Flapping if inputs.settings.flap_damping.is_none() => "flap damping is off",
         GuardName::Replicas if !scenario.replica_veto => "`replica_veto` is off",
         GuardName::Replicas if scenario.replication.is_empty() => "the scenario has no `replication`",
-        GuardName::LowerLayersFirst if scenario.local_failover_first.is_none() => {
+        GuardName::LowerLayersFirst if scenario.local_failover_first.is_none() && !has_provider_reports() => {
             "the scenario has no `local_failover_first`"
         }
         GuardName::Unless if scenario.unless.is_empty() => "the scenario has no `unless`",
@@ -181,6 +195,8 @@ fn passing_detail(guard: GuardName) -> &'static str {
         GuardName::FailoversAtOnce => "policy.failovers_at_once is not reached",
         GuardName::After => "the services that it depends on are up",
         GuardName::Denied => "nobody denied it",
-        GuardName::Cluster | GuardName::Maintenance | GuardName::Leads | GuardName::Quorum => "passes",
+        GuardName::Cluster | GuardName::Maintenance | GuardName::Leads | GuardName::Quorum | GuardName::Benefit => {
+            "passes"
+        }
     }
 }

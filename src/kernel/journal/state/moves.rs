@@ -18,7 +18,31 @@ impl RunLedger {
     }
 
     pub(crate) fn is_switchover(&self) -> bool {
+        self.is_planned_switchover() || self.is_outage_switchover()
+    }
+
+    /// True for a switchover that an operator or a schedule has started.
+    pub(crate) fn is_planned_switchover(&self) -> bool {
         matches!(self.trigger, Trigger::Switchover { .. })
+    }
+
+    /// True for a switchover in the place of a failover, because only the application has failed.
+    pub(crate) fn is_outage_switchover(&self) -> bool {
+        self.kind == RunKind::Graceful && !self.trigger.is_manual()
+    }
+
+    /// True for such a switchover that could not finish. It leaves the outage to the failover.
+    pub(crate) fn is_given_up_switchover(&self) -> bool {
+        self.is_outage_switchover() && self.is_aborted_by_failure()
+    }
+
+    /// True if this run counts as the one run of its incident. Drills, runs that change an old primary, runs that a
+    /// precheck ended before any change, and switchovers that gave way to the failover do not count. A run that an
+    /// operator aborted counts, so that it does not restart automatically.
+    pub fn counts(&self) -> bool {
+        let ended_by_precheck = self.aborting.as_ref().is_some_and(|(_, compensate)| !*compensate);
+        let fences = matches!(self.trigger, Trigger::TwoPrimaries { .. } | Trigger::Reprotect { .. });
+        !self.is_drill() && !fences && (self.has_changes() || !ended_by_precheck) && !self.is_given_up_switchover()
     }
 
     pub(crate) fn is_reprotect(&self) -> bool {
@@ -70,7 +94,7 @@ impl RunLedger {
 
     /// True for a move between two healthy regions.
     pub(crate) fn is_planned(&self) -> bool {
-        self.kind == RunKind::Graceful || self.is_failback()
+        (self.kind == RunKind::Graceful && !self.is_outage_switchover()) || self.is_failback()
     }
 
     /// True if neither a scenario nor the plan sets an RTO. The run's `rto` is then only the plan's estimate.

@@ -251,15 +251,6 @@ impl RunLedger {
         })
     }
 
-    /// True if this run counts as the one run of its incident. Drills, runs that change an old primary, and runs that a
-    /// precheck ended before any change do not count. A run that an operator aborted counts, so that it does not
-    /// restart automatically.
-    pub fn counts(&self) -> bool {
-        let ended_by_precheck = self.aborting.as_ref().is_some_and(|(_, compensate)| !*compensate);
-        let fences = matches!(self.trigger, Trigger::TwoPrimaries { .. } | Trigger::Reprotect { .. });
-        !self.is_drill() && !fences && (self.has_changes() || !ended_by_precheck)
-    }
-
     /// True if the service runs elsewhere after this run. A restart, or a restore behind the same address, moves
     /// nothing: the next failure there is an ordinary outage.
     pub(crate) fn moves(&self) -> bool {

@@ -10,8 +10,8 @@ use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::time_format::format_span;
 use crate::model::{
-    Condition, EffectKind, Gate, Health, HoldReason, MonoTime, ReplicationEvidence, ReplicationPair, Role, RunKind,
-    StopReason,
+    Condition, EffectKind, ExpectedState, Gate, Health, HoldReason, MonoTime, ProbeName, ReplicationEvidence,
+    ReplicationPair, Role, RunKind, StopReason, Subject, Truth, WallTime,
 };
 use crate::plan::ancestors;
 use crate::plan::moves::is_same_move;
@@ -125,13 +125,58 @@ impl RunGuards<'_> {
         Self::was_down_at_start(sides) && (is_silent || is_broken(Sabotage::GuardsEndAtFirstChange))
     }
 
+    /// True if a promotion has begun, and nothing since shows that the source takes writes. Its predicted loss then
+    /// grows only with the clock, which must not leave the service between two regions.
+    fn is_quiet_since_promotion(&self, sides: DirectedPair<'_>) -> bool {
+        let Some(began) = self.promotion_began().filter(|_| self.run.has_outage()) else { return false };
+        if self.run.was_stranded || is_broken(Sabotage::GuardsEndAtFirstChange) {
+            return false;
+        }
+        let (monitor, since) = (self.inputs.monitor, self.now.mono_of(began));
+        let Some(source) = sides.source.filter(|source| !source.log_history.is_empty()) else {
+            return !self.has_served_since(since);
+        };
+        let answered =
+            monitor.last_writes(&self.scenario, sides.pair, self.now.mono).trusted_until.max(source.facts_at);
+        let incident = self.run.incident.as_ref().and_then(|id| self.inputs.ledger.incidents.get(id));
+        // A source that answers shows its writes.
+        source.health() != Some(Health::Up)
+            && answered <= Some(since)
+            && incident.and_then(|incident| incident.replication_seen) <= Some(began)
+    }
+
+    /// Returns the earliest time at which a promotion may have been sent: the end of the steps before it.
+    fn promotion_began(&self) -> Option<WallTime> {
+        let begun = self.run.promotions().filter(|step| self.run.steps[*step].attempts > 0);
+        let ready_at = |step: StepIndex| {
+            let before = self.run.plan.steps[step].after.iter().filter_map(|name| self.run.step_index(name));
+            before.filter_map(|before| self.run.steps[before].changed).max().unwrap_or(self.run.started)
+        };
+        begun.filter(|step| self.run.may_have_changed(*step)).map(ready_at).min()
+    }
+
+    /// True if the old side may have served clients since then. Without log positions, that is the only sign of writes.
+    fn has_served_since(&self, since: MonoTime) -> bool {
+        let has_answered = |probe: &ProbeName| {
+            self.detector(probe).is_some_and(|probe| probe.last_up.max(probe.peer_last_up.latest()) > Some(since))
+        };
+        let outage = self.scenario.when.evaluate(&mut |subject: &Subject| match subject.is {
+            ExpectedState::Down if has_answered(&subject.probe) => Truth::False,
+            _ => self.inputs.monitor.evaluate_subject(subject, self.now.mono),
+        });
+        let primaries = self.scenario.replication.iter().filter_map(|pair| pair.primary.clone());
+        outage != Truth::True
+            && self.scenario.when.down_probes().into_iter().chain(primaries).any(|probe| has_answered(&probe))
+    }
+
     fn before_promotion(&self, sides: DirectedPair<'_>, context: CheckContext) -> Option<Objection> {
         let is_replica = sides.target.role() != Some(Role::Primary);
         let is_early = self.gate == Gate::BeforeFence
             && (!self.run.trigger.is_manual()
                 || is_broken(Sabotage::FenceUnchecked)
                 || (!is_replica && self.may_prepare_target(&[EffectKind::Call])));
-        if context == CheckContext::Between || is_early || (self.is_source_silent(sides) && !sides.has_regressed()) {
+        let is_settled = || self.is_source_silent(sides) || self.is_quiet_since_promotion(sides);
+        if context == CheckContext::Between || is_early || (is_settled() && !sides.has_regressed()) {
             return None;
         }
         let loss = self.loss(sides);
@@ -225,7 +270,8 @@ impl RunGuards<'_> {
         let was_fenced = self.run.steps_with(EffectKind::Fence).any(|step| self.run.is_done(step));
         let stayed_fenced = was_fenced && (loss.is_err() || sides.source.is_some_and(Detector::is_fenced));
         let was_accepted = self.accepts_unknown() && !Self::was_down_at_start(sides);
-        if is_within || stayed_fenced || was_accepted || self.is_source_silent(sides) {
+        let is_settled = self.is_source_silent(sides) || self.is_quiet_since_promotion(sides);
+        if is_within || stayed_fenced || was_accepted || is_settled {
             return None;
         }
         // The interval may have been downtime. Transactions and commit times show what the source really has.

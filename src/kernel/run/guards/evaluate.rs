@@ -14,6 +14,7 @@ use crate::model::{
     Condition, EffectKind, ExpectedState, Gate, GuardStop, Health, HumanDuration, Mode, MonoTime, Now, ProbeName, Role,
     ScenarioSettings, StopReason, Subject, Trigger, Truth,
 };
+use crate::plan::application::required_application;
 use crate::plan::fall_budget;
 use crate::plan::moves::may_prepare_target;
 
@@ -214,7 +215,8 @@ impl<'a> RunGuards<'a> {
         let needs_proof = context == CheckContext::Stopped(StopReason::TargetDown);
         let failing = self.target_conditions().into_iter().find(|condition| {
             let truth = condition.evaluate(&mut |subject: &Subject| self.target_truth(subject));
-            truth == Truth::False || (needs_proof && truth == Truth::Unknown)
+            let is_failing = truth == Truth::False || (needs_proof && truth == Truth::Unknown);
+            is_failing && !self.is_left_to_plan(condition, context)
         });
         let problem = match failing {
             Some(Condition::Probe(Subject { probe, is: ExpectedState::Up })) => format!("{probe} is down"),
@@ -227,6 +229,19 @@ impl<'a> RunGuards<'a> {
             "moves the service to a side that does not serve",
             "nothing more moves; the run continues automatically when the target is up",
         ))
+    }
+
+    /// True if the condition is the health of the target's application, and only the plan's own check waits for it now:
+    /// a fence or a promotion may interrupt the application, and an operator may have started the run without it.
+    fn is_left_to_plan(&self, condition: &Condition, context: CheckContext) -> bool {
+        let probe = required_application(self.inputs.settings, &self.scenario, condition);
+        let Some(probe) = probe.and_then(|probe| self.detector(probe)) else { return false };
+        if self.gate == Gate::BeforeTraffic && context != CheckContext::Between {
+            return false;
+        }
+        let started = self.now.mono_of(self.run.started).minus(probe.settings.interval.get().saturating_mul(2));
+        let was_overruled = self.run.trigger != Trigger::Automatic && probe.last_up < Some(started);
+        self.run.has_begun_move() || was_overruled
     }
 
     /// Returns the conditions that the target side must meet. For a failback, the scenario's probes in the home region

@@ -1,5 +1,6 @@
 //! The runs that keep a service with several regions protected: fences, reprotects and switchovers.
 
+pub(crate) mod give_up;
 pub(crate) mod outcome;
 pub(crate) mod reprotect;
 pub(crate) mod schedule;

@@ -99,7 +99,8 @@ impl SavedWrites {
 
 /// Returns the notice for the end of a fence, a reprotect or a switchover; `None` for any other run.
 pub(crate) fn describe_end(inputs: Inputs<'_>, run: &RunLedger, result: RunResult) -> Option<(Importance, String)> {
-    let leg = leg_of(inputs.settings, inputs, run).filter(|_| run.is_switchover() || is_standby_run(inputs, run))?;
+    let leg =
+        leg_of(inputs.settings, inputs, run).filter(|_| run.is_planned_switchover() || is_standby_run(inputs, run))?;
     let (id, service, from, to) = (&run.id, leg.service(), &leg.pair.from, &leg.pair.to);
     let reason = run.aborting.as_ref().map_or("", |(by, _)| by.as_str());
     let is_exhausted = leg.pending(inputs.ledger).is_some_and(|pending| pending.attempts >= MAX_ATTEMPTS);

@@ -166,10 +166,16 @@ fn stuck_reprotect(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, pending: &Pending
 
 /// Checks that the active region can be the source of a standby.
 pub(crate) fn check_source(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Result<(), UnsafeSource> {
-    let observed = Observed::new(inputs, now, leg);
     if inputs.monitor.outage(&leg.scenario.when, now.mono).truth != Truth::False {
-        Err(UnsafeSource::Unhealthy(leg.pair.from.clone()))
-    } else if !observed.source().can_serve() {
+        return Err(UnsafeSource::Unhealthy(leg.pair.from.clone()));
+    }
+    check_source_database(inputs, now, leg)
+}
+
+/// Like [`check_source`], whatever the health of the application.
+pub(crate) fn check_source_database(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Result<(), UnsafeSource> {
+    let observed = Observed::new(inputs, now, leg);
+    if !observed.source().can_serve() {
         Err(UnsafeSource::NotWritable(leg.pair.from.clone()))
     } else if observed.has_traffic(&leg.pair.to) == Some(true) {
         Err(UnsafeSource::TargetServes(leg.pair.to.clone()))

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use crate::decide::guards::local_failover::request_reports;
 use crate::decide::roles::compare::compare_roles;
+use crate::decide::roles::fault::is_application_failure;
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::standby::track_standby;
 use crate::decide::roles::stored::{Leg, active_legs, placement, wake_at};
@@ -12,6 +14,7 @@ use crate::journal::state::run::StepState;
 use crate::model::{Entry, Now, StepEnd, Truth};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
+use crate::run::roles::give_up::give_up_switchover;
 use crate::run::roles::reprotect::restore_standby;
 use crate::run::roles::switchover::start_requested;
 
@@ -38,6 +41,8 @@ pub(crate) fn supervise(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) -> bool
     } else {
         track_standby(&mut cx.decide_context(), now, leg);
     }
+    request_reports(&mut cx.decide_context(), now, leg);
+    give_up_switchover(cx, now, leg);
     give_way_to_failover(cx, now, leg);
     restore_standby(cx, now, leg);
     if Observed::new(cx.inputs(), now, leg).awaits_results() {
@@ -58,7 +63,12 @@ fn give_way_to_failover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
         return;
     };
     let (id, by) = (run.id.clone(), format!("the active region {} is down", leg.pair.from));
-    if run.is_switchover() && !run.has_begun_move() && !run.past_no_return() && !run.is_recovered() {
+    if run.is_planned_switchover() && !run.has_begun_move() && !run.past_no_return() && !run.is_recovered() {
+        // If only the application has failed, a switchover is the better move.
+        let incident = cx.journal.ledger().open_incident(&leg.scenario.name);
+        if incident.is_some_and(|incident| is_application_failure(cx.inputs(), now, leg, incident)) {
+            return;
+        }
         cx.commit(now, Entry::RunAborting { run: id, by, compensate: true });
         return;
     }

@@ -6,20 +6,22 @@ use std::time::Duration;
 use crate::decide::context::Inputs;
 use crate::decide::guards::guard::{GuardContext, GuardName};
 use crate::decide::guards::limits::concurrency_hold;
-use crate::decide::guards::target::target_guards;
+use crate::decide::guards::target::{StandbyApplication, target_guards_with};
 use crate::decide::maintenance::blocking_window;
 use crate::decide::policy::effective_mode;
+use crate::decide::roles::fault::is_application_failure;
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::standby::{describe_standby, standby_state};
 use crate::decide::roles::stored::{Leg, store_roles, wake_at};
 use crate::journal::roles::{ServiceRoles, SwitchoverRequest};
 use crate::model::{
-    Arguments, HoldReason, Importance, Mode, Now, Plan, RegionName, RunId, RunKind, ScenarioName, ServiceName,
-    Settings, Trigger,
+    Arguments, EffectKind, HoldReason, Importance, Mode, Now, Plan, RegionName, RunId, RunKind, ScenarioName,
+    ServiceName, Settings, Trigger,
 };
+use crate::plan::moves::effect;
 use crate::report::view::StandbyState;
 use crate::run::context::RunContext;
-use crate::run::roles::reprotect::{UnsafeSource, base_holds, bind_plan, check_source};
+use crate::run::roles::reprotect::{UnsafeSource, base_holds, bind_plan, check_source, check_source_database};
 use crate::run::start::{NewRun, start_plan};
 
 /// The actor that is recorded for a scheduled switchover.
@@ -65,7 +67,12 @@ pub(crate) fn check_switchover(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Re
     if let Some(conflict) = inputs.ledger.roles.get(leg.service()).and_then(|roles| roles.conflict.clone()) {
         return Err(Obstacle::Roles(conflict));
     }
-    check_source(inputs, now, leg)?;
+    match inputs.ledger.open_incident(&scenario.name) {
+        Some(incident) if is_application_failure(inputs, now, leg, incident) => {
+            check_source_database(inputs, now, leg)?
+        }
+        _ => check_source(inputs, now, leg)?,
+    }
     if Observed::new(inputs, now, leg).is_routing_unavailable() {
         return Err(Obstacle::RoutingUnavailable);
     }
@@ -73,8 +80,11 @@ pub(crate) fn check_switchover(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Re
     if state != StandbyState::Ready {
         return Err(Obstacle::Roles(describe_standby(leg, state)));
     }
+    // A standby that grows first may be healthy by the time of the fence.
+    let grows = plan.steps.iter().any(|step| effect(step) == Some(EffectKind::Scale));
+    let application = if grows { StandbyApplication::Waived } else { StandbyApplication::Required };
+    let guards = target_guards_with(GuardContext { inputs, now, scenario, incident: None }, true, application);
     // The run waits until the standby has caught up, so its lag does not count here.
-    let guards = target_guards(GuardContext { inputs, now, scenario, incident: None }, true);
     let reason =
         guards.into_iter().filter(|guard| guard.name != GuardName::DataLoss).find_map(|guard| guard.hold_reason);
     reason.map_or(Ok(plan), |reason| Err(Obstacle::Guard(reason)))
@@ -135,8 +145,7 @@ pub(crate) fn start_requested(cx: &mut RunContext<'_>, now: Now, legs: &[Leg<'_>
     let roles = ServiceRoles { request: None, ..first.roles(cx.journal.ledger()) };
     let is_stored = store_roles(&mut cx.decide_context(), now, first.service(), roles);
     let Some(leg) = leg.filter(|_| is_stored) else { return };
-    let is_blocked = request.by == SCHEDULE_ACTOR && blocking_window(cx.inputs(), leg.scenario).is_some();
-    let turn = if is_blocked { Err(Obstacle::Maintenance) } else { turn };
+    let turn = if request.by == SCHEDULE_ACTOR { check_scheduled(cx.inputs(), now, leg).and(turn) } else { turn };
     match turn.and_then(|_| check_switchover(cx.inputs(), now, leg)) {
         Ok(plan) => drop(start_switchover(cx, now, leg, plan, request.by)),
         Err(obstacle) => {
@@ -145,6 +154,17 @@ pub(crate) fn start_requested(cx: &mut RunContext<'_>, now: Now, legs: &[Leg<'_>
             leg.notify(cx, now, importance, subject);
         }
     }
+}
+
+/// A schedule moves neither a service under maintenance, nor one whose outage is for its mode and approvers to decide.
+fn check_scheduled(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Result<(), Obstacle> {
+    if blocking_window(inputs, leg.scenario).is_some() {
+        return Err(Obstacle::Maintenance);
+    }
+    if inputs.ledger.open_incident(&leg.scenario.name).is_some() {
+        check_source(inputs, now, leg)?;
+    }
+    Ok(())
 }
 
 /// Returns whether the request may start now, or the reason that it never will.

@@ -15,6 +15,7 @@ use crate::run::state::driver::Driver;
 use crate::run::steps::call::dispatch_call;
 use crate::run::steps::conditions::{StepDisposition, step_disposition};
 use crate::run::steps::end::{done, end_step, fail_step, stop_step};
+use crate::run::steps::retry::time_limit;
 
 /// Starts a ready step, or re-evaluates whether it has to run.
 pub(crate) fn begin_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex) -> bool {
@@ -22,7 +23,7 @@ pub(crate) fn begin_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver,
     let step = &run.plan.steps[index];
     let activity = &mut driver.steps[index];
     activity.started.get_or_insert(now.mono);
-    activity.deadline.get_or_insert(now.mono + step.timeout.get());
+    activity.deadline.get_or_insert_with(|| now.mono + time_limit(run, index));
     // A step that has made an attempt continues, because its conditions were met at that time.
     if run.steps[index].attempts == 0 {
         match step_disposition(cx.monitor, now.mono, run, index) {
@@ -38,7 +39,7 @@ pub(crate) fn begin_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver,
     }
     if matches!(activity.state, ActivityState::Unclear { .. }) {
         // Time spent waiting for its conditions does not count against the step's timeout.
-        (activity.started, activity.deadline) = (Some(now.mono), Some(now.mono + step.timeout.get()));
+        (activity.started, activity.deadline) = (Some(now.mono), Some(now.mono + time_limit(run, index)));
     }
     if let Some(reason) = wrong_server(cx.journal.ledger(), run, index).filter(|_| run.steps[index].attempts == 0) {
         if run.is_cleanup(index) {

@@ -2,6 +2,7 @@
 
 use crate::decide::drills::record_drill_verdict;
 use crate::decide::roles::stored::is_standby_run;
+use crate::event::Effect;
 use crate::journal::roles::DAEMON_ACTOR;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
@@ -14,6 +15,7 @@ use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::state::activity::{Activity, ActivityState};
 use crate::run::state::driver::Driver;
+use crate::run::steps::growth::{can_serve_short, page_short_capacity};
 use crate::run::steps::retry::{is_optional, may_resume};
 
 /// Records the end of a step, so that its successors may start.
@@ -32,7 +34,7 @@ pub(crate) fn notify_recovery(cx: &mut RunContext<'_>, now: Now, run: &RunId, wa
         return;
     };
     let remaining = run.steps.iter().filter(|step| !step.is_finished()).count();
-    if remaining == 0 || run.is_drill() || run.is_switchover() || run.is_reprotect() {
+    if remaining == 0 || run.is_drill() || run.is_planned_switchover() || run.is_reprotect() {
         return;
     }
     let (state, time) =
@@ -77,6 +79,9 @@ fn fail_or_stop(
     if !is_optional && fail_drill(cx, now, driver, index, &reason) {
         return;
     }
+    if continue_short(cx, now, driver, index, &reason) {
+        return;
+    }
     let run = cx.journal.run(&driver.run);
     let step = &run.plan.steps[index];
     if is_optional {
@@ -92,6 +97,25 @@ fn fail_or_stop(
     } else {
         stop_and_page(cx, now, driver, index, reason, recheck);
     }
+}
+
+/// Ends a growth that cannot finish, and pages, if the target serves with what it has. Returns `false` otherwise.
+pub(crate) fn continue_short(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    driver: &mut Driver,
+    index: StepIndex,
+    reason: &str,
+) -> bool {
+    if !can_serve_short(cx, now, driver, index) {
+        return false;
+    }
+    if let ActivityState::Calling { call, .. } = driver.steps[index].state {
+        cx.effects.push(Effect::Cancel(call));
+    }
+    page_short_capacity(cx, now, driver, index, reason);
+    end_step(cx, now, driver, index, StepEnd::Failed { reason: reason.to_owned() });
+    true
 }
 
 /// Stops the step and pages an operator.

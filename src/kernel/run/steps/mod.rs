@@ -4,5 +4,6 @@ pub(crate) mod begin;
 pub(crate) mod call;
 pub(crate) mod conditions;
 pub(crate) mod end;
+pub(crate) mod growth;
 pub(crate) mod outcome;
 pub(crate) mod retry;

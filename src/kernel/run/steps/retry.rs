@@ -6,10 +6,14 @@ use crate::journal::hash::fnv1a;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::{Applied, EffectKind, MonoTime, OnError, Phase, Repeat, Retry, Step};
+use crate::plan::critical_path_total;
+use crate::plan::moves::effect;
 use crate::run::state::activity::Activity;
 
 /// Minimum time that a step waits for a target that may be in the lost region.
 const MIN_WAIT: Duration = Duration::from_secs(5);
+/// The time that a best-effort fence waits for a first response at most, and that it gets to finish at least.
+const FENCE_WAIT: Duration = Duration::from_secs(10);
 
 /// True if the run continues when this step fails. Promotions and traffic changes are never optional, because later
 /// steps rely on them.
@@ -29,6 +33,27 @@ pub(crate) fn is_out_of_attempts(run: &RunLedger, index: StepIndex, is_unobserva
     ledger.attempts - ledger.forgiven >= if is_bounded { Retry::FALLBACK_ATTEMPTS } else { step.retry.attempts }
 }
 
+fn is_best_effort_fence(run: &RunLedger, index: StepIndex) -> bool {
+    let step = &run.plan.steps[index];
+    effect(step) == Some(EffectKind::Fence) && is_optional(step) && run.has_outage() && !step.terms.post_recovery
+}
+
+/// Returns the time for which a recovery waits for a step that it can do without: its estimate, and half of the slack
+/// that the RTO had when the run started.
+pub(crate) fn share_of_rto(run: &RunLedger, index: StepIndex) -> Duration {
+    let planned = run.started.since(run.outage_start) + critical_path_total(&run.plan, |step| step.estimate.get());
+    run.plan.steps[index].estimate.get() + run.rto.get().saturating_sub(planned) / 2
+}
+
+/// Returns the time after which the step fails: its timeout, or less for a best-effort fence that would cost the RTO.
+pub(crate) fn time_limit(run: &RunLedger, index: StepIndex) -> Duration {
+    let timeout = run.plan.steps[index].timeout.get();
+    if is_best_effort_fence(run, index) && !run.lacks_rto() {
+        return timeout.min(share_of_rto(run, index).max(FENCE_WAIT));
+    }
+    timeout
+}
+
 /// Returns the time at which the step stops waiting for an unresponsive target. Fences and optional steps usually
 /// address the lost region, so they get only their estimate, which is what the recovery budget assumes.
 pub(crate) fn response_deadline(run: &RunLedger, index: StepIndex, activity: &Activity) -> Option<MonoTime> {
@@ -38,7 +63,11 @@ pub(crate) fn response_deadline(run: &RunLedger, index: StepIndex, activity: &Ac
         && step.retry.is_unlimited()
         && !run.is_planned()
         && run.steps[index].attempts == 0;
-    let shorter_by = step.timeout.get().saturating_sub(step.estimate.get().max(MIN_WAIT));
+    let mut wait = step.estimate.get().max(MIN_WAIT);
+    if is_best_effort_fence(run, index) {
+        wait = wait.min(FENCE_WAIT);
+    }
+    let shorter_by = time_limit(run, index).saturating_sub(wait);
     activity.deadline.map(|deadline| if is_brief { deadline.minus(shorter_by) } else { deadline })
 }
 

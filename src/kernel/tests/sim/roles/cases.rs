@@ -9,9 +9,9 @@ use super::setup::Setup;
 use super::simulation::Simulation;
 use super::{evacuate, switchover};
 
-const SHOP: usize = 0;
-const A: usize = 0;
-const B: usize = 1;
+pub(super) const SHOP: usize = 0;
+pub(super) const A: usize = 0;
+pub(super) const B: usize = 1;
 const C: usize = 2;
 
 fn three_regions() -> Setup {
@@ -24,13 +24,13 @@ fn reprotect(discard: bool) -> Command {
 
 impl Simulation {
     #[track_caller]
-    fn expect(&mut self, seconds: u64, is_met: impl Fn(&Self) -> bool) {
+    pub(super) fn expect(&mut self, seconds: u64, is_met: impl Fn(&Self) -> bool) {
         assert!(self.run_until(seconds, is_met), "not within {seconds} s:\n{}", self.trace());
         assert_eq!(self.violation, None, "{}", self.trace());
     }
 
     #[track_caller]
-    fn expect_protected(&mut self, region: usize) {
+    pub(super) fn expect_protected(&mut self, region: usize) {
         self.expect(90, |sim| sim.world.services[SHOP].traffic == region && sim.is_protected());
     }
 
@@ -41,30 +41,30 @@ impl Simulation {
         self.expect(40, |sim| sim.world.services[SHOP].traffic == to && sim.ledger().open_incidents().next().is_none());
     }
 
-    fn pages(&self, text: &str) -> usize {
+    pub(super) fn pages(&self, text: &str) -> usize {
         self.notices
             .iter()
             .filter(|notice| notice.importance == Importance::Page && notice.subject.contains(text))
             .count()
     }
 
-    fn has_notice(&self, text: &str) -> bool {
+    pub(super) fn has_notice(&self, text: &str) -> bool {
         self.notices.iter().any(|notice| notice.subject.contains(text))
     }
 
-    fn runs_of(&self, purpose: &str) -> usize {
+    pub(super) fn runs_of(&self, purpose: &str) -> usize {
         self.ledger().runs.values().filter(|run| run.plan.name.as_str().contains(purpose)).count()
     }
 
-    fn reason(&self) -> Option<Reason> {
+    pub(super) fn reason(&self) -> Option<Reason> {
         self.status().protection[SHOP].reason()
     }
 
-    fn incident(&self) -> IncidentId {
+    pub(super) fn incident(&self) -> IncidentId {
         self.ledger().incidents.values().next_back().expect("an incident").id.clone()
     }
 
-    fn approve(&mut self) {
+    pub(super) fn approve(&mut self) {
         let incident = self.incident();
         self.command(Command::Approve { incident, plan_hash: None, epoch: None, allow_data_loss: None })
             .expect("approved");

@@ -3,16 +3,18 @@
 //!
 //! `SIM_SEED=17 cargo test --package failoverd-kernel --test sim roles::seeds -- --nocapture` runs one seed.
 
+mod benefit;
 mod cases;
+mod managed;
 mod setup;
 mod simulation;
 mod world;
 
 use failoverd_kernel::Command;
 use failoverd_kernel::journal::state::run::StepState;
-use failoverd_kernel::model::{Entry, RunResult, Trigger};
+use failoverd_kernel::model::{Entry, RunKind, RunResult, Trigger};
 
-use self::setup::{REGIONS, SERVICES, Setup};
+use self::setup::{REGIONS, SERVICES, Setup, Standby};
 use self::simulation::Simulation;
 use crate::rng::Rng;
 use crate::trace::{Violation, ensure};
@@ -46,6 +48,7 @@ fn run_seed(seed: u64) -> Outcome {
         services: if rng.chance(200) { 2 } else { 1 },
         is_cluster: rng.chance(500),
         has_traffic_probes: rng.chance(500),
+        standby: if rng.chance(500) { Standby::Running } else { Standby::Unchecked },
         ..Setup::default()
     };
     let (mut sim, mut log) = (Simulation::new(setup), vec![format!("{setup:?}")]);
@@ -56,6 +59,7 @@ fn run_seed(seed: u64) -> Outcome {
         (0..steps).for_each(|_| sim.tick());
     }
     sim.world.is_up.fill(true);
+    sim.world.is_broken.fill(false);
     // The returned regions must be observed before the status counts.
     sim.run_for(6);
     let mut stops = Vec::new();
@@ -102,7 +106,16 @@ fn random_event(sim: &mut Simulation, rng: &mut Rng) -> String {
         (rng.below(sim.setup.services as u64) as usize, rng.below(sim.setup.regions as u64) as usize);
     let serving = sim.world.services[service].traffic;
     let down = (0..sim.setup.regions).find(|region| !sim.world.is_up[*region]);
-    match (rng.below(20), down) {
+    match (rng.below(24), down) {
+        (20..=22, _) if sim.world.is_broken.contains(&true) && rng.chance(600) => {
+            sim.world.is_broken.fill(false);
+            "the applications are repaired".to_owned()
+        }
+        (20..=22, _) => {
+            let region = if rng.chance(700) { serving } else { region };
+            sim.world.is_broken[region] = true;
+            format!("the application in {} fails", REGIONS[region])
+        }
         (0..=8, Some(lost)) => {
             let is_restart = rng.chance(600);
             // Only a copy whose writes all exist elsewhere is wiped, because nothing could save the others.
@@ -142,15 +155,25 @@ fn random_event(sim: &mut Simulation, rng: &mut Rng) -> String {
 }
 
 /// The events that must occur in some seed, because one that never occurs tests nothing.
-const REQUIRED_COVERAGE: [&str; 6] =
-    ["failover", "switchover", "undone switchover", "fence", "reprotect", "cancelled reprotect"];
+const REQUIRED_COVERAGE: [&str; 8] = [
+    "failover",
+    "switchover in an outage",
+    "given-up switchover",
+    "switchover",
+    "undone switchover",
+    "fence",
+    "reprotect",
+    "cancelled reprotect",
+];
 
 fn coverage(sim: &Simulation) -> Vec<&'static str> {
     let ends = sim.records.iter().filter_map(|record| match &record.entry {
-        Entry::RunEnded { run, result } => Some((&sim.ledger().runs[run].trigger, *result)),
+        Entry::RunEnded { run, result } => Some((&sim.ledger().runs[run], *result)),
         _ => None,
     });
-    let names = ends.filter_map(|end| match end {
+    let names = ends.filter_map(|(run, result)| match (&run.trigger, result) {
+        (Trigger::Automatic, RunResult::Done) if run.kind == RunKind::Graceful => Some("switchover in an outage"),
+        (Trigger::Automatic, RunResult::Aborted) if run.kind == RunKind::Graceful => Some("given-up switchover"),
         (Trigger::Automatic, RunResult::Done) => Some("failover"),
         (Trigger::Switchover { .. }, RunResult::Done) => Some("switchover"),
         (Trigger::Switchover { .. }, RunResult::Aborted) => Some("undone switchover"),

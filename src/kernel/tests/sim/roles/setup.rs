@@ -10,6 +10,16 @@ pub const REGIONS: [&str; 3] = ["a", "b", "c"];
 pub const SERVICES: [&str; 2] = ["shop", "store"];
 pub const RPO_SECS: u64 = 4;
 
+/// The application in a standby region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standby {
+    /// The plans do not check it.
+    Unchecked,
+    Running,
+    /// It runs only once the region has grown.
+    PilotLight,
+}
+
 #[derive(Clone, Copy, Debug)]
 pub struct Setup {
     pub regions: usize,
@@ -21,6 +31,9 @@ pub struct Setup {
     pub has_database: bool,
     pub has_traffic_probes: bool,
     pub schedule: Option<&'static str>,
+    pub standby: Standby,
+    /// True if the databases are probed through a provider's API, with the objectives that this allows.
+    pub is_managed: bool,
 }
 
 impl Default for Setup {
@@ -34,6 +47,8 @@ impl Default for Setup {
             has_database: true,
             has_traffic_probes: true,
             schedule: None,
+            standby: Standby::Unchecked,
+            is_managed: false,
         }
     }
 }
@@ -115,6 +130,29 @@ impl Direction {
         ]
     }
 
+    /// Orders the steps as for a declared service with `health` and `compute`.
+    fn check_application(self, standby: Standby, settings: &mut Settings) {
+        let health = probe_name("health", self.service, self.to);
+        let orders: [(&str, &[(&str, &[&str])]); 2] = [
+            ("failover-", &[("grow", &[]), ("healthy", &["promote", "grow"]), ("route", &["healthy"])]),
+            ("switchover-", &[("healthy", &["grow"]), ("fence", &["healthy"])]),
+        ];
+        for (purpose, order) in orders {
+            let plan = settings.plans.iter_mut().find(|plan| plan.name.as_str() == self.name(purpose)).expect("a plan");
+            let work = Work::VerifyProbe { probe: health.clone(), hold: HumanDuration::ZERO };
+            let grow = plan.steps.iter().position(|step| step.name.as_str() == "grow").expect("a step");
+            plan.steps.insert(grow + 1, Step { name: "healthy".into(), work, ..plan.steps[grow].clone() });
+            for (name, after) in order {
+                let step = plan.steps.iter_mut().find(|step| step.name.as_str() == *name).expect("a step");
+                step.after = after.iter().map(|name| (*name).into()).collect();
+            }
+        }
+        if standby == Standby::Running {
+            let scenario = settings.scenarios.iter_mut().find(|scenario| scenario.name.as_str() == self.name(""));
+            scenario.expect("a scenario").requires.push(probe_is(health, ExpectedState::Up));
+        }
+    }
+
     fn scenario(self, approvals: u32) -> ScenarioSettings {
         let Self { service, from, to } = self;
         let plan = |purpose: &str| Some(self.name(purpose).as_str().into());
@@ -184,7 +222,7 @@ impl Setup {
         };
         let mut plans: Vec<Plan> = directions.iter().flat_map(|direction| direction.plans()).collect();
         plans.sort_by(|first, second| first.name.cmp(&second.name));
-        let settings = Settings {
+        let mut settings = Settings {
             name: format!("member-{member}").as_str().into(),
             mode: self.mode,
             startup_grace: HumanDuration::secs(2),
@@ -195,7 +233,31 @@ impl Setup {
             plans,
             ..fixtures::settings()
         };
+        for direction in directions.iter().filter(|_| self.standby != Standby::Unchecked) {
+            direction.check_application(self.standby, &mut settings);
+        }
+        if self.is_managed {
+            allow_provider_times(&mut settings);
+        }
         if self.has_database { settings } else { without_database(settings) }
+    }
+}
+
+/// Sets the objectives and times of the README's service on RDS.
+fn allow_provider_times(settings: &mut Settings) {
+    for scenario in &mut settings.scenarios {
+        (scenario.rto, scenario.rpo) = (HumanDuration::secs(900), Some(HumanDuration::secs(600)));
+        scenario.confirm_for = HumanDuration::secs(30);
+    }
+    for step in settings.plans.iter_mut().flat_map(|plan| &mut plan.steps) {
+        let (estimate, timeout) = match step.name.as_str() {
+            "fence" if step.on_error == OnError::Continue => (40, 40),
+            "fence" => (120, 900),
+            "promote" => (300, 1_800),
+            "grow" => (180, 900),
+            _ => (30, 900),
+        };
+        (step.estimate, step.timeout) = (HumanDuration::secs(estimate), HumanDuration::secs(timeout));
     }
 }
 

@@ -1,14 +1,15 @@
 //! Runs real engines against the world, and checks the promises after each step of time.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use failoverd_kernel::journal::state::ledger::Ledger;
 use failoverd_kernel::model::*;
 use failoverd_kernel::report::view::{StandbyState, StatusView};
 use failoverd_kernel::{Answer, Command, Effect, Engine, Event, Refusal};
 
-use super::setup::{REGIONS, RPO_SECS, SERVICES, Setup, probe_name};
-use super::world::{World, addressed};
+use super::setup::{REGIONS, RPO_SECS, SERVICES, Setup, Standby, probe_name};
+use super::world::{Provider, Status, World, addressed};
 use crate::trace::{Violation, ensure};
 
 /// The step of virtual time, in milliseconds.
@@ -53,6 +54,11 @@ impl Simulation {
             calls: Vec::new(),
             split_since: vec![None; setup.services],
         };
+        sim.world.has_pilot_lights = setup.standby == Standby::PilotLight;
+        if setup.is_managed {
+            let lag = Duration::from_secs(90);
+            sim.world.provider = Some(Provider { is_multi_az: false, status: Status::Available, lag });
+        }
         if !setup.has_database {
             // Any region can serve.
             (1..setup.regions).for_each(|region| sim.world.promote(0, region));
@@ -204,12 +210,12 @@ impl Simulation {
         let is_serving = self.world.services[service].traffic == region && self.world.is_writable(service, region);
         let lost = || self.world.only_in(service, source, region);
         match (call.step.as_str(), &run.trigger) {
-            ("promote", Trigger::Switchover { .. }) => {
+            ("promote", _) if run.kind == RunKind::Graceful => {
                 // A source that restarts lifts its fence, which no probe can see at once.
                 let has_lost_fence = !self.world.services[service].servers[source].is_fenced;
                 ensure(lost().is_empty() || has_lost_fence, "S17", || format!("{} loses {:?}", call.run, lost()))
             }
-            ("promote", Trigger::Automatic) => {
+            ("promote", Trigger::Automatic) if !self.setup.is_managed => {
                 let limit = (RPO_SECS + 2) * 1_000 / TICK_MS;
                 ensure(lost().len() as u64 <= limit, "S5", || format!("{} loses {} writes", call.run, lost().len()))
             }

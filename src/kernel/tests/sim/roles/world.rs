@@ -36,6 +36,28 @@ pub struct Service {
     pub saved: BTreeSet<Write>,
 }
 
+/// The state of a managed primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Status {
+    Available,
+    /// It does not serve, and the provider has not noticed yet.
+    Unnoticed,
+    Rebooting,
+    Failed,
+    /// It does not serve, and the provider's API refuses our calls.
+    Throttled,
+}
+
+/// A provider whose API is all that the daemon sees of the databases.
+#[derive(Clone, Copy, Debug)]
+pub struct Provider {
+    pub is_multi_az: bool,
+    /// The state of the first region's server.
+    pub status: Status,
+    /// The lag that it reports, with the age of the measurement.
+    pub lag: Duration,
+}
+
 #[derive(Clone, Debug)]
 pub struct World {
     pub is_up: Vec<bool>,
@@ -46,6 +68,15 @@ pub struct World {
     pub refused: Option<&'static str>,
     /// A verb whose target does not respond to it.
     pub hanging: Option<&'static str>,
+    /// A verb whose change is accepted, and does not finish.
+    pub unfinished: Option<&'static str>,
+    /// For each region, true if its application fails although its database may work.
+    pub is_broken: Vec<bool>,
+    /// True if a region's application runs only once it has grown.
+    pub has_pilot_lights: bool,
+    /// True if a growth is reported as stalled.
+    pub is_short_of_capacity: bool,
+    pub provider: Option<Provider>,
     histories: u64,
 }
 
@@ -60,12 +91,28 @@ impl World {
         let servers = (0..regions).map(server).collect();
         let service = Service { servers, traffic: 0, acknowledged: Vec::new(), saved: BTreeSet::new() };
         let (is_up, services) = (vec![true; regions], vec![service; services]);
-        Self { is_up, services, can_save: true, refused: None, hanging: None, histories: 0 }
+        Self {
+            is_up,
+            services,
+            can_save: true,
+            refused: None,
+            hanging: None,
+            unfinished: None,
+            is_broken: vec![false; regions],
+            has_pilot_lights: false,
+            is_short_of_capacity: false,
+            provider: None,
+            histories: 0,
+        }
     }
 
     pub fn is_writable(&self, service: usize, region: usize) -> bool {
         let server = &self.services[service].servers[region];
-        self.is_up[region] && server.source.is_none() && !server.is_fenced
+        self.is_up[region] && server.source.is_none() && !server.is_fenced && self.status(region) == Status::Available
+    }
+
+    fn status(&self, region: usize) -> Status {
+        self.provider.filter(|_| region == 0).map_or(Status::Available, |provider| provider.status)
     }
 
     pub fn is_streaming(&self, service: usize, region: usize) -> bool {
@@ -133,6 +180,9 @@ impl World {
     pub fn probe(&self, kind: &str, service: usize, region: usize) -> Observation {
         let (server, has_traffic) = (&self.services[service].servers[region], self.services[service].traffic == region);
         let role = |is_primary| Some(if is_primary { Role::Primary } else { Role::Replica });
+        if let Some(provider) = self.provider.filter(|_| kind == "db") {
+            return self.ask_provider(provider, service, region);
+        }
         let facts = match kind {
             "traffic" if self.hanging == Some("route") => {
                 return Observation::Unknown { cause: Cause::new(CauseKind::QueryFailed, "no response") };
@@ -140,6 +190,9 @@ impl World {
             "traffic" => Facts { role: role(has_traffic), ..Facts::default() },
             _ if !self.is_up[region] => return Observation::down(CauseKind::ConnectionRefused, "refused"),
             "health" if has_traffic && !self.is_writable(service, region) => {
+                return Observation::down(CauseKind::HttpStatus, "503");
+            }
+            "health" if self.is_broken[region] || (self.has_pilot_lights && !server.is_large) => {
                 return Observation::down(CauseKind::HttpStatus, "503");
             }
             "health" => return Observation::up(Duration::from_millis(5)),
@@ -154,6 +207,31 @@ impl World {
                 lag: self.is_streaming(service, region).then(Lag::default),
                 ..Facts::default()
             },
+        };
+        Observation::Up { latency: Duration::from_millis(5), facts: Some(Box::new(facts)), degraded: None }
+    }
+
+    fn ask_provider(&self, provider: Provider, service: usize, region: usize) -> Observation {
+        let server = &self.services[service].servers[region];
+        let figure = |name: &str, value| Measurement { name: name.into(), value, unit: String::new() };
+        let grace = figure(Facts::LOCAL_FAILOVER, if provider.is_multi_az { 180.0 } else { 0.0 });
+        let facts = match (self.status(region), server.source) {
+            _ if !self.is_up[region] => return Observation::unknown(CauseKind::ControlPlane, "no response"),
+            (Status::Throttled, _) => return Observation::unknown(CauseKind::LocalThrottled, "rate exceeded"),
+            (Status::Failed, _) => return Observation::down(CauseKind::Unhealthy, "failed"),
+            (Status::Rebooting, _) => {
+                let facts = Facts { figures: vec![grace, figure(Facts::REPAIRING, 1.0)], ..Facts::default() };
+                let cause = Cause::new(CauseKind::Unhealthy, "rebooting");
+                return Observation::Down { cause, facts: Some(Box::new(facts)) };
+            }
+            (_, None) => {
+                let read_only = server.is_fenced.then_some(true);
+                Facts { role: Some(Role::Primary), read_only, figures: vec![grace], ..Facts::default() }
+            }
+            (_, Some(_)) => {
+                let lag = Some(Lag { time: provider.lag, bytes: None });
+                Facts { role: Some(Role::Replica), streaming: Some(true), lag, ..Facts::default() }
+            }
         };
         Observation::Up { latency: Duration::from_millis(5), facts: Some(Box::new(facts)), degraded: None }
     }
@@ -176,6 +254,11 @@ impl World {
             (Phase::Observe, false) => CallOutcome::Observed(Observed::Unknown { reason }),
             (Phase::Observe, _) if is_done => CallOutcome::Observed(Observed::Done { evidence }),
             (Phase::Observe, _) => CallOutcome::Observed(Observed::NotDone { evidence, before: json!("before") }),
+            (Phase::Verify, _) if verb == "grow" && self.is_short_of_capacity => {
+                let Verified::NotYet { evidence } = Verified::stalled("no capacity", "9 of 10") else { unreachable!() };
+                CallOutcome::Progress { evidence }
+            }
+            (Phase::Verify, _) if self.unfinished == Some(verb) => CallOutcome::Verified(Verified::Lost { reason }),
             (Phase::Verify, true) if is_done && verb == "follow" => {
                 let stranded = ("stranded".to_owned(), format!("{} writes", server.saved));
                 let saved_to = (server.saved > 0).then(|| ("saved_to".to_owned(), "the archive".to_owned()));

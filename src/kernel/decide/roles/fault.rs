@@ -1,0 +1,118 @@
+//! What has failed in the active region, and whether a move can help with that (S18).
+//!
+//! | the databases | the standby's application | the move |
+//! |---|---|---|
+//! | are lost | is healthy, or cannot be checked yet | a failover |
+//! | work, and feed the standby | is healthy | a switchover, which loses nothing |
+//! | work, without proof that they feed it | is healthy | a failover, which fences them first |
+//! | work | is not seen to be healthy | one of these two, if an approver says so |
+//!
+//! A standby whose application runs and fails its check is a matter for the guard on `requires`.
+
+use std::time::Duration;
+
+use crate::decide::context::Inputs;
+use crate::decide::policy::{plan_duration, time_to_decide};
+use crate::decide::roles::observed::Observed;
+use crate::decide::roles::stored::Leg;
+use crate::detect::detector::Detector;
+use crate::journal::state::incident::Incident;
+use crate::journal::state::ledger::Ledger;
+use crate::journal::state::run::RunLedger;
+use crate::model::indexes::ScenarioIndex;
+use crate::model::{Arguments, Health, MonoTime, Now, Plan, Role, Truth, Verdict};
+use crate::plan::application::{application_probes, grow_beside_promotion};
+
+/// The time by which a switchover may delay the recovery even if the RTO leaves none.
+pub(crate) const MIN_SWITCHOVER_TIME: Duration = Duration::from_secs(30);
+
+/// Returns the time of the incident's first failed observation, unaffected by wall-clock jumps.
+pub(crate) fn outage_start(inputs: Inputs<'_>, now: Now, incident: &Incident) -> MonoTime {
+    now.mono.minus(inputs.times.since_outage(&incident.id, now.mono).unwrap_or_default())
+}
+
+pub(crate) fn has_given_up_switchover(ledger: &Ledger, incident: &Incident) -> bool {
+    incident.run.is_some() && ledger.runs_of(&incident.id).any(RunLedger::is_given_up_switchover)
+}
+
+/// True if every database of the active region has been seen working since the outage began.
+pub(crate) fn is_application_failure(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, incident: &Incident) -> bool {
+    let (observed, began) = (Observed::new(inputs, now, leg), outage_start(inputs, now, incident));
+    let is_working = |source: &Detector| {
+        let is_up = source.health() == Some(Health::Up) && source.is_fresh(now.mono) && source.facts_at >= Some(began);
+        // The fence of an abandoned switchover is ours, and shows until the next probe.
+        let takes_writes = !source.is_fenced() || has_given_up_switchover(inputs.ledger, incident);
+        // A provider's API may report a lost server as available. Only a probe that reads log positions has logged in.
+        let is_proved = !source.log_history.is_empty() || observed.targets().all(is_streaming);
+        is_up && source.role() == Some(Role::Primary) && takes_writes && is_proved
+    };
+    observed.sources().next().is_some() && observed.sources().all(is_working)
+}
+
+fn is_streaming(standby: &Detector) -> bool {
+    standby.facts.as_ref().is_some_and(|facts| facts.streaming == Some(true))
+}
+
+/// True if the standby's application passes its health check, or else the check that the active region fails.
+fn is_standby_healthy(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
+    let probes = application_probes(inputs.settings, leg.scenario);
+    if probes.is_empty() {
+        let back = leg.reversed(inputs.settings, inputs);
+        return back.is_some_and(|back| inputs.monitor.truth(&back.scenario.when, now.mono) == Truth::False);
+    }
+    let mut indexes = probes.into_iter().map(|probe| inputs.monitor.index_of(probe));
+    indexes.all(|index| index.is_some_and(|index| inputs.monitor.verdict(index, now.mono) == Verdict::Up))
+}
+
+/// Returns why only an approver may move the service: its databases work, and nothing speaks for the standby.
+pub(crate) fn unproven_benefit(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Option<String> {
+    let leg = Leg::at(inputs.settings, index)?;
+    let incident = inputs.ledger.open_incident(&leg.scenario.name)?;
+    if !is_application_failure(inputs, now, leg, incident) || is_standby_healthy(inputs, now, leg) {
+        return None;
+    }
+    let (from, to) = (&leg.pair.from, &leg.pair.to);
+    Some(format!("the database in {from} works, and nothing shows that the application would do better in {to}"))
+}
+
+/// Returns the time at which the standby's application recovered, if it failed during the same outage and the databases
+/// work. What repaired it there may be about to reach the active region.
+pub(crate) fn standby_recovered_at(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Option<MonoTime> {
+    let leg = Leg::at(inputs.settings, index)?;
+    let incident = inputs.ledger.open_incident(&leg.scenario.name)?;
+    if !is_application_failure(inputs, now, leg, incident) {
+        return None;
+    }
+    let began = outage_start(inputs, now, incident);
+    let has_recovered = |probe: &&Detector| {
+        probe.health() == Some(Health::Up) && probe.last_bad.is_some_and(|bad| began <= bad && bad < probe.since())
+    };
+    let probes = application_probes(inputs.settings, leg.scenario).into_iter();
+    probes.filter_map(|probe| inputs.monitor.detector(probe)).filter(has_recovered).map(Detector::since).max()
+}
+
+/// Returns the switchover that takes the place of the failover, if the outage allows one that loses nothing.
+pub(crate) fn lossless_plan(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Option<Plan> {
+    let leg = Leg::at(inputs.settings, index)?;
+    let incident = inputs.ledger.open_incident(&leg.scenario.name)?;
+    let is_possible = is_application_failure(inputs, now, leg, incident)
+        && !has_given_up_switchover(inputs.ledger, incident)
+        && is_standby_fed(inputs, now, leg, incident);
+    if !is_possible {
+        return None;
+    }
+    let failover = inputs.settings.plan(leg.scenario.plan.as_ref()?)?;
+    let switchover = inputs.settings.plan(leg.pair.switchover.as_ref()?)?.bind(&Arguments::new()).ok()?;
+    let switchover = grow_beside_promotion(switchover, failover);
+    let delay = plan_duration(inputs.ledger, &switchover).saturating_sub(plan_duration(inputs.ledger, failover));
+    let affordable = time_to_decide(inputs, now, leg.scenario, incident).max(MIN_SWITCHOVER_TIME);
+    (delay <= affordable).then_some(switchover)
+}
+
+/// True if the standby has everything up to a moment after the outage began. Its status alone is no proof, because
+/// that outlasts a silent link.
+fn is_standby_fed(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, incident: &Incident) -> bool {
+    let outage = now.mono.since(outage_start(inputs, now, incident));
+    let loss = inputs.monitor.predicted_loss(leg.scenario, now.mono);
+    Observed::new(inputs, now, leg).target_follows() && matches!(loss, Ok(Some((loss, _))) if loss.get() <= outage)
+}

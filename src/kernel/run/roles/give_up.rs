@@ -1,0 +1,69 @@
+//! Gives up a switchover that began in an outage, so that the failover can take over.
+
+use std::time::Duration;
+
+use crate::decide::guards::guard::GuardContext;
+use crate::decide::guards::target::target_guards;
+use crate::decide::policy::time_to_decide;
+use crate::decide::roles::fault::MIN_SWITCHOVER_TIME;
+use crate::decide::roles::observed::{Database, Observed};
+use crate::decide::roles::stored::Leg;
+use crate::journal::state::run::RunLedger;
+use crate::model::indexes::StepIndex;
+use crate::model::{EffectKind, Entry, Health, Now, Trigger};
+use crate::notify::context::Emitter;
+use crate::run::context::RunContext;
+
+/// Minimum time that a fence gets although its server has stopped answering, which may be the fence's own effect.
+const MIN_FENCE_TIME: Duration = Duration::from_secs(10);
+
+/// Aborts the leg's switchover before its promotion, if the database is lost too or the RTO leaves no more time.
+pub(crate) fn give_up_switchover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
+    let Some(run) = leg.active_run(cx.journal.ledger()).filter(|run| run.is_outage_switchover()) else { return };
+    let observed = Observed::new(cx.inputs(), now, leg);
+    let is_reversible = !run.may_have_promoted() && !run.past_no_return() && observed.target() != Database::Writable;
+    if !is_reversible || run.aborting.is_some() || cx.is_suspended(&run.id) {
+        return;
+    }
+    let is_lost = observed.sources().any(|source| matches!(source.health(), Some(Health::Down | Health::Unknown)));
+    let is_hopeless = is_lost && (!run.has_begun_move() || has_overdue_fence(cx, now, run));
+    let reason = if is_hopeless {
+        format!("the database in {} is lost too", leg.pair.from)
+    } else if is_out_of_time(cx, now, leg, run) {
+        "only a failover can still meet the RTO".to_owned()
+    } else {
+        return;
+    };
+    let Some(step) = run.step_indexes().filter(|step| is_open(run, *step)).last() else { return };
+    // A fence is lifted, in case the failover is blocked. Growth alone stays, because the failover needs it.
+    let (by, compensate) = (run.failure_actor(step, &reason), run.has_begun_move());
+    cx.commit(now, Entry::RunAborting { run: run.id.clone(), by, compensate });
+}
+
+fn is_open(run: &RunLedger, step: StepIndex) -> bool {
+    run.is_step_ready(step) && !run.steps[step].is_finished()
+}
+
+/// True if a fence has taken twice its estimate.
+fn has_overdue_fence(cx: &RunContext<'_>, now: Now, run: &RunLedger) -> bool {
+    let Some(driver) = cx.runs.driver(&run.id) else { return false };
+    run.steps_with(EffectKind::Fence).filter(|step| is_open(run, *step)).any(|step| {
+        let allowed = run.plan.steps[step].estimate.get().saturating_mul(2).max(MIN_FENCE_TIME);
+        driver.steps[step].started.is_some_and(|started| now.mono >= started + allowed)
+    })
+}
+
+/// True at the last moment for a failover that would start by itself. One that needs a new approval would be later
+/// than this run.
+fn is_out_of_time(cx: &RunContext<'_>, now: Now, leg: Leg<'_>, run: &RunLedger) -> bool {
+    let (inputs, scenario) = (cx.inputs(), leg.scenario);
+    let Some(incident) = inputs.ledger.open_incident(&scenario.name) else { return false };
+    let is_unblocked = || {
+        let guards = target_guards(GuardContext { inputs, now, scenario, incident: None }, false);
+        guards.iter().all(|guard| guard.hold_reason.is_none())
+    };
+    run.trigger == Trigger::Automatic
+        && inputs.times.since_start(&run.id, now.mono) >= Some(MIN_SWITCHOVER_TIME)
+        && time_to_decide(inputs, now, scenario, incident).is_zero()
+        && is_unblocked()
+}

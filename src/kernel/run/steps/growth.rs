@@ -1,0 +1,59 @@
+//! Growth that cannot finish in an outage. Some capacity is better than none, so traffic moves to what is healthy.
+
+use crate::journal::state::run::StepState;
+use crate::model::indexes::StepIndex;
+use crate::model::text::without_output;
+use crate::model::{EffectKind, Importance, NoticeKind, Now, OnError, Phase, Verdict, Verified};
+use crate::notify::context::Emitter;
+use crate::plan::application::{application_probes, is_growth};
+use crate::plan::moves::effect;
+use crate::run::context::RunContext;
+use crate::run::state::activity::ActivityState;
+use crate::run::state::driver::Driver;
+use crate::run::steps::retry::share_of_rto;
+
+/// Returns why a scaling step gets no further: it is stopped, its provider says so, or the RTO leaves it no more time.
+pub(crate) fn stall_reason(cx: &RunContext<'_>, now: Now, driver: &Driver, index: StepIndex) -> Option<String> {
+    let (run, activity) = (cx.journal.run(&driver.run), &driver.steps[index]);
+    if effect(&run.plan.steps[index]) != Some(EffectKind::Scale) {
+        return None;
+    }
+    match (&run.steps[index].state, &activity.state) {
+        (StepState::Parked { reason }, _) => Some(reason.clone()),
+        (_, ActivityState::Calling { phase: Phase::Verify, .. }) => {
+            let evidence = activity.last_error.as_deref().unwrap_or("it has not finished");
+            let is_late = now.mono >= activity.started? + share_of_rto(run, index);
+            (Verified::is_stalled(evidence) || is_late).then(|| evidence.to_owned())
+        }
+        _ => None,
+    }
+}
+
+/// True if the step grows the target of an outage's move, and that target serves with what it has.
+pub(crate) fn can_serve_short(cx: &RunContext<'_>, now: Now, driver: &Driver, index: StepIndex) -> bool {
+    let run = cx.journal.run(&driver.run);
+    let step = &run.plan.steps[index];
+    let Some(scenario) = cx.decider.scenario(&run.scenario) else { return false };
+    let is_up = |probe| cx.monitor.index_of(probe).is_some_and(|at| cx.monitor.verdict(at, now.mono) == Verdict::Up);
+    run.has_outage()
+        && step.on_error == OnError::Park
+        && !cx.is_suspended(&run.id)
+        // Until then the growth holds nothing up, and may still succeed.
+        && run.promotions().all(|promotion| run.is_done(promotion))
+        && is_growth(cx.settings, scenario, &step.name)
+        && application_probes(cx.settings, scenario).into_iter().all(is_up)
+}
+
+/// Pages with the provider's reason. The page has an alert of its own, because that of the run ends with it.
+pub(crate) fn page_short_capacity(cx: &mut RunContext<'_>, now: Now, driver: &Driver, index: StepIndex, reason: &str) {
+    let run = cx.journal.run(&driver.run);
+    let subject = format!(
+        "{} gets its traffic with less capacity than planned: {}. Check its size (step {} of run {})",
+        run.service,
+        without_output(reason),
+        run.plan.steps[index].name,
+        run.id
+    );
+    let about = cx.decider.scenario(&run.scenario).map(|scenario| (scenario.name.clone(), scenario.severity.clone()));
+    cx.notify_of_scenario(now, NoticeKind::Protection, Importance::Page, about, subject);
+}
