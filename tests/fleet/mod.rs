@@ -52,13 +52,15 @@ pub async fn eventually<T>(
 ) -> Result<T> {
     let started = Instant::now();
     let mut pause = Duration::from_millis(2);
+    let mut last_error = anyhow::anyhow!("no attempt has answered");
     loop {
         let remaining = timeout.saturating_sub(started.elapsed());
         // A hung attempt must not exceed the overall timeout.
-        let last_error = match tokio::time::timeout(remaining, check()).await {
+        last_error = match tokio::time::timeout(remaining, check()).await {
             Ok(Ok(value)) => return Ok(value),
             Ok(Err(error)) => error,
-            Err(_) => anyhow::anyhow!("the last attempt had not answered"),
+            // On a busy machine the timeout usually ends during an attempt, and the one before it has the reason.
+            Err(_) => last_error.context(format!("the last attempt had not answered after {remaining:?}")),
         };
         if started.elapsed() + pause >= timeout {
             return Err(last_error.context(format!("waited {timeout:?} for {description}")));

@@ -311,6 +311,16 @@ impl Moto {
         self.control("/_settings", &change).await.map(drop)
     }
 
+    /// Makes every change take the time that it takes in AWS, multiplied by `factor`.
+    pub async fn set_time_factor(&self, factor: f64) -> Result<()> {
+        self.control("/_settings", &json!({ "factor": factor })).await.map(drop)
+    }
+
+    /// Makes RDS begin a `failover`, `patch` or `recovery` by itself.
+    pub async fn begin_db_event(&self, region: &str, id: &str, event: &str) -> Result<()> {
+        self.control("/_rds_event", &json!({ "region": region, "id": id, "event": event })).await.map(drop)
+    }
+
     /// Registers a command to run when the DB instance performs `event`: promote, stop, start or reboot.
     pub async fn add_hook(&self, event: &str, region: &str, id: &str, argv: &[&str]) -> Result<()> {
         let hook = json!({ "on": event, "region": region, "id": id, "argv": argv });

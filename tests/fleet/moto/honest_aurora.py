@@ -13,6 +13,7 @@ from moto.rds.exceptions import (
 from moto.rds.models import GlobalCluster, RDSBackend, rds_backends
 from moto.rds.responses import RDSResponse
 
+from honest_events import record
 from settings import LOCK, later
 
 ACCOUNT = "123456789012"
@@ -22,7 +23,8 @@ def failover_db_cluster(original):
     """APIReference/API_FailoverDBCluster.html: errors DBClusterNotFoundFault, InvalidDBClusterStateFault
     ("the requested operation can't be performed while the cluster is in this state"); it "promotes one
     of the Aurora Replicas" in the background.
-    AuroraUserGuide/accessing-monitoring.html: the status is `failing-over` meanwhile."""
+    AuroraUserGuide/accessing-monitoring.html: the status is `failing-over` meanwhile.
+    AuroraUserGuide/USER_Events.Messages.html: RDS-EVENT-0073 and RDS-EVENT-0071."""
 
     def failover(self, db_cluster_identifier, target_db_instance_identifier=None):
         cluster = self.clusters.get(db_cluster_identifier)
@@ -38,6 +40,7 @@ def failover_db_cluster(original):
         if writer is not None and chosen is not writer:
             chosen.is_cluster_writer, writer.is_cluster_writer = False, True
         cluster.status = "failing-over"
+        record(cluster, "failover", f"Started cross AZ failover to DB instance: {chosen.db_instance_identifier}.")
 
         def finish():
             with LOCK:
@@ -47,6 +50,7 @@ def failover_db_cluster(original):
                     writer.is_cluster_writer = False
                 chosen.is_cluster_writer = True
                 cluster.status = "available"
+                record(cluster, "failover", f"Completed failover to DB instance: {chosen.db_instance_identifier}.")
 
         later("rds_cluster_failover", finish)
         return cluster

@@ -4,9 +4,14 @@ Each rule names its page below https://docs.aws.amazon.com/.
 """
 
 import itertools
+import math
+import uuid
 
 from moto.autoscaling.exceptions import ValidationError
-from moto.autoscaling.models import AutoScalingBackend, InstanceState
+from moto.autoscaling.models import AutoScalingBackend, FakeAutoScalingGroup, InstanceState, autoscaling_backends
+from moto.autoscaling.responses import AutoScalingResponse
+from moto.core.responses import ActionResult
+from moto.core.utils import utcnow
 from moto.ecs.models import EC2ContainerServiceBackend
 from moto.eks.models import eks_backends
 
@@ -15,12 +20,15 @@ from settings import LOCK, later
 ACCOUNT = "123456789012"
 DEPLOYMENT_IDS = itertools.count(1)
 DEPLOYING = []
+# By region: the most instances that a group can get, and the scaling activities.
+CAPACITY, ACTIVITIES = {}, {}
+NO_CAPACITY = (
+    "We currently do not have sufficient capacity in the Availability Zone you requested. Launching EC2 instance failed."
+)
 
 
 def set_desired_capacity(original):
-    """autoscaling/ec2/APIReference/API_SetDesiredCapacity.html: within the minimum and maximum size.
-    autoscaling/ec2/userguide/ec2-auto-scaling-lifecycle.html: an instance is `Pending` before it is
-    `InService`."""
+    """autoscaling/ec2/APIReference/API_SetDesiredCapacity.html: within the minimum and maximum size."""
 
     def change(self, group_name, desired_capacity):
         if group_name not in self.autoscaling_groups:
@@ -30,20 +38,71 @@ def set_desired_capacity(original):
             raise ValidationError(
                 f"New SetDesiredCapacity value {desired_capacity} is outside the limits of {group_name}."
             )
-        known = {state.instance.id for state in group.instance_states}
         original(self, group_name, desired_capacity)
-        new = [state for state in group.instance_states if state.instance.id not in known]
+
+    return change
+
+
+def launch_instances(original):
+    """autoscaling/ec2/userguide/ec2-auto-scaling-lifecycle.html: an instance is `Pending` before it is `InService`.
+    autoscaling/ec2/userguide/ts-as-instancelaunchfailure.html: a launch without capacity fails, and its activity says why.
+    The first instances of a new group serve at once, since tests only want to have them."""
+
+    def launch(self, count_needed, propagated_tags):
+        if self.name not in self.autoscaling_backend.autoscaling_groups:
+            return original(self, count_needed, propagated_tags)
+        room = CAPACITY.get(self.autoscaling_backend.region_name, math.inf) - len(self.instance_states)
+        count, known = max(0, min(count_needed, room)), list(self.instance_states)
+        if count:
+            original(self, count, propagated_tags)
+        new = [state for state in self.instance_states if state not in known]
+        activities = [add_activity(self, f"Launching a new EC2 instance: {state.instance.id}") for state in new]
         for state in new:
             state.lifecycle_state = "Pending"
+        if count < count_needed:
+            failure = add_activity(self, f"Launching a new EC2 instance.  Status Reason: {NO_CAPACITY}")
+            failure.update(StatusCode="Failed", StatusMessage=NO_CAPACITY, Progress=100, EndTime=utcnow())
 
         def serve():
             with LOCK:
-                for state in new:
+                for state, activity in zip(new, activities):
                     state.lifecycle_state = "InService"
+                    activity.update(StatusCode="Successful", Progress=100, EndTime=utcnow())
 
         later("autoscaling_launch", serve)
 
-    return change
+    return launch
+
+
+def add_activity(group, description):
+    """autoscaling/ec2/APIReference/API_Activity.html"""
+    activities = ACTIVITIES.setdefault(group.autoscaling_backend.region_name, [])
+    activity = {
+        "ActivityId": str(uuid.uuid4()),
+        "AutoScalingGroupName": group.name,
+        "Description": description,
+        "Cause": "The desired capacity differs from the actual capacity.",
+        "StartTime": utcnow(),
+        "StatusCode": "PreInService",
+        "Progress": 30,
+    }
+    activities.insert(0, activity)
+    return activity
+
+
+def describe_scaling_activities(self):
+    """autoscaling/ec2/APIReference/API_DescribeScalingActivities.html: the newest first."""
+    name, limit = self._get_param("AutoScalingGroupName"), int(self._get_param("MaxRecords") or 100)
+    listed = [one for one in ACTIVITIES.get(self.region, []) if name in (None, one["AutoScalingGroupName"])]
+    return ActionResult({"Activities": listed[:limit]})
+
+
+def set_capacity(region, instances):
+    """Limits the size that a group can reach in a region. Groups that are short try again."""
+    CAPACITY[region] = instances
+    for group in autoscaling_backends[ACCOUNT][region].autoscaling_groups.values():
+        group.set_desired_capacity(group.desired_capacity)
+    return {}
 
 
 def update_service(original):
@@ -108,6 +167,10 @@ def set_eks(region, name, status):
 
 
 def install():
+    AutoScalingResponse.describe_scaling_activities = describe_scaling_activities
+    FakeAutoScalingGroup.replace_autoscaling_group_instances = launch_instances(
+        FakeAutoScalingGroup.replace_autoscaling_group_instances
+    )
     AutoScalingBackend.set_desired_capacity = set_desired_capacity(AutoScalingBackend.set_desired_capacity)
     EC2ContainerServiceBackend.update_service = update_service(EC2ContainerServiceBackend.update_service)
     InstanceState.weighted_capacity = property(weighted_capacity)

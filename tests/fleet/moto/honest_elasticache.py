@@ -73,6 +73,16 @@ def test_failover(self):
     return promote(group, replicas[0]["cache_cluster_id"])
 
 
+def fail_primary(region, id):
+    """dg/AutoFailover.html: the primary node fails, and ElastiCache promotes a replica by itself."""
+    group = elasticache_backends[ACCOUNT][region].replication_groups[id]
+    replicas = [m for m in group.node_groups[0]["node_group_members"] if m["current_role"] != "primary"]
+    if group.automatic_failover != "enabled" or not replicas:
+        raise ValueError(f"{id} has no automatic failover")
+    promote(group, replicas[0]["cache_cluster_id"])
+    return {}
+
+
 def modify_replication_group(original):
     """APIReference/API_ModifyReplicationGroup.html: PrimaryClusterId promotes that node "for replication
     groups with a single primary"; dg/Replication.PromoteReplica.html: not while Multi-AZ with automatic

@@ -10,7 +10,7 @@ from moto.rds.exceptions import DBInstanceNotFoundError, RDSClientError
 from moto.rds.models import DBInstance, RDSBackend, rds_backends
 from moto.rds.responses import RDSResponse
 
-from settings import LOCK, later, run_hook
+from settings import DELAYS, LOCK, later, run_hook, then
 
 ACCOUNT = "123456789012"
 HOOKS = {}
@@ -59,6 +59,18 @@ def transit(instance, action, meanwhile, afterwards, finish=lambda: None):
     return instance
 
 
+def pass_through(instance, delay, status, finish=lambda: None):
+    """Shows `status` for the delay of this name, and then `available`. It is skipped if the delay is zero."""
+    instance.status = status
+
+    def end():
+        if instance.status == status:
+            instance.status = "available"
+            finish()
+
+    then(delay, end)
+
+
 def promote_read_replica(self, db_kwargs):
     """APIReference/API_PromoteReadReplica.html: the identifier "must match the identifier of an
     existing read replica"; not while it is `backing-up`; errors DBInstanceNotFound and
@@ -74,12 +86,16 @@ def promote_read_replica(self, db_kwargs):
     changes = {k: v for k, v in db_kwargs.items() if k != "db_instance_identifier"}
     instance.update(**{"backup_retention_period": 1, **changes})
 
-    def finish():
+    def reboot():
+        pass_through(instance, "rds_promote_reboot", "rebooting", detach)
+
+    def detach():
         instance.is_replica = False
         instance.source_db_instance_identifier = None
         forget_replica(self, source, instance)
+        pass_through(instance, "rds_first_backup", "backing-up")
 
-    return transit(instance, "promote", "modifying", "available", finish)
+    return transit(instance, "promote", "modifying", "available", reboot)
 
 
 def switchover_read_replica(self):
@@ -135,7 +151,8 @@ def create_read_replica(original):
                 "Automated backups are not enabled for this database instance. To enable automated "
                 "backups, use ModifyDBInstance to set the backup retention period to a non-zero value."
             )
-        replica = original(self, db_kwargs)
+        # The backend comes first, so that moto finds the subnet group in the replica's region.
+        replica = original(self, {"backend": self, **db_kwargs})
         # moto copies the source; these belong to each instance alone.
         replica.backend = self
         if not replica.engine.startswith("oracle"):
@@ -179,6 +196,17 @@ def start_db_instance(self, db_instance_identifier):
     return transit(instance, "start", "starting", "available")
 
 
+def groups_in_effect(instance):
+    """The new security groups are listed at once, and the former ones apply while the instance is `modifying`."""
+    return getattr(instance, "former_groups", instance.vpc_security_group_ids)
+
+
+def accepts_connections(instance):
+    """UserGuide/accessing-monitoring.html. The status does not show every interruption: see honest_events.py."""
+    is_serving = instance.status in ("available", "backing-up", "modifying", "maintenance")
+    return is_serving and not getattr(instance, "is_offline", False)
+
+
 def modify_db_instance(original):
     """APIReference/API_ModifyDBInstance.html: InvalidDBInstanceState unless it is available.
     UserGuide/USER_RenameInstance.html: a new name takes effect with ApplyImmediately, and replicas stay associated."""
@@ -187,7 +215,12 @@ def modify_db_instance(original):
         instance = available(self, db_instance_identifier)
         new_name = db_kwargs.get("new_db_instance_identifier")
         if not new_name:
-            return original(self, db_instance_identifier, db_kwargs)
+            former_groups = list(instance.vpc_security_group_ids)
+            original(self, db_instance_identifier, db_kwargs)
+            if DELAYS["rds_security_groups"] and instance.vpc_security_group_ids != former_groups:
+                instance.former_groups = former_groups
+                pass_through(instance, "rds_security_groups", "modifying", lambda: delattr(instance, "former_groups"))
+            return instance
         if new_name in self.databases:
             raise RDSClientError("DBInstanceAlreadyExists", "DB instance already exists")
 

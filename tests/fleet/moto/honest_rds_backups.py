@@ -8,12 +8,13 @@ from datetime import timedelta
 
 from moto.core.utils import utcnow
 from moto.rds.exceptions import InvalidParameterCombination, RDSClientError
-from moto.rds.models import DBInstance, DBSnapshot, Event, RDSBackend, rds_backends
+from moto.rds.models import DBInstance, DBSnapshot, RDSBackend, rds_backends
 from moto.rds.responses import RDSResponse
 from moto.core.responses import ActionResult
 
+from honest_events import fail_over
 from honest_rds import ACCOUNT, available, find, transit
-from settings import DELAYS, LOCK, later
+from settings import DELAYS, later
 
 # UserGuide/USER_PIT.html: "you can restore to any point in time ... up to the latest restorable
 # time, typically within the last 5 minutes".
@@ -114,10 +115,7 @@ def create_snapshot(original):
 
 def reboot_response(self):
     """APIReference/API_RebootDBInstance.html: ForceFailover, "You can't enable force failover if the
-    instance isn't configured for Multi-AZ".
-    UserGuide/Concepts.MultiAZ.Failover.html: the standby's zone becomes the primary's; "it can take
-    additional time for the RDS console to reflect the new Availability Zone" (`rds_zone`);
-    UserGuide/USER_Events.Messages.html: RDS-EVENT-0013 started, RDS-EVENT-0049 completed."""
+    instance isn't configured for Multi-AZ"."""
     name = self.params.get("DBInstanceIdentifier")
     force = str(self.params.get("ForceFailover", "false")).lower() == "true"
     instance = available(self.backend, name)
@@ -125,19 +123,7 @@ def reboot_response(self):
         return ActionResult({"DBInstance": self.backend.reboot_db_instance(name)})
     if not instance.multi_az:
         raise InvalidParameterCombination("The instance is not configured for Multi-AZ.")
-    zone = instance.availability_zone
-    other = zone[:-1] + ("b" if zone.endswith("a") else "a")
-    instance.add_event("DB_INSTANCE_FAILOVER_START")
-
-    def finish():
-        instance.add_event("DB_INSTANCE_FAILOVER_FINISH")
-        later("rds_zone", move)
-
-    def move():
-        with LOCK:
-            instance.availability_zone = other
-
-    transit(instance, "reboot", "rebooting", "available", finish)
+    fail_over(instance, "rebooting")
     return ActionResult({"DBInstance": instance})
 
 
@@ -155,14 +141,6 @@ def set_snapshot(region, id, status=None, age=None, kind=None):
 
 
 def install():
-    Event.EVENT_MAP["DB_INSTANCE_FAILOVER_START"] = {
-        "Categories": ["failover"],
-        "Message": "Multi-AZ instance failover started.",
-    }
-    Event.EVENT_MAP["DB_INSTANCE_FAILOVER_FINISH"] = {
-        "Categories": ["failover"],
-        "Message": "Multi-AZ instance failover completed",
-    }
     DBInstance.latest_restorable_time = property(latest_restorable_time)
     RDSBackend.create_db_snapshot = create_snapshot(RDSBackend.create_db_snapshot)
     RDSResponse.reboot_db_instance = reboot_response

@@ -1,13 +1,13 @@
 """The rows of DB instances, their replication and its lag in CloudWatch, for tests that count lost writes.
 
-A row is a number. A primary acknowledges a write if it is available and its clients' security group is attached. Its
+A row is a number. A primary acknowledges a write if it accepts connections and its clients' security group is attached. Its
 replicas get the row at once, unless their link is cut. Pages are below https://docs.aws.amazon.com/.
 """
 
 import struct
 import time
 
-from honest_rds import ACCOUNT, find, instances
+from honest_rds import ACCOUNT, accepts_connections, find, groups_in_effect, instances
 from moto.rds.exceptions import RDSClientError
 from moto.rds.models import RDSBackend, rds_backends
 from settings import DELAYS, LOCK
@@ -27,7 +27,7 @@ def write(region, id, row, group):
         primary = find(rds_backends[ACCOUNT][region], id)
     except RDSClientError:
         return False
-    if primary.is_replica or primary.status != "available" or group not in primary.vpc_security_group_ids:
+    if primary.is_replica or not accepts_connections(primary) or group not in groups_in_effect(primary):
         return False
     rows(primary).append(row)
     for _, _, replica in instances():
@@ -68,7 +68,7 @@ def metric_data(call, body):
     if call["action"] != "GetMetricData" or call["protocol"] != "cbor":
         return None
     period = DELAYS["cloudwatch_period"]
-    end = time.time() // period * period
+    end = (time.time() - DELAYS["cloudwatch_delay"]) // period * period
     with LOCK:
         named = (i for region, id, i in instances() if region == call["region"] and i.is_replica and id.encode() in body)
         lags = [max(0.0, end - CUT_AT.get(replica.dbi_resource_id, end)) for replica in named]

@@ -13,12 +13,13 @@ POST   /_fault     a rule {service, region, action, contains, kind, times, secon
                    until cleared), `per_second` = so many pass in a second. Answers {"id": N}. Kinds: see KINDS.
 DELETE /_fault     clears all rules and lets go what hangs
 GET    /_fault     the rules with their hit counts
-POST   /_bad_hour  {seed, share}: this share of all calls fails as bad_hour.py says; a share of 0 ends it
+POST   /_bad_hour  {seed, share}: calls fail with this chance, as bad_hour.py says; a share of 0 ends it
 GET    /_calls     every API call so far, in order; DELETE forgets them
-POST   /_settings  changes delays: see settings.py
+POST   /_settings  changes delays, or with {factor} makes all of them AWS's time multiplied by it: see settings.py
 POST   /_hook      {on: promote|stop|start|reboot, region, id, argv}: run this command when the
                    DB instance does that, so that a real server can stand behind it
 POST   /_rds       {region, id, status, replication}: puts a DB instance, or its replication, into any status
+POST   /_rds_event {region, id, event}: RDS begins a `failover`, `patch` or `recovery` by itself: see honest_events.py
 POST   /_rds_write {region, id, row, group}: a client in this security group writes; answers whether it was acknowledged
 POST   /_rds_cut   {region, id}: a replica receives nothing more
 POST   /_rds_rejoin {region, id}: the primary that a global database lost returns as a secondary
@@ -27,6 +28,8 @@ POST   /_rds_cluster {region, id, status}: the same for a cluster
 POST   /_elasticache {region, id, status}: the same for a replication group or a cache cluster
 POST   /_elasticache_global {id, members}: a global datastore of {region: replication group}
 POST   /_rds_cluster_version {region, id, version}: gives a cluster another engine version
+POST   /_capacity  {region, instances}: EC2 supplies no more than these to an Auto Scaling group
+POST   /_elasticache_failover {region, id}: the primary node fails, and ElastiCache replaces it
 POST   /_ecs_rollback {}: the deployments that are under way fail and are rolled back
 POST   /_targets   {group, states}: the health of the targets of a target group, by id
 POST   /_route53_recovery {}: accelerated recovery, which loses the pending changes
@@ -38,6 +41,8 @@ POST   /_iam_deny  {action, decision}: what the double of the policy simulator d
 POST   /_presigned {url, headers}: is the signature of this address right?
 POST   /_publish   {zone, server, port, key, addresses}: see publish.py
 GET    /_state     DB instances and hosted zones as they are, and what the hooks did
+
+It also answers the health checks of an application that needs its database: see application.py.
 """
 
 import io
@@ -66,11 +71,14 @@ from moto.moto_server.werkzeug_app import (  # noqa: E402
 from werkzeug.serving import run_simple  # noqa: E402
 from werkzeug.test import Client  # noqa: E402
 
+import application  # noqa: E402
 import bad_hour  # noqa: E402
 import doubles  # noqa: E402
 import honest_aurora  # noqa: E402
+import honest_cloudformation  # noqa: E402
 import honest_compute  # noqa: E402
 import honest_elasticache  # noqa: E402
+import honest_events  # noqa: E402
 import honest_looks  # noqa: E402
 import honest_rds  # noqa: E402
 import honest_rds_backups  # noqa: E402
@@ -189,7 +197,7 @@ class Fleet:
 
     def api(self, environ, body):
         text = body.decode("utf-8", "replace")
-        call = describe(environ, text)
+        call = describe(environ, text) | application.describe(environ)
         call["signed"] = signatures.is_right(environ, body)
         raw = f"{call['path']} {text}"
         with self.guard:
@@ -218,11 +226,14 @@ class Fleet:
             rule.wait(5)
         elif kind and not kind.startswith("success_then"):
             return self.refuse(call, rule.given)
-        status, headers, answer = doubles.answer(call) or rds_data.metric_data(call, body) or self.run(environ)
+        doubled = application.answer(call) or doubles.answer(call) or rds_data.metric_data(call, body)
+        status, headers, answer = doubled or self.run(environ)
         if hour and bad_hour.only_reads(call):
             hour.remember(request, (status, headers, answer))
         call["status"] = int(status.split()[0])
         call["carried_out"] = call["status"] < 400
+        if hour:
+            hour.count_change(call)
         if kind == "success_then_timeout":
             rule.wait(3600)
         if kind in ("success_then_timeout", "success_then_reset"):
@@ -319,6 +330,9 @@ class Fleet:
             "/_settings": settings.change,
             "/_hook": honest_rds.set_hook,
             "/_rds": honest_rds.set_status,
+            "/_rds_event": honest_events.begin,
+            "/_capacity": honest_compute.set_capacity,
+            "/_elasticache_failover": honest_elasticache.fail_primary,
             "/_rds_write": rds_data.write,
             "/_rds_cut": rds_data.cut,
             "/_rds_rejoin": honest_aurora.rejoin,
@@ -346,8 +360,8 @@ class Fleet:
 
 def describe(environ, text):
     """Which service, region and action a request is for, as its signature and protocol say."""
-    scope = re.search(r"Credential=[^/]+/\d+/([^/]+)/([^/]+)/", environ.get("HTTP_AUTHORIZATION", ""))
-    region, service = scope.groups() if scope else (None, None)
+    scope = re.search(r"Credential=([^/]+)/\d+/([^/]+)/([^/]+)/", environ.get("HTTP_AUTHORIZATION", ""))
+    access_key, region, service = scope.groups() if scope else (None, None, None)
     path, method = environ.get("PATH_INFO", ""), environ["REQUEST_METHOD"]
     target = environ.get("HTTP_X_AMZ_TARGET")
     params, protocol = {}, "xml"
@@ -376,6 +390,7 @@ def describe(environ, text):
         # Which calls are retries of the same one, as the SDKs say.
         "invocation": environ.get("HTTP_AMZ_SDK_INVOCATION_ID"),
         "attempt": int(attempt.group(1)) if attempt else None,
+        "access_key": access_key,
         "user_agent": environ.get("HTTP_USER_AGENT"),
         "status": None,
         "carried_out": False,
@@ -419,6 +434,8 @@ honest_rds.install()
 honest_rds_backups.install()
 rds_data.install()
 honest_aurora.install()
+honest_events.install()
+honest_cloudformation.install()
 honest_compute.install()
 honest_elasticache.install()
 honest_route53.install()

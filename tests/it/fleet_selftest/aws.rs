@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use serde_json::json;
 
 use super::WAIT_TIMEOUT;
+use crate::actions::aws::compute::create_scaling_group_in;
 use crate::fleet::aws::api::{alias_xml, db_arn, record_xml};
 use crate::fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
 use crate::fleet::eventually;
@@ -269,5 +271,59 @@ async fn published_message_reaches_inbox() -> Result<()> {
     let message = inbox.wait_for(WAIT_TIMEOUT, "region is down").await?;
     assert_eq!(message["Subject"], "P0");
     assert!(inbox.drain().await?.is_empty());
+    Ok(())
+}
+
+#[tokio::test]
+async fn promotion_passes_through_a_reboot_and_a_backup() -> Result<()> {
+    let moto = Moto::start().await?;
+    moto.create_db_with_replica("shop", "shop").await?;
+    moto.set_time_factor(100.0).await?;
+    call_rds(&moto, WEST, "PromoteReadReplica", "shop").await?;
+    for (status, is_replica, delay) in [
+        ("modifying", true, "rds_promote"),
+        ("rebooting", true, "rds_promote_reboot"),
+        ("backing-up", false, "rds_first_backup"),
+    ] {
+        assert_eq!(moto.wait_for_db_status(WEST, "shop", status).await?.source.is_some(), is_replica, "{status}");
+        moto.set_delay(delay, Duration::ZERO).await?;
+    }
+    moto.wait_for_db_status(WEST, "shop", "available").await.map(drop)
+}
+
+#[tokio::test]
+async fn recovery_refuses_writes_and_shows_only_in_events() -> Result<()> {
+    let moto = Moto::start().await?;
+    moto.create_db(EAST, "shop").await?;
+    let groups = [("DBInstanceIdentifier", "shop"), ("VpcSecurityGroupIds.VpcSecurityGroupId.1", "sg-app")];
+    moto.query("rds", EAST, "ModifyDBInstance", &groups).await?;
+    moto.set_delay("rds_recovery", HOLD).await?;
+    moto.begin_db_event(EAST, "shop", "recovery").await?;
+    assert_eq!(moto.describe_db(EAST, "shop").await?.status, "available");
+    assert!(!moto.write_row(EAST, "shop", 0, "sg-app").await?);
+    moto.set_delay("rds_recovery", Duration::ZERO).await?;
+    let filter =
+        [("SourceType", "db-instance"), ("SourceIdentifier", "shop"), ("EventCategories.EventCategory.1", "recovery")];
+    eventually(WAIT_TIMEOUT, "the end of the recovery", async || {
+        let events = moto.query("rds", EAST, "DescribeEvents", &filter).await?;
+        ensure!(events.matches("<Event>").count() == 2 && events.contains("is complete"), "{events}");
+        Ok(())
+    })
+    .await?;
+    assert!(moto.write_row(EAST, "shop", 0, "sg-app").await?);
+    Ok(())
+}
+
+#[tokio::test]
+async fn group_without_capacity_stays_short_and_says_why() -> Result<()> {
+    let moto = Moto::start().await?;
+    create_scaling_group_in(&moto, WEST).await?;
+    moto.control("/_capacity", &json!({ "region": WEST, "instances": 2 })).await?;
+    let group = ("AutoScalingGroupName", "web");
+    moto.query("autoscaling", WEST, "SetDesiredCapacity", &[group, ("DesiredCapacity", "3")]).await?;
+    let groups = moto.query("autoscaling", WEST, "DescribeAutoScalingGroups", &[]).await?;
+    assert_eq!(groups.matches("<InstanceId>").count(), 2, "{groups}");
+    let activities = moto.query("autoscaling", WEST, "DescribeScalingActivities", &[group]).await?;
+    assert!(activities.contains("<StatusMessage>We currently do not have sufficient capacity"), "{activities}");
     Ok(())
 }

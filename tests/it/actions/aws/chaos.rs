@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use kernel::report::view::{RunView, StepStateView};
+use kernel::report::view::{RunView, StepStateView, StepView};
 use providers::registry::actions::KINDS;
 use serde_json::{Value, json};
 
@@ -16,7 +16,7 @@ use crate::operations::shop::{Shop, ShopOptions};
 
 const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";
-/// The fraction of calls that fail.
+/// The chance that a call fails. `moto/bad_hour.py` limits the faults of each operation, so every seed must pass.
 const FAILURE_RATE: f64 = 0.4;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(200);
 /// Calls that must execute exactly once, even if their responses are lost.
@@ -45,7 +45,7 @@ fn services_config(steps: &Steps) -> Result<String> {
     for (kind, params) in steps {
         let (family, action) = kind.split_once('.').context("a family and an action")?;
         let name = kind.replace(['.', '_'], "-");
-        let step = json!({ "timeout": "2m", "retry": { "max_backoff": "1s" }, family: { action: params } });
+        let step = json!({ "timeout": "3m", "retry": { "max_backoff": "1s" }, family: { action: params } });
         plans.insert(name.clone(), json!({ "steps": { "change": step } }));
         let scenario = json!({
             "service": name, "plan": name, "severity": "P0", "when": "api is down", "confirm_for": "100ms", "rto": "1h",
@@ -233,6 +233,17 @@ async fn other_steps(moto: &Moto, dir: &std::path::Path) -> Result<Steps> {
     ])
 }
 
+/// Describes each step that is not done. A run that has ended counts too, because a failed notification ends its run.
+fn describe_unfinished_steps(run: &RunView) -> Vec<String> {
+    let unfinished =
+        run.steps.iter().filter(|step| !matches!(step.state, StepStateView::Done | StepStateView::AlreadyDone));
+    let describe = |step: &StepView| {
+        let StepView { name, kind, state, attempts, detail, .. } = step;
+        format!("{} of {}: step {name} ({kind}) is {state:?} after {attempts} attempts: {detail}", run.id, run.plan)
+    };
+    unfinished.map(describe).collect()
+}
+
 async fn run_with_faults(seed: u64) -> Result<()> {
     let (moto, dir) = (Moto::start().await?, tempfile::tempdir()?);
     let steps = [
@@ -250,7 +261,7 @@ async fn run_with_faults(seed: u64) -> Result<()> {
         "each action of AWS needs a step here"
     );
     // As in AWS, a failover takes longer than a read is stale.
-    for delay in ["rds_reboot", "rds_cluster_failover", "elasticache_failover"] {
+    for delay in ["rds_reboot", "rds_failover", "rds_cluster_failover", "elasticache_failover"] {
         moto.set_delay(delay, Duration::from_secs(3)).await?;
     }
     let mut shop =
@@ -266,20 +277,11 @@ async fn run_with_faults(seed: u64) -> Result<()> {
     let client = shop.client()?;
     eventually(WAIT_TIMEOUT, "every run to be done", async || {
         let runs = client.runs().await?;
-        let unfinished = runs.iter().filter(|run| run.ended.is_none());
-        let unfinished: Vec<_> =
-            unfinished.map(|run| (&run.scenario, run.steps[0].state, &run.steps[0].detail)).collect();
-        // A failed notification ends its run too.
-        let is_done = |run: &&RunView| {
-            run.steps.iter().all(|step| matches!(step.state, StepStateView::Done | StepStateView::AlreadyDone))
-        };
+        let problems: Vec<String> = runs.iter().flat_map(describe_unfinished_steps).collect();
+        ensure!(problems.is_empty(), "seed {seed}:\n{}", problems.join("\n"));
         // The shop's own scenario adds one run.
-        let done_count = runs.iter().filter(is_done).count();
-        ensure!(
-            done_count == steps.len() + 1,
-            "seed {seed}: {done_count} of {} are done; open: {unfinished:#?}",
-            steps.len() + 1
-        );
+        let started: Vec<&str> = runs.iter().map(|run| run.plan.as_str()).collect();
+        ensure!(started.len() == steps.len() + 1, "seed {seed}: the runs are those of {started:?}");
         Ok(())
     })
     .await?;

@@ -30,7 +30,7 @@ async fn setup_multi_az() -> Result<(Moto, ActionUnderTest)> {
     moto.create_db(EAST, "shop").await?;
     let change = [("DBInstanceIdentifier", "shop"), ("MultiAZ", "true"), ("ApplyImmediately", "true")];
     moto.query("rds", EAST, "ModifyDBInstance", &change).await?;
-    moto.set_delay("rds_reboot", Duration::ZERO).await?;
+    moto.set_delay("rds_failover", Duration::ZERO).await?;
     let action = failover_action(&aws_clients(moto.port()));
     Ok((moto, action))
 }
@@ -43,14 +43,14 @@ async fn availability_zone(moto: &Moto) -> Result<String> {
 #[tokio::test]
 async fn multi_az_instance_fails_over_once() -> Result<()> {
     let (moto, action) = setup_multi_az().await?;
-    moto.set_delay("rds_reboot", HOLD).await?;
+    moto.set_delay("rds_failover", HOLD).await?;
     let prior_state = expect_not_done(action.observe().await)?;
     assert_eq!(prior_state["zone"], "us-east-1a");
     expect_accepted(action.apply().await)?;
     // The tag and the reboot each need a permit.
     assert_eq!(action.permits.request_count(), 2);
     expect_in_progress(action.observe().await)?;
-    moto.set_delay("rds_reboot", Duration::ZERO).await?;
+    moto.set_delay("rds_failover", Duration::ZERO).await?;
     let (_, outputs) = action.verify_with_outputs().await?;
     ensure!(outputs["endpoint"].starts_with("shop."), "{outputs:?}");
     assert_eq!((outputs["port"].as_str(), outputs["instance"].as_str()), ("5432", "shop"));
