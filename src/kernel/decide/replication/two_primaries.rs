@@ -1,5 +1,7 @@
 //! Detects split brain: two servers of one database both accept writes and increasingly diverge.
 
+use std::time::Duration;
+
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::new_side::is_dormant;
 use crate::decide::policy::effective_mode;
@@ -11,8 +13,19 @@ use crate::model::indexes::ScenarioIndex;
 use crate::model::{EffectKind, Importance, Mode, MonoTime, NoticeKind, Now, ProbeName, Role, ScenarioSettings};
 use crate::notify::context::Emitter;
 
+/// The time after which an inconclusive result is evaluated again. An unchanged observation wakes nothing.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The pairs in which both servers accept writes, or `None` if that is unknown.
 type SplitPairs = Option<Vec<(ProbeName, ProbeName)>>;
+
+/// True if `promoted` has only just stopped being a replica, and `former` has not been observed since. Its role may
+/// then be from before a switchover, in which a database such as Aurora demotes it first.
+fn may_have_swapped(former: &Detector, promoted: &Detector) -> bool {
+    // The attempt after the last one that found a replica has found the primary. Allow for one that failed.
+    let promoted_by = promoted.replica_at.map(|at| at + promoted.settings.interval.get().saturating_mul(2));
+    former.attempted_at() < promoted.attempted_at().min(promoted_by)
+}
 
 /// Returns the pairs in which both servers accepted writes when last observed. Observations from before `since` are
 /// inconclusive.
@@ -30,7 +43,11 @@ fn two_primaries(monitor: &Monitor, scenario: &ScenarioSettings, since: MonoTime
         if observed_at(standby).min(observed_at(primary)) < Some(since) {
             is_conclusive = false;
         } else if accepts_writes(standby) && accepts_writes(primary) && same_cluster(primary, standby) {
-            pairs.push((primary.settings.name.clone(), pair.standby.clone()));
+            if may_have_swapped(primary, standby) || may_have_swapped(standby, primary) {
+                is_conclusive = false;
+            } else {
+                pairs.push((primary.settings.name.clone(), pair.standby.clone()));
+            }
         }
     }
     (is_conclusive || !pairs.is_empty()).then_some(pairs)
@@ -67,7 +84,14 @@ pub(crate) fn notify_two_primaries(
     index: ScenarioIndex,
     scenario: &ScenarioSettings,
 ) -> Option<ProbeName> {
-    let pairs = split_pairs(cx.inputs(), now, scenario)?;
+    let Some(pairs) = split_pairs(cx.inputs(), now, scenario) else {
+        // During a run, every observation is evaluated.
+        if cx.journal.ledger().active_run_of(&scenario.service).is_none() {
+            let wake = &mut cx.decider.scenarios[index].wake;
+            *wake = wake.iter().copied().chain([now.mono + RECHECK_INTERVAL]).min();
+        }
+        return None;
+    };
     let notices = cx.notifier.scenario_mut(index);
     if scenario.regions.is_some() && is_dormant(cx.journal.ledger(), scenario) {
         // The scenario of the opposite direction reports these servers now.

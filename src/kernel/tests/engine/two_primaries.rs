@@ -1,7 +1,9 @@
 //! Split brain, where two servers of one database accept writes, and data loss above the prediction.
 
-use failoverd_kernel::Command;
+use std::time::Duration;
+
 use failoverd_kernel::model::*;
+use failoverd_kernel::{Command, Event};
 
 use crate::harness::Harness;
 use crate::settings::*;
@@ -55,6 +57,32 @@ fn writable_old_primary_pages_once_and_resolves_on_rejoin() {
         (split_engine_notices(&harness).len(), harness.engine.status(harness.now).scenarios[0].two_primaries.clone()),
         (2, None)
     );
+}
+
+/// Promotes the standby outside of a run. Its probe sees that first, and that of the old primary then finds `old`.
+fn notices_after_promotion(old: Facts) -> Vec<(Importance, String)> {
+    let mut harness = Harness::settled(settings_with(|s| s.scenarios[0].requires.clear()));
+    harness.set_observation("db", up_with(primary(8_000, 45)));
+    harness.set_observation("standby", up_with(replica()));
+    harness.run_for(5);
+    harness.set_observation("db", up_with(old));
+    harness.set_observation("standby", up_with(primary(8_000, 45)));
+    let started = harness.now.mono + Duration::from_millis(100);
+    harness.set_time(started);
+    harness.send_event(Event::Observed { probe: "standby".into(), started, observation: up_with(primary(8_000, 45)) });
+    harness.run_for(3);
+    split_engine_notices(&harness)
+}
+
+#[test]
+fn swapped_roles_are_not_two_primaries() {
+    assert_eq!(notices_after_promotion(replica()), []);
+}
+
+#[test]
+fn promotion_beside_a_writable_primary_pages_after_its_next_observation() {
+    let notices = notices_after_promotion(primary(8_000, 45));
+    assert!(matches!(notices.as_slice(), [(Importance::Page, _)]), "{notices:?}");
 }
 
 #[test]

@@ -13,8 +13,9 @@ use crate::actions::{
     expect_refused, expect_unknown, expect_unobservable,
 };
 use crate::fleet::aws::moto::{Fault, FaultKind, HOLD, Moto};
-use crate::fleet::merged;
+use crate::fleet::{eventually, merged};
 use crate::manual::{ADDRESSES, RECORD, open_aws_page, switch_back, wait_for_plan};
+use crate::operations::shop::SOON;
 use crate::probes::aws_lag::aws_probe;
 use crate::probes::expect_facts;
 
@@ -418,5 +419,26 @@ async fn aurora_page_fails_over_and_back() -> Result<()> {
     switch_back(&shop).await?;
     assert_eq!(global_writer(&moto).await?, cluster_arn(EAST, "shop-east").as_str());
     ensure!(format!("{:?}", moto.record(&zone, RECORD, "A").await?).contains(ADDRESSES[0]));
+    Ok(())
+}
+
+/// Aurora swaps the roles in one step. The probe of the old primary is slow here, so that it sees that last.
+#[tokio::test]
+async fn switchover_does_not_report_two_primaries() -> Result<()> {
+    let (moto, _) = setup_global().await?;
+    add_instance(&moto, "shop-east", "shop-east-1").await?;
+    moto.create_inbox(WEST, "pager").await?;
+    let intervals = "database.aurora.interval = { us-east-1 = \"20s\", us-west-2 = \"700ms\" }";
+    let (shop, _) = open_aws_page(&moto, "aurora.md", &[("shop-global", "world")], intervals).await?;
+    let _daemon = shop.start().await?;
+    for delay in ["rds_global", "route53_insync"] {
+        moto.set_delay(delay, Duration::from_secs(3)).await?;
+    }
+    let switchover = ["switchover", "shop", "--to", WEST, "--yes"];
+    eventually(SOON, "the switchover to be accepted", async || shop.run_ok(&switchover).await).await?;
+    wait_for_plan(&shop, "shop-switchover").await?;
+    shop.wait_for_notice("shop runs in us-west-2").await?;
+    let notices = shop.notices();
+    ensure!(!notices.iter().any(|notice| notice.contains("two primaries")), "{notices:#?}");
     Ok(())
 }
