@@ -32,6 +32,16 @@ async fn cloudformation_accepts_the_templates() -> Result<()> {
 }
 
 #[tokio::test]
+async fn aws_sandbox_proves_the_service_and_leaves_nothing() -> Result<()> {
+    run_script("aws_sandbox.py", |script| script.arg("complete")).await
+}
+
+#[tokio::test]
+async fn aws_sandbox_leaves_nothing_after_a_failure_or_an_interruption() -> Result<()> {
+    run_script("aws_sandbox.py", |script| script.args(["failed", "interrupted", "killed"])).await
+}
+
+#[tokio::test]
 async fn helm_and_init_with_a_real_api_server() -> Result<()> {
     let (kube, moto) = tokio::try_join!(Kube::real(), Moto::start())?;
     run_script("chart.py", |script| script.env("KUBECONFIG", kube.kubeconfig())).await?;

@@ -1,0 +1,242 @@
+AWSTemplateFormatVersion: "2010-09-09"
+Description: One region of the failoverd sandbox. prove.py creates it twice, and removes it.
+
+Parameters:
+  Name:
+    Type: String
+    Description: The name of the sandbox, and of its database, group, load balancer, topic and role.
+    AllowedPattern: failoverd-sandbox-[a-z0-9]{8}
+  AllowFrom:
+    Type: String
+    Description: The addresses that may reach the load balancer, as a CIDR block.
+  SourceDatabase:
+    Type: String
+    Description: In the second region, the ARN of the primary.
+    Default: ""
+  Password:
+    Type: String
+    Description: In the first region, the master password. Nothing logs in with it.
+    NoEcho: true
+    Default: ""
+  Image:
+    Type: AWS::SSM::Parameter::Value<AWS::EC2::Image::Id>
+    Default: /aws/service/ami-amazon-linux-latest/al2023-ami-kernel-default-arm64
+
+Conditions:
+  IsFirst: !Equals [!Ref SourceDatabase, ""]
+
+Resources:
+  Vpc:
+    Type: AWS::EC2::VPC
+    Properties:
+      CidrBlock: 10.0.0.0/24
+      EnableDnsHostnames: true
+      EnableDnsSupport: true
+  Gateway:
+    Type: AWS::EC2::InternetGateway
+  GatewayAttachment:
+    Type: AWS::EC2::VPCGatewayAttachment
+    Properties: { VpcId: !Ref Vpc, InternetGatewayId: !Ref Gateway }
+  Routes:
+    Type: AWS::EC2::RouteTable
+    Properties: { VpcId: !Ref Vpc }
+  DefaultRoute:
+    Type: AWS::EC2::Route
+    DependsOn: GatewayAttachment
+    Properties: { RouteTableId: !Ref Routes, DestinationCidrBlock: 0.0.0.0/0, GatewayId: !Ref Gateway }
+  # Only the load balancer has public addresses.
+  SubnetA:
+    Type: AWS::EC2::Subnet
+    Properties:
+      VpcId: !Ref Vpc
+      CidrBlock: 10.0.0.0/25
+      AvailabilityZone: !Select [0, !GetAZs ""]
+  SubnetB:
+    Type: AWS::EC2::Subnet
+    Properties:
+      VpcId: !Ref Vpc
+      CidrBlock: 10.0.0.128/25
+      AvailabilityZone: !Select [1, !GetAZs ""]
+  SubnetARoutes:
+    Type: AWS::EC2::SubnetRouteTableAssociation
+    Properties: { SubnetId: !Ref SubnetA, RouteTableId: !Ref Routes }
+  SubnetBRoutes:
+    Type: AWS::EC2::SubnetRouteTableAssociation
+    Properties: { SubnetId: !Ref SubnetB, RouteTableId: !Ref Routes }
+
+  BalancerAccess:
+    Type: AWS::EC2::SecurityGroup
+    Properties:
+      GroupDescription: The load balancer
+      VpcId: !Ref Vpc
+      SecurityGroupIngress:
+        - { IpProtocol: tcp, FromPort: 80, ToPort: 80, CidrIp: !Ref AllowFrom }
+  ApplicationAccess:
+    Type: AWS::EC2::SecurityGroup
+    Properties:
+      GroupDescription: The application
+      VpcId: !Ref Vpc
+      SecurityGroupIngress:
+        - { IpProtocol: tcp, FromPort: 8080, ToPort: 8080, SourceSecurityGroupId: !GetAtt BalancerAccess.GroupId }
+  DatabaseAccess:
+    Type: AWS::EC2::SecurityGroup
+    Properties:
+      GroupDescription: The database
+      VpcId: !Ref Vpc
+      SecurityGroupIngress:
+        - { IpProtocol: tcp, FromPort: 5432, ToPort: 5432, SourceSecurityGroupId: !GetAtt ApplicationAccess.GroupId }
+
+  DatabaseSubnets:
+    Type: AWS::RDS::DBSubnetGroup
+    Properties:
+      DBSubnetGroupName: !Ref Name
+      DBSubnetGroupDescription: The failoverd sandbox
+      SubnetIds: [!Ref SubnetA, !Ref SubnetB]
+  # The replica is Multi-AZ too, so that a failover does not downgrade the service. The database holds no data.
+  Database:
+    Type: AWS::RDS::DBInstance
+    DeletionPolicy: Delete
+    UpdateReplacePolicy: Delete
+    Properties:
+      DBInstanceIdentifier: !Ref Name
+      DBInstanceClass: db.t4g.micro
+      MultiAZ: true
+      StorageType: gp3
+      PubliclyAccessible: false
+      DBSubnetGroupName: !Ref DatabaseSubnets
+      VPCSecurityGroups: [!GetAtt DatabaseAccess.GroupId]
+      SourceDBInstanceIdentifier: !If [IsFirst, !Ref AWS::NoValue, !Ref SourceDatabase]
+      Engine: postgres
+      AllocatedStorage: "20"
+      BackupRetentionPeriod: !If [IsFirst, 1, !Ref AWS::NoValue]
+      MasterUsername: !If [IsFirst, postgres, !Ref AWS::NoValue]
+      MasterUserPassword: !If [IsFirst, !Ref Password, !Ref AWS::NoValue]
+    Metadata:
+      cfn-lint:
+        config:
+          # The password is random and is never used.
+          ignore_checks: [W1011]
+
+  Balancer:
+    Type: AWS::ElasticLoadBalancingV2::LoadBalancer
+    DependsOn: DefaultRoute
+    Properties:
+      Name: !Ref Name
+      Scheme: internet-facing
+      Subnets: [!Ref SubnetA, !Ref SubnetB]
+      SecurityGroups: [!GetAtt BalancerAccess.GroupId]
+  Targets:
+    Type: AWS::ElasticLoadBalancingV2::TargetGroup
+    Properties:
+      Name: !Ref Name
+      VpcId: !Ref Vpc
+      Protocol: HTTP
+      Port: 8080
+      HealthCheckPath: /alive
+      HealthCheckIntervalSeconds: 10
+      HealthyThresholdCount: 2
+      TargetGroupAttributes:
+        - { Key: deregistration_delay.timeout_seconds, Value: "10" }
+  Listener:
+    Type: AWS::ElasticLoadBalancingV2::Listener
+    Properties:
+      LoadBalancerArn: !Ref Balancer
+      Protocol: HTTP
+      Port: 80
+      DefaultActions:
+        - { Type: forward, TargetGroupArn: !Ref Targets }
+  Application:
+    Type: AWS::EC2::LaunchTemplate
+    Properties:
+      LaunchTemplateName: !Ref Name
+      LaunchTemplateData:
+        ImageId: !Ref Image
+        InstanceType: t4g.nano
+        SecurityGroupIds: [!GetAtt ApplicationAccess.GroupId]
+        UserData:
+          Fn::Base64:
+            Fn::Sub:
+              - |
+                #!/bin/sh
+                cat > /opt/application.py <<'END'
+                """/health succeeds if the region's PostgreSQL answers a request for TLS. Any other path always succeeds."""
+                import http.server, socket, struct
+
+                def database_answers():
+                    try:
+                        with socket.create_connection(("${Host}", 5432), timeout=1) as database:
+                            database.sendall(struct.pack("!II", 8, 80877103))
+                            return database.recv(1) in (b"S", b"N")
+                    except OSError:
+                        return False
+
+                class Handler(http.server.BaseHTTPRequestHandler):
+                    def do_GET(self):
+                        self.send_response(200 if self.path != "/health" or database_answers() else 503)
+                        self.send_header("Content-Length", "0")
+                        self.end_headers()
+
+                http.server.ThreadingHTTPServer(("", 8080), Handler).serve_forever()
+                END
+                systemd-run --property=DynamicUser=yes --property=Restart=always /usr/bin/python3 /opt/application.py
+              - Host: { "Fn::GetAtt": [Database, Endpoint.Address] }
+  Group:
+    Type: AWS::AutoScaling::AutoScalingGroup
+    Properties:
+      AutoScalingGroupName: !Ref Name
+      LaunchTemplate: { LaunchTemplateId: !Ref Application, Version: !GetAtt Application.LatestVersionNumber }
+      VPCZoneIdentifier: [!Ref SubnetA, !Ref SubnetB]
+      TargetGroupARNs: [!Ref Targets]
+      MinSize: "1"
+      MaxSize: "2"
+      DesiredCapacity: !If [IsFirst, "2", "1"]
+
+  Pager:
+    Type: AWS::SNS::Topic
+    Properties: { TopicName: !Ref Name }
+
+  # A private zone needs no domain, and is visible only in the sandbox.
+  Zone:
+    Type: AWS::Route53::HostedZone
+    Condition: IsFirst
+    Properties:
+      Name: !Sub ${Name}.internal
+      VPCs:
+        - { VPCId: !Ref Vpc, VPCRegion: !Ref AWS::Region }
+  Alias:
+    Type: AWS::Route53::RecordSet
+    Condition: IsFirst
+    Properties:
+      HostedZoneId: !Ref Zone
+      Name: !Sub api.${Name}.internal
+      Type: A
+      AliasTarget:
+        DNSName: !GetAtt Balancer.DNSName
+        HostedZoneId: !GetAtt Balancer.CanonicalHostedZoneID
+        EvaluateTargetHealth: false
+  # It has no permissions until prove.py gives it the policy that `failoverd iam` prints.
+  Role:
+    Type: AWS::IAM::Role
+    Condition: IsFirst
+    Properties:
+      RoleName: !Ref Name
+      AssumeRolePolicyDocument:
+        Version: "2012-10-17"
+        Statement:
+          - Effect: Allow
+            Action: sts:AssumeRole
+            Principal: { AWS: !Sub "arn:${AWS::Partition}:iam::${AWS::AccountId}:root" }
+
+Outputs:
+  Vpc:
+    Value: !Ref Vpc
+  Balancer:
+    Value: !GetAtt Balancer.DNSName
+  Pager:
+    Value: !Ref Pager
+  Zone:
+    Condition: IsFirst
+    Value: !Ref Zone
+  Role:
+    Condition: IsFirst
+    Value: !GetAtt Role.Arn
