@@ -207,6 +207,18 @@ async fn active_region_is_lost_20_times_in_turn() -> Result<()> {
 }
 
 #[tokio::test]
+async fn traffic_moves_to_the_instances_that_launch() -> Result<()> {
+    let world = World::start().await?;
+    world.wait_until_protected(0).await?;
+    world.moto.control("/_capacity", &json!({ "region": REGIONS[1], "instances": 2 })).await?;
+    world.moto.inject_fault(Fault::new(FaultKind::Error503).service("rds").region(REGIONS[0])).await?;
+    world.app(0).set(Some(MockResponse::status(503)));
+    world.wait_for_traffic(1).await?;
+    world.shop.wait_for_notice("less capacity than planned: stalled: ").await?;
+    world.shop.wait_for_notice("desired capacity of 3 instances, and 2 are in service").await
+}
+
+#[tokio::test]
 async fn switchover_loses_no_write_and_reverses_replication() -> Result<()> {
     let mut world = World::start().await?;
     world.wait_until_protected(0).await?;

@@ -6,6 +6,7 @@ mod declared_aws;
 mod false_alarms;
 mod kubernetes;
 mod notifications;
+mod own_failover;
 mod readme_service;
 
 use anyhow::{Context, Result, ensure};

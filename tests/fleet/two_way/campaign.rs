@@ -5,8 +5,8 @@ use anyhow::{Context, Result, ensure};
 use super::database::{Database, Fault};
 use super::{Layout, Testbed};
 
-/// Loses the active region once for each of `faults`, then switches over `switchovers` times. Each round goes in the
-/// other direction than the one before it.
+/// Loses the active region once for each of `faults`, then switches over `switchovers` times, and after those once
+/// more because only the application fails. Each round goes in the other direction than the one before it.
 pub async fn run(binary: &str, database: Box<dyn Database>, faults: &[Fault], switchovers: usize) -> Result<()> {
     let extra =
         |layout: &Layout| if faults.contains(&Fault::EarlyReturn) { layout.gate.clone() } else { String::new() };
@@ -20,6 +20,10 @@ pub async fn run(binary: &str, database: Box<dyn Database>, faults: &[Fault], sw
     for number in 1..=switchovers {
         let pause = testbed.switch_over().await.with_context(|| format!("switchover {number}"))?;
         println!("switchover {number}: nothing lost, writes paused for {pause:.2?}");
+    }
+    if switchovers > 0 {
+        let pause = testbed.fail_application().await.context("failure of the application")?;
+        println!("failure of the application: nothing lost, writes paused for {pause:.2?}");
     }
     Ok(())
 }

@@ -420,7 +420,20 @@ rise = 2
         })
         .await?;
         ensure!(output.status.success(), "{output:?}");
-        self.wait_for_run(&known, "shop-switchover").await?;
+        self.finish_switchover(&known, started).await
+    }
+
+    /// Breaks only the application of the active region, and gives no command. Returns the longest time in which no write
+    /// was acknowledged. Fails unless the service is switched over without losing one.
+    pub async fn fail_application(&mut self) -> Result<Duration> {
+        let (started, known) = (Instant::now(), self.client.runs().await?);
+        self.apps[self.active].entry.set(Mode::Refuse).await?;
+        self.finish_switchover(&known, started).await
+    }
+
+    async fn finish_switchover(&mut self, known: &[RunView], started: Instant) -> Result<Duration> {
+        self.wait_for_run(known, "shop-switchover").await?;
+        self.apps[self.active].entry.set(Mode::Pass).await?;
         self.active = 1 - self.active;
         self.check_traffic().await?;
         self.wait_until_protected().await?;

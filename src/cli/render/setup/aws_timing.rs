@@ -81,3 +81,41 @@ fn approval_window(settings: &Settings, scenario: &ScenarioSettings, budget: &Re
         .fold(Duration::ZERO, Duration::saturating_add);
     Some(scenario.rpo?.get().saturating_sub(spent))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::LoadOptions;
+    use crate::config::load::load_texts;
+    use kernel::plan::recovery_budgets;
+
+    fn notes(mode: &str, objectives: &str, database: &str) -> String {
+        let text = format!(
+            "daemon.mode = '{mode}'\nnotify.pager.webhook.url = 'https://pager.example'\n[services.shop]\n\
+             regions = ['us-east-1', 'us-west-2']\nhealth = 'https://{{region}}.example/health'\n{objectives}\n{database}"
+        );
+        let loaded =
+            load_texts(&LoadOptions::file_only("failoverd.toml"), &vec![("failoverd.toml".into(), text)]).unwrap();
+        aws_timing_notes(&loaded, &recovery_budgets(&loaded.settings)).join("\n")
+    }
+
+    #[test]
+    fn notes_give_the_wait_for_aws_and_the_time_for_an_approval() {
+        let (rds, usual) = ("database.rds.instance = 'shop'", "rto = '15m'\nrpo = '10m'");
+        // The plan takes 345 s, and 414 s with its safety. The decision takes 42 s, the fence 40 s, a probe 10 s.
+        for (mode, objectives, expected) in [
+            ("auto", usual, "goes first, for up to 8 min 6 s of the outage (shop).\n"),
+            ("approve", usual, "goes first, for up to 4 min 3 s of the outage"),
+            ("approve", usual, "That leaves 5 min 28 s for an approval"),
+            ("auto", "rto = '8m'\nrpo = '10m'", "A Multi-AZ failover can take longer"),
+            ("auto", "rto = '15m'\nrpo = '4m'", "can pass the RPO before a failover starts"),
+        ] {
+            let notes = notes(mode, objectives, rds);
+            assert!(notes.contains(expected), "{notes}");
+        }
+        let with_login =
+            notes("auto", usual, "database.rds = { instance = 'shop', url = 'postgresql://db.{region}/shop' }");
+        assert!(with_login.contains("goes first") && !with_login.contains("silent"), "{with_login}");
+        assert_eq!(notes("auto", usual, "database.redis.url = 'redis://db.{region}'"), "");
+    }
+}

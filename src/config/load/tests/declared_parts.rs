@@ -170,3 +170,32 @@ fn patroni_fails_over_locally_first_and_is_demoted_only_after_the_last_write() {
     let own = load_parts(&format!("{part}local_failover_first = {{ layer = 'Patroni', grace = '2m' }}"));
     assert_eq!(grace(&own), Some(std::time::Duration::from_secs(120)));
 }
+
+#[test]
+fn standby_must_be_healthy_unless_it_runs_nothing_or_needs_its_promotion() {
+    for (keys, required) in [
+        ("compute.autoscaling = { group = 'web' }", [true, true]),
+        ("compute.autoscaling = { group = 'web', standby = 0 }", [false, false]),
+        ("compute.autoscaling = { group = 'web', standby = { us-east-1 = 2, us-west-2 = 0 } }", [true, false]),
+        ("compute.autoscaling = { group = 'web' }\nstandby_healthy = 'after_promotion'", [false, false]),
+    ] {
+        let loaded = load_parts(&format!("rpo = '10m'\ndatabase.rds.instance = 'shop'\n{keys}\n{RECORD}"));
+        let is_required = |region: &str| {
+            let mut conditions = loaded.settings.scenarios.iter().flat_map(|scenario| &scenario.requires);
+            conditions.any(|condition| condition.to_string() == format!("shop-health-{region} is up"))
+        };
+        assert_eq!(["us-east-1", "us-west-2"].map(is_required), required, "{keys}");
+    }
+}
+
+#[test]
+fn managed_database_with_a_login_is_also_probed_through_the_api() {
+    let url = "url = 'postgresql://db.{region}.example/shop'";
+    for (kind, keys) in [("rds", "instance = 'shop'"), ("aurora", "global_cluster = 'shop', cluster = 'shop-{region}'")]
+    {
+        let loaded = load_parts(&format!("rpo = '10s'\ndatabase.{kind} = {{ {keys}, {url} }}\n{RECORD}"));
+        let name = format!("shop-{kind}-return-us-west-2");
+        let probe = loaded.probes.iter().find(|probe| probe.name.as_str() == name).unwrap();
+        assert_eq!(probe.kind.name(), "rds");
+    }
+}

@@ -183,6 +183,11 @@ impl Part for AuroraPart {
         Some(url.as_ref().map_or_else(by_api, |url| json!({ "postgres": { "url": url, "ca_file": ca_file } })))
     }
 
+    /// Only the API tells Aurora's own failover from the loss of the region.
+    fn return_probe(site: &Site<'_, Self>) -> Option<Value> {
+        site.settings.url.is_some().then(|| api_probe("rds", &Self::member(site), site.settings.interval))
+    }
+
     fn steps(stage: Stage, change: &Change<'_, Self>) -> Vec<PartStep> {
         match stage {
             Stage::Promote => {

@@ -33,7 +33,7 @@ async fn create_cluster(moto: &Moto, region: &str, name: &str, extra: &[(&str, &
     moto.query("rds", region, "DescribeDBClusters", &[("DBClusterIdentifier", name)]).await.map(drop)
 }
 
-async fn add_instance(moto: &Moto, cluster: &str, name: &str) -> Result<()> {
+pub async fn add_instance(moto: &Moto, cluster: &str, name: &str) -> Result<()> {
     add_instance_in(moto, (EAST, "aurora-postgresql"), cluster, name).await
 }
 
@@ -117,7 +117,7 @@ async fn invalid_cluster_failover_changes_nothing() -> Result<()> {
     Ok(())
 }
 
-async fn setup_global() -> Result<(Moto, Arc<Clients>)> {
+pub async fn setup_global() -> Result<(Moto, Arc<Clients>)> {
     let (moto, clients) = setup_headless_global().await?;
     add_instance_in(&moto, (WEST, "aurora-postgresql"), "shop-west", "shop-west-1").await?;
     Ok((moto, clients))

@@ -1,6 +1,6 @@
 //! The RDS and Aurora actions.
 
-mod aurora;
+pub mod aurora;
 pub mod fence;
 mod instance;
 pub mod promote;
