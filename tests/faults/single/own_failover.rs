@@ -2,7 +2,7 @@
 //! responds in their region, and no longer.
 
 use anyhow::{Result, ensure};
-use kernel::model::{Decision, HoldReason};
+use kernel::model::{Decision, Facts, HoldReason};
 
 use crate::actions::aws::rds::aurora::{add_instance, setup_global};
 use crate::fleet::aws::moto::{Fault, FaultKind, Moto};
@@ -26,7 +26,9 @@ async fn wait_until_the_region_is_silent(moto: &Moto, shop: &Shop, probe: &str) 
     })
     .await?;
     ensure!(client.runs().await?.is_empty(), "{:#?}", shop.notices());
-    moto.inject_fault(Fault::new(FaultKind::Error503).region(EAST)).await?;
+    for service in ["rds", "elasticache"] {
+        moto.inject_fault(Fault::new(FaultKind::Error503).service(service).region(EAST)).await?;
+    }
     wait_for_plan(shop, "shop-failover").await
 }
 
@@ -44,6 +46,16 @@ async fn aurora_fails_over_within_its_region_first() -> Result<()> {
 #[tokio::test]
 async fn elasticache_fails_over_within_its_region_first() -> Result<()> {
     let moto = Moto::start().await?;
+    for (region, name) in [(EAST, "shop-east"), (WEST, "shop-west")] {
+        let group = [
+            ("ReplicationGroupId", name),
+            ("ReplicationGroupDescription", "cache"),
+            ("Engine", "redis"),
+            ("ReplicasPerNodeGroup", "1"),
+            ("AutomaticFailoverEnabled", "true"),
+        ];
+        moto.query("elasticache", region, "CreateReplicationGroup", &group).await?;
+    }
     moto.create_global_datastore("world", &[(EAST, "shop-east"), (WEST, "shop-west")]).await?;
     moto.create_inbox(WEST, "pager").await?;
     let values = [
@@ -58,7 +70,7 @@ async fn elasticache_fails_over_within_its_region_first() -> Result<()> {
     eventually(SOON, "the probe to see the change", async || {
         let probes = client.status().await?.probes;
         let mut figures = probes.iter().filter_map(|probe| probe.facts.as_ref()).flat_map(|facts| &facts.figures);
-        ensure!(figures.any(|figure| figure.name == kernel::model::Facts::REPAIRING), "{probes:#?}");
+        ensure!(figures.any(|figure| figure.name == Facts::REPAIRING), "{probes:#?}");
         Ok(())
     })
     .await?;

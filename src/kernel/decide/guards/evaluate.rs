@@ -8,7 +8,7 @@ use crate::decide::guards::limits::limit_guards;
 use crate::decide::guards::target::target_guards;
 use crate::decide::maintenance::blocking_window;
 use crate::decide::replication::replica_veto::replica_veto;
-use crate::decide::roles::fault::standby_recovered_at;
+use crate::decide::roles::fault::{settled_at, standby_recovered_at};
 use crate::detect::monitor::Monitor;
 use crate::journal::state::run::RunLedger;
 use crate::model::indexes::ScenarioIndex;
@@ -132,7 +132,8 @@ fn confirmation_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Guard {
     let is_confirmed_by_sum = state.downtime.is_confirmed() && !state.lacks_quorum;
     let met_since = state.met_since.filter(|_| !is_confirmed_by_sum);
     let since = met_since.max(standby_recovered_at(cx.inputs, now, index));
-    let confirmed = since.map(|since| since + scenario.confirm_for.get()).max(state.not_before);
+    let not_before = state.not_before.max(settled_at(cx.inputs, now, scenario));
+    let confirmed = since.map(|since| since + scenario.confirm_for.get()).max(not_before);
     let until = confirmed.map_or(now.wall, |at| now.wall_of(at));
     Guard::timed(GuardName::Confirming, now.mono, confirmed, || match notifier.scenario(index).failed_prechecks {
         ..PRECHECK_PAGE_THRESHOLD => HoldReason::Confirming { until },

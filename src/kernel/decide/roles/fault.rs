@@ -14,17 +14,22 @@ use std::time::Duration;
 use crate::decide::context::Inputs;
 use crate::decide::policy::{plan_duration, time_to_decide};
 use crate::decide::roles::observed::Observed;
-use crate::decide::roles::stored::Leg;
+use crate::decide::roles::stored::{Leg, last_run_end};
 use crate::detect::detector::Detector;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
-use crate::journal::state::run::RunLedger;
-use crate::model::indexes::ScenarioIndex;
-use crate::model::{Arguments, Health, MonoTime, Now, Plan, Role, Truth, Verdict};
+use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::indexes::{ScenarioIndex, StepIndex};
+use crate::model::{
+    Applied, Arguments, EffectKind, Health, MonoTime, Now, Plan, Role, ScenarioSettings, Truth, Verdict,
+};
 use crate::plan::application::{application_probes, grow_beside_promotion};
 
 /// The time by which a switchover may delay the recovery even if the RTO leaves none.
 pub(crate) const MIN_SWITCHOVER_TIME: Duration = Duration::from_secs(30);
+
+/// Minimum time that both databases get to settle after a switchover was undone.
+const MIN_SETTLING_TIME: Duration = Duration::from_secs(10);
 
 /// Returns the time of the incident's first failed observation, unaffected by wall-clock jumps.
 pub(crate) fn outage_start(inputs: Inputs<'_>, now: Now, incident: &Incident) -> MonoTime {
@@ -33,6 +38,17 @@ pub(crate) fn outage_start(inputs: Inputs<'_>, now: Now, incident: &Incident) ->
 
 pub(crate) fn has_given_up_switchover(ledger: &Ledger, incident: &Incident) -> bool {
     incident.run.is_some() && ledger.runs_of(&incident.id).any(RunLedger::is_given_up_switchover)
+}
+
+/// Returns the earliest time for the failover after a switchover whose fence was lifted. That may restart the primary
+/// and begin a new history, so what was observed before says nothing about the loss.
+pub(crate) fn settled_at(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> Option<MonoTime> {
+    let run = inputs.ledger.newest_run_of(inputs.ledger.open_incident(&scenario.name)?)?;
+    let is_lifted = |step: StepIndex| matches!(run.steps[step].state, StepState::Undone(Applied::Accepted { .. }));
+    if !run.is_given_up_switchover() || !run.steps_with(EffectKind::Fence).any(is_lifted) {
+        return None;
+    }
+    Some(last_run_end(inputs, now, &scenario.service)? + scenario.confirm_for.get().max(MIN_SETTLING_TIME))
 }
 
 /// True if every database of the active region has been seen working since the outage began.

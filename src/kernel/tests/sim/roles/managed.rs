@@ -161,7 +161,9 @@ fn slow_switchover_gives_way_when_only_a_failover_meets_the_rto() {
     (sim.world.is_broken[A], sim.world.unfinished) = (true, Some("fence"));
     sim.expect_start_after(180);
     assert_eq!(sim.runs_of("switchover"), 1, "by now a datapoint shows that the replica is fed");
-    sim.expect(DECIDE_BY - 180 + 10, |sim| sim.runs_of("failover") == 1);
+    sim.expect(DECIDE_BY - 180 + 10, |sim| sim.has_notice("aborted"));
+    assert!(!sim.run_until(28, |sim| sim.runs_of("failover") == 1), "both sides are observed again first");
+    assert!(sim.world.is_writable(SHOP, A));
     sim.expect_moved(60);
     assert_eq!(sim.pages("only a failover can still meet the RTO"), 1, "{}", sim.trace());
 }
