@@ -473,6 +473,10 @@ fn assert_valid_policy(policy: &Policy) {
                 "cloudwatch:",
                 "health:",
                 "rds:DescribeEvents",
+                // These list all resources of their kind.
+                "rds:DescribeDBProx",
+                "rds:DescribeBlueGreenDeployments",
+                "rds:DescribeIntegrations",
                 "ec2:DescribeSecurityGroups",
                 "autoscaling:Describe",
                 "elasticloadbalancing:Describe",
