@@ -4,8 +4,8 @@ use super::review::{Review, actions, acts_while, family, has_effect, is_promotio
 use crate::config::raw::Risk;
 use kernel::model::{ActionSpec, EffectKind, HumanDuration, OnError, Plan, ProbeName, ScenarioSettings, Step};
 
-/// The shortest time in which RDS replaces the security groups of an instance and reboots it.
-const MIN_RDS_FENCE_TIME: HumanDuration = HumanDuration::secs(120);
+/// The least time that a fence needs to replace the security groups of an instance and to request its reboot.
+const MIN_RDS_FENCE_TIME: HumanDuration = HumanDuration::secs(40);
 
 /// Warns about fences that fail even while the old primary is healthy.
 pub(super) fn check_feasible(review: &mut Review<'_, '_>) {
@@ -36,10 +36,9 @@ fn obstacle(plan: &Plan, step: &Step, fence: &ActionSpec) -> Option<(&'static st
         "rds.stop" if promotes_replica_of(plan, fence) => {
             Some(("Amazon RDS does not stop an instance that has a read replica", "use `rds.fence`"))
         }
-        "rds.fence" if step.timeout < MIN_RDS_FENCE_TIME && step.on_error == OnError::Continue => Some((
-            "it times out before the instance has rebooted",
-            "write `timeout = \"4m\"`; a short `estimate` limits the wait for a region that does not respond",
-        )),
+        "rds.fence" if step.timeout < MIN_RDS_FENCE_TIME && step.on_error == OnError::Continue => {
+            Some(("it times out before the reboot of the instance has begun", "write `timeout = \"40s\"` or more"))
+        }
         _ => None,
     }
 }
