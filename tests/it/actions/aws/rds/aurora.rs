@@ -428,16 +428,26 @@ async fn switchover_does_not_report_two_primaries() -> Result<()> {
     let (moto, _) = setup_global().await?;
     add_instance(&moto, "shop-east", "shop-east-1").await?;
     moto.create_inbox(WEST, "pager").await?;
-    let intervals = "database.aurora.interval = { us-east-1 = \"20s\", us-west-2 = \"700ms\" }";
+    let intervals = "database.aurora.interval = { us-east-1 = \"10s\", us-west-2 = \"700ms\" }";
     let (shop, _) = open_aws_page(&moto, "aurora.md", &[("shop-global", "world")], intervals).await?;
     let _daemon = shop.start().await?;
-    for delay in ["rds_global", "route53_insync"] {
-        moto.set_delay(delay, Duration::from_secs(3)).await?;
-    }
+    moto.set_delay("rds_global", HOLD).await?;
+    moto.set_delay("route53_insync", Duration::from_secs(3)).await?;
     let switchover = ["switchover", "shop", "--to", WEST, "--yes"];
     eventually(SOON, "the switchover to be accepted", async || shop.run_ok(&switchover).await).await?;
-    wait_for_plan(&shop, "shop-switchover").await?;
-    shop.wait_for_notice("shop runs in us-west-2").await?;
+    eventually(SOON, "the old primary to be probed during the switchover", async || {
+        let calls = moto.calls().await?;
+        let mut later = calls.iter().skip_while(|call| call.action.as_deref() != Some("SwitchoverGlobalCluster"));
+        ensure!(later.any(|call| {
+            call.executed
+                && call.region.as_deref() == Some(EAST)
+                && call.action.as_deref() == Some("DescribeGlobalClusters")
+        }));
+        Ok(())
+    })
+    .await?;
+    moto.set_delay("rds_global", Duration::ZERO).await?;
+    shop.wait_for_notice("shop was switched over").await?;
     let notices = shop.notices();
     ensure!(!notices.iter().any(|notice| notice.contains("two primaries")), "{notices:#?}");
     Ok(())
