@@ -45,7 +45,8 @@ failure_domain = "workstation"
 listen = ""
 [readiness]
 ports = [80]
-accepts = ["route53.amazonaws.com", "sts.us-east-1.amazonaws.com"]   # Route 53 is changed through us-east-1
+# Route 53 is changed through us-east-1. The daemon needs no STS, because the script renews its credentials.
+accepts = ["route53.amazonaws.com", "sts.us-east-1.amazonaws.com"]
 
 [services.shop]
 regions = ["{first}", "{second}"]
@@ -57,7 +58,7 @@ compute.autoscaling = {{ group = "{name}" }}
 [services.shop.traffic.route53]
 zone = "{zone}"
 name = "{record}"
-target = {{ {first} = "{balancers[0]}", {second} = "{balancers[1]}" }}
+load_balancer = "{name}"
 [notify]
 first.sns.topic = "{pagers[0]}"
 second.sns.topic = "{pagers[1]}"
