@@ -190,6 +190,7 @@ async fn lose_in_turn(rounds: usize) -> Result<()> {
     let by_people: Vec<_> = world.shop.commands()?.into_iter().filter(|(by, ..)| by != "failoverd").collect();
     ensure!(by_people.is_empty(), "{by_people:?}");
     ensure!(!world.moto.calls_of("Publish").await?.is_empty(), "nobody was paged");
+    world.shop.wait_for_notice("--db-instance-identifier shop-retired-").await?;
     // Each round keeps its former primary.
     assert_eq!(world.moto.state().await?["rds"].as_object().map(|instances| instances.len()), Some(2 + rounds));
     Ok(())

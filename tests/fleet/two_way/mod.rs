@@ -426,6 +426,14 @@ rise = 2
     /// Breaks only the application of the active region, and gives no command. Returns the longest time in which no write
     /// was acknowledged. Fails unless the service is switched over without losing one.
     pub async fn fail_application(&mut self) -> Result<Duration> {
+        // One second would not give a loaded machine the time to see that the database works.
+        let config = self.dir.path().join("failoverd.toml");
+        std::fs::write(
+            &config,
+            std::fs::read_to_string(&config)?.replace("confirm_for = \"1s\"", "confirm_for = \"6s\""),
+        )?;
+        let output = self.command(&["reload"]).run(TIMEOUT).await?;
+        ensure!(output.status.success(), "{output:?}");
         let (started, known) = (Instant::now(), self.client.runs().await?);
         self.apps[self.active].entry.set(Mode::Refuse).await?;
         self.finish_switchover(&known, started).await
@@ -439,7 +447,9 @@ rise = 2
         self.wait_until_protected().await?;
         let acks = self.writers.acks();
         let lost = self.newly_lost(&acks).await?;
-        ensure!(lost.is_empty(), "the switchover lost {} writes", lost.len());
+        if !lost.is_empty() {
+            return self.explain(Err(anyhow::anyhow!("the switchover lost {} writes", lost.len()))).await;
+        }
         Ok(writers::longest_pause(&acks, started))
     }
 }

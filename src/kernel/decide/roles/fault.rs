@@ -66,7 +66,7 @@ pub(crate) fn is_application_failure(inputs: Inputs<'_>, now: Now, leg: Leg<'_>,
 }
 
 fn is_streaming(standby: &Detector) -> bool {
-    standby.facts.as_ref().is_some_and(|facts| facts.streaming == Some(true))
+    standby.facts.as_ref().is_some_and(|facts| facts.streaming != Some(false))
 }
 
 /// True if the standby's application passes its health check, or else the check that the active region fails.
@@ -130,5 +130,7 @@ pub(crate) fn lossless_plan(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) 
 fn is_standby_fed(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, incident: &Incident) -> bool {
     let outage = now.mono.since(outage_start(inputs, now, incident));
     let loss = inputs.monitor.predicted_loss(leg.scenario, now.mono);
-    Observed::new(inputs, now, leg).target_follows() && matches!(loss, Ok(Some((loss, _))) if loss.get() <= outage)
+    let follows = |standby: &Detector| standby.role() == Some(Role::Replica) && is_streaming(standby);
+    Observed::new(inputs, now, leg).targets().all(follows)
+        && matches!(loss, Ok(Some((loss, _))) if loss.get() <= outage)
 }

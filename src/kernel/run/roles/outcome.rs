@@ -15,6 +15,8 @@ use crate::run::context::RunContext;
 const STRANDED_OUTPUT: &str = "stranded";
 /// The step output that says where those writes were saved.
 const SAVED_TO_OUTPUT: &str = "saved_to";
+/// The step output that says what a reprotect has left for an operator, such as a server to remove.
+const FOLLOW_UP_OUTPUT: &str = "follow_up";
 
 /// Returns the leg that a run belongs to.
 fn leg_of<'a>(settings: &'a Settings, inputs: Inputs<'_>, run: &RunLedger) -> Option<Leg<'a>> {
@@ -51,6 +53,7 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
     }
     let Some(pending) = leg.pending(ledger).filter(|_| run.is_reprotect()).cloned() else { return };
     let incident = pending.failover.as_ref().and_then(|failover| ledger.runs.get(failover)?.incident.clone());
+    let follow_ups = follow_ups(run);
     if let Some(SavedWrites { summary, has_writes }) = SavedWrites::from_run(leg, run) {
         let summary = format!("{summary} (run {id})");
         if has_writes {
@@ -61,9 +64,23 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
             cx.commit(now, RoleChange::Stranded { incident, summary }.to_entry());
         }
     }
+    for follow_up in follow_ups {
+        leg.notify(cx, now, Importance::Page, format!("{}: follow-up of run {id}: {follow_up}", leg.service()));
+    }
     if result == RunResult::Done {
         store_pending(&mut cx.decide_context(), now, leg, Some(PendingRegion { needs_run: false, ..pending }));
     }
+}
+
+fn follow_ups(run: &RunLedger) -> Vec<String> {
+    let outputs = run.steps.iter().filter_map(|step| match &step.state {
+        StepState::Ended(StepEnd::Done { outputs, .. }) => outputs.get(FOLLOW_UP_OUTPUT).cloned(),
+        _ => None,
+    });
+    let mut follow_ups: Vec<String> = outputs.collect();
+    // A step that gathers others repeats their outputs.
+    follow_ups.dedup();
+    follow_ups
 }
 
 /// The writes that a reprotect found only in the region that it overwrote.
