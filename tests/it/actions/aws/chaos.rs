@@ -93,7 +93,10 @@ async fn instance_steps(moto: &Moto) -> Result<Steps> {
         ("rds.stop", json!({ "region": EAST, "instance": "stopped" })),
         ("rds.fence", json!({ "region": EAST, "instance": "fenced", "security_group": closed_group })),
         ("rds.wait_replica", json!({ "region": WEST, "instance": "behind", "replica_of": "behind" })),
-        ("rds.rejoin", json!({ "region": WEST, "instance": "third", "source_region": EAST, "source": "source" })),
+        (
+            "rds.rejoin",
+            json!({ "region": WEST, "instance": "third", "source_region": EAST, "source": "source", "delete_retired": true }),
+        ),
         ("rds.create_read_replica", json!({ "region": EAST, "instance": "copy", "source": "source" })),
         ("rds.restore_snapshot", json!({ "region": EAST, "instance": "restored", "snapshot": "nightly" })),
         (
