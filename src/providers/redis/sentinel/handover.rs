@@ -2,17 +2,26 @@
 //!
 //! `SENTINEL FAILOVER` leaves the old master writable for seconds, so a switchover needs both before it.
 
+use std::time::{Duration, Instant};
+
+use redis::cmd;
 use serde_json::{Value, json};
 
 use super::region::Region;
 use super::settings::{SentinelCatchUp, SentinelFence};
+use crate::redis::client::{connect, query};
 use crate::redis::reprotect::settings::{RedisCatchUp, RedisFence};
 use crate::redis::reprotect::{catch_up, fence};
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
 use crate::sdk::clients::Failure;
+use crate::sdk::config::SecretText;
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Finding, Observed, Verified};
+
+/// The time within which every sentinel has seen that a server is a replica: each reads `INFO` every 10 s. One that has
+/// seen only a master, before and after a promotion, takes it for a stray one and has its new writes erased.
+const ROLE_NOTICED: Duration = Duration::from_secs(11);
 
 /// Makes the masters of a region refuse writes.
 pub(super) struct Fence(pub(super) SentinelFence);
@@ -80,7 +89,16 @@ impl TryAction for Fence {
     }
 }
 
-/// Waits until the foremost replica of a region is close behind the master.
+/// Returns the age of a replica's connection to its master, if it has one and the user may list connections.
+/// <https://redis.io/docs/latest/commands/client-list/>
+async fn link_age(replica: &SecretText, deadline: Instant) -> Option<Duration> {
+    let mut connection = connect(replica, deadline).await.ok()?;
+    let list = cmd("CLIENT").arg("LIST").arg("TYPE").arg("master").to_owned();
+    let link: String = query(&mut connection, &list, deadline).await.ok()?;
+    link.split_whitespace().find_map(|field| field.strip_prefix("age=")?.parse().ok()).map(Duration::from_secs)
+}
+
+/// Waits until the foremost replica of a region is close behind the master, and is known to be a replica.
 pub(super) struct CatchUp(pub(super) SentinelCatchUp);
 
 impl TryAction for CatchUp {
@@ -99,6 +117,10 @@ impl TryAction for CatchUp {
         let Some(master) = source.master() else {
             return Ok(Verified::NotYet { evidence: "no server in `source` is a master".into() });
         };
+        if link_age(&region.foremost.url, deadline).await.is_some_and(|age| age < ROLE_NOTICED) {
+            let evidence = "it has only just become a replica, and a sentinel could undo its promotion".into();
+            return Ok(Verified::NotYet { evidence });
+        }
         let action = catch_up::CatchUp(RedisCatchUp { url: region.foremost.url, master: master.url.clone() });
         action.try_verify(context).await
     }

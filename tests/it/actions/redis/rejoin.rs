@@ -1,4 +1,4 @@
-//! `redis.fence`, `redis.catch_up` and `redis.rejoin`.
+//! `redis.fence`, `redis.catch_up`, `sentinel.catch_up` and `redis.rejoin`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -51,6 +51,18 @@ async fn fence_refuses_writes_until_it_is_undone_or_the_server_is_promoted() -> 
     action("redis.promote", json!({ "url": master.url() })).run().await?;
     master.call::<()>(&["SET", "a", "1"]).await?;
     expect_done(action("redis.fence", json!({ "url": replica.url() })).observe().await)?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn new_replica_is_not_handed_to_sentinels_that_may_still_see_a_master() -> Result<()> {
+    let master = Redis::primary(RedisOptions::default()).await?;
+    let replica = master.replica().await?;
+    action("redis.catch_up", json!({ "url": replica.url(), "master": master.url() })).verify().await?;
+    let catch_up = action("sentinel.catch_up", json!({ "servers": [replica.url()], "source": [master.url()] }));
+    let evidence = expect_not_yet(catch_up.verify_once().await)?;
+    assert!(evidence.contains("only just become a replica"), "{evidence}");
+    catch_up.verify().await?;
     Ok(())
 }
 
