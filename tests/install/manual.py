@@ -135,7 +135,7 @@ def ci(terminal: Terminal) -> None:
     terminal.write("old.toml", blocks("rds", "toml")[0].replace('rpo = "10m"', 'rpo = "5m"'))
     terminal.run("git init -q repository; cd repository; cp ../old.toml failoverd.toml; git add .")
     terminal.run("git -c user.name=a -c user.email=a@shop.example commit -qm a; git tag origin/main")
-    terminal.write("repository/failoverd.toml", *blocks("rds", "toml"))
+    terminal.write("repository/failoverd.toml", blocks("rds", "toml")[0])
     terminal.write("repository/failoverd.test.toml", *blocks("ci", "toml test"))
     terminal.run("unset FAILOVERD_CONFIG")
     for block in blocks("ci", "sh", "console"):

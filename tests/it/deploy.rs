@@ -42,8 +42,13 @@ fn alerted_metrics_are_exported() {
     assert!(checked >= 15, "only {checked} metrics were found in the alerts");
 }
 
+/// True if only readiness checks use this IAM action.
+pub fn is_for_readiness(action: &str) -> bool {
+    action.starts_with("iam:") || action.starts_with("rds:DescribeDBProx")
+}
+
 /// Returns the sorted actions that the shipped IAM policy allows, except those used only by readiness checks. Asserts
-/// that the resources contain no wildcards.
+/// that only actions which read have wildcards in their resources.
 pub fn shipped_policy_actions() -> Vec<String> {
     let policy: serde_json::Value = serde_json::from_str(&read("deploy/iam-policy.json")).unwrap();
     let mut allowed = std::collections::BTreeSet::new();
@@ -51,10 +56,11 @@ pub fn shipped_policy_actions() -> Vec<String> {
         assert_eq!(statement["Effect"], "Allow");
         let strings =
             |key: &str| statement[key].as_array().unwrap().iter().map(|text| text.as_str().unwrap().to_owned());
+        let only_reads = strings("Action").all(|action| action.contains(":Describe") || action.contains(":Get"));
         for resource in strings("Resource") {
-            assert!(resource == "arn:aws:route53:::change/*" || !resource.contains('*'), "{resource}");
+            assert!(only_reads || !resource.contains('*'), "{resource}");
         }
-        allowed.extend(strings("Action").filter(|action| !action.starts_with("iam:")));
+        allowed.extend(strings("Action").filter(|action| !is_for_readiness(action)));
     }
     allowed.into_iter().collect()
 }

@@ -7,7 +7,7 @@ use kernel::model::StepName;
 use kernel::report::view::StepStateView;
 
 use super::{ensure_unchanged, retry, wait_for_failover, wait_for_page, wait_for_stop};
-use crate::deploy::shipped_policy_actions;
+use crate::deploy::{is_for_readiness, shipped_policy_actions};
 use crate::fixture::{DaemonFixture, WAIT_TIMEOUT, find_step};
 use crate::fleet::aws::moto::{Call, Fault, FaultKind};
 use crate::fleet::wait_until;
@@ -44,7 +44,7 @@ async fn transient_aws_errors_are_retried() {
     let calls = rig.world.moto.calls().await.unwrap();
     let name = |call: &Call| Some(format!("{}:{}", call.service.as_deref()?, call.action.as_deref()?));
     let called: BTreeSet<String> = calls.iter().filter_map(name).collect();
-    let called: Vec<String> = called.into_iter().collect();
+    let called: Vec<String> = called.into_iter().filter(|action| !is_for_readiness(action)).collect();
     assert_eq!(called, shipped_policy_actions(), "what is called, and what the policy allows");
     assert!(
         !rig.chat_notices().iter().any(|notice| notice["kind"] == "run_parked"),
