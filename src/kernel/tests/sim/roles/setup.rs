@@ -133,9 +133,9 @@ impl Direction {
     /// Orders the steps as for a declared service with `health` and `compute`.
     fn check_application(self, standby: Standby, settings: &mut Settings) {
         let health = probe_name("health", self.service, self.to);
-        let orders: [(&str, &[(&str, &[&str])]); 2] = [
-            ("failover-", &[("grow", &[]), ("healthy", &["promote", "grow"]), ("route", &["healthy"])]),
-            ("switchover-", &[("healthy", &["grow"]), ("fence", &["healthy"])]),
+        let orders = [
+            ("failover-", vec![("grow", vec![]), ("healthy", vec!["promote", "grow"]), ("route", vec!["healthy"])]),
+            ("switchover-", vec![("healthy", vec!["grow"]), ("fence", vec!["healthy"])]),
         ];
         for (purpose, order) in orders {
             let plan = settings.plans.iter_mut().find(|plan| plan.name.as_str() == self.name(purpose)).expect("a plan");
@@ -143,7 +143,7 @@ impl Direction {
             let grow = plan.steps.iter().position(|step| step.name.as_str() == "grow").expect("a step");
             plan.steps.insert(grow + 1, Step { name: "healthy".into(), work, ..plan.steps[grow].clone() });
             for (name, after) in order {
-                let step = plan.steps.iter_mut().find(|step| step.name.as_str() == *name).expect("a step");
+                let step = plan.steps.iter_mut().find(|step| step.name.as_str() == name).expect("a step");
                 step.after = after.iter().map(|name| (*name).into()).collect();
             }
         }
