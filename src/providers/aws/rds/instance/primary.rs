@@ -69,7 +69,8 @@ impl<'a> Primary<'a> {
     }
 
     /// Lists what the replica would lack as a primary. What cannot be compared is noted, and does not make the step
-    /// unknown: the promotion needs neither the primary nor the permission to read it.
+    /// unknown: the promotion needs neither the primary nor the permission to read it. For that reason the results are
+    /// measurements: facts would count as drift whenever the primary is silent.
     pub(super) async fn compare(&self, context: &ActionContext) -> Vec<Finding> {
         let deadline = call_deadline(context, COMPARISON_TIMEOUT.min(context.remaining() / 2));
         let primary = match self.fetch(deadline).await {
@@ -80,7 +81,7 @@ impl<'a> Primary<'a> {
             differences(self.replica, &primary).into_iter().map(|difference| self.finding(difference)).collect();
         if let Some(days) = backup_retention(&primary).filter(|days| Some(*days) > backup_retention(self.replica)) {
             let finding = Finding::ready(self.subject("backup retention"), Aspect::Matches);
-            findings.push(finding.with("set by the promotion", format!("{days} days, as on the primary")));
+            findings.push(finding.with_measurement("set by the promotion", format!("{days} days, as on the primary")));
         }
         match self.compare_proxies(deadline).await {
             Ok(finding) => findings.extend(finding),
@@ -111,8 +112,8 @@ impl<'a> Primary<'a> {
         if proxies.is_empty() || !proxies_of(&here, &[name]).is_empty() {
             return Ok(None);
         }
-        let finding = Finding::ready(subject, Aspect::Matches).with("primary", proxies.join(", "));
-        Ok(Some(finding.with("replica", "none, and a promotion registers it with none")))
+        let finding = Finding::ready(subject, Aspect::Matches).with_measurement("primary", proxies.join(", "));
+        Ok(Some(finding.with_measurement("replica", "none, and a promotion registers it with none")))
     }
 
     fn subject(&self, setting: &str) -> String {
@@ -130,7 +131,8 @@ impl<'a> Primary<'a> {
             Impact::Capacity => Aspect::Capacity,
             Impact::Function => Aspect::Matches,
             Impact::Operations => {
-                return Finding::ready(subject, Aspect::Matches).with("primary", expected).with("replica", actual);
+                let finding = Finding::ready(subject, Aspect::Matches);
+                return finding.with_measurement("primary", expected).with_measurement("replica", actual);
             }
         };
         let name = format!("{}:{}", self.replica_name(), setting.to_ascii_lowercase().replace(' ', "-"));
