@@ -29,7 +29,7 @@ pub(crate) async fn check_key(clients: &Clients, region: &str, key: &str, deadli
     }
     let finding = Finding::ready(subject, Aspect::Permitted);
     match metadata["KeyManager"].as_str() {
-        Some("AWS") => finding.with("managed by", "AWS"),
+        Some("AWS") => finding.with_measurement("managed by", "AWS"),
         _ => finding.with(CUSTOMER_KEY, metadata["Arn"].as_str().unwrap_or(key)),
     }
 }

@@ -533,7 +533,7 @@ impl TryAction for Rejoin {
         }
         for role in former.iter().flat_map(Role::all_of) {
             let finding = Finding::ready(format!("role for {}", role.purpose()), Aspect::Matches);
-            findings.push(finding.with("a new replica gets it only with iam:PassRole on", role.arn()));
+            findings.push(finding.with_measurement("a new replica gets it only with iam:PassRole on", role.arn()));
         }
         Ok(findings)
     }
