@@ -6,6 +6,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::model::ids::Epoch;
 use crate::model::time::WallTime;
 
 /// The replication role of a target.
@@ -61,7 +62,7 @@ pub struct Facts {
     /// Primary only: the time that the oldest commit has waited for a synchronous standby.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commits_hang: Option<Duration>,
-    /// Primary only: true if it rejects writes because it was fenced.
+    /// For a primary, true if it rejects writes because it was fenced. For a replica, false if it accepts writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub read_only: Option<bool>,
     /// The replication position (PostgreSQL LSN, Redis offset, the number of MySQL GTIDs).
@@ -118,6 +119,32 @@ impl Facts {
     pub const LOCAL_FAILOVER: &str = "local_failover";
     /// The name of the figure that is present while that provider reboots, patches, fails over or recovers the primary.
     pub const REPAIRING: &str = "repairing";
+    /// The name of the figure that holds [`Self::epoch`].
+    const EPOCH: &str = "failoverd_epoch";
+    /// The prefix of the figures that name [`Self::other_daemons`].
+    const OTHER_DAEMON: &str = "failoverd_daemon:";
+
+    /// Returns the highest epoch that the target holds: zero if it holds none, and `None` if that was not read.
+    pub fn epoch(&self) -> Option<Epoch> {
+        self.figures.iter().find(|figure| figure.name == Self::EPOCH).map(|figure| Epoch(figure.value as u64))
+    }
+
+    /// Reports the highest epoch that the target holds.
+    pub fn set_epoch(&mut self, epoch: Epoch) {
+        self.figures.retain(|figure| figure.name != Self::EPOCH);
+        self.figures.push(Measurement { name: Self::EPOCH.into(), value: epoch.0 as f64, unit: String::new() });
+    }
+
+    /// Returns the names of the live daemons that may change the target and do not share this daemon's journal.
+    pub fn other_daemons(&self) -> impl Iterator<Item = &str> {
+        self.figures.iter().filter_map(|figure| figure.name.strip_prefix(Self::OTHER_DAEMON))
+    }
+
+    /// Reports the mark of such a daemon.
+    pub fn add_other_daemon(&mut self, name: &str) {
+        let name = format!("{}{name}", Self::OTHER_DAEMON);
+        self.figures.push(Measurement { name, value: 1.0, unit: String::new() });
+    }
 
     /// Returns the permanent identifier of the cluster. Redis has none: its replication id identifies a history, and
     /// each new master starts a new one.
