@@ -17,6 +17,8 @@
 //! | [`engine`] | [`Engine`]: evaluation order, commands, views, cluster membership |
 
 #![warn(missing_docs)]
+// The journal may reject a record, and no caller may overlook that.
+#![deny(unused_must_use, clippy::let_underscore_must_use)]
 
 pub mod decide;
 pub mod detect;

@@ -1,10 +1,12 @@
 //! Records the verdict of a drill, which an incident aborts.
 
 use crate::decide::context::DecideContext;
+use crate::journal::writer::nothing_depends_on;
 use crate::model::{DrillVerdict, Entry, HumanDuration, Now, RunId};
 use crate::notify::context::Emitter;
 
 /// Records the verdict once the rehearsed part of a drill has finished. Returns true if a record was committed.
+#[must_use]
 pub(crate) fn record_drill_verdict(cx: &mut DecideContext<'_>, now: Now, id: &RunId, verdict: DrillVerdict) -> bool {
     let Some(run) = cx.journal.ledger().runs.get(id).filter(|run| run.is_drill() && run.judged.is_none()) else {
         return false;
@@ -18,6 +20,6 @@ pub(crate) fn record_drill_verdict(cx: &mut DecideContext<'_>, now: Now, id: &Ru
 pub(crate) fn stop_drill(cx: &mut DecideContext<'_>, now: Now, reason: &str) {
     let drill = cx.journal.ledger().active_drill().filter(|run| run.judged.is_none());
     if let Some(id) = drill.map(|run| run.id.clone()) {
-        record_drill_verdict(cx, now, &id, DrillVerdict::Aborted { reason: reason.to_owned() });
+        nothing_depends_on(record_drill_verdict(cx, now, &id, DrillVerdict::Aborted { reason: reason.to_owned() }));
     }
 }

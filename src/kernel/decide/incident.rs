@@ -14,6 +14,7 @@ use crate::decide::replication::two_primaries::notify_two_primaries;
 use crate::journal::events::{Change, EventChange};
 use crate::journal::queries::{has_active_run, shares_event};
 use crate::journal::state::run::RunLedger;
+use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{
     Entry, Importance, IncidentId, NoticeKind, Now, ProbeName, Reach, RunResult, ScenarioSettings, Truth,
@@ -149,7 +150,9 @@ fn record_in_event(cx: &mut DecideContext<'_>, now: Now, id: &IncidentId) {
     let acknowledged_by = attended.and_then(|event| event.acknowledged_by.clone());
     let acknowledged = acknowledged_by.map(|by| Entry::IncidentAcknowledged { incident: id.clone(), by });
     for entry in opened.into_iter().chain(acknowledged) {
-        cx.commit(now, entry);
+        if !cx.commit(now, entry) {
+            return;
+        }
     }
 }
 
@@ -231,5 +234,5 @@ fn record_extent(cx: &mut DecideContext<'_>, now: Now, scenario: &ScenarioSettin
         None => extent,
     };
     let entry = Entry::ExtentSeen { incident: incident.id.clone(), extent: cx.monitor.with_unclear(extent, now.mono) };
-    cx.commit(now, entry);
+    nothing_depends_on(cx.commit(now, entry));
 }

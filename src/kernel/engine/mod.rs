@@ -32,9 +32,9 @@ use crate::engine::cluster::visibility::Visibility;
 use crate::engine::dependencies::{Dependencies, Scope};
 use crate::event::buffer::Effects;
 use crate::event::{Command, Effect, Event};
-use crate::journal::cluster::status::DaemonStatus;
+use crate::journal::cluster::status::{DaemonStatus, JournalFormat};
 use crate::journal::state::ledger::{IllegalRecord, Ledger};
-use crate::journal::writer::Journal;
+use crate::journal::writer::{Journal, nothing_depends_on};
 use crate::model::{Entry, MonoTime, Now, Record, Settings, WallTime};
 use crate::notify::context::{Emitter, NotifyContext};
 use crate::notify::notifier::Notifier;
@@ -125,7 +125,7 @@ impl Engine {
             self.evaluate_as_follower(now);
             return self.take_effects();
         }
-        self.commit(now, Entry::DaemonStarted { version: version.to_owned() });
+        nothing_depends_on(self.commit(now, Entry::DaemonStarted { version: version.to_owned() }));
         restore_notified_reasons(&mut self.decide_context());
         reset_edited_roles(&mut self.decide_context(), now);
         recover_runs(&mut self.run_context(), now, "the daemon exited during the call");
@@ -231,7 +231,7 @@ impl Engine {
             }
             Event::Refused { by, what } => {
                 let result = "refused: not permitted".to_owned();
-                self.commit(now, Entry::Command { by, command: what, result });
+                nothing_depends_on(self.commit(now, Entry::Command { by, command: what, result }));
                 false
             }
             Event::Ending => {
@@ -256,7 +256,7 @@ impl Engine {
                 false
             }
             Event::JournalReadable { format } => {
-                self.status.set_serial_runs_only(format < 2);
+                self.status.set_readable_format(JournalFormat::readable_by(format));
                 true
             }
             Event::StateInDoubt { what } => {

@@ -1,6 +1,7 @@
 //! The state that journal records replay to, and the rules for who may append the next record.
 
 pub mod anchor;
+pub(crate) mod changes;
 pub mod cluster;
 pub(crate) mod events;
 pub mod evidence;

@@ -1,16 +1,10 @@
 //! The stored roles of a service's regions.
-//!
-//! A change is stored as a command record, which every release reads and copies unchanged, so roles need no new journal
-//! format.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Entry, IncidentId, PlanName, RegionName, RunId, ScenarioName, ServiceName, TargetRole, WallTime};
-
-/// The result string that marks a command record as a role change. No real command has this result.
-const ROLE_CHANGE_MARKER: &str = "roles recorded";
+use crate::model::{RegionName, RunId, ServiceName, WallTime};
 
 /// The actor that is recorded for what the daemon does by itself.
 pub(crate) const DAEMON_ACTOR: &str = "failoverd";
@@ -99,30 +93,4 @@ pub(crate) struct SwitchoverRequest {
     /// The dependencies that were requested with it, each with the region that it must reach first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) after: Vec<(ServiceName, RegionName)>,
-}
-
-/// A change that concerns the roles of a service.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum RoleChange {
-    /// Replaces the roles of a service.
-    Roles { service: ServiceName, roles: Box<ServiceRoles> },
-    /// Passes an open incident to the scenario of another target region.
-    Retargeted { incident: IncidentId, scenario: ScenarioName, plan: Option<PlanName> },
-    /// Adds to an incident what a reprotect found and saved in the region that the incident's failover left.
-    Stranded { incident: IncidentId, summary: String },
-    /// Gives a role of a target back to the server that the configuration names.
-    TargetReset { role: TargetRole },
-}
-
-impl RoleChange {
-    pub(crate) fn to_entry(&self) -> Entry {
-        let command = serde_json::to_string(self).unwrap_or_default();
-        Entry::Command { by: DAEMON_ACTOR.to_owned(), command, result: ROLE_CHANGE_MARKER.to_owned() }
-    }
-
-    /// Parses the change from a command record, if the record holds one.
-    pub(crate) fn from_command(command: &str, result: &str) -> Option<Self> {
-        if result == ROLE_CHANGE_MARKER { serde_json::from_str(command).ok() } else { None }
-    }
 }

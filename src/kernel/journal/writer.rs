@@ -1,23 +1,51 @@
 //! Applies records to the ledger and queues them for the store.
 
 use crate::event::buffer::Effects;
+use crate::event::{Refusal, RefusalCode, refuse};
 use crate::journal::cluster::status::DaemonStatus;
 use crate::journal::state::ledger::{IllegalRecord, Ledger};
 use crate::journal::state::run::RunLedger;
 use crate::journal::times::MonotonicTimes;
+use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Entry, Now, Record, RunId};
+
+/// The origin of the records that are being committed. It decides what an illegal record leads to.
+#[derive(Debug)]
+pub(crate) enum Origin {
+    /// The engine's own decisions. An illegal record is a bug, and puts the state in doubt.
+    Engine,
+    /// An operator's command, including the code that it shares with the engine. An illegal record refuses it.
+    Command { refusal: Option<Refusal> },
+}
+
+/// Drops the result of a commit that no further action depends on. The journal has reported a rejection already.
+pub(crate) fn nothing_depends_on(_is_recorded: bool) {}
+
+/// Turns the result of code that a command shares with the engine into the command's refusal.
+pub(crate) fn require_recorded(is_recorded: bool) -> Result<(), Refusal> {
+    if is_recorded {
+        Ok(())
+    } else {
+        Err(refuse(RefusalCode::State, "the journal cannot be written; see `failoverd status`"))
+    }
+}
+
+fn refuse_illegal(illegal: &IllegalRecord) -> Refusal {
+    refuse(RefusalCode::NotNow, format!("the command does not apply now: {}", illegal.reason))
+}
 
 /// The durable state, and the ages of its events. It changes only by applying records.
 #[derive(Debug)]
 pub(crate) struct Journal {
     ledger: Ledger,
     times: MonotonicTimes,
+    origin: Origin,
 }
 
 impl Journal {
     /// Creates the journal for a process that starts at `now`.
     pub(crate) fn new(ledger: Ledger, now: Now) -> Self {
-        Self { times: MonotonicTimes::from_ledger(&ledger, now), ledger }
+        Self { times: MonotonicTimes::from_ledger(&ledger, now), ledger, origin: Origin::Engine }
     }
 
     pub(crate) fn ledger(&self) -> &Ledger {
@@ -33,20 +61,54 @@ impl Journal {
         &self.ledger.runs[id]
     }
 
-    /// Applies an entry to the ledger and queues it for the store. Returns `false` if the entry is illegal: the state
-    /// is then in doubt, and whatever depends on the record must not happen.
+    /// Sets the origin of the following records, and returns the previous one.
+    pub(crate) fn replace_origin(&mut self, origin: Origin) -> Origin {
+        std::mem::replace(&mut self.origin, origin)
+    }
+
+    /// Applies an entry to the ledger and queues it for the store. Returns `false` if the entry is illegal: whatever
+    /// depends on the record must not happen. See [`Origin`] for how that is reported.
+    #[must_use]
     pub(crate) fn commit(&mut self, status: &mut DaemonStatus, effects: &mut Effects, now: Now, entry: Entry) -> bool {
         if status.is_follower() {
             // Only the leader writes. The caller did not check for leadership first.
             return false;
         }
-        let record = Record { seq: self.ledger.seq + 1, at: now.wall, entry };
-        if let Err(illegal) = self.apply(now, &record) {
-            status.set_doubt(effects, now, illegal.to_string());
-            return false;
+        let Err(illegal) = self.append(effects, now, entry) else { return true };
+        match &mut self.origin {
+            Origin::Engine => status.set_doubt(effects, now, illegal.to_string()),
+            Origin::Command { refusal } => {
+                refusal.get_or_insert_with(|| refuse_illegal(&illegal));
+            }
         }
+        false
+    }
+
+    /// Commits an entry of a command. An illegal entry changes nothing, and refuses the command.
+    pub(crate) fn commit_or_refuse(
+        &mut self,
+        status: &mut DaemonStatus,
+        effects: &mut Effects,
+        now: Now,
+        entry: Entry,
+    ) -> Result<(), Refusal> {
+        if status.is_follower() {
+            return Err(refuse(RefusalCode::NotLeading, "this member is not the leader"));
+        }
+        match self.append(effects, now, entry) {
+            Err(illegal) if is_caused(Harm::CommandsUnchecked) => {
+                status.set_doubt(effects, now, illegal.to_string());
+                Ok(())
+            }
+            result => result.map_err(|illegal| refuse_illegal(&illegal)),
+        }
+    }
+
+    fn append(&mut self, effects: &mut Effects, now: Now, entry: Entry) -> Result<(), IllegalRecord> {
+        let record = Record { seq: self.ledger.seq + 1, at: now.wall, entry };
+        self.apply(now, &record)?;
         effects.append_record(record);
-        true
+        Ok(())
     }
 
     /// Applies a record without queueing it. `now` is the current time on the clock of the record's writer.

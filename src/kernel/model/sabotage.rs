@@ -63,12 +63,39 @@ impl Sabotage {
     ];
 }
 
+/// A bug that makes the daemon harm a service that works.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Harm {
+    /// The stored roles alone decide which side is fenced.
+    StoredStateFences,
+    /// An epoch that the journal does not know is outbid.
+    EpochsIgnored,
+    /// The marks of another daemon are ignored.
+    MarksIgnored,
+    /// A side that returns during a move is fenced, even if it has the traffic.
+    ReturnedSideAlwaysFenced,
+    /// A server that went backwards still counts as the primary.
+    SetbackIgnored,
+    /// A standby that accepts writes counts as read-only.
+    WritableStandbyIgnored,
+    /// The observed traffic has no part in where a service runs.
+    TrafficIgnored,
+    /// Services that share a database move separately.
+    SharedDatabaseIgnored,
+    /// Every plan may start, whatever the mode and the maintenance windows.
+    AdmitsEverything,
+    /// A command's records are committed without validation.
+    CommandsUnchecked,
+}
+
 #[cfg(all(feature = "sabotage", not(debug_assertions)))]
 compile_error!("the feature `sabotage` breaks what decides: it is for tests of debug builds only");
 
 #[cfg(feature = "sabotage")]
 thread_local! {
     static BROKEN: std::cell::Cell<Option<Sabotage>> = const { std::cell::Cell::new(None) };
+    static CAUSED: std::cell::Cell<Option<Harm>> = const { std::cell::Cell::new(None) };
 }
 
 /// Enables only the given bug on this thread, or none.
@@ -84,5 +111,21 @@ pub(crate) fn is_broken(sabotage: Sabotage) -> bool {
 
 #[cfg(not(feature = "sabotage"))]
 pub(crate) const fn is_broken(_: Sabotage) -> bool {
+    false
+}
+
+/// Enables only the given harm on this thread, or none.
+#[cfg(feature = "sabotage")]
+pub fn cause_only(harm: Option<Harm>) {
+    CAUSED.set(harm);
+}
+
+#[cfg(feature = "sabotage")]
+pub(crate) fn is_caused(harm: Harm) -> bool {
+    CAUSED.get() == Some(harm)
+}
+
+#[cfg(not(feature = "sabotage"))]
+pub(crate) const fn is_caused(_: Harm) -> bool {
     false
 }

@@ -1,5 +1,6 @@
 //! The parts that committing a record or sending a notice borrows from the engine.
 
+use crate::event::Refusal;
 use crate::event::buffer::Effects;
 use crate::journal::cluster::status::DaemonStatus;
 use crate::journal::state::incident::Incident;
@@ -36,9 +37,16 @@ pub(crate) trait Emitter {
     fn notify_context(&mut self) -> NotifyContext<'_>;
 
     /// Commits an entry. If this returns `false`, whatever depends on the record must not happen.
+    #[must_use]
     fn commit(&mut self, now: Now, entry: Entry) -> bool {
         let cx = self.notify_context();
         cx.journal.commit(cx.status, cx.effects, now, entry)
+    }
+
+    /// Commits an entry of a command. An illegal entry changes nothing, and refuses the command.
+    fn commit_or_refuse(&mut self, now: Now, entry: Entry) -> Result<(), Refusal> {
+        let cx = self.notify_context();
+        cx.journal.commit_or_refuse(cx.status, cx.effects, now, entry)
     }
 
     /// Builds a notice, optionally about an incident, without queuing it.

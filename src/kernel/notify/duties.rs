@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::journal::notifications::DutyLedger;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
+use crate::journal::writer::nothing_depends_on;
 use crate::model::time_format::format_dated;
 use crate::model::{
     Alert, AlertKey, DutyFrom, Entry, Importance, IncidentId, MonoTime, NoticeKind, Now, Severity, WallTime,
@@ -22,7 +23,7 @@ const OVERDUE_REMINDER_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 pub(crate) fn assign_duties(cx: &mut NotifyContext<'_>, now: Now, severity: &Severity, id: &IncidentId) {
     let duties = cx.settings.severity(severity).map(|severity| severity.duties.clone());
     if let Some(duties) = duties.filter(|duties| !duties.is_empty()) {
-        cx.commit(now, Entry::DutiesTaken { incident: id.clone(), duties });
+        nothing_depends_on(cx.commit(now, Entry::DutiesTaken { incident: id.clone(), duties }));
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::event::Effect;
 use crate::journal::queries::is_paused;
 use crate::journal::state::run::{RunLedger, StepState};
+use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
 use crate::model::{Applied, CallOutcome, Entry, Now, Observed, Phase, RunId, RunResult, StepCall, StepEnd};
 use crate::notify::context::Emitter;
@@ -139,7 +140,7 @@ pub(crate) fn on_undo_outcome(cx: &mut RunContext<'_>, now: Now, driver: &mut Dr
     }
     if record_undo_intent(cx, now, driver, undoing.index) {
         let step = cx.journal.run(&driver.run).plan.steps[undoing.index].name.clone();
-        cx.commit(now, Entry::CompensationEnded { run: driver.run.clone(), step, outcome });
+        nothing_depends_on(cx.commit(now, Entry::CompensationEnded { run: driver.run.clone(), step, outcome }));
     }
 }
 

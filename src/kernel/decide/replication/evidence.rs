@@ -9,6 +9,7 @@ use std::time::Duration;
 use crate::decide::context::DecideContext;
 use crate::detect::monitor::Monitor;
 use crate::journal::state::incident::Incident;
+use crate::journal::writer::nothing_depends_on;
 use crate::model::{Entry, Now, ScenarioSettings, Verdict, WallTime};
 use crate::notify::context::Emitter;
 
@@ -52,7 +53,7 @@ pub(crate) fn record_replication(cx: &mut DecideContext<'_>, now: Now, scenario:
     let is_last = incident.replication_changes + 1 == MAX_EVIDENCE_UPDATES;
     let id = incident.id.clone();
     let replication = if is_last { Vec::new() } else { cx.monitor.replication_evidence(scenario, now) };
-    cx.commit(now, Entry::ReplicationSeen { incident: id, replication });
+    nothing_depends_on(cx.commit(now, Entry::ReplicationSeen { incident: id, replication }));
 }
 
 /// Restores the replication evidence of the open incidents.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::decide::context::DecideContext;
-use crate::journal::roles::RoleChange;
+use crate::journal::changes::RoleChange;
 use crate::model::{Importance, NoticeKind, Now, TargetRole};
 use crate::notify::context::Emitter;
 

@@ -8,6 +8,7 @@ use crate::decide::roles::stored::{Leg, store_pending};
 use crate::detect::detector::Detector;
 use crate::journal::roles::{PendingReason, PendingRegion};
 use crate::journal::state::run::RunLedger;
+use crate::journal::writer::nothing_depends_on;
 use crate::model::{Condition, Health, Mode, Now, Role, RunResult, Truth};
 use crate::report::view::StandbyState;
 
@@ -25,7 +26,7 @@ pub(crate) fn track_standby(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>) 
     }
     measure_stranded_writes(cx, now, leg);
     let pending = next_state(cx.inputs(), now, leg);
-    store_pending(cx, now, leg, pending);
+    nothing_depends_on(store_pending(cx, now, leg, pending));
 }
 
 fn next_state(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Option<PendingRegion> {

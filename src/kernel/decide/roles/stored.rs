@@ -1,7 +1,8 @@
 //! Reads and changes the stored roles of a service.
 
 use crate::decide::context::{DecideContext, Inputs};
-use crate::journal::roles::{PendingReason, PendingRegion, RoleChange, ServiceRoles};
+use crate::journal::changes::RoleChange;
+use crate::journal::roles::{PendingReason, PendingRegion, ServiceRoles};
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::RunLedger;
 use crate::model::indexes::ScenarioIndex;
@@ -101,6 +102,7 @@ pub(crate) fn wake_at(cx: &mut DecideContext<'_>, leg: Leg<'_>, at: MonoTime) {
 }
 
 /// Records the roles of a service. If this returns `false`, whatever depends on them must not happen.
+#[must_use]
 pub(crate) fn store_roles(cx: &mut DecideContext<'_>, now: Now, service: &ServiceName, roles: ServiceRoles) -> bool {
     let previous = cx.journal.ledger().roles.get(service);
     let affects_others =
@@ -119,6 +121,7 @@ pub(crate) fn store_roles(cx: &mut DecideContext<'_>, now: Now, service: &Servic
 }
 
 /// Records the work that the leg's `to` needs; `None` if it is a standby.
+#[must_use]
 pub(crate) fn store_pending(
     cx: &mut DecideContext<'_>,
     now: Now,

@@ -9,7 +9,7 @@ use crate::decide::guards::target::target_guards;
 use crate::decide::policy::plan_duration;
 use crate::decide::roles::observed::{Database, Observed};
 use crate::decide::roles::stored::{Leg, active_legs, placement};
-use crate::journal::roles::RoleChange;
+use crate::journal::changes::RoleChange;
 use crate::journal::state::incident::Incident;
 use crate::model::{Decision, HoldReason, HumanDuration, Now, Truth};
 use crate::notify::context::Emitter;

@@ -14,7 +14,9 @@ use crate::engine::Engine;
 use crate::engine::cluster::visibility::{VISIBILITY_TIMEOUT, Visibility};
 use crate::event::{Command, Effect};
 use crate::journal::cluster::adopt::next_term;
+use crate::journal::cluster::status::JournalFormat;
 use crate::journal::state::ledger::Ledger;
+use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{
@@ -33,7 +35,7 @@ impl Engine {
         });
         self.effects.clear();
         // Assume an older member until the members' versions are known.
-        self.status.set_serial_runs_only(true);
+        self.status.set_readable_format(JournalFormat::SerialRuns);
     }
 
     /// Returns this daemon's role in the cluster.
@@ -144,7 +146,7 @@ impl Engine {
         let subject =
             format!("{result}, for {by}: send commands there. Nothing fails over automatically until etcd is back");
         let command = serde_json::to_string(&Command::LeadWithoutCluster).unwrap_or_default();
-        self.commit(now, Entry::Command { by, command, result });
+        nothing_depends_on(self.commit(now, Entry::Command { by, command, result }));
         self.notify_alert(now, NoticeKind::Daemon, Importance::Page, Alert::firing(AlertCause::Standalone), subject);
     }
 }

@@ -47,7 +47,7 @@ pub(crate) fn record_response(
         by.require_person(cx.decider.required_approvals(&scenario), scenario.name.as_str())?;
     }
     let loss_shown = cx.monitor.loss_shown(&scenario, now.mono);
-    cx.commit(
+    cx.commit_or_refuse(
         now,
         Entry::ApprovalAnswered {
             incident: id.clone(),
@@ -59,7 +59,7 @@ pub(crate) fn record_response(
             loss_shown,
             predicted: cx.monitor.current_loss(&scenario, now.mono),
         },
-    );
-    acknowledge(cx, now, by, std::slice::from_ref(id), id.as_str());
+    )?;
+    acknowledge(cx, now, by, std::slice::from_ref(id), id.as_str())?;
     Ok(scenario)
 }

@@ -55,9 +55,7 @@ pub(crate) fn declare(
         objectives: None,
         declared: Some(Declaration { by: by.to_string(), what: description, public: *public }),
     };
-    if !cx.commit(now, entry) {
-        return Err(refuse(RefusalCode::State, "the journal cannot be written: nothing was declared"));
-    }
+    cx.commit_or_refuse(now, entry)?;
     stop_drill(&mut cx.decide_context(), now, &format!("incident {id} was declared"));
     assign_duties(&mut cx.notify_context(), now, severity, &id);
     let incident = cx.journal.ledger().incidents.get(&id).cloned();
@@ -94,9 +92,7 @@ pub(crate) fn close_declared(
     text::validate_note(note).map_err(|reason| refuse(RefusalCode::BadNote, reason))?;
     let note = note.map(|note| format!(": {}", text::escape_line(note))).unwrap_or_default();
     let reason = format!("by {by}{note}");
-    if !cx.commit(now, Entry::IncidentClosed { incident: id.clone(), why: reason }) {
-        return Err(refuse(RefusalCode::State, "the journal cannot be written: it is still open"));
-    }
+    cx.commit_or_refuse(now, Entry::IncidentClosed { incident: id.clone(), why: reason })?;
     let subject = format!("{} {} is over", incident.severity, incident.scenario);
     cx.notify(now, NoticeKind::IncidentClosed, Importance::Info, Some(&incident), subject);
     close_public(&mut cx.notify_context(), now, id);

@@ -20,6 +20,7 @@ use crate::engine::commands::runs::{abort, abort_all, pause, pause_run, resume, 
 use crate::engine::commands::steps::{overrule_guard, step_approve, step_done, step_retry, step_retry_all, step_skip};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
+use crate::journal::writer::Origin;
 use crate::model::access::Role;
 use crate::model::{Entry, Epoch, HumanDuration, IncidentId, Now, PlanHash};
 use crate::notify::context::Emitter;
@@ -85,17 +86,29 @@ impl Engine {
             }
             _ => serde_json::to_string(&command).unwrap_or_default(),
         };
+        self.journal.replace_origin(Origin::Command { refusal: None });
         let reply = match authorize(&mut self.run_context(), now, caller, &command) {
             Ok(Ok(allowed)) => dispatch(self, now, allowed, command),
             Ok(Err(pending)) => Ok(pending),
             Err(refusal) => Err(refusal),
         };
+        let reply = match self.journal.replace_origin(Origin::Engine) {
+            Origin::Command { refusal: Some(refusal) } => Err(refusal),
+            _ => reply,
+        };
         let result = match &reply {
             Ok(answer) => answer.text.clone(),
             Err(refusal) => format!("refused: {}", refusal.message),
         };
-        self.commit(now, Entry::Command { by: caller.0.to_owned(), command: text, result });
+        self.commit_or_refuse(now, Entry::Command { by: caller.0.to_owned(), command: text, result })?;
         reply
+    }
+
+    /// Evaluates the scenarios before a command replies. The resulting records are the engine's own.
+    fn evaluate_within_command(&mut self, now: Now) {
+        let command = self.journal.replace_origin(Origin::Engine);
+        self.evaluate(now);
+        self.journal.replace_origin(command);
     }
 
     fn dispatch_command(&mut self, now: Now, by: Authorized<'_>, command: Command) -> Result<Answer, Refusal> {
@@ -111,7 +124,7 @@ impl Engine {
             Command::EndMaintenance { scope } => end_maintenance(&mut self.run_context(), now, by, scope),
             Command::PauseRun { run } => pause_run(&mut self.run_context(), now, by, run),
             Command::ResumeRun { run } => resume_run(&mut self.run_context(), now, by, run),
-            Command::Mode { mode } => Ok(set_mode(&mut self.run_context(), now, by, mode)),
+            Command::Mode { mode } => set_mode(&mut self.run_context(), now, by, mode),
             Command::Ack { incident } => ack(&mut self.run_context(), now, by, incident),
             Command::Declare { .. } => declare(&mut self.run_context(), now, by, &command),
             Command::Close { incident, note } => {
@@ -126,7 +139,7 @@ impl Engine {
             Command::ApproveEvent { .. } => {
                 let recorded = approve_event(&mut self.run_context(), now, by, &command)?;
                 // Evaluate now, so that the reply reports the actual result.
-                self.evaluate(now);
+                self.evaluate_within_command(now);
                 Ok(describe_approval(self.inputs(), now, recorded))
             }
             Command::DenyEvent { event, except } => deny_event(&mut self.run_context(), now, by, &event, &except),
@@ -190,7 +203,7 @@ impl Engine {
     ) -> Result<Answer, Refusal> {
         let scenario = record_response(&mut self.run_context(), now, by, id, approved, shown, allow_data_loss)?;
         // Evaluate now, so that the reply reports the actual result.
-        self.evaluate(now);
+        self.evaluate_within_command(now);
         let incident = self.journal.ledger().incidents[id].clone();
         let missing = describe_missing_approvals(self.inputs(), now, &scenario, &incident);
         let run = incident.run.filter(|_| approved);
@@ -220,7 +233,7 @@ impl Engine {
                 Err(refusal) => refused.push(format!("{id}: {refusal}")),
             }
         }
-        self.evaluate(now);
+        self.evaluate_within_command(now);
         let ledger = self.journal.ledger();
         let started = accepted.iter().filter(|id| ledger.runs_of(id).any(|run| run.ended.is_none())).count();
         let text = if approved {

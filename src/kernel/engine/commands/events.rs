@@ -84,7 +84,7 @@ pub(crate) fn ack_event(
     name: &EventName,
 ) -> Result<Answer, Refusal> {
     let event = require_open_event(cx.journal.ledger(), name)?;
-    Ok(Answer::new(match acknowledge_event(cx, now, by, &event, None) {
+    Ok(Answer::new(match acknowledge_event(cx, now, by, &event, None)? {
         0 => format!("{name} is already acknowledged"),
         1 => format!("{name} acknowledged: 1 incident"),
         count => format!("{name} acknowledged: {count} incidents"),
@@ -98,14 +98,14 @@ fn acknowledge_event(
     by: Authorized<'_>,
     event: &IncidentId,
     newest: Option<&IncidentId>,
-) -> usize {
+) -> Result<usize, Refusal> {
     let open = cx.journal.ledger().open_in(&Group::Event(event.clone())).map(|incident| incident.id.clone());
     let ids: Vec<IncidentId> = open.filter(|id| newest.is_none_or(|newest| id <= newest)).collect();
-    let count = acknowledge(cx, now, by, &ids, EventName::of(event).as_str());
+    let count = acknowledge(cx, now, by, &ids, EventName::of(event).as_str())?;
     if count > 0 {
-        cx.commit(now, EventChange::entry(event, Change::Acknowledged, &by.to_string()));
+        cx.commit_or_refuse(now, EventChange::entry(event, Change::Acknowledged, &by.to_string()))?;
     }
-    count
+    Ok(count)
 }
 
 /// Approves the services of an event that need an approval, in all waves.
@@ -165,7 +165,7 @@ pub(crate) fn approve_event(
         };
         return Err(refuse(RefusalCode::NotNow, message));
     }
-    acknowledge_event(cx, now, by, &event, shown.as_ref().map(|shown| &shown.newest));
+    acknowledge_event(cx, now, by, &event, shown.as_ref().map(|shown| &shown.newest))?;
     let recorded = record_responses(cx, now, by, event, true, responses)?;
     ask_further_approvers(&mut cx.decide_context(), now, &recorded.event);
     Ok(recorded)
@@ -191,7 +191,7 @@ pub(crate) fn deny_event(
         let message = format!("no service of {name} waits for an approval; `failoverd abort` stops a run");
         return Err(refuse(RefusalCode::NotNow, message));
     }
-    acknowledge_event(cx, now, by, &event, None);
+    acknowledge_event(cx, now, by, &event, None)?;
     let recorded = record_responses(cx, now, by, event, false, responses)?;
     let services = count_services(recorded.services);
     Ok(Answer::new(format!(
@@ -211,7 +211,7 @@ fn record_responses(
     let (mut incidents, mut services, mut refused) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
     for ServiceResponse { incident, service, allow_data_loss, request } in responses {
         if let Some(request) = request {
-            cx.commit(now, request);
+            cx.commit_or_refuse(now, request)?;
         }
         match record_response(cx, now, by, &incident, approved, (None, None), allow_data_loss) {
             Ok(_) => {
@@ -225,7 +225,7 @@ fn record_responses(
         return Err(refusal.clone());
     }
     let services = services.len();
-    cx.commit(now, EventChange::entry(&event, Change::Answered { approved, services }, &by.to_string()));
+    cx.commit_or_refuse(now, EventChange::entry(&event, Change::Answered { approved, services }, &by.to_string()))?;
     let names = list_names(refused.iter().map(|(service, _)| service.as_str()));
     let refusals = refused.first().map(|(_, refusal)| format!("Refused for {names}: {refusal}")).into_iter().collect();
     Ok(RecordedResponse { event, incidents, services, refusals })

@@ -14,7 +14,7 @@ pub(crate) fn ack(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, id: Inc
     if let Some(operator) = incident.acknowledged_by {
         return Ok(Answer::new(format!("already acknowledged by {operator}")));
     }
-    acknowledge(cx, now, by, std::slice::from_ref(&id), id.as_str());
+    acknowledge(cx, now, by, std::slice::from_ref(&id), id.as_str())?;
     Ok(Answer::new(format!("{id} acknowledged")))
 }
 
@@ -26,13 +26,13 @@ pub(crate) fn acknowledge(
     by: Authorized<'_>,
     ids: &[IncidentId],
     subject: &str,
-) -> usize {
+) -> Result<usize, Refusal> {
     let (mut count, mut alerts) = (0, BTreeSet::new());
     for id in ids {
-        let is_new = cx.journal.ledger().incidents[id].acknowledged_by.is_none();
-        if !is_new || !cx.commit(now, Entry::IncidentAcknowledged { incident: id.clone(), by: by.to_string() }) {
+        if cx.journal.ledger().incidents[id].acknowledged_by.is_some() {
             continue;
         }
+        cx.commit_or_refuse(now, Entry::IncidentAcknowledged { incident: id.clone(), by: by.to_string() })?;
         count += 1;
         let incident = &cx.journal.ledger().incidents[id];
         // Each severity has its own receivers.
@@ -41,7 +41,7 @@ pub(crate) fn acknowledge(
             cx.notify(now, NoticeKind::IncidentAcknowledged, Importance::Info, Some(&incident), subject);
         }
     }
-    count
+    Ok(count)
 }
 
 /// Records an operator's grade for an incident. A later grade replaces an earlier one.
@@ -68,7 +68,7 @@ pub(crate) fn grade_incident(
     let replaces =
         incident.grade.as_ref().map(|previous| format!(" in place of {}", previous.grade)).unwrap_or_default();
     crate::model::text::validate_note(note.as_deref()).map_err(|reason| refuse(RefusalCode::BadNote, reason))?;
-    cx.commit(now, Entry::IncidentGraded { incident: id.clone(), grade, by: by.to_string(), note });
+    cx.commit_or_refuse(now, Entry::IncidentGraded { incident: id.clone(), grade, by: by.to_string(), note })?;
     Ok(Answer::new(format!("{id} is graded {grade}{replaces}")))
 }
 
@@ -93,6 +93,6 @@ pub(crate) fn complete_duty(
     }
     crate::model::text::validate_note(note.as_deref()).map_err(|reason| refuse(RefusalCode::BadNote, reason))?;
     let done = Entry::DutyDone { incident: id.clone(), duty: name.clone(), by: by.to_string(), note };
-    cx.commit(now, done);
+    cx.commit_or_refuse(now, done)?;
     Ok(Answer::new(format!("follow-up {name} of {id} is done")))
 }

@@ -106,8 +106,7 @@ fn describe_open(windows: &[MaintenanceWindow]) -> String {
 }
 
 fn record(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, change: &MaintenanceChange) -> Result<(), Refusal> {
-    let is_recorded = cx.commit(now, change.to_entry(by.name()));
-    is_recorded.then_some(()).ok_or_else(|| refuse(RefusalCode::State, "the journal could not be written"))
+    cx.commit_or_refuse(now, change.to_entry(by.name()))
 }
 
 fn validate_scope(settings: &Settings, scope: &MaintenanceScope) -> Result<(), Refusal> {

@@ -6,6 +6,7 @@ use crate::engine::commands::lookup::require_active_run;
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Refusal, RefusalCode, refuse};
 use crate::journal::roles::PendingRegion;
+use crate::journal::writer::require_recorded;
 use crate::model::{DrillVerdict, Entry, Now, RunId, StepName};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -17,7 +18,7 @@ pub(crate) fn pause(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>) -> Re
     if let Some(operator) = &cx.journal.ledger().paused {
         return Ok(Answer::new(format!("already paused by {operator}")));
     }
-    cx.commit(now, Entry::Paused { by: by.to_string() });
+    cx.commit_or_refuse(now, Entry::Paused { by: by.to_string() })?;
     Ok(Answer::new(
         "paused: no run and no step is started until `failoverd resume`; a step that is in progress finishes",
     ))
@@ -32,7 +33,7 @@ pub(crate) fn pause_run(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, r
     if let Some(operator) = &cx.journal.run(&run).paused {
         return Ok(Answer::for_run(format!("run {run} is already paused by {operator}"), run));
     }
-    cx.commit(now, Entry::RunPaused { run: run.clone(), by: by.to_string() });
+    cx.commit_or_refuse(now, Entry::RunPaused { run: run.clone(), by: by.to_string() })?;
     let text = format!("run {run} is paused: a step that is in progress finishes, and no other is started");
     Ok(Answer::for_run(text, run))
 }
@@ -41,7 +42,7 @@ pub(crate) fn resume(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>) -> R
     if cx.journal.ledger().paused.is_none() {
         return Ok(Answer::new("not paused"));
     }
-    cx.commit(now, Entry::Resumed { by: by.to_string() });
+    cx.commit_or_refuse(now, Entry::Resumed { by: by.to_string() })?;
     cx.runs.drivers_mut().iter_mut().for_each(|driver| restart_timeouts(now, driver));
     Ok(Answer::new("resumed"))
 }
@@ -51,7 +52,7 @@ pub(crate) fn resume_run(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, 
     if cx.journal.run(&run).paused.is_none() {
         return Ok(Answer::for_run(format!("run {run} is not paused"), run));
     }
-    cx.commit(now, Entry::RunResumed { run: run.clone(), by: by.to_string() });
+    cx.commit_or_refuse(now, Entry::RunResumed { run: run.clone(), by: by.to_string() })?;
     if let Some(driver) = cx.runs.driver_mut(&run) {
         restart_timeouts(now, driver);
     }
@@ -103,10 +104,10 @@ pub(crate) fn abort(
         return Ok(abort_drill(cx, now, by, id));
     }
     if is_standby_run(cx.inputs(), run) {
-        return Ok(stop_reprotecting(cx, now, by, id));
+        return stop_reprotecting(cx, now, by, id);
     }
     if !run.stops.is_empty() && run.past_no_return() {
-        return Ok(abandon_run(cx, now, by, id));
+        return abandon_run(cx, now, by, id);
     }
     // This includes a point of no return that was only observed, as after a manual promotion.
     let observed_past =
@@ -121,7 +122,7 @@ pub(crate) fn abort(
             ),
         ));
     }
-    cx.commit(now, Entry::RunAborting { run: id.clone(), by: by.to_string(), compensate: true });
+    cx.commit_or_refuse(now, Entry::RunAborting { run: id.clone(), by: by.to_string(), compensate: true })?;
     Ok(Answer::for_run(format!("aborting run {id}: what was done is undone, in the reverse order"), id))
 }
 
@@ -152,26 +153,26 @@ fn join_messages(refused: &[Refusal]) -> String {
 }
 
 /// Ends a fence or a reprotect without lifting the fence. The reprotect then waits for `failoverd reprotect`.
-fn stop_reprotecting(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, id: RunId) -> Answer {
+fn stop_reprotecting(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, id: RunId) -> Result<Answer, Refusal> {
     let run = cx.journal.run(&id);
     let leg = cx.decider.scenario_index(&run.scenario).and_then(|index| Leg::at(cx.settings, index));
     if let Some(leg) = leg.filter(|_| run.is_reprotect()) {
         let pending = leg.pending(cx.journal.ledger()).cloned();
         let pending = pending.map(|pending| PendingRegion { is_held: true, ..pending });
-        store_pending(&mut cx.decide_context(), now, leg, pending);
+        require_recorded(store_pending(&mut cx.decide_context(), now, leg, pending))?;
     }
-    cx.commit(now, Entry::RunAborting { run: id.clone(), by: by.to_string(), compensate: false });
-    Answer::for_run(format!("aborting run {id}: nothing is undone, so the region stays fenced"), id)
+    cx.commit_or_refuse(now, Entry::RunAborting { run: id.clone(), by: by.to_string(), compensate: false })?;
+    Ok(Answer::for_run(format!("aborting run {id}: nothing is undone, so the region stays fenced"), id))
 }
 
 /// Ends a stopped run that is past its point of no return, without undoing anything.
-fn abandon_run(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, run: RunId) -> Answer {
-    cx.commit(now, Entry::RunAborting { run: run.clone(), by: by.to_string(), compensate: false });
+fn abandon_run(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, run: RunId) -> Result<Answer, Refusal> {
+    cx.commit_or_refuse(now, Entry::RunAborting { run: run.clone(), by: by.to_string(), compensate: false })?;
     let text = format!(
         "run {run} is abandoned: it is past its point of no return, so nothing is undone. If it has promoted a \
          server, fence that one or make it a replica of the primary"
     );
-    Answer::for_run(text, run)
+    Ok(Answer::for_run(text, run))
 }
 
 /// Aborts a drill at an operator's request. A drill changes only substitutes, so it has no point of no return.

@@ -58,7 +58,7 @@ fn interrupt(
     }
     if !is_stopped {
         let reason = format!("interrupted by {by}");
-        cx.commit(now, Entry::StepParked { run: id.clone(), step, reason, guard: None, recheck: None });
+        cx.commit_or_refuse(now, Entry::StepParked { run: id.clone(), step, reason, guard: None, recheck: None })?;
     }
     Ok(())
 }
@@ -72,7 +72,10 @@ pub(crate) fn step_retry(
 ) -> Result<Answer, Refusal> {
     let (id, index) = require_step(cx.journal.ledger(), run, name)?;
     interrupt(cx, now, by, (&id, index))?;
-    cx.commit(now, Entry::StepUnparked { run: id.clone(), step: name.clone(), by: by.to_string(), accepted: false });
+    cx.commit_or_refuse(
+        now,
+        Entry::StepUnparked { run: id.clone(), step: name.clone(), by: by.to_string(), accepted: false },
+    )?;
     if let Some(driver) = cx.runs.driver_mut(&id) {
         driver.steps[index] = Activity::idle();
     }
@@ -89,7 +92,7 @@ pub(crate) fn step_skip(
     let (id, index) = require_step(cx.journal.ledger(), run, name)?;
     interrupt(cx, now, by, (&id, index))?;
     let end = StepEnd::Skipped { by: by.to_string() };
-    end_step_manually(cx, now, &id, index, name, end);
+    end_step_manually(cx, now, &id, index, name, end)?;
     Ok(Answer::for_run(format!("step {name} skipped; the run continues without it"), id))
 }
 
@@ -107,7 +110,7 @@ pub(crate) fn step_approve(
     if !is_approval || !is_waiting || !run.is_step_ready(index) {
         return Err(refuse(RefusalCode::NotNow, format!("step {name} does not wait for an approval")));
     }
-    end_step_manually(cx, now, &id, index, name, done(format!("approved by {by}"), false));
+    end_step_manually(cx, now, &id, index, name, done(format!("approved by {by}"), false))?;
     Ok(Answer::for_run(format!("step {name} approved"), id))
 }
 
@@ -131,16 +134,24 @@ pub(crate) fn step_done(
     }
     crate::model::text::validate_note(note).map_err(|reason| refuse(RefusalCode::BadNote, reason))?;
     let note = note.map(|note| format!(": {note}")).unwrap_or_default();
-    end_step_manually(cx, now, &id, index, name, done(format!("done by {by}{note}"), false));
+    end_step_manually(cx, now, &id, index, name, done(format!("done by {by}{note}"), false))?;
     Ok(Answer::for_run(format!("task {name} of run {id} is done"), id))
 }
 
-fn end_step_manually(cx: &mut RunContext<'_>, now: Now, run: &RunId, index: StepIndex, step: &StepName, end: StepEnd) {
+fn end_step_manually(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    run: &RunId,
+    index: StepIndex,
+    step: &StepName,
+    end: StepEnd,
+) -> Result<(), Refusal> {
     let started = cx.runs.driver(run).and_then(|driver| driver.steps[index].started);
     let took = now.mono.since(started.unwrap_or(now.mono));
     let was_recovered = cx.journal.run(run).is_recovered();
-    cx.commit(now, Entry::StepEnded { run: run.clone(), step: step.clone(), end, took });
+    cx.commit_or_refuse(now, Entry::StepEnded { run: run.clone(), step: step.clone(), end, took })?;
     notify_recovery(cx, now, run, was_recovered);
+    Ok(())
 }
 
 /// Overrules the guard's objection for the rest of the run. It needs as many approvers as the run itself.
@@ -168,7 +179,7 @@ pub(crate) fn overrule_guard(
         Err(pending) => return Ok(pending),
     };
     let text = format!("step {step} continues; its guard is overruled");
-    cx.commit(now, Entry::StepUnparked { run: id.clone(), step, by, accepted: true });
+    cx.commit_or_refuse(now, Entry::StepUnparked { run: id.clone(), step, by, accepted: true })?;
     if let Some(driver) = cx.runs.driver_mut(id) {
         driver.steps[index] = Activity::idle();
     }

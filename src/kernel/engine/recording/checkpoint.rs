@@ -15,6 +15,7 @@ use crate::detect::voting::quorum::PeerVote;
 use crate::engine::Engine;
 use crate::engine::cluster::visibility::Visibility;
 use crate::engine::dependencies::Scope;
+use crate::journal::cluster::status::JournalFormat;
 use crate::journal::state::ledger::IllegalRecord;
 use crate::journal::times::MonotonicTimes;
 use crate::model::{IncidentId, Membership, MonoTime, Now, ProbeName, Record, Settings, Truth, VantageId};
@@ -66,6 +67,8 @@ struct VolatileState {
     store_error: Option<String>,
     #[serde(rename = "one_at_a_time", default, skip_serializing_if = "std::ops::Not::not")]
     serial_runs_only: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    cannot_skip_epochs: bool,
     #[serde(default, rename = "sight")]
     visibility: Visibility,
     tilt_until: Option<MonoTime>,
@@ -235,6 +238,7 @@ impl Engine {
             started,
             store_error: self.status.store_error().map(str::to_owned),
             serial_runs_only: self.status.serial_runs_only(),
+            cannot_skip_epochs: !self.status.can_skip_epochs(),
             visibility: self.leader_visibility,
             tilt_until,
             doubt: self.status.doubt().map(str::to_owned),
@@ -283,7 +287,11 @@ impl Engine {
         monitor.restore(MonitorState { detectors, peers, last_ballots, started, tilt_until });
         engine.journal.restore_times(saved.times);
         engine.status.restore(saved.store_error, saved.doubt, saved.shutting_down);
-        engine.status.set_serial_runs_only(saved.serial_runs_only);
+        engine.status.set_readable_format(match (saved.serial_runs_only, saved.cannot_skip_epochs) {
+            (true, _) => JournalFormat::SerialRuns,
+            (false, true) => JournalFormat::ConcurrentRuns,
+            (false, false) => JournalFormat::SkippedEpochs,
+        });
         // These effects were emitted before the checkpoint.
         engine.effects.clear();
         let runs =

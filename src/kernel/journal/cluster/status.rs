@@ -3,11 +3,31 @@
 use crate::event::buffer::Effects;
 use crate::model::{Alert, AlertCause, Importance, Membership, Notice, NoticeKind, Now, VantageId};
 
+/// A version of the journal's format. Each adds records that earlier releases cannot replay.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum JournalFormat {
+    SerialRuns = 1,
+    ConcurrentRuns = 2,
+    #[default]
+    SkippedEpochs = 3,
+}
+
+impl JournalFormat {
+    /// Returns the newest known format that a reader of format `number` can replay.
+    pub(crate) fn readable_by(number: u32) -> Self {
+        match number {
+            0 | 1 => Self::SerialRuns,
+            2 => Self::ConcurrentRuns,
+            _ => Self::SkippedEpochs,
+        }
+    }
+}
+
 /// The state of this daemon process, as opposed to that of the services that it protects.
 #[derive(Debug, Default)]
 pub(crate) struct DaemonStatus {
     membership: Membership,
-    serial_runs_only: bool,
+    readable_format: JournalFormat,
     store_error: Option<String>,
     doubt: Option<String>,
     shutting_down: bool,
@@ -41,11 +61,17 @@ impl DaemonStatus {
 
     /// True if some member cannot read a journal with concurrent runs.
     pub(crate) fn serial_runs_only(&self) -> bool {
-        self.serial_runs_only
+        self.readable_format < JournalFormat::ConcurrentRuns
     }
 
-    pub(crate) fn set_serial_runs_only(&mut self, serial_runs_only: bool) {
-        self.serial_runs_only = serial_runs_only;
+    /// True if every member can read a journal with skipped epochs.
+    pub(crate) fn can_skip_epochs(&self) -> bool {
+        self.readable_format >= JournalFormat::SkippedEpochs
+    }
+
+    /// Records the newest format that every member can read.
+    pub(crate) fn set_readable_format(&mut self, format: JournalFormat) {
+        self.readable_format = format;
     }
 
     /// Returns the error if the cluster store is unreachable from this daemon.

@@ -5,14 +5,16 @@
 //! as an error.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::journal::changes::RoleChange;
 use crate::journal::events::{EventChange, EventLedger};
 use crate::journal::lookup::{Group, Grouping, LazyLookup, Lookup};
 use crate::journal::maintenance::MaintenanceLog;
-use crate::journal::roles::{RoleChange, ServiceRoles};
+use crate::journal::roles::ServiceRoles;
 use crate::journal::sign_ins::SignIns;
 use crate::journal::state::compacted::CompactedMap;
 use crate::journal::state::error::RecordError;
@@ -54,8 +56,11 @@ pub struct IllegalRecord {
 pub struct Ledger {
     /// The sequence number of the last record.
     pub seq: u64,
-    /// The highest epoch granted.
+    /// The highest epoch granted or skipped.
     pub epoch: Epoch,
+    /// The epochs up to `epoch` that this journal never granted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    skipped_epochs: Vec<RangeInclusive<Epoch>>,
     /// The cluster's leader and its term.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<(VantageId, Term)>,
@@ -253,6 +258,11 @@ impl Ledger {
         epoch <= self.epoch.next() && self.fences.get(service).copied().unwrap_or_default() < epoch
     }
 
+    /// True if this journal granted `epoch`, or if it is 0, which a target holds before its first change.
+    pub fn has_granted(&self, epoch: Epoch) -> bool {
+        epoch <= self.epoch && !self.skipped_epochs.iter().any(|skipped| skipped.contains(&epoch))
+    }
+
     /// Returns the newest run of an incident.
     pub(crate) fn newest_run_of(&self, incident: &Incident) -> Option<&RunLedger> {
         self.runs.get(incident.run.as_ref()?)
@@ -395,6 +405,12 @@ impl Ledger {
                 incident.objectives.iter_mut().for_each(|objectives| objectives.plan.clone_from(&plan));
                 self.open_by_scenario.remove(&std::mem::replace(&mut incident.scenario, scenario.clone()));
                 self.open_by_scenario.insert(scenario, id);
+            }
+            RoleChange::EpochsSkipped { through } => {
+                if through > self.epoch {
+                    self.skipped_epochs.push(self.epoch.next()..=through);
+                    self.epoch = through;
+                }
             }
             RoleChange::TargetReset { role } => drop(self.targets.0.remove(&role)),
             RoleChange::Stranded { incident, summary } => {

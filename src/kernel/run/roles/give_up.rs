@@ -9,6 +9,7 @@ use crate::decide::roles::fault::MIN_SWITCHOVER_TIME;
 use crate::decide::roles::observed::{Database, Observed};
 use crate::decide::roles::stored::Leg;
 use crate::journal::state::run::RunLedger;
+use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
 use crate::model::{EffectKind, Entry, Health, Now, Trigger};
 use crate::notify::context::Emitter;
@@ -37,7 +38,7 @@ pub(crate) fn give_up_switchover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>
     let Some(step) = run.step_indexes().filter(|step| is_open(run, *step)).last() else { return };
     // A fence is lifted, in case the failover is blocked. Growth alone stays, because the failover needs it.
     let (by, compensate) = (run.failure_actor(step, &reason), run.has_begun_move());
-    cx.commit(now, Entry::RunAborting { run: run.id.clone(), by, compensate });
+    nothing_depends_on(cx.commit(now, Entry::RunAborting { run: run.id.clone(), by, compensate }));
 }
 
 fn is_open(run: &RunLedger, step: StepIndex) -> bool {

@@ -5,8 +5,10 @@ use crate::decide::roles::observed::{Database, Observed};
 use crate::decide::roles::standby::{MAX_ATTEMPTS, may_reprotect};
 use crate::decide::roles::stored::{Leg, is_standby_run, roles_after_move, store_pending, store_roles};
 use crate::event::Effect;
-use crate::journal::roles::{PendingRegion, RoleChange};
+use crate::journal::changes::RoleChange;
+use crate::journal::roles::PendingRegion;
 use crate::journal::state::run::{RunLedger, StepState};
+use crate::journal::writer::nothing_depends_on;
 use crate::model::{Importance, Now, RunId, RunResult, Settings, StepEnd};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -33,7 +35,7 @@ pub(crate) fn activate_target(cx: &mut RunContext<'_>, now: Now, id: &RunId) {
     let is_own_plan = run.is_switchover() || leg.scenario.plan.as_ref() == Some(&run.plan.name);
     if !is_standby_run(inputs, run) && (is_own_plan || run.moves()) {
         let roles = roles_after_move(inputs, now, leg, Some(run));
-        store_roles(&mut cx.decide_context(), now, leg.service(), roles);
+        nothing_depends_on(store_roles(&mut cx.decide_context(), now, leg.service(), roles));
     }
 }
 
@@ -48,7 +50,7 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
     if result == RunResult::Aborted && run.may_have_promoted() && has_source && leg.is_active(ledger) {
         // The operator chose to stay, so the promoted server must not be adopted as a move by hand.
         let pending = PendingRegion { is_stale: true, ..leg.pending(ledger).cloned().unwrap_or_default() };
-        store_pending(&mut cx.decide_context(), now, leg, Some(pending));
+        nothing_depends_on(store_pending(&mut cx.decide_context(), now, leg, Some(pending)));
         return;
     }
     let Some(pending) = leg.pending(ledger).filter(|_| run.is_reprotect()).cloned() else { return };
@@ -61,14 +63,19 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
             leg.notify(cx, now, Importance::Page, format!("{}: {summary}", leg.service()));
         }
         if let Some(incident) = incident {
-            cx.commit(now, RoleChange::Stranded { incident, summary }.to_entry());
+            nothing_depends_on(cx.commit(now, RoleChange::Stranded { incident, summary }.to_entry()));
         }
     }
     for follow_up in follow_ups {
         leg.notify(cx, now, Importance::Page, format!("{}: follow-up of run {id}: {follow_up}", leg.service()));
     }
     if result == RunResult::Done {
-        store_pending(&mut cx.decide_context(), now, leg, Some(PendingRegion { needs_run: false, ..pending }));
+        nothing_depends_on(store_pending(
+            &mut cx.decide_context(),
+            now,
+            leg,
+            Some(PendingRegion { needs_run: false, ..pending }),
+        ));
     }
 }
 

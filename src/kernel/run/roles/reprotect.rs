@@ -12,6 +12,7 @@ use crate::decide::roles::standby::{has_returned, is_reachable, may_reprotect};
 use crate::decide::roles::stored::{Leg, last_run_end, store_pending, wake_at};
 use crate::journal::roles::{DAEMON_ACTOR, PendingReason, PendingRegion};
 use crate::journal::state::run::StepState;
+use crate::journal::writer::nothing_depends_on;
 use crate::model::{
     Arguments, Entry, HoldReason, Mode, MonoTime, Now, Plan, PlanName, RegionName, RunId, RunKind, ScenarioSettings,
     Settings, Trigger, Truth,
@@ -54,7 +55,7 @@ pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
             // The fence would wait for the reprotect's step on the same server, so the reprotect starts over.
             Some(run) if run.aborting.is_none() => {
                 let by = format!("the database in {} has restarted and accepts writes", leg.pair.to);
-                cx.commit(now, Entry::RunAborting { run: run.id.clone(), by, compensate: false });
+                nothing_depends_on(cx.commit(now, Entry::RunAborting { run: run.id.clone(), by, compensate: false }));
             }
             Some(_) => {}
             None => start_fence(cx, now, leg, pending),
@@ -62,7 +63,7 @@ pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
     } else if is_due(reprotect_at) {
         if let Some(run) = stuck_reprotect(cx.inputs(), now, leg, &pending) {
             let by = format!("{} is made a standby first", leg.pair.to);
-            cx.commit(now, Entry::RunAborting { run, by, compensate: false });
+            nothing_depends_on(cx.commit(now, Entry::RunAborting { run, by, compensate: false }));
         } else if let Some(plan) = bind_plan(cx.settings, leg.pair.reprotect.as_ref(), &Arguments::new()) {
             start_reprotect(cx, now, leg, pending, plan, DAEMON_ACTOR.to_owned());
         }

@@ -11,6 +11,7 @@ use crate::decide::roles::stored::{Leg, active_legs, placement, wake_at};
 use crate::decide::roles::target::reconsider_target;
 use crate::journal::roles::DAEMON_ACTOR;
 use crate::journal::state::run::StepState;
+use crate::journal::writer::nothing_depends_on;
 use crate::model::{Entry, Now, StepEnd, Truth};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -69,7 +70,7 @@ fn give_way_to_failover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
         if incident.is_some_and(|incident| is_application_failure(cx.inputs(), now, leg, incident)) {
             return;
         }
-        cx.commit(now, Entry::RunAborting { run: id, by, compensate: true });
+        nothing_depends_on(cx.commit(now, Entry::RunAborting { run: id, by, compensate: true }));
         return;
     }
     if !run.is_reprotect() && !run.has_moved_roles {
@@ -80,7 +81,7 @@ fn give_way_to_failover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
         return wake_at(&mut cx.decide_context(), leg, confirmed);
     }
     if run.is_reprotect() {
-        cx.commit(now, Entry::RunAborting { run: id, by, compensate: false });
+        nothing_depends_on(cx.commit(now, Entry::RunAborting { run: id, by, compensate: false }));
         return;
     }
     // The move that brought the service here cannot be aborted, so its post-recovery steps are skipped.
@@ -91,6 +92,8 @@ fn give_way_to_failover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
     });
     for step in skippable.map(|index| run.plan.steps[index].name.clone()).collect::<Vec<_>>() {
         let end = StepEnd::Skipped { by: format!("{DAEMON_ACTOR}: {by}") };
-        cx.commit(now, Entry::StepEnded { run: id.clone(), step, end, took: Duration::ZERO });
+        if !cx.commit(now, Entry::StepEnded { run: id.clone(), step, end, took: Duration::ZERO }) {
+            return;
+        }
     }
 }

@@ -102,6 +102,7 @@ pub(crate) fn start_switchover(
 }
 
 /// Records a request for each leg. Each starts once the services that it depends on have moved.
+#[must_use]
 pub(crate) fn request_switchovers(cx: &mut RunContext<'_>, now: Now, legs: &[Leg<'_>], by: &str) -> bool {
     let targets: BTreeMap<&ServiceName, &RegionName> = legs.iter().map(|leg| (leg.service(), &leg.pair.to)).collect();
     legs.iter().all(|leg| {

@@ -114,6 +114,8 @@ pub(crate) fn abandon_calls(cx: &mut RunContext<'_>, now: Now, id: &RunId, reaso
         .collect();
     for (step, attempt) in in_flight {
         let outcome = Applied::Unknown { reason: reason.to_owned() };
-        cx.commit(now, Entry::StepApplied { run: id.clone(), step, attempt, outcome });
+        if !cx.commit(now, Entry::StepApplied { run: id.clone(), step, attempt, outcome }) {
+            return;
+        }
     }
 }

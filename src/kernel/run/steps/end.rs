@@ -5,6 +5,7 @@ use crate::decide::roles::stored::is_standby_run;
 use crate::event::Effect;
 use crate::journal::roles::DAEMON_ACTOR;
 use crate::journal::state::run::{RunLedger, StepState};
+use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
 use crate::model::time_format::format_span;
@@ -24,7 +25,9 @@ pub(crate) fn end_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, i
     let took = now.mono.since(driver.steps[index].started.unwrap_or(now.mono));
     driver.steps[index].state = ActivityState::Idle;
     let was_recovered = cx.journal.run(&driver.run).is_recovered();
-    cx.commit(now, Entry::StepEnded { run: driver.run.clone(), step, end, took });
+    if !cx.commit(now, Entry::StepEnded { run: driver.run.clone(), step, end, took }) {
+        return;
+    }
     notify_recovery(cx, now, &driver.run, was_recovered);
 }
 
@@ -93,7 +96,7 @@ fn fail_or_stop(
     {
         let by = run.failure_actor(index, &reason);
         driver.steps[index].state = ActivityState::Idle;
-        cx.commit(now, Entry::RunAborting { run: driver.run.clone(), by, compensate: true });
+        nothing_depends_on(cx.commit(now, Entry::RunAborting { run: driver.run.clone(), by, compensate: true }));
     } else {
         stop_and_page(cx, now, driver, index, reason, recheck);
     }

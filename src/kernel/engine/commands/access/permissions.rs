@@ -90,10 +90,15 @@ fn approvers_for_autonomy(inputs: Inputs<'_>, by: &str, command: &Command) -> u3
     affected.map(|scenario| inputs.decider.required_approvals(scenario)).max().unwrap_or(1)
 }
 
-pub(crate) fn set_mode(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, mode: Option<Mode>) -> Answer {
+pub(crate) fn set_mode(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    mode: Option<Mode>,
+) -> Result<Answer, Refusal> {
     // An operator's choice must not override a configuration that later becomes more conservative.
     let bound = by.role() < Role::Approver && mode.is_some_and(|mode| mode >= cx.settings.mode);
-    cx.commit(now, Entry::ModeSet { mode, by: by.to_string(), bound });
+    cx.commit_or_refuse(now, Entry::ModeSet { mode, by: by.to_string(), bound })?;
     let mut text = match mode {
         Some(mode) => {
             format!("mode is {mode} until it is set again; a scenario's own mode can only be stricter")
@@ -108,5 +113,5 @@ pub(crate) fn set_mode(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, mo
     if !open.is_empty() && daemon_mode(cx.settings, cx.journal.ledger()) == Mode::Auto {
         text.push_str(&format!("; this does not approve an open request: failoverd approve {}", open.join(", ")));
     }
-    Answer::new(text)
+    Ok(Answer::new(text))
 }

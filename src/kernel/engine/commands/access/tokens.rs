@@ -100,8 +100,6 @@ fn change_tokens(
     change: &TokenChange,
     text: String,
 ) -> Result<Answer, Refusal> {
-    match cx.commit(now, change.to_entry(by.name())) {
-        true => Ok(Answer::new(text)),
-        false => Err(refuse(RefusalCode::NotNow, "the journal could not be written: see `failoverd status`")),
-    }
+    cx.commit_or_refuse(now, change.to_entry(by.name()))?;
+    Ok(Answer::new(text))
 }

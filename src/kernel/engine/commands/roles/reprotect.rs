@@ -10,6 +10,7 @@ use crate::engine::commands::roles::lookup::{require_leg_to, require_legs};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
 use crate::journal::roles::PendingRegion;
+use crate::journal::writer::require_recorded;
 use crate::model::{Arguments, Entry, HoldReason, Mode, Now, Plan, RunId};
 use crate::notify::context::Emitter;
 use crate::report::view::StandbyState;
@@ -45,7 +46,7 @@ pub(crate) fn reprotect(
         Err(pending) => return Ok(pending),
     };
     if let Some(run) = stopped_reprotect(cx.inputs(), leg) {
-        cx.commit(now, Entry::RunAborting { run, by: format!("{by} started it again"), compensate: false });
+        cx.commit_or_refuse(now, Entry::RunAborting { run, by: format!("{by} started it again"), compensate: false })?;
         drive(cx, now);
     }
     if let Some(run) = cx.journal.ledger().active_run_of(service) {
@@ -53,7 +54,7 @@ pub(crate) fn reprotect(
     }
     for other in others {
         let pending = authorized(cx.inputs(), now, *other);
-        store_pending(&mut cx.decide_context(), now, *other, Some(pending));
+        require_recorded(store_pending(&mut cx.decide_context(), now, *other, Some(pending)))?;
     }
     let pending = authorized(cx.inputs(), now, leg);
     let run = start_reprotect(cx, now, leg, pending, plan, by);

@@ -1,7 +1,5 @@
 //! The command that moves a service, or all services of a region, without losing a write.
 
-use std::fmt::Write as _;
-
 use crate::decide::context::Inputs;
 use crate::decide::roles::stored::{Leg, active_legs};
 use crate::decide::roles::target::best_leg;
@@ -132,7 +130,7 @@ fn choose_for_region<'a>(
 fn abbreviate(items: &[String], separator: &str) -> String {
     let mut text = items[..items.len().min(MAX_LISTED_SERVICES)].join(separator);
     if items.len() > MAX_LISTED_SERVICES {
-        let _ = write!(text, "{separator}and {} more", items.len() - MAX_LISTED_SERVICES);
+        text.push_str(&format!("{separator}and {} more", items.len() - MAX_LISTED_SERVICES));
     }
     text
 }
