@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use super::Names;
 use crate::config::expand::references::ExtractedReference;
-use crate::config::raw::File;
+use crate::config::raw::{File, SwitchState};
 use providers::ActionConfig;
 use providers::health_switch::HealthSwitchAction;
 use providers::sdk::config::diagnostics::report::Report;
@@ -87,4 +87,30 @@ pub fn validate_step(
     }
     // Pin the directory, so that a run keeps using the one it started with.
     set.directory = Some(table.directory().to_owned());
+}
+
+/// Validates the step of a `route` probe, and replaces it with the switch's initial setting, which the probe reports
+/// until the switch is first set.
+pub(super) fn validate_probe(
+    file: &File,
+    names: &Names,
+    report: &mut Report<'_>,
+    step: &Path,
+    action: &mut ActionConfig,
+) {
+    validate_step(file, names, report, step, &[], action);
+    let ActionConfig::HealthSwitch(HealthSwitchAction::Set(set)) = action else { return };
+    if !set.on {
+        let at = step.key("health_switch").key("set").key("on");
+        report.error("not_a_route", &at, "the probe reports whether the switch is on", "write `on = true`");
+    }
+    set.on = file.health_switch.switches.get(&set.name).is_some_and(|switch| switch.initially == SwitchState::On);
+    set.directory = None;
+}
+
+/// Gives the `route` probe of a switch its directory.
+pub(super) fn pin_probe_directory(file: &File, action: &mut ActionConfig) {
+    if let ActionConfig::HealthSwitch(HealthSwitchAction::Set(set)) = action {
+        set.directory = Some(file.health_switch.directory().to_owned());
+    }
 }

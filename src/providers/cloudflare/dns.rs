@@ -15,6 +15,7 @@ use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind, Redactor};
 use crate::sdk::net::dns;
 use crate::sdk::net::http::{HttpResponse, send};
+use crate::sdk::probe::traffic::{ReadTraffic, Traffic, points_to};
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
@@ -166,7 +167,8 @@ impl SetRecord {
         self.params.token.read().map_err(|error| Failure::new(FailureKind::Denied, error.to_string()))
     }
 
-    async fn fetch_record(&self, deadline: Instant) -> Result<Option<DnsRecord>, Failure> {
+    /// Returns the records that the desired record would replace.
+    async fn fetch_records(&self, deadline: Instant) -> Result<Vec<DnsRecord>, Failure> {
         let token = self.token()?;
         let client = self.clients.http(None)?;
         let mut url = self.url(None)?;
@@ -177,10 +179,14 @@ impl SetRecord {
         if response.result_info.is_some_and(|paging| paging.total_count > listed.len()) {
             return Err(Failure::unknown("cloudflare list: the answer holds only a part of the records"));
         }
-        let matching: Vec<DnsRecord> = listed
+        Ok(listed
             .into_iter()
             .filter(|record| dns::normalize_text(&record.name) == self.name && self.replaces(record))
-            .collect();
+            .collect())
+    }
+
+    async fn fetch_record(&self, deadline: Instant) -> Result<Option<DnsRecord>, Failure> {
+        let matching = self.fetch_records(deadline).await?;
         // A record of the desired type never coexists with the other types that it replaces.
         let kinds: BTreeSet<&str> = matching.iter().filter_map(|record| record.record_type.as_deref()).collect();
         match matching.as_slice() {
@@ -301,6 +307,16 @@ fn classify_error(operation: &str, response: &HttpResponse, envelope: Option<&En
         404 => Failure::new(FailureKind::Missing, message),
         400 | 405..=407 | 409..=428 | 300..=399 => Failure::refused(message),
         _ => Failure::unknown(message),
+    }
+}
+
+impl ReadTraffic for SetRecord {
+    async fn read_traffic(&self, deadline: Instant) -> Result<Traffic, Failure> {
+        let records = self.fetch_records(deadline).await?;
+        let epoch = records.iter().filter_map(DnsRecord::epoch).max().unwrap_or(0);
+        let targets: Vec<String> = records.into_iter().map(|record| record.content).collect();
+        let is_routed = points_to(&targets, std::slice::from_ref(&self.content), deadline).await?;
+        Ok(Traffic { is_routed, epoch: Some(epoch) })
     }
 }
 

@@ -6,7 +6,7 @@ mod probe_settings;
 mod record;
 pub(crate) mod sentinel;
 pub(crate) mod settings;
-mod update;
+pub(crate) mod update;
 mod verify;
 
 use std::sync::Arc;

@@ -16,6 +16,7 @@ use super::{DnsKeyAlgorithm, DnsUpdate, sentinel};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::failure::{Failure, FailureKind, WriteFailure};
 use crate::sdk::net::dns;
+use crate::sdk::probe::traffic::{ReadTraffic, Traffic, points_to};
 use crate::sdk::readiness::{check_targets, finding_from_failure};
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, Permit, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
@@ -350,6 +351,28 @@ fn require_unchanged(message: &mut Message, records: Vec<Record>) {
 /// Returns a message ID. It only matches the response, since off-path spoofing is no concern over TCP.
 fn rand_id() -> u16 {
     Message::query().metadata.id
+}
+
+impl ReadTraffic for Update {
+    async fn read_traffic(&self, deadline: Instant) -> Result<Traffic, Failure> {
+        let server = self.resolve_server(deadline).await?;
+        // A query for addresses also returns a CNAME that has taken their place, but not the other way round.
+        let mut records = self.fetch_records(server, &self.name, self.record, deadline).await?;
+        if records.is_empty() && self.record == RecordType::CNAME {
+            for record in [RecordType::A, RecordType::AAAA] {
+                records.extend(self.fetch_records(server, &self.name, record, deadline).await?);
+            }
+        }
+        let targets: Vec<String> = records.iter().map(|record| dns::normalize_rdata(&record.data)).collect();
+        let is_routed = points_to(&targets, &self.desired.values, deadline).await?;
+        let Some(name) = &self.sentinel else { return Ok(Traffic { is_routed, epoch: None }) };
+        let epoch = match self.fetch_records(server, name, RecordType::TXT, deadline).await.as_deref() {
+            Ok([]) => Some(0),
+            Ok(texts) => texts.iter().filter_map(|text| sentinel::parse_epoch(&dns::normalize_rdata(&text.data))).max(),
+            Err(_) => None,
+        };
+        Ok(Traffic { is_routed, epoch })
+    }
 }
 
 impl TryAction for Update {

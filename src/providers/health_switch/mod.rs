@@ -2,6 +2,7 @@
 
 pub mod client;
 mod part;
+pub(crate) mod probe;
 mod set;
 mod settings;
 

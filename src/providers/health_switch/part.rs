@@ -2,7 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -21,6 +21,12 @@ pub struct HealthSwitchPart {
 }
 
 impl Part for HealthSwitchPart {
+    fn probe(site: &Site<'_, Self>) -> Option<Value> {
+        // It reads a local file, so it has the default interval.
+        let step = json!({ "health_switch": { "set": { "name": site.settings.name, "on": true } } });
+        Some(json!({ "route": { "step": step }, "timeout": "5s" }))
+    }
+
     fn steps(stage: Stage, change: &Change<'_, Self>) -> Vec<PartStep> {
         let set = |step: String, site: &Site<'_, Self>, on: bool| {
             let Self { name, url } = site.settings;

@@ -61,7 +61,7 @@ macro_rules! kind {
             /// `None` if it calls no cloud API.
             pub fn cloud_limit(&self) -> Option<(&'static str, u32)> {
                 match self {
-                    $( Self::$kind(_) => <$parameters>::CLOUD, )+
+                    $( Self::$kind(parameters) => parameters.cloud_limit(), )+
                 }
             }
 

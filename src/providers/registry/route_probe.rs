@@ -1,27 +1,35 @@
 //! The `route` probe, which reports whether traffic goes where a routing step would send it.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::actions::ActionConfig;
 use crate::aws::client::read_request::is_read_operation;
+use crate::aws::route53::Route53Action;
+use crate::aws::route53::traffic::RecordReader;
+use crate::cloudflare::CloudflareAction;
+use crate::cloudflare::dns::SetRecord;
+use crate::dns::DnsAction;
+use crate::dns::update::Update;
+use crate::health_switch::HealthSwitchAction;
+use crate::health_switch::probe::SwitchReader;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::probe::causes::unknown;
-use crate::sdk::prober::classify::ProbeError;
+use crate::sdk::probe::traffic::ReadTraffic;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
-use crate::sdk::traits::{ActionContext, AnyAction, AnyProbe, Authority, Denied, Probe};
+use crate::sdk::traits::{AnyProbe, ParameterError};
 use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{CauseKind, EffectKind, Epoch, Facts, HumanDuration, Measurement, Observation, Observed, Role};
+use kernel::model::{CauseKind, EffectKind, HumanDuration};
 
 /// Asks the provider whether traffic goes where a routing step would send it. It changes nothing.
 ///
-/// The probe is up if the provider answers. Its role is `primary` if the step is already in effect, and `replica` if
-/// it is not. It is never down. Declared services use it to notice that somebody has moved their traffic. Providers
-/// limit the request rate: use an `interval` of at least 10 s and a `timeout` of 5 s.
+/// Its role is `primary` if the step's destination gets any share of the traffic, whoever sent it there, and `replica`
+/// if it gets none. It is unknown if that cannot be read, and never down. It also reports the epoch that is stored with
+/// the record or the switch. Declared services use it to find the region that serves. Cloud providers limit the
+/// request rate: use an `interval` of at least 10 s and a `timeout` of 5 s.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RouteProbe {
@@ -34,10 +42,17 @@ impl ProbeParameters for RouteProbe {
     const ABOUT: &'static str = "Checks whether traffic goes where a routing step would send it.";
     const CAUSES: &'static [&'static [CauseRow]] = &[&[
         unknown(CauseKind::ControlPlane, "the provider did not answer, or failed"),
-        unknown(CauseKind::QueryFailed, "the provider rejected the request, or the step could not run"),
+        unknown(CauseKind::QueryFailed, "the provider rejected the request, or the record is missing"),
         unknown(CauseKind::Stalled, "failoverd itself stalled during the attempt"),
     ]];
     const CLOUD: Option<(&'static str, u32)> = Some(("aws", 10));
+
+    fn cloud_limit(&self) -> Option<(&'static str, u32)> {
+        match *self.step {
+            ActionConfig::HealthSwitch(_) => None,
+            _ => Self::CLOUD,
+        }
+    }
 
     fn needs(&self) -> Requirements {
         let mut needs = self.step.needs();
@@ -47,7 +62,7 @@ impl ProbeParameters for RouteProbe {
 
     fn check(&self, at: &Path, report: &mut Report<'_>, _timeout: HumanDuration) {
         let (at, kind) = (at.key("step"), self.step.kind());
-        let is_observable = ["route53.", "arc.", "globalaccelerator.", "cloudflare.", "dns."]
+        let is_observable = ["route53.", "arc.", "globalaccelerator.", "cloudflare.", "dns.", "health_switch."]
             .iter()
             .any(|family| kind.as_str().starts_with(family));
         if is_observable && self.step.parameters().effect() == EffectKind::Route {
@@ -57,60 +72,41 @@ impl ProbeParameters for RouteProbe {
                 "not_a_route",
                 &at,
                 format!("`{kind}` does not show where traffic goes"),
-                "write a step of `route53`, `arc`, `globalaccelerator` or `cloudflare`, or `dns.update`",
+                "write a step of `route53`, `arc`, `globalaccelerator`, `cloudflare` or `health_switch`, or `dns.update`",
             );
         }
     }
 
     fn build(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ProbeBuildError> {
-        let action = ActionConfig::clone(&self.step)
-            .build(Arc::clone(&context.clients.apis))
-            .map_err(|reason| ProbeBuildError::new("route", reason))?;
-        Ok(Box::new(Route { action, timeout: context.timeout }))
+        build_probe(ActionConfig::clone(&self.step), context)
+            .map_err(|error| ProbeBuildError::new("route", error.to_string()))
     }
 }
 
-struct Route {
-    action: Box<dyn AnyAction>,
-    timeout: Duration,
-}
-
-/// An authority that permits no change.
-struct ReadOnly;
-
-impl Authority for ReadOnly {
-    fn permit(&self, _epoch: Epoch) -> Result<(), Denied> {
-        Err(Denied::LeaseOver)
-    }
-}
-
-impl Probe for Route {
-    async fn attempt(&self) -> Observation {
-        let started = Instant::now();
-        let context = ActionContext {
-            run: None,
-            step: "route".into(),
-            epoch: Epoch(0),
-            attempt: 1,
-            // Ends before the probe's timeout, which would count as down.
-            deadline: started + self.timeout.mul_f64(0.8),
-            authority: Arc::new(ReadOnly),
-        };
-        let observed = tokio::time::timeout_at(context.deadline.into(), self.action.observe(&context)).await;
-        let role = match observed {
-            Ok(Observed::Done { .. } | Observed::InProgress { .. }) => Role::Primary,
-            Ok(Observed::NotDone { .. }) => Role::Replica,
-            Ok(Observed::Impossible { reason } | Observed::Unsuccessful { reason, .. }) => {
-                return ProbeError::local(CauseKind::QueryFailed, reason).into();
-            }
-            Ok(Observed::Unknown { reason }) => return ProbeError::local(CauseKind::ControlPlane, reason).into(),
-            Ok(Observed::Unobservable) | Err(_) => {
-                return ProbeError::local(CauseKind::ControlPlane, "the provider did not answer in time").into();
-            }
-        };
-        let value = if role == Role::Primary { 1.0 } else { 0.0 };
-        let figures = vec![Measurement { name: Facts::TRAFFIC.into(), value, unit: String::new() }];
-        let facts = Facts { role: Some(role), figures, ..Facts::default() };
-        Observation::Up { latency: started.elapsed(), facts: Some(Box::new(facts)), degraded: None }
-    }
+fn build_probe(step: ActionConfig, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ParameterError> {
+    let clients = Arc::clone(&context.clients.apis);
+    Ok(match step {
+        ActionConfig::Route53(Route53Action::UpsertAlias(params)) => {
+            RecordReader::for_upsert(params, clients)?.into_probe(context)
+        }
+        ActionConfig::Route53(Route53Action::Shift(params)) => {
+            RecordReader::for_shift(params, clients).into_probe(context)
+        }
+        ActionConfig::Cloudflare(CloudflareAction::Dns(params)) => SetRecord::new(params, clients)?.into_probe(context),
+        ActionConfig::Dns(DnsAction::Update(params)) => Update::new(params)?.into_probe(context),
+        ActionConfig::HealthSwitch(HealthSwitchAction::Set(params)) => SwitchReader::new(params)?.into_probe(context),
+        #[cfg(feature = "arc")]
+        ActionConfig::Arc(crate::aws::arc::ArcAction::RoutingControl(params)) => {
+            crate::aws::arc::routing_control::SetRoutingControls::new(params, clients)?.into_probe(context)
+        }
+        #[cfg(feature = "globalaccelerator")]
+        ActionConfig::Globalaccelerator(crate::aws::globalaccelerator::GlobalacceleratorAction::SetDial(params)) => {
+            crate::aws::globalaccelerator::set_dial::SetDial::new(params, clients)?.into_probe(context)
+        }
+        // The error of the action names a cargo feature that this build lacks.
+        other => {
+            let reason = other.build(clients).err().unwrap_or_else(|| "the step does not route traffic".to_owned());
+            return Err(ParameterError::Provider(reason.into()));
+        }
+    })
 }

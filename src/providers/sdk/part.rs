@@ -187,7 +187,7 @@ pub(crate) fn api_probe(kind: &str, parameters: &Value, interval: Option<HumanDu
     json!({ kind: parameters, "interval": interval.unwrap_or(HumanDuration::secs(10)), "timeout": "5s" })
 }
 
-/// Returns the probe of a traffic part: whether the routing step `step` is in effect.
+/// Returns the probe of a traffic part: whether the destination of the routing step `step` gets traffic.
 pub(crate) fn route_probe(step: &Value) -> Value {
     api_probe("route", &json!({ "step": step }), None)
 }

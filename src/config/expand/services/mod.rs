@@ -101,7 +101,10 @@ fn generate_probes(service: &Service<'_>, output: &mut Output, report: &mut Repo
 /// Generates the probes that show where traffic goes, from the first traffic part that has them. Returns their names
 /// by region. They have no `region`, because they do not fail with it.
 fn generate_traffic_probes(service: &Service<'_>, output: &mut Output, report: &mut Report<'_>) -> Option<Value> {
-    let (part, probes) = service.parts_of(Tier::Traffic).find_map(|part| {
+    let mut parts: Vec<_> = service.parts_of(Tier::Traffic).collect();
+    // People who move traffic without the daemon do so at the provider, so our own switches come last.
+    parts.sort_by_key(|part| part.kind.name == "health_switch");
+    let (part, probes) = parts.into_iter().find_map(|part| {
         let probes: Option<Vec<Value>> = (0..part.regions.len()).map(|region| part.probe(region)).collect();
         Some((part, probes?))
     })?;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::config::LoadedProbe;
 use crate::config::raw::{Anchors, File, Probe, ProbeTiming};
 use crate::config::validate::Names;
+use crate::config::validate::health_switch;
 use crate::config::validate::partition::apply_partition;
 use kernel::model::{CauseKind, HumanDuration, Meaning, ProbeSettings, RegionName};
 use providers::ProbeKind;
@@ -39,9 +40,14 @@ pub fn validate(file: &File, names: &Names, report: &mut Report<'_>) -> Vec<Load
         let mut kind = validate_kind(report, &at, probe);
         if let Some(ProbeKind::Route(route)) = &mut kind {
             apply_partition(file, &mut route.step);
+            health_switch::validate_probe(file, names, report, &at.key("route").key("step"), &mut route.step);
         }
         let mut settings =
             resolve_settings(name, probe.region.as_deref(), kind.as_ref(), &timing, &file.defaults.probe);
+        // Not part of the fingerprint: a witness may have another directory, and its votes must still be accepted.
+        if let Some(ProbeKind::Route(route)) = &mut kind {
+            health_switch::pin_probe_directory(file, &mut route.step);
+        }
         settings.zone = probe.zone.as_deref().map(Into::into);
         settings.causes = validate_causes(report, &at, probe, kind.as_ref());
         validate_resolved_timing(report, &at, &timing, &settings);

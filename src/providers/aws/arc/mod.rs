@@ -2,7 +2,7 @@
 
 mod part;
 #[cfg(feature = "arc")]
-mod routing_control;
+pub(crate) mod routing_control;
 mod settings;
 
 use std::sync::Arc;

@@ -13,6 +13,7 @@ use crate::aws;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Api, Clients, Failure, FailureKind};
 use crate::sdk::failure::WriteFailure;
+use crate::sdk::probe::traffic::{ReadTraffic, Traffic};
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
@@ -153,6 +154,15 @@ impl SetRoutingControls {
 fn describe_states(states: &States) -> String {
     let descriptions = states.iter().map(|(arn, state)| format!("{} is {state:?}", control_name(arn)));
     descriptions.collect::<Vec<_>>().join(", ")
+}
+
+impl ReadTraffic for SetRoutingControls {
+    async fn read_traffic(&self, deadline: Instant) -> Result<Traffic, Failure> {
+        let (states, _) = self.read(deadline).await?;
+        let mut opened = self.params.states.iter().filter(|(_, state)| **state == ArcState::On);
+        let is_routed = states == self.params.states || opened.any(|(arn, _)| states.get(arn) == Some(&ArcState::On));
+        Ok(Traffic { is_routed, epoch: None })
+    }
 }
 
 impl TryAction for SetRoutingControls {

@@ -2,7 +2,7 @@
 
 mod part;
 #[cfg(feature = "globalaccelerator")]
-mod set_dial;
+pub(crate) mod set_dial;
 mod settings;
 
 use std::sync::Arc;

@@ -12,6 +12,7 @@ use super::settings::API_REGION;
 use crate::aws;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::probe::traffic::{ReadTraffic, Traffic};
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
@@ -76,6 +77,15 @@ impl SetDial {
 /// Compares with a tolerance, because the API reports a dial with limited precision.
 fn approx_eq(a: f32, b: f32) -> bool {
     (a - b).abs() < 0.01
+}
+
+impl ReadTraffic for SetDial {
+    async fn read_traffic(&self, deadline: Instant) -> Result<Traffic, Failure> {
+        let is_open = self.fetch_dial(deadline).await? > 0.0;
+        // A step that closes the dial sends the traffic elsewhere.
+        let is_routed = if self.params.percent == 0 { !is_open } else { is_open };
+        Ok(Traffic { is_routed, epoch: None })
+    }
 }
 
 impl TryAction for SetDial {

@@ -19,6 +19,7 @@ use crate::dns::RouteRecordType;
 use crate::sdk::action::last_known;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
+use crate::sdk::probe::traffic::{is_address, points_to};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Finding, Observed, Verified};
@@ -73,6 +74,32 @@ impl LoadBalancerAlias {
         }
     }
 
+    /// Returns an action that reads the records without looking the load balancer up.
+    pub(super) fn read_only_action(&self) -> RecordAction {
+        let scope = self.params.scope();
+        let pattern = GeneratedName {
+            balancer: self.balancer.clone(),
+            types: scope.types.clone(),
+            set_identifier: self.params.set_identifier.clone(),
+        };
+        RecordAction::new(&scope, pattern, Arc::clone(&self.clients))
+    }
+
+    /// True if one of the targets is the load balancer. Its region may be lost, so it is asked only if there are
+    /// addresses to compare with.
+    pub(super) async fn is_among(&self, targets: &[String], deadline: Instant) -> Result<bool, Failure> {
+        let mut names: Vec<String> =
+            targets.iter().filter(|target| is_generated_for(&self.balancer, target)).cloned().collect();
+        if names.is_empty() && targets.iter().any(|target| is_address(target)) {
+            let address: Address = match last_known::load(&self.clients, &self.address_name()).await {
+                Some(stored) => stored,
+                None => self.fetch_address(deadline).await?,
+            };
+            names.push(address.dns_name);
+        }
+        points_to(targets, &names, deadline).await
+    }
+
     fn action_for(&self, address: Address) -> Result<RecordAction, Failure> {
         let has_ipv6 = self.params.dual_stack || self.params.record == RouteRecordType::Aaaa;
         let prefix = if has_ipv6 && address.is_application { "dualstack." } else { "" };
@@ -111,18 +138,12 @@ impl TryAction for LoadBalancerAlias {
         action.map_err(|failure| finding_from_failure(&self.balancer.to_string(), failure))?.try_ready(context).await
     }
 
-    /// Outside a run it asks only Route 53, so that the `route` probe of a lost region still has an answer.
+    /// Outside a run it asks only Route 53, so that it has an answer for a lost region too.
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         if context.run.is_some() {
             return self.action(context).await?.try_observe(context).await;
         }
-        let scope = self.params.scope();
-        let pattern = GeneratedName {
-            balancer: self.balancer.clone(),
-            types: scope.types.clone(),
-            set_identifier: self.params.set_identifier.clone(),
-        };
-        RecordAction::new(&scope, pattern, Arc::clone(&self.clients)).try_observe(context).await
+        self.read_only_action().try_observe(context).await
     }
 
     async fn try_apply(&self, context: &ActionContext, before: &Value) -> ActionResult<Applied> {

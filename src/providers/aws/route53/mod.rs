@@ -10,6 +10,7 @@ pub mod settings;
 mod shift;
 mod shift_settings;
 mod target_zones;
+pub(crate) mod traffic;
 mod upsert_alias;
 
 use std::sync::Arc;

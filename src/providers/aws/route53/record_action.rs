@@ -119,7 +119,11 @@ impl RecordAction {
         HostedZone::open(&self.clients, &self.region, &self.zone, deadline).await
     }
 
-    async fn fetch_state(&self, deadline: Instant) -> Result<ZoneState, Failure> {
+    /// Returns the records of the name, and the TXT record at the name of the sentinel.
+    async fn fetch_records(
+        &self,
+        deadline: Instant,
+    ) -> Result<(Vec<ResourceRecordSet>, Option<ResourceRecordSet>), Failure> {
         let with_name = |sets: &[ResourceRecordSet], name: &str| -> Vec<ResourceRecordSet> {
             sets.iter().filter(|set| normalize_name(set.name()) == name).cloned().collect()
         };
@@ -143,9 +147,27 @@ impl RecordAction {
                 self.name
             )));
         }
-        let diff = self.desired.compare(&existing)?;
-        let sentinel = with_type(&sentinel_sets, &RrType::Txt).map(|set| Sentinel::parse(&set)).transpose()?;
-        Ok(ZoneState { sets: existing, diff, sentinel })
+        Ok((existing, with_type(&sentinel_sets, &RrType::Txt)))
+    }
+
+    async fn fetch_state(&self, deadline: Instant) -> Result<ZoneState, Failure> {
+        let (sets, sentinel) = self.fetch_records(deadline).await?;
+        let diff = self.desired.compare(&sets)?;
+        Ok(ZoneState { sets, diff, sentinel: sentinel.as_ref().map(Sentinel::parse).transpose()? })
+    }
+
+    /// Returns the records of the name, and their epoch unless the sentinel is disabled or is not ours.
+    pub(super) async fn fetch_with_epoch(
+        &self,
+        deadline: Instant,
+    ) -> Result<(Vec<ResourceRecordSet>, Option<u64>), Failure> {
+        let (sets, sentinel) = self.fetch_records(deadline).await?;
+        let epoch = match sentinel {
+            Some(set) => Sentinel::parse(&set).ok().map(|sentinel| sentinel.epoch),
+            None if self.sentinel.is_some() => Some(0),
+            None => None,
+        };
+        Ok((sets, epoch))
     }
 
     /// Reads the records, and fails if they were written under a higher epoch than this run's.

@@ -2,6 +2,7 @@
 
 pub mod causes;
 pub(crate) mod parameters;
+pub(crate) mod traffic;
 
 pub use parameters::ProbeParameters;
 

@@ -19,6 +19,11 @@ pub trait ProbeParameters {
     /// cloud API.
     const CLOUD: Option<(&'static str, u32)> = None;
 
+    /// Returns `CLOUD`, unless the probe calls no cloud API with these parameters.
+    fn cloud_limit(&self) -> Option<(&'static str, u32)> {
+        Self::CLOUD
+    }
+
     /// Returns the subset of `CAUSES` that applies with these parameters.
     fn causes(&self) -> Vec<CauseRow> {
         Self::CAUSES.concat()
