@@ -21,8 +21,10 @@ const INITIAL_VERSION: i64 = 1;
 pub(super) const VERSION_CONCURRENT_RUNS: i64 = 2;
 /// Schema version of a database whose oldest records are archived.
 pub(super) const VERSION_ARCHIVE: i64 = 3;
+/// Schema version set by the first record that skips epochs.
+pub(super) const VERSION_SKIPPED_EPOCHS: i64 = 4;
 /// The newest schema version that this release can read.
-const MAX_VERSION: i64 = VERSION_ARCHIVE;
+const MAX_VERSION: i64 = VERSION_SKIPPED_EPOCHS;
 /// The database is vacuumed at startup if its free pages exceed both this number and its used pages.
 const VACUUM_MIN_FREE_PAGES: i64 = 10_000;
 

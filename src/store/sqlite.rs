@@ -15,6 +15,7 @@ use super::outbox::{self, SqliteOutbox};
 use super::shared::{Shared, Store};
 use super::{read, schema};
 use crate::sync::lock;
+use kernel::journal::state::grants::needs_third_format;
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::{Epoch, Record, WallTime};
 use providers::sdk::traits::{AddressedNotice, Authority, Denied, Journal, JournalError, Outbox};
@@ -180,6 +181,9 @@ impl Shared {
         }
         if needs_new_schema {
             schema::raise_version(&transaction, schema::VERSION_CONCURRENT_RUNS).map_err(to_error)?;
+        }
+        if records.iter().any(|record| needs_third_format(&record.entry)) {
+            schema::raise_version(&transaction, schema::VERSION_SKIPPED_EPOCHS).map_err(to_error)?;
         }
         outbox::insert(&transaction, &notices).map_err(to_error)?;
         transaction.commit().map_err(to_error)?;

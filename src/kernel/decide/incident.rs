@@ -11,7 +11,8 @@ use crate::decide::outlook::incident_objectives;
 use crate::decide::replication::evidence::record_replication;
 use crate::decide::replication::loss::record_loss;
 use crate::decide::replication::two_primaries::notify_two_primaries;
-use crate::journal::events::{Change, EventChange};
+use crate::journal::changes::StateChange;
+use crate::journal::events::Change;
 use crate::journal::queries::{has_active_run, shares_event};
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
@@ -144,7 +145,8 @@ fn record_in_event(cx: &mut DecideContext<'_>, now: Now, id: &IncidentId) {
     let event = ledger.events.get(incident.event_id());
     let is_second = event.is_none_or(|event| event.newest.is_none()) && shares_event(ledger, incident);
     let change = Change::Opened { incident: id.clone() };
-    let opened = is_second.then(|| EventChange::entry(incident.event_id(), change, cx.settings.name.as_str()));
+    let opened =
+        is_second.then(|| StateChange::of_event(incident.event_id(), change).to_entry(cx.settings.name.as_str()));
     let is_alert_acknowledged = ledger.incidents[incident.alert_id()].acknowledged_by.is_some();
     let attended = event.filter(|event| event.responses.is_empty() && is_alert_acknowledged);
     let acknowledged_by = attended.and_then(|event| event.acknowledged_by.clone());

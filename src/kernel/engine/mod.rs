@@ -32,6 +32,7 @@ use crate::engine::cluster::visibility::Visibility;
 use crate::engine::dependencies::{Dependencies, Scope};
 use crate::event::buffer::Effects;
 use crate::event::{Command, Effect, Event};
+use crate::journal::changes::audit_entry;
 use crate::journal::cluster::status::{DaemonStatus, JournalFormat};
 use crate::journal::state::ledger::{IllegalRecord, Ledger};
 use crate::journal::writer::{Journal, nothing_depends_on};
@@ -231,7 +232,7 @@ impl Engine {
             }
             Event::Refused { by, what } => {
                 let result = "refused: not permitted".to_owned();
-                nothing_depends_on(self.commit(now, Entry::Command { by, command: what, result }));
+                nothing_depends_on(self.commit(now, audit_entry(by, what, result)));
                 false
             }
             Event::Ending => {

@@ -1,12 +1,67 @@
-//! The changes of roles and epochs.
+//! The changes of roles, maintenance windows, regional events, tokens and sign-ins.
+//!
+//! Each is stored as a command record, which every release can copy: `command` holds the change as JSON, and `result`
+//! names its kind. Only this module knows that encoding. A record that does not parse is illegal, so a new variant
+//! needs a new journal format.
 
 use serde::{Deserialize, Serialize};
 
+use crate::journal::events::{Change, EventChange};
+use crate::journal::maintenance::MaintenanceChange;
 use crate::journal::roles::{DAEMON_ACTOR, ServiceRoles};
+use crate::model::token::TokenChange;
 use crate::model::{Entry, Epoch, IncidentId, PlanName, ScenarioName, ServiceName, TargetRole};
 
-/// The result string that marks a command record as a role change. No real command has this result.
-const ROLE_CHANGE_MARKER: &str = "roles recorded";
+const ROLES: &str = "roles recorded";
+const MAINTENANCE: &str = "maintenance recorded";
+const EVENT: &str = "event recorded";
+const TOKEN: &str = "token recorded";
+
+/// A change of the durable state that is stored as a command record.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(untagged)]
+pub(crate) enum StateChange {
+    Roles(RoleChange),
+    Maintenance(MaintenanceChange),
+    Event(EventChange),
+    Token(TokenChange),
+}
+
+impl StateChange {
+    pub(crate) fn of_event(event: &IncidentId, change: Change) -> Self {
+        Self::Event(EventChange { event: event.clone(), change })
+    }
+
+    pub(crate) fn to_entry(&self, by: &str) -> Entry {
+        let kind = match self {
+            Self::Roles(_) => ROLES,
+            Self::Maintenance(_) => MAINTENANCE,
+            Self::Event(_) => EVENT,
+            Self::Token(_) => TOKEN,
+        };
+        // An empty text does not parse, so the ledger rejects a change that could not be encoded.
+        let command = serde_json::to_string(self).unwrap_or_default();
+        Entry::Command { by: by.to_owned(), command, result: kind.to_owned() }
+    }
+
+    /// Returns the change that an entry holds; `None` for any other entry.
+    pub(crate) fn decode(entry: &Entry) -> Result<Option<Self>, serde_json::Error> {
+        let Entry::Command { command, result, .. } = entry else { return Ok(None) };
+        Ok(Some(match result.as_str() {
+            ROLES => Self::Roles(serde_json::from_str(command)?),
+            MAINTENANCE => Self::Maintenance(serde_json::from_str(command)?),
+            EVENT => Self::Event(serde_json::from_str(command)?),
+            TOKEN => Self::Token(serde_json::from_str(command)?),
+            _ => return Ok(None),
+        }))
+    }
+}
+
+/// Returns the audit record of an operator's command. A result that reads like the kind of a change is quoted.
+pub(crate) fn audit_entry(by: String, command: String, result: String) -> Entry {
+    let is_reserved = [ROLES, MAINTENANCE, EVENT, TOKEN].contains(&result.as_str());
+    Entry::Command { by, command, result: if is_reserved { format!("{result:?}") } else { result } }
+}
 
 /// A change that concerns the roles of a service.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -27,12 +82,6 @@ pub(crate) enum RoleChange {
 
 impl RoleChange {
     pub(crate) fn to_entry(&self) -> Entry {
-        let command = serde_json::to_string(self).unwrap_or_default();
-        Entry::Command { by: DAEMON_ACTOR.to_owned(), command, result: ROLE_CHANGE_MARKER.to_owned() }
-    }
-
-    /// Parses the change from a command record, if the record holds one.
-    pub(crate) fn from_command(command: &str, result: &str) -> Option<Self> {
-        if result == ROLE_CHANGE_MARKER { serde_json::from_str(command).ok() } else { None }
+        StateChange::Roles(self.clone()).to_entry(DAEMON_ACTOR)
     }
 }

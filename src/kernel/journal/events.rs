@@ -6,10 +6,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Entry, IncidentId, Record, RunId, ServiceName, Severity, WallTime};
-
-/// The result string that marks a command record as a change of an event. No real command has this result.
-const CHANGE_MARKER: &str = "event recorded";
+use crate::model::{IncidentId, RunId, ServiceName, Severity, WallTime};
 
 /// The failover of an event is in progress until none of its runs has been active for this long.
 pub(crate) const MAX_IDLE: Duration = Duration::from_secs(600);
@@ -17,7 +14,7 @@ pub(crate) const MAX_IDLE: Duration = Duration::from_secs(600);
 /// Maximum number of responses retained for one event.
 const MAX_RESPONSES: usize = 100;
 
-/// A change of an event. It is stored as a command record, which every release reads and copies unchanged.
+/// A change of an event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct EventChange {
     /// The event's first incident.
@@ -42,18 +39,6 @@ pub(crate) enum Change {
         approved: bool,
         services: usize,
     },
-}
-
-impl EventChange {
-    pub(crate) fn entry(event: &IncidentId, change: Change, by: &str) -> Entry {
-        let command = serde_json::to_string(&Self { event: event.clone(), change }).unwrap_or_default();
-        Entry::Command { by: by.to_owned(), command, result: CHANGE_MARKER.to_owned() }
-    }
-
-    /// Returns the change that a command record holds, if any.
-    pub(crate) fn from_command(command: &str, result: &str) -> Option<Self> {
-        (result == CHANGE_MARKER).then(|| serde_json::from_str(command).ok()).flatten()
-    }
 }
 
 /// An approval or a denial of a regional event.
@@ -96,9 +81,8 @@ pub(crate) struct EventLedger {
 }
 
 impl EventLedger {
-    /// Applies the change in `record`. `running` holds the event's active runs, which may predate its first change.
-    pub(crate) fn apply(&mut self, record: &Record, by: &str, change: Change, running: Vec<RunId>) {
-        let Record { at, seq, .. } = *record;
+    /// Applies the change in record `seq`. `running` holds the event's active runs, which may predate its first change.
+    pub(crate) fn apply(&mut self, seq: u64, at: WallTime, by: &str, change: Change, running: Vec<RunId>) {
         running.into_iter().for_each(|run| self.start_run(at, run));
         match change {
             Change::Opened { incident } => self.newest = Some(incident),

@@ -2,25 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Entry, MAX_MAINTENANCE, MaintenanceScope, MaintenanceWindow, PlannedMaintenance, WallTime};
+use crate::model::{MAX_MAINTENANCE, MaintenanceScope, MaintenanceWindow, PlannedMaintenance, WallTime};
 
-/// The result string that marks a command record as a change of maintenance. No real command has this result.
-const CHANGE_MARKER: &str = "maintenance recorded";
-
-/// A change of the windows. It is stored as a command record, which every release reads and copies unchanged, so
-/// maintenance needs no new journal format.
+/// A change of the windows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum MaintenanceChange {
     Started(MaintenanceWindow),
     Ended(MaintenanceScope),
-}
-
-impl MaintenanceChange {
-    pub(crate) fn to_entry(&self, by: &str) -> Entry {
-        let command = serde_json::to_string(self).unwrap_or_default();
-        Entry::Command { by: by.to_owned(), command, result: CHANGE_MARKER.to_owned() }
-    }
 }
 
 /// The durable part of maintenance.
@@ -43,11 +32,7 @@ impl MaintenanceLog {
         self.revision
     }
 
-    /// Applies a command record, if it holds a change.
-    pub(crate) fn apply(&mut self, at: WallTime, command: &str, result: &str) {
-        let Some(change) = (result == CHANGE_MARKER).then(|| serde_json::from_str(command).ok()).flatten() else {
-            return;
-        };
+    pub(crate) fn apply(&mut self, at: WallTime, change: MaintenanceChange) {
         self.revision += 1;
         self.started.retain(|window| at < window.end);
         self.ended.retain(|(_, ended)| at.since(*ended) < MAX_MAINTENANCE.get());

@@ -27,15 +27,8 @@ impl SignIns {
         self.signed_out.is_empty() && self.names.is_empty()
     }
 
-    /// Applies a command record to the sign-ins and to `tokens`.
-    pub(crate) fn apply(
-        &mut self,
-        tokens: &mut BTreeMap<String, Token>,
-        at: WallTime,
-        by: &str,
-        command: &str,
-        result: &str,
-    ) {
+    /// Records the name under which the author of a command record appears.
+    pub(crate) fn record_name(&mut self, by: &str) {
         if let Some(subject) = Credential::of(by).subject {
             let names = self.names.entry(subject.to_owned()).or_default();
             names.retain(|name| name != user_name(by));
@@ -45,17 +38,20 @@ impl SignIns {
             }
             names.push(user_name(by).to_owned());
         }
-        match TokenChange::from_command(command, result) {
-            Some(TokenChange::Created(token)) => {
+    }
+
+    /// Applies a change to the sign-ins or to `tokens`.
+    pub(crate) fn apply(&mut self, tokens: &mut BTreeMap<String, Token>, at: WallTime, change: TokenChange) {
+        match change {
+            TokenChange::Created(token) => {
                 tokens.retain(|_, existing| at < existing.expires);
                 tokens.insert(token.name.clone(), token);
             }
-            Some(TokenChange::Revoked(name)) => drop(tokens.remove(&name)),
-            Some(TokenChange::SignedOut { session, until }) => {
+            TokenChange::Revoked(name) => drop(tokens.remove(&name)),
+            TokenChange::SignedOut { session, until } => {
                 self.signed_out.retain(|_, until| at <= *until);
                 self.signed_out.insert(session, until);
             }
-            None => {}
         }
     }
 

@@ -6,11 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::access::{Credential, Role, token_name};
-use super::record::Entry;
 use super::time::WallTime;
-
-/// The result string that marks a command record as a token change. No real command has this result.
-const TOKEN_CHANGE_MARKER: &str = "token recorded";
 
 /// An API token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -62,24 +58,11 @@ impl Token {
     }
 }
 
-/// A change to the set of tokens or sessions. It is stored as a command record, which every release reads and copies unchanged, so
-/// tokens need no new journal format.
+/// A change to the set of tokens or sessions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum TokenChange {
     Created(Token),
     Revoked(String),
     SignedOut { session: String, until: WallTime },
-}
-
-impl TokenChange {
-    pub(crate) fn to_entry(&self, by: &str) -> Entry {
-        let command = serde_json::to_string(self).unwrap_or_default();
-        Entry::Command { by: by.to_owned(), command, result: TOKEN_CHANGE_MARKER.to_owned() }
-    }
-
-    /// Parses the change from a command record, if the record holds one.
-    pub(crate) fn from_command(command: &str, result: &str) -> Option<Self> {
-        if result == TOKEN_CHANGE_MARKER { serde_json::from_str(command).ok() } else { None }
-    }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::client::EtcdError;
 use super::client::wire::{Compare, Op, Txn, TxnResponse};
-use super::replication::{encode_row, encode_tail};
+use super::replication::{encode_row, encode_tail, schema_write};
 use super::shared::{Shared, term_revision};
 use crate::store::chain::{Row, Tail};
 use crate::store::crash;
@@ -171,6 +171,7 @@ fn build_append_txn(shared: &Shared, term: Term, tail_revision: i64, rows: &[Row
     let conditions = vec![Compare::created(keys.leader(), leader), Compare::modified(keys.tail(), tail_revision)];
     let seq = |row: &Row| u64::try_from(row.seq).unwrap_or(0);
     let mut writes: Vec<Op> = rows.iter().map(|row| Op::put(keys.record(seq(row)), encode_row(row))).collect();
+    writes.extend(schema_write(keys, rows));
     writes.push(Op::put(keys.tail(), encode_tail(tail)));
     let reads = vec![Op::get(keys.tail()), Op::get(keys.leader())];
     Txn { when: conditions, then: writes, otherwise: reads }

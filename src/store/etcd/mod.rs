@@ -37,5 +37,6 @@ pub use peer_state::{MemberReport, PeerState};
 pub use standalone_journal::StandaloneJournal;
 
 /// The journal schema version that this release reads and writes. A member that supports only an older version cannot
-/// lead once the journal has a newer one. The leader raises the version when every live member supports it.
-pub const JOURNAL_SCHEMA: u32 = 2;
+/// lead once the journal has a newer one. The leader raises the version when every live member supports it, but to 3
+/// only with the first record that needs it.
+pub const JOURNAL_SCHEMA: u32 = 3;

@@ -7,7 +7,7 @@
 use super::client::EtcdError;
 use super::client::wire::{Compare, KeyValue, Op, Txn};
 use super::journal::{BATCH_SIZE, txn_row_count};
-use super::replication::{encode_row, encode_tail, parse_tail_seq};
+use super::replication::{encode_row, encode_tail, parse_tail_seq, schema_write};
 use super::shared::Shared;
 use super::snapshot::ClusterSnapshot;
 use crate::store::SqliteJournal;
@@ -50,6 +50,7 @@ pub async fn restore_missing_records(
         let conditions = vec![Compare::created(keys.leader(), 0), Compare::modified(keys.tail(), revision)];
         let put_record = |row: &Row| Op::put(keys.record(u64::try_from(row.seq).unwrap_or(0)), encode_row(row));
         let mut writes: Vec<Op> = rows.iter().map(put_record).collect();
+        writes.extend(schema_write(keys, &rows));
         writes.push(Op::put(keys.tail(), encode_tail(&next)));
         // Requests brought back by the backup were executed long ago.
         writes.extend(snapshot.asked.iter().map(|request| Op::delete(keys.request(&request.id))));

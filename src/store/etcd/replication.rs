@@ -4,7 +4,11 @@ use super::client::keys::Keys;
 use super::client::wire::{KeyValue, Op, Txn};
 use super::client::{EtcdClient, EtcdError};
 use crate::store::chain::{Row, RowError, Tail, verify_row};
+use kernel::journal::state::grants::needs_third_format;
 use kernel::model::Record;
+
+/// The schema version that the first record with skipped epochs sets. Until then, a member can still be downgraded.
+pub(super) const SCHEMA_SKIPPED_EPOCHS: u32 = 3;
 
 /// Number of rows read per request.
 const PAGE_SIZE: i64 = 100;
@@ -45,6 +49,13 @@ pub fn parse_tail_seq(value: &[u8]) -> Option<u64> {
 /// Encodes a row as the value of its key.
 pub fn encode_row(row: &Row) -> String {
     serde_json::json!({ "at": row.at, "entry": row.entry, "checksum": row.checksum }).to_string()
+}
+
+/// Returns the write that raises the schema version, if one of the rows needs that. It belongs in their transaction, so
+/// that an older member never reads them.
+pub(super) fn schema_write(keys: &Keys, rows: &[Row]) -> Option<Op> {
+    let skips_epochs = |row: &Row| serde_json::from_str(&row.entry).is_ok_and(|entry| needs_third_format(&entry));
+    rows.iter().any(skips_epochs).then(|| Op::put(keys.schema(), SCHEMA_SKIPPED_EPOCHS.to_string()))
 }
 
 fn decode_row(seq: u64, value: &[u8]) -> Result<Row, RowError> {

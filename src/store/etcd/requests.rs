@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::client::EtcdError;
 use super::client::wire::{Compare, Op, Txn};
 use super::messages::{ForwardedRequest, MemberInfo, Reply};
+use super::replication::SCHEMA_SKIPPED_EPOCHS;
 use super::shared::{Shared, term_revision};
 use super::snapshot::ClusterSnapshot;
 use kernel::Refusal;
@@ -55,6 +56,8 @@ pub async fn resign(shared: &Shared, term: Term, successor: Option<&VantageId>) 
 pub async fn raise_schema(shared: &Shared, term: Term, snapshot: &ClusterSnapshot) -> Result<(), EtcdError> {
     let common = snapshot.members.iter().map(|member| member.schema).chain([shared.local_member.schema]).min();
     let Some(common) = common else { return Ok(()) };
+    // That version is set by the first record that needs it.
+    let common = if common == SCHEMA_SKIPPED_EPOCHS { common - 1 } else { common };
     if snapshot.schema.is_some_and(|current| current >= common) {
         return Ok(());
     }

@@ -80,3 +80,20 @@ fn external_checksum_detects_rewrite_and_truncation() {
         assert!(error.to_string().contains(expected_text), "{error}");
     }
 }
+
+#[test]
+fn first_skipped_epoch_raises_the_schema() {
+    let fixture = TempStore::with_records(1);
+    let (mut journal, ..) = fixture.open();
+    let version = || -> String {
+        let connection = schema::open_read_only(&fixture.path).unwrap();
+        connection.query_row("SELECT value FROM meta WHERE key = 'schema'", [], |row| row.get(0)).unwrap()
+    };
+    assert_eq!(version(), "1");
+    let mut records = paused_records(2, 1);
+    let command = r#"{"epochs_skipped":{"through":7}}"#.into();
+    records[0].entry =
+        kernel::model::Entry::Command { by: "failoverd".into(), command, result: "roles recorded".into() };
+    journal.append(&records).unwrap();
+    assert_eq!(version(), "4");
+}

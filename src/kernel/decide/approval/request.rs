@@ -9,7 +9,8 @@ use crate::decide::approval::pending::{DueRequest, Occasion};
 use crate::decide::approval::prompt::{describe_stakes, format_approval_request, no_quorum_reason, plan_name};
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::policy::{effective_mode, time_to_decide};
-use crate::journal::events::{Change, EventChange};
+use crate::journal::changes::StateChange;
+use crate::journal::events::Change;
 use crate::journal::queries::has_approval_request;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
@@ -172,7 +173,7 @@ fn send_event_request(cx: &mut DecideContext<'_>, now: Now, due: &DueRequest, re
     let no_quorum = no_quorum.map(|reason| format!(" No quorum: {reason}.")).unwrap_or_default();
     let subject = format_request(request, severity, now.wall) + &no_quorum;
     let change = Change::Asked { incident: incident.id.clone(), severity: incident.severity.clone() };
-    let entry = EventChange::entry(incident.event_id(), change, cx.settings.name.as_str());
+    let entry = StateChange::of_event(incident.event_id(), change).to_entry(cx.settings.name.as_str());
     if cx.commit(now, entry) {
         send_request(cx, now, due, &subject, &describe_request(request, now.wall));
     }

@@ -13,6 +13,7 @@ use crate::detect::voting::quorum_loss::Outage;
 use crate::engine::Engine;
 use crate::engine::cluster::visibility::{VISIBILITY_TIMEOUT, Visibility};
 use crate::event::{Command, Effect};
+use crate::journal::changes::audit_entry;
 use crate::journal::cluster::adopt::next_term;
 use crate::journal::cluster::status::JournalFormat;
 use crate::journal::state::ledger::Ledger;
@@ -146,7 +147,7 @@ impl Engine {
         let subject =
             format!("{result}, for {by}: send commands there. Nothing fails over automatically until etcd is back");
         let command = serde_json::to_string(&Command::LeadWithoutCluster).unwrap_or_default();
-        nothing_depends_on(self.commit(now, Entry::Command { by, command, result }));
+        nothing_depends_on(self.commit(now, audit_entry(by, command, result)));
         self.notify_alert(now, NoticeKind::Daemon, Importance::Page, Alert::firing(AlertCause::Standalone), subject);
     }
 }

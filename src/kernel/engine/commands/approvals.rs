@@ -15,9 +15,36 @@ pub(crate) fn record_response(
     by: Authorized<'_>,
     id: &IncidentId,
     approved: bool,
-    (shown, epoch): (Option<PlanHash>, Option<Epoch>),
+    shown: (Option<PlanHash>, Option<Epoch>),
     allow_data_loss: Option<HumanDuration>,
 ) -> Result<ScenarioSettings, Refusal> {
+    let (scenario, plan_hash) = validate_response(cx, by, id, approved, shown)?;
+    let loss_shown = cx.monitor.loss_shown(&scenario, now.mono);
+    cx.commit_or_refuse(
+        now,
+        Entry::ApprovalAnswered {
+            incident: id.clone(),
+            by: by.identity().to_owned(),
+            approved,
+            plan_hash,
+            epoch: cx.journal.ledger().epoch.next(),
+            allow_data_loss,
+            loss_shown,
+            predicted: cx.monitor.current_loss(&scenario, now.mono),
+        },
+    )?;
+    acknowledge(cx, now, by, std::slice::from_ref(id), id.as_str())?;
+    Ok(scenario)
+}
+
+/// Returns the scenario and the plan that a response applies to, or the reason to refuse it.
+pub(crate) fn validate_response(
+    cx: &RunContext<'_>,
+    by: Authorized<'_>,
+    id: &IncidentId,
+    approved: bool,
+    (shown, epoch): (Option<PlanHash>, Option<Epoch>),
+) -> Result<(ScenarioSettings, PlanHash), Refusal> {
     let incident = require_open(cx.journal.ledger(), id)?;
     if incident.declared.is_some() {
         let message =
@@ -46,20 +73,5 @@ pub(crate) fn record_response(
     if approved {
         by.require_person(cx.decider.required_approvals(&scenario), scenario.name.as_str())?;
     }
-    let loss_shown = cx.monitor.loss_shown(&scenario, now.mono);
-    cx.commit_or_refuse(
-        now,
-        Entry::ApprovalAnswered {
-            incident: id.clone(),
-            by: by.identity().to_owned(),
-            approved,
-            plan_hash,
-            epoch: cx.journal.ledger().epoch.next(),
-            allow_data_loss,
-            loss_shown,
-            predicted: cx.monitor.current_loss(&scenario, now.mono),
-        },
-    )?;
-    acknowledge(cx, now, by, std::slice::from_ref(id), id.as_str())?;
-    Ok(scenario)
+    Ok((scenario, plan_hash))
 }

@@ -20,9 +20,10 @@ use crate::engine::commands::runs::{abort, abort_all, pause, pause_run, resume, 
 use crate::engine::commands::steps::{overrule_guard, step_approve, step_done, step_retry, step_retry_all, step_skip};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
+use crate::journal::changes::audit_entry;
 use crate::journal::writer::Origin;
 use crate::model::access::Role;
-use crate::model::{Entry, Epoch, HumanDuration, IncidentId, Now, PlanHash};
+use crate::model::{Epoch, HumanDuration, IncidentId, Now, PlanHash};
 use crate::notify::context::Emitter;
 
 impl Engine {
@@ -100,7 +101,7 @@ impl Engine {
             Ok(answer) => answer.text.clone(),
             Err(refusal) => format!("refused: {}", refusal.message),
         };
-        self.commit_or_refuse(now, Entry::Command { by: caller.0.to_owned(), command: text, result })?;
+        self.commit_or_refuse(now, audit_entry(caller.0.to_owned(), text, result))?;
         reply
     }
 

@@ -11,11 +11,12 @@ use crate::decide::approval::event::{
 };
 use crate::decide::approval::request::{ask_further_approvers, early_request};
 use crate::decide::context::Inputs;
-use crate::engine::commands::approvals::record_response;
+use crate::engine::commands::approvals::{record_response, validate_response};
 use crate::engine::commands::incidents::acknowledge;
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
-use crate::journal::events::{Change, EventChange};
+use crate::journal::changes::StateChange;
+use crate::journal::events::Change;
 use crate::journal::lookup::Group;
 use crate::journal::state::ledger::Ledger;
 use crate::model::access::display_name;
@@ -46,6 +47,12 @@ impl ServiceResponse {
             request: early_request(inputs, now, candidate),
         }
     }
+}
+
+/// The responses of one command, of which nothing is recorded yet.
+struct ValidatedResponses {
+    valid: Vec<ServiceResponse>,
+    refused: Vec<(ServiceName, Refusal)>,
 }
 
 /// A recorded response to an event.
@@ -103,7 +110,7 @@ fn acknowledge_event(
     let ids: Vec<IncidentId> = open.filter(|id| newest.is_none_or(|newest| id <= newest)).collect();
     let count = acknowledge(cx, now, by, &ids, EventName::of(event).as_str())?;
     if count > 0 {
-        cx.commit_or_refuse(now, EventChange::entry(event, Change::Acknowledged, &by.to_string()))?;
+        cx.commit_or_refuse(now, StateChange::of_event(event, Change::Acknowledged).to_entry(&by.to_string()))?;
     }
     Ok(count)
 }
@@ -165,6 +172,7 @@ pub(crate) fn approve_event(
         };
         return Err(refuse(RefusalCode::NotNow, message));
     }
+    let responses = validate_responses(cx, by, true, responses)?;
     acknowledge_event(cx, now, by, &event, shown.as_ref().map(|shown| &shown.newest))?;
     let recorded = record_responses(cx, now, by, event, true, responses)?;
     ask_further_approvers(&mut cx.decide_context(), now, &recorded.event);
@@ -191,6 +199,7 @@ pub(crate) fn deny_event(
         let message = format!("no service of {name} waits for an approval; `failoverd abort` stops a run");
         return Err(refuse(RefusalCode::NotNow, message));
     }
+    let responses = validate_responses(cx, by, false, responses)?;
     acknowledge_event(cx, now, by, &event, None)?;
     let recorded = record_responses(cx, now, by, event, false, responses)?;
     let services = count_services(recorded.services);
@@ -199,33 +208,48 @@ pub(crate) fn deny_event(
     )))
 }
 
-/// Records each response. The command is refused only if all of them are.
+/// Validates each response. The command is refused only if all of them are.
+fn validate_responses(
+    cx: &RunContext<'_>,
+    by: Authorized<'_>,
+    approved: bool,
+    responses: Vec<ServiceResponse>,
+) -> Result<ValidatedResponses, Refusal> {
+    let (mut valid, mut refused) = (Vec::new(), Vec::new());
+    for response in responses {
+        match validate_response(cx, by, &response.incident, approved, (None, None)) {
+            Ok(_) => valid.push(response),
+            Err(refusal) => refused.push((response.service, refusal)),
+        }
+    }
+    match refused.first() {
+        Some((_, refusal)) if valid.is_empty() => Err(refusal.clone()),
+        _ => Ok(ValidatedResponses { valid, refused }),
+    }
+}
+
 fn record_responses(
     cx: &mut RunContext<'_>,
     now: Now,
     by: Authorized<'_>,
     event: IncidentId,
     approved: bool,
-    responses: Vec<ServiceResponse>,
+    ValidatedResponses { valid, refused }: ValidatedResponses,
 ) -> Result<RecordedResponse, Refusal> {
-    let (mut incidents, mut services, mut refused) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
-    for ServiceResponse { incident, service, allow_data_loss, request } in responses {
+    let (mut incidents, mut services) = (BTreeSet::new(), BTreeSet::new());
+    for ServiceResponse { incident, service, allow_data_loss, request } in valid {
         if let Some(request) = request {
             cx.commit_or_refuse(now, request)?;
         }
-        match record_response(cx, now, by, &incident, approved, (None, None), allow_data_loss) {
-            Ok(_) => {
-                incidents.insert(incident);
-                services.insert(service);
-            }
-            Err(refusal) => refused.push((service, refusal)),
-        }
-    }
-    if let Some((_, refusal)) = refused.first().filter(|_| incidents.is_empty()) {
-        return Err(refusal.clone());
+        record_response(cx, now, by, &incident, approved, (None, None), allow_data_loss)?;
+        incidents.insert(incident);
+        services.insert(service);
     }
     let services = services.len();
-    cx.commit_or_refuse(now, EventChange::entry(&event, Change::Answered { approved, services }, &by.to_string()))?;
+    cx.commit_or_refuse(
+        now,
+        StateChange::of_event(&event, Change::Answered { approved, services }).to_entry(&by.to_string()),
+    )?;
     let names = list_names(refused.iter().map(|(service, _)| service.as_str()));
     let refusals = refused.first().map(|(_, refusal)| format!("Refused for {names}: {refusal}")).into_iter().collect();
     Ok(RecordedResponse { event, incidents, services, refusals })

@@ -3,6 +3,7 @@
 use crate::decide::context::Inputs;
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
+use crate::journal::changes::StateChange;
 use crate::journal::maintenance::MaintenanceChange;
 use crate::journal::state::ledger::Ledger;
 use crate::model::access::is_same_person;
@@ -45,7 +46,7 @@ pub(crate) fn start_maintenance(
     if let Some(run) = cx.journal.ledger().active_runs().find(|run| window.scope.has_service(&run.service)) {
         answer.push_str(&format!(". Run {0} continues; to pause it: `failoverd pause --run {0}`", run.id));
     }
-    record(cx, now, by, &MaintenanceChange::Started(window))?;
+    record(cx, now, by, MaintenanceChange::Started(window))?;
     Ok(Answer::new(answer))
 }
 
@@ -63,7 +64,7 @@ pub(crate) fn end_maintenance(
         return Err(refuse(RefusalCode::NotFound, message));
     }
     let answer = format!("maintenance of {scope} ended{}", describe_open(&others));
-    record(cx, now, by, &MaintenanceChange::Ended(scope))?;
+    record(cx, now, by, MaintenanceChange::Ended(scope))?;
     Ok(Answer::new(answer))
 }
 
@@ -105,8 +106,8 @@ fn describe_open(windows: &[MaintenanceWindow]) -> String {
     format!(". Still open: {first} (to end it: `{}`){more}", first.scope.resume_command())
 }
 
-fn record(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, change: &MaintenanceChange) -> Result<(), Refusal> {
-    cx.commit_or_refuse(now, change.to_entry(by.name()))
+fn record(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, change: MaintenanceChange) -> Result<(), Refusal> {
+    cx.commit_or_refuse(now, StateChange::Maintenance(change).to_entry(by.name()))
 }
 
 fn validate_scope(settings: &Settings, scope: &MaintenanceScope) -> Result<(), Refusal> {

@@ -7,6 +7,7 @@ use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Effect, Refusal, RefusalCode, refuse};
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
+use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Entry, Now, Phase, RunId, StepEnd, StepName, Work};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -38,8 +39,7 @@ fn interrupt(
     let run = cx.journal.run(id);
     let (step, is_stopped) =
         (run.plan.steps[index].name.clone(), matches!(run.steps[index].state, StepState::Parked { .. }));
-    let activity = cx.runs.driver_mut(id).map(|driver| &mut driver.steps[index]);
-    let objection = match activity.as_ref().map(|activity| &activity.state) {
+    let objection = match cx.runs.driver(id).map(|driver| &driver.steps[index].state) {
         _ if is_stopped => None,
         _ if run.is_drill() || run.steps[index].is_finished() => Some("is not stopped"),
         Some(ActivityState::Calling { phase: Phase::Apply, .. }) => {
@@ -51,14 +51,15 @@ fn interrupt(
     if let Some(objection) = objection {
         return Err(refuse(RefusalCode::NotNow, format!("step {step} {objection}")));
     }
+    if !is_stopped {
+        let reason = format!("interrupted by {by}");
+        cx.commit_or_refuse(now, Entry::StepParked { run: id.clone(), step, reason, guard: None, recheck: None })?;
+    }
+    let activity = cx.runs.driver_mut(id).map(|driver| &mut driver.steps[index]);
     if let Some(ActivityState::Calling { call, .. }) =
         activity.map(|activity| std::mem::replace(&mut activity.state, ActivityState::Idle))
     {
         cx.effects.push(Effect::Cancel(call));
-    }
-    if !is_stopped {
-        let reason = format!("interrupted by {by}");
-        cx.commit_or_refuse(now, Entry::StepParked { run: id.clone(), step, reason, guard: None, recheck: None })?;
     }
     Ok(())
 }
@@ -131,6 +132,9 @@ pub(crate) fn step_done(
     let is_waiting = matches!(run.steps[index].state, StepState::Pending | StepState::Parked { .. });
     if !matches!(run.plan.steps[index].work, Work::Task { .. }) || !is_waiting || !run.is_step_ready(index) {
         return Err(refuse(RefusalCode::NotNow, format!("step {name} is not an open task")));
+    }
+    if run.aborting.is_some() && !is_caused(Harm::CommandsUnchecked) {
+        return Err(refuse(RefusalCode::NotNow, format!("run {id} was aborted, so its task {name} is no longer open")));
     }
     crate::model::text::validate_note(note).map_err(|reason| refuse(RefusalCode::BadNote, reason))?;
     let note = note.map(|note| format!(": {note}")).unwrap_or_default();

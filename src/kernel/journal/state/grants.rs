@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::journal::changes::{RoleChange, StateChange};
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{Entry, Epoch, RunId, ServiceName};
 
@@ -50,6 +51,11 @@ impl Grants {
     pub fn may_call(&self, epoch: Epoch) -> bool {
         self.0.contains_key(&epoch) || is_broken(Sabotage::EpochCheck)
     }
+}
+
+/// True if the entry needs the third journal format, which adds skipped epochs.
+pub fn needs_third_format(entry: &Entry) -> bool {
+    matches!(StateChange::decode(entry), Ok(Some(StateChange::Roles(RoleChange::EpochsSkipped { .. }))))
 }
 
 #[cfg(test)]

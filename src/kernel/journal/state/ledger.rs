@@ -4,14 +4,15 @@
 //! records again, so there is only one way to reach a state. A record that is invalid in the current state is reported
 //! as an error.
 
+mod changes;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::journal::changes::RoleChange;
-use crate::journal::events::{EventChange, EventLedger};
+use crate::journal::events::EventLedger;
 use crate::journal::lookup::{Group, Grouping, LazyLookup, Lookup};
 use crate::journal::maintenance::MaintenanceLog;
 use crate::journal::roles::ServiceRoles;
@@ -161,12 +162,6 @@ impl Ledger {
     /// journal of an earlier release still replays to its snapshots.
     fn track_events(&mut self, record: &Record) {
         let incident = match &record.entry {
-            Entry::Command { by, command, result } => {
-                let Some(EventChange { event, change }) = EventChange::from_command(command, result) else { return };
-                let runs = self.open_in(&Group::Event(event.clone())).filter_map(|incident| incident.run.clone());
-                let running: Vec<RunId> = runs.filter(|run| self.is_active(run)).collect();
-                return self.events.entry(event).or_default().apply(record, by, change, running);
-            }
             Entry::IncidentOpened { incident, .. } => Some(incident),
             Entry::RunStarted { run, .. } | Entry::RunEnded { run, .. } => self.runs[run].incident.as_ref(),
             _ => None,
@@ -291,14 +286,7 @@ impl Ledger {
                 self.index.record_daemon_start(seq, version);
                 Ok(())
             }
-            Entry::Command { by, command, result } => {
-                self.maintenance.apply(at, command, result);
-                if let Some(change) = RoleChange::from_command(command, result) {
-                    self.change_roles(at, change);
-                }
-                self.sign_ins.apply(&mut self.tokens, at, by, command, result);
-                Ok(())
-            }
+            Entry::Command { by, .. } => self.apply_command(at, by, entry),
             Entry::LeaderChanged { member, term, epoch, more: extra_epochs } => {
                 self.change_leader(member, *term, (*epoch, *extra_epochs))
             }
@@ -386,38 +374,6 @@ impl Ledger {
                     self.out_of_reach.insert(scenario.clone());
                 }
                 Ok(())
-            }
-        }
-    }
-
-    fn change_roles(&mut self, at: WallTime, change: RoleChange) {
-        match change {
-            RoleChange::Roles { service, roles } => {
-                let mover = roles.moved_by.as_ref().filter(|run| self.unfinished.contains(*run));
-                mover.and_then(|run| self.runs.get_mut(run)).into_iter().for_each(|run| run.has_moved_roles = true);
-                self.roles.insert(service, *roles);
-            }
-            RoleChange::Retargeted { incident: id, scenario, plan } => {
-                let is_free = !self.open_by_scenario.contains_key(&scenario);
-                let incident = self.incidents.get_mut(&id).filter(|incident| is_free && incident.closed.is_none());
-                let Some(incident) = incident else { return };
-                incident.push_timeline(at, format!("another target was chosen: scenario {scenario}"));
-                incident.objectives.iter_mut().for_each(|objectives| objectives.plan.clone_from(&plan));
-                self.open_by_scenario.remove(&std::mem::replace(&mut incident.scenario, scenario.clone()));
-                self.open_by_scenario.insert(scenario, id);
-            }
-            RoleChange::EpochsSkipped { through } => {
-                if through > self.epoch {
-                    self.skipped_epochs.push(self.epoch.next()..=through);
-                    self.epoch = through;
-                }
-            }
-            RoleChange::TargetReset { role } => drop(self.targets.0.remove(&role)),
-            RoleChange::Stranded { incident, summary } => {
-                let incident = self.incidents.get_mut(&incident);
-                let Some(incident) = incident.filter(|incident| !incident.stranded.contains(&summary)) else { return };
-                incident.push_timeline(at, summary.clone());
-                incident.stranded.push(summary);
             }
         }
     }

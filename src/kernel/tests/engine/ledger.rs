@@ -190,3 +190,26 @@ fn latest_hundred_step_durations_are_retained() {
     let measured = fixture.ledger.measured_p95(&plan.name, &"fence".into(), &kind);
     assert_eq!(measured, Some(Duration::from_secs(97)), "the 95th of 3 to 102");
 }
+
+fn stored_change(kind: &str, json: &str) -> Entry {
+    Entry::Command { by: "failoverd".into(), command: json.into(), result: format!("{kind} recorded") }
+}
+
+#[test]
+fn change_that_does_not_parse_is_illegal() {
+    let mut fixture = LedgerFixture::before_promotion();
+    for kind in ["roles", "maintenance", "event", "token"] {
+        let reason = fixture.assert_rejects(stored_change(kind, r#"{"unknown":1}"#));
+        assert!(reason.contains("cannot be read"), "{reason}");
+    }
+}
+
+#[test]
+fn skipped_epochs_stay_foreign_in_a_snapshot() {
+    let mut fixture = LedgerFixture::before_promotion();
+    fixture.assert_accepts(stored_change("roles", r#"{"epochs_skipped":{"through":4}}"#));
+    fixture.assert_accepts(stored_change("roles", r#"{"epochs_skipped":{"through":3}}"#));
+    fixture.assert_accepts(Entry::LeaderChanged { member: "b".into(), term: Term(1), epoch: Some(Epoch(5)), more: 0 });
+    let ledger: Ledger = serde_json::from_str(&serde_json::to_string(&fixture.ledger).unwrap()).unwrap();
+    assert_eq!((0..9).filter(|epoch| ledger.has_granted(Epoch(*epoch))).collect::<Vec<_>>(), [0, 1, 5]);
+}

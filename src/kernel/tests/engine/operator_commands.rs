@@ -306,3 +306,27 @@ fn token_role_cannot_exceed_creator_role() {
     assert_eq!(create("ci", access::Role::Operator), None);
     assert_eq!(create("ci", access::Role::Viewer).as_deref(), Some("not_now"));
 }
+
+fn waiting_for_task() -> Harness {
+    let task = step_with_work("call", &[], Work::Task { message: "call them".into(), remind: None });
+    Harness::in_outage(with_steps(vec![task, step("promote", &["call"], EffectKind::Promote)]), 30)
+}
+
+#[test]
+fn task_of_aborted_run_is_refused() {
+    let mut harness = waiting_for_task();
+    let run = Some(harness.latest_run().id.clone());
+    harness.command(Command::Abort { run: None, all: false }).unwrap();
+    let refusal = harness.command(Command::StepDone { run, step: "call".into(), note: None }).unwrap_err();
+    assert!(refusal.message.contains("was aborted"), "{refusal}");
+    assert_eq!(harness.engine.status(harness.now).in_doubt, None);
+}
+
+#[test]
+fn alert_only_names_the_active_runs() {
+    for (mut harness, fate) in [(waiting_for_task(), "promote or route"), (stopped_at("promote"), "continue")] {
+        let expected = format!("{fate}: {}", harness.latest_run().id);
+        let text = harness.command(Command::Mode { mode: Some(Mode::AlertOnly) }).unwrap().text;
+        assert!(text.contains(&expected) && text.contains("failoverd abort"), "{text}");
+    }
+}

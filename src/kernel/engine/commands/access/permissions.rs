@@ -10,8 +10,9 @@ use crate::event::{Answer, Command, Refusal};
 use crate::journal::queries::has_approval_request;
 use crate::journal::state::ledger::Ledger;
 use crate::model::access::{Role, is_same_person};
-use crate::model::{Entry, Mode, Now, OnNoAnswer, RunId, ScenarioSettings, Settings};
+use crate::model::{EffectKind, Entry, Mode, Now, OnNoAnswer, RunId, ScenarioSettings, Settings};
 use crate::notify::context::Emitter;
+use crate::report::request_text::list_names;
 use crate::run::context::RunContext;
 
 /// Ranks how readily a scenario acts without an approval. 0 means never.
@@ -113,5 +114,36 @@ pub(crate) fn set_mode(
     if !open.is_empty() && daemon_mode(cx.settings, cx.journal.ledger()) == Mode::Auto {
         text.push_str(&format!("; this does not approve an open request: failoverd approve {}", open.join(", ")));
     }
+    if daemon_mode(cx.settings, cx.journal.ledger()) == Mode::AlertOnly {
+        text.push_str(&describe_active_runs(cx.journal.ledger()));
+    }
     Ok(Answer::new(text))
+}
+
+/// Describes what mode alert-only does to the active runs, in lines that follow the answer.
+fn describe_active_runs(ledger: &Ledger) -> String {
+    let (mut stopping, mut continuing) = (Vec::new(), Vec::new());
+    for run in ledger.active_runs() {
+        let effects = [EffectKind::Fence, EffectKind::Promote, EffectKind::Route];
+        let has_move = effects.into_iter().any(|effect| run.steps_with(effect).next().is_some());
+        if has_move && !run.has_begun_move() && !run.is_drill() && run.aborting.is_none() {
+            stopping.push(run.id.as_str());
+        } else {
+            continuing.push(run.id.as_str());
+        }
+    }
+    let mut text = String::new();
+    if !stopping.is_empty() {
+        text.push_str(&format!(
+            "\nRuns that stop before they fence, promote or route: {}",
+            list_names(stopping.into_iter())
+        ));
+    }
+    if !continuing.is_empty() {
+        text.push_str(&format!("\nRuns that have begun and continue: {}", list_names(continuing.into_iter())));
+    }
+    if !text.is_empty() {
+        text.push_str("\n`failoverd abort --all` ends those that are not past their point of no return");
+    }
+    text
 }

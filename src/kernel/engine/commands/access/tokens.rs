@@ -2,6 +2,7 @@
 
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Refusal, RefusalCode, refuse};
+use crate::journal::changes::StateChange;
 use crate::model::access::{Role, user_name};
 use crate::model::text::is_hidden;
 use crate::model::token::{Token, TokenChange};
@@ -62,7 +63,7 @@ pub(crate) fn create_token(
     let holder = if program { "a program" } else { person.as_deref().unwrap_or(user_name(by.name())) };
     let text = format!("token {name} created for {holder}: role {role}, expires on {}", expires.day());
     let token = Token { name, role, owner: by.to_string(), person, program, created: now.wall, expires, hash };
-    change_tokens(cx, now, by, &TokenChange::Created(token), text)
+    change_tokens(cx, now, by, TokenChange::Created(token), text)
 }
 
 pub(crate) fn revoke_token(
@@ -75,7 +76,7 @@ pub(crate) fn revoke_token(
         return Err(refuse(RefusalCode::NotFound, "there is no token of this name: see `failoverd token list`"));
     }
     let text = format!("token {name} revoked");
-    change_tokens(cx, now, by, &TokenChange::Revoked(name), text)
+    change_tokens(cx, now, by, TokenChange::Revoked(name), text)
 }
 
 pub(crate) fn sign_out(
@@ -90,16 +91,16 @@ pub(crate) fn sign_out(
         let message = format!("{MAX_ENDED_SESSIONS} ended sessions are stored already: revoke the token instead");
         return Err(refuse(RefusalCode::NotNow, message));
     }
-    change_tokens(cx, now, by, &TokenChange::SignedOut { session, until }, "signed out".to_owned())
+    change_tokens(cx, now, by, TokenChange::SignedOut { session, until }, "signed out".to_owned())
 }
 
 fn change_tokens(
     cx: &mut RunContext<'_>,
     now: Now,
     by: Authorized<'_>,
-    change: &TokenChange,
+    change: TokenChange,
     text: String,
 ) -> Result<Answer, Refusal> {
-    cx.commit_or_refuse(now, change.to_entry(by.name()))?;
+    cx.commit_or_refuse(now, StateChange::Token(change).to_entry(by.name()))?;
     Ok(Answer::new(text))
 }
