@@ -299,3 +299,19 @@ async fn errors_are_classified_and_do_not_leak_token() -> Result<()> {
     expect_refused(mock.action(json!({ "base_url": "http://127.0.0.1:1/client/v4" })).apply().await, true)?;
     Ok(())
 }
+
+#[tokio::test]
+async fn route_probe_reads_records_that_others_wrote() -> Result<()> {
+    let east = record("10.0.0.1", json!({ "comment": "failoverd epoch=9 run=RUN-1" }));
+    let west = record("10.0.0.2", json!({ "id": "r2", "proxied": true }));
+    for (records, expected) in [
+        (json!([west]), "routed, epoch 0"),
+        (json!([east, west]), "routed, epoch 9"),
+        (json!([east]), "not routed, epoch 9"),
+        (json!([]), "unknown"),
+    ] {
+        let cloudflare = MockCloudflare::start(records).await?;
+        assert_eq!(cloudflare.action(json!({ "proxied": false })).traffic().await, expected);
+    }
+    Ok(())
+}

@@ -351,3 +351,26 @@ async fn lost_response_is_resolved_by_observation() -> Result<()> {
     expect_refused(action.apply().await, true)?;
     Ok(())
 }
+
+#[tokio::test]
+async fn route_probe_reads_records_that_others_wrote() -> Result<()> {
+    let dns = start_zone(&["api 7 IN A 10.0.0.1", "api 7 IN A 10.0.0.2", "www 60 IN CNAME localhost."]).await?;
+    let updates = UpdateBuilder::new(&dns)?;
+    let [east, west] = ["10.0.0.1", "10.0.0.2"].map(|value| updates.action(dns.addr(), json!({ "values": [value] })));
+    assert_eq!([east.traffic().await, west.traffic().await], ["routed, epoch 0"; 2]);
+    west.run().await?;
+    assert_eq!([east.traffic().await, west.traffic().await], ["not routed, epoch 5", "routed, epoch 5"]);
+    dns.update(&[&format!("update delete {SENTINEL_NAME} TXT"), &format!("update add {SENTINEL_NAME} 60 TXT other")])
+        .await?;
+    assert_eq!(west.traffic().await, "routed");
+
+    for (overrides, expected) in [
+        (json!({ "name": "www.shop.example", "values": ["127.0.0.1"] }), "routed, epoch 0"),
+        (json!({ "name": "www.shop.example" }), "not routed, epoch 0"),
+        (json!({ "record": "CNAME", "values": ["localhost"] }), "not routed"),
+        (json!({ "name": "missing.shop.example" }), "unknown"),
+    ] {
+        assert_eq!(updates.action(dns.addr(), overrides.clone()).traffic().await, expected, "{overrides}");
+    }
+    Ok(())
+}

@@ -89,3 +89,18 @@ async fn mismatching_endpoint_fails_verification() -> Result<()> {
     expect_refused(off.apply().await, false)?;
     Ok(())
 }
+
+#[tokio::test]
+async fn route_probe_reads_the_stored_setting_or_else_the_initial_one() -> Result<()> {
+    let dir = scratch_dir("switches")?;
+    let url = serve(dir.path()).await?;
+    let [on, off] = [true, false].map(|initial| set_action(&dir, initial, &url));
+    assert_eq!([on.traffic().await, off.traffic().await], ["routed, epoch 0", "not routed, epoch 0"]);
+    off.run().await?;
+    assert_eq!(on.traffic().await, "not routed, epoch 5");
+    std::fs::write(dir.path().join("east.json"), "{")?;
+    assert_eq!(on.traffic().await, "unknown");
+    std::fs::remove_file(dir.path().join("east.json"))?;
+    assert_eq!(on.traffic().await, "unknown");
+    Ok(())
+}

@@ -23,6 +23,7 @@ use anyhow::{Result, bail};
 use aws_credential_types::Credentials;
 use providers::sdk::clients::Clients;
 use providers::sdk::config::Limits;
+use providers::sdk::prober::{ProbeClients, ProbeContext};
 use providers::sdk::traits::{ActionContext, AnyAction, Authority, Denied, ReadyContext, ReadyLimits};
 use serde_json::{Value, json};
 
@@ -58,6 +59,8 @@ impl Authority for FakeAuthority {
 /// An action under test, with the context that it is called in.
 pub struct ActionUnderTest {
     action: Box<dyn AnyAction>,
+    /// The `route` probe of the step, if it routes traffic.
+    route_probe: Option<Box<dyn providers::sdk::traits::AnyProbe>>,
     pub context: ActionContext,
     pub permits: Arc<FakeAuthority>,
     /// The timeout of each call.
@@ -94,7 +97,18 @@ impl ActionUnderTest {
             deadline: Instant::now(),
             authority: permits.clone(),
         };
-        Self { action, context, permits, call_timeout: WAIT_TIMEOUT }
+        let probe_context = ProbeContext::new(ProbeClients::system().with_apis(Arc::clone(clients)), WAIT_TIMEOUT);
+        let route = serde_json::from_value::<providers::ProbeKind>(json!({ "route": { "step": spec.params } }));
+        let route_probe = route.ok().and_then(|route| route.build(&probe_context).ok());
+        Self { action, route_probe, context, permits, call_timeout: WAIT_TIMEOUT }
+    }
+
+    /// Describes what the step's `route` probe reports, such as `routed, epoch 5`.
+    pub async fn traffic(&self) -> String {
+        let observation = self.route_probe.as_ref().expect("a routing step").attempt().await;
+        let Some(facts) = observation.facts() else { return observation.health().to_string().to_lowercase() };
+        let state = if facts.role == Some(kernel::model::Role::Primary) { "routed" } else { "not routed" };
+        facts.epoch().map_or_else(|| state.to_owned(), |epoch| format!("{state}, epoch {epoch}"))
     }
 
     /// Sets the epoch.

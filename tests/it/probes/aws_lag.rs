@@ -213,3 +213,18 @@ async fn route_probe_shows_where_a_record_points_and_is_never_down() -> Result<(
     assert!(moto.calls_of("ChangeResourceRecordSets").await?.is_empty());
     Ok(())
 }
+
+#[tokio::test]
+async fn route_probe_reads_any_open_dial_as_traffic() -> Result<()> {
+    let group = "arn:aws:globalaccelerator::123456789012:accelerator/a/listener/l/endpoint-group/g";
+    for (dial, expected) in [(0.0, "not routed"), (30.0, "routed")] {
+        let body = json!({ "EndpointGroup": { "TrafficDialPercentage": dial } }).to_string();
+        let (port, _server) = serve(axum::Router::new().fallback(move || async move { body })).await?;
+        let params = json!({ "endpoint_group": group, "percent": 100 });
+        assert_eq!(
+            ActionUnderTest::new("globalaccelerator.set_dial", params, &aws_clients(port)).traffic().await,
+            expected
+        );
+    }
+    Ok(())
+}

@@ -257,3 +257,15 @@ async fn failed_write_moves_to_next_endpoint() -> Result<()> {
     (0..5).for_each(|endpoint| cluster.set_behavior(endpoint, Behavior::AccessDenied));
     expect_impossible(action.observe().await).map(drop)
 }
+
+#[tokio::test]
+async fn route_probe_reads_the_control_that_the_step_turns_on() -> Result<()> {
+    let (cluster, endpoints) = start_cluster().await?;
+    let action = build_action(&endpoints, json!({}));
+    assert_eq!(action.traffic().await, "not routed");
+    cluster.states.lock().expect("a lock").insert(control_arn("west"), "On".into());
+    assert_eq!(action.traffic().await, "routed");
+    *cluster.behaviors.lock().expect("a lock") = [Behavior::AccessDenied; 5];
+    assert_eq!(action.traffic().await, "unknown");
+    Ok(())
+}

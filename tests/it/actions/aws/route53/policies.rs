@@ -145,3 +145,50 @@ async fn unspecified_fields_are_preserved() -> Result<()> {
     assert_eq!(zone.values_at(None, "/AliasTarget/EvaluateTargetHealth").await?, json!([true]));
     Ok(())
 }
+
+#[tokio::test]
+async fn route_probe_reads_any_share_as_traffic() -> Result<()> {
+    let mut zone = Zone::with_policies(&[]).await?;
+    for (policy, shares, expected) in [
+        ("Weight", ["0", "1"], ["not routed", "routed"]),
+        ("Weight", ["10", "255"], ["routed", "routed"]),
+        ("Weight", ["0", "0"], ["routed", "routed"]),
+        ("Failover", ["SECONDARY", "PRIMARY"], ["not routed", "routed"]),
+    ] {
+        zone.id = zone.moto.create_zone("shop.example").await?;
+        let regions = [("east", "192.0.2.1"), ("west", "192.0.2.2")];
+        for ((set, address), share) in regions.into_iter().zip(shares) {
+            let policy = format!("<SetIdentifier>{set}</SetIdentifier><{policy}>{share}</{policy}><TTL>");
+            let xml = record_xml(RECORD_NAME, "A", 7, address).replace("<TTL>", &policy);
+            zone.moto.change_records(&zone.id, &[("CREATE", &xml)]).await?;
+        }
+        for ((set, address), expected) in regions.into_iter().zip(expected) {
+            for action in [
+                zone.action("shift", json!({ "weights": { set: 100 } })),
+                zone.action("shift", json!({ "primary": set })),
+                zone.action("upsert_alias", json!({ "values": [address], "ttl": "60s" })),
+            ] {
+                assert_eq!(action.traffic().await, format!("{expected}, epoch 0"), "{set} of {shares:?}");
+            }
+        }
+    }
+    assert_eq!(zone.action("shift", json!({ "primary": "north" })).traffic().await, "unknown");
+    Ok(())
+}
+
+#[tokio::test]
+async fn route_probe_reads_each_value_and_the_epoch() -> Result<()> {
+    let zone = Zone::with_policies(&[]).await?;
+    let to = |values: Value| zone.action("upsert_alias", json!({ "values": values }));
+    assert_eq!(to(json!(["192.0.2.1"])).traffic().await, "unknown");
+    to(json!(["192.0.2.1", "192.0.2.2"])).at_epoch(9).run().await?;
+    assert_eq!(to(json!(["192.0.2.1"])).traffic().await, "routed, epoch 9");
+    assert_eq!(to(json!(["192.0.2.3"])).traffic().await, "not routed, epoch 9");
+
+    let balancer = |target: &str| zone.action("upsert_alias", json!({ "target": target }));
+    assert_eq!(balancer("us-west-2:shop").traffic().await, "unknown", "the addresses may be its own");
+    zone.moto.upsert_alias(&zone.id, RECORD_NAME, "shop-1.us-west-2.elb.amazonaws.com", "Z1H1FL5HABSF5").await?;
+    assert_eq!(balancer("us-west-2:shop").traffic().await, "routed, epoch 9");
+    assert_eq!(balancer("us-east-1:shop").traffic().await, "not routed, epoch 9");
+    Ok(())
+}
