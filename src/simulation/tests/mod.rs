@@ -61,6 +61,11 @@ fn declared_services_move_in_both_directions() {
 }
 
 #[test]
+fn returned_regions_rejoin_on_the_evidence_of_switches_and_epochs() {
+    assert_passes(&path("src/simulation/tests/evidence.test.toml"));
+}
+
+#[test]
 fn roles_of_targets_follow_runs() {
     assert_passes(&path("src/simulation/tests/targets.test.toml"));
 }

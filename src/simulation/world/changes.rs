@@ -4,7 +4,7 @@ use super::databases::{Databases, ServerId};
 use crate::simulation::model::server_address;
 use kernel::journal::state::run::RunLedger;
 use kernel::model::{
-    ActionSpec, EffectKind, Outputs, ProbeName, RegionName, ScenarioSettings, ServiceName, StepName, Trigger,
+    ActionSpec, EffectKind, Epoch, Outputs, ProbeName, RegionName, ScenarioSettings, ServiceName, StepName, Trigger,
 };
 use providers::registry::{possible_actions, touches};
 
@@ -16,6 +16,7 @@ pub(super) enum Change {
     /// A promotion after which the provider makes the former primary a standby.
     SwapRoles(ServerId),
     Follow(ServerId),
+    StoreEpoch(ServerId, Epoch),
     Route {
         service: ServiceName,
         from: RegionName,
@@ -63,6 +64,9 @@ impl StepImpact {
         }
         let mut changes: Vec<Change> =
             servers.iter().filter_map(|server| change.map(|change| change(*server))).collect();
+        if change.is_some() {
+            changes.extend(servers.iter().map(|server| Change::StoreEpoch(*server, run.epoch)));
+        }
         changes.extend(scenario.filter(|_| spec.effect == EffectKind::Route).and_then(|own| traffic_move(run, own)));
         Self { servers, is_direct, changes, outputs }
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::simulation::model::{Model, ServerAddress, is_initial};
 use crate::simulation::script::Replication;
-use kernel::model::{Facts, Follower, Lag, MonoTime, ProbeName, Role, ScenarioSettings, Settings};
+use kernel::model::{Epoch, Facts, Follower, Lag, MonoTime, ProbeName, Role, ScenarioSettings, Settings};
 
 /// The index of a server.
 pub(super) type ServerId = usize;
@@ -19,6 +19,8 @@ struct Server {
     probe: Option<ProbeName>,
     is_down: bool,
     is_fenced: bool,
+    /// The highest epoch under which a step has changed it.
+    epoch: u64,
     /// The server that it replicates from; `None` for a primary.
     source: Option<ServerId>,
     /// The server that was promoted in its place, which gets the writes.
@@ -169,6 +171,10 @@ impl Databases {
         self.servers[server].is_fenced = is_fenced && self.servers[server].source.is_none();
     }
 
+    pub(super) fn store_epoch(&mut self, server: ServerId, epoch: Epoch) {
+        self.servers[server].epoch = self.servers[server].epoch.max(epoch.0);
+    }
+
     /// Makes a server the one that gets the writes. Returns the primary that it replaces.
     pub(super) fn promote(&mut self, server: ServerId) -> Option<ServerId> {
         let former = Some(self.serving(server)).filter(|former| *former != server);
@@ -217,7 +223,8 @@ impl Databases {
     pub(super) fn facts(&self, server: ServerId, now: MonoTime) -> Facts {
         let (own, offset) = (&self.servers[server], self.offset(server, now));
         let identity = |server: ServerId| Follower { name: Some(server.to_string()), slot: None };
-        let common = Facts { offset: Some(offset), history: Some(own.history.to_string()), ..Facts::default() };
+        let mut common = Facts { offset: Some(offset), history: Some(own.history.to_string()), ..Facts::default() };
+        common.set_epoch(Epoch(own.epoch));
         let Some(source) = own.source else {
             return Facts {
                 role: Some(Role::Primary),

@@ -154,6 +154,7 @@ impl<'a> World<'a> {
                         }
                     }
                     Change::Follow(server) => self.databases.follow(server),
+                    Change::StoreEpoch(server, epoch) => self.databases.store_epoch(server, epoch),
                 }
             }
         }
