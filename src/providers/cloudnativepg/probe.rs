@@ -1,10 +1,12 @@
-//! Probes a CloudNativePG cluster by SQL, and reads its `Cluster` resource if PostgreSQL does not respond.
+//! Probes a CloudNativePG cluster by SQL, and reads its `Cluster` resource for the epoch, and if PostgreSQL does not
+//! respond.
 
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use super::resource::State;
 use super::settings::CloudnativepgProbe;
+use crate::kubernetes::api::markers;
 use crate::kubernetes::probe_session::{Session, path_segment};
 use crate::postgres::PostgresProbe;
 use crate::postgres::probe::{POSTGRES_CAUSES, Postgres};
@@ -12,6 +14,7 @@ use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::probe::causes::{CONNECTION, LOCAL, degraded, unknown};
+use crate::sdk::probe::manager_epoch::ManagerEpoch;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::stage::StageTracker;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
@@ -25,6 +28,7 @@ struct Cloudnativepg {
     api: Session,
     path: String,
     timeout: Duration,
+    epoch: ManagerEpoch,
 }
 
 /// Returns the observation of a cluster whose PostgreSQL was stopped on purpose.
@@ -50,11 +54,12 @@ impl Cloudnativepg {
         let object = tokio::time::timeout_at(deadline.into(), read).await.ok()?.ok()?;
         serde_json::from_value(object).ok().map(State)
     }
-}
 
-impl Probe for Cloudnativepg {
-    async fn attempt(&self) -> Observation {
-        let started = Instant::now();
+    async fn fetch_epoch(&self) -> Option<u64> {
+        markers::epoch(&self.fetch_state().await?.0.metadata).ok()
+    }
+
+    async fn check(&self, started: Instant) -> Observation {
         let mut sql = pin!(Probe::attempt(&self.sql));
         let mut result = tokio::time::timeout(self.timeout / 2, sql.as_mut()).await.ok();
         let mut state = pin!(self.fetch_state());
@@ -72,6 +77,15 @@ impl Probe for Cloudnativepg {
             Some(observation) => observation,
             None => sql.await,
         }
+    }
+}
+
+impl Probe for Cloudnativepg {
+    async fn attempt(&self) -> Observation {
+        let started = Instant::now();
+        let mut observation = self.check(started).await;
+        self.epoch.report(&mut observation, started + self.timeout.mul_f32(0.7), Box::pin(self.fetch_epoch())).await;
+        observation
     }
 }
 
@@ -114,6 +128,7 @@ impl ProbeParameters for CloudnativepgProbe {
             api: Session::new(self.cluster(), context),
             path: format!("/apis/postgresql.cnpg.io/v1/namespaces/{namespace}/clusters/{name}"),
             timeout: context.timeout,
+            epoch: ManagerEpoch::default(),
         }))
     }
 }

@@ -21,6 +21,7 @@ use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::probe::causes::{CONNECTION, LOCAL, down, unknown};
+use crate::sdk::probe::manager_epoch::ManagerEpoch;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::dial::dial;
 use crate::sdk::prober::stage::StageTracker;
@@ -55,6 +56,7 @@ impl ProbeParameters for PatroniProbe {
             context: context.clone(),
             servers: Mutex::default(),
             leader: Mutex::default(),
+            epoch: ManagerEpoch::default(),
         }))
     }
 }
@@ -78,6 +80,7 @@ struct ClusterProbe {
     servers: Mutex<Vec<Arc<Server>>>,
     /// The member that last led.
     leader: Mutex<Option<Arc<Server>>>,
+    epoch: ManagerEpoch,
 }
 
 fn role(observation: &Observation) -> Option<Role> {
@@ -276,10 +279,15 @@ impl Probe for ClusterProbe {
             return checked.map_or_else(Observation::from, |()| Observation::up(started.elapsed()));
         }
         // A search would add to the load of a leader that is only slow, so it waits until a check has failed.
-        let observation = match self.check_known_leader(deadline).await {
+        let mut observation = match self.check_known_leader(deadline).await {
             Some(observation) => observation,
             None => Box::pin(self.search(deadline)).await,
         };
+        let leader = lock(&self.leader).clone();
+        if let Some(leader) = leader {
+            let deadline = started + self.context.timeout.mul_f32(0.7);
+            self.epoch.report(&mut observation, deadline, Box::pin(self.client.epoch(&leader.api, deadline))).await;
+        }
         match check_role(self.expect, role(&observation)) {
             Ok(()) => observation,
             Err(error) => with_facts(Err(error), observation.facts().cloned().unwrap_or_default(), started.elapsed()),

@@ -14,7 +14,7 @@ use crate::fleet::aws::cbor::AwsCbor;
 use crate::fleet::aws::moto::Moto;
 use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 use crate::fleet::{merged, serve};
-use kernel::model::{CauseKind, Health, Role};
+use kernel::model::{CauseKind, Epoch, Health, Role};
 
 const WEST: &str = "us-west-2";
 
@@ -191,6 +191,11 @@ async fn elasticache_probe_follows_the_roles_of_a_global_datastore() -> Result<(
     rejoin.verify().await?;
     assert_eq!(expect_facts(&probe).await.role, Some(Role::Primary));
 
+    moto.create_global_datastore("other", &[("us-east-1", "a"), (WEST, "b")]).await?;
+    let detached = merged(member(WEST), json!({ "global_replication_group": "other" }));
+    assert_eq!(expect_facts(&aws_probe(moto.port(), json!({ "elasticache": detached }))).await.streaming, Some(false));
+    assert_eq!(expect_facts(&probe).await.streaming, None);
+
     let mistyped = merged(member(WEST), json!({ "global_replication_group": "word" }));
     let observation = observe(&aws_probe(moto.port(), json!({ "elasticache": mistyped }))).await;
     assert_observed(&observation, Health::Unknown, CauseKind::QueryFailed);
@@ -226,5 +231,38 @@ async fn route_probe_reads_any_open_dial_as_traffic() -> Result<()> {
             expected
         );
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn rds_probe_reports_the_epoch_and_a_primary_that_nothing_follows() -> Result<()> {
+    let moto = Moto::start().await?;
+    moto.create_db_with_replica("shop", "shop-replica").await?;
+    let facts_of = async |target: &Value| expect_facts(&aws_probe(moto.port(), json!({ "rds": target }))).await;
+    let east = json!({ "region": "us-east-1", "instance": "shop" });
+    let west = json!({ "region": WEST, "instance": "shop-replica" });
+    let facts = facts_of(&east).await;
+    assert_eq!((facts.epoch(), facts.streaming), (Some(Epoch(0)), None));
+
+    ActionUnderTest::new("rds.promote_read_replica", west.clone(), &aws_clients(moto.port())).run().await?;
+    assert_eq!(facts_of(&west).await.epoch(), Some(Epoch(5)));
+    assert_eq!(facts_of(&east).await.streaming, Some(false));
+
+    let engine = ("Engine", "aurora-postgresql");
+    moto.query("rds", WEST, "CreateGlobalCluster", &[("GlobalClusterIdentifier", "world"), engine]).await?;
+    let cluster = ("DBClusterIdentifier", "restored");
+    let settings = [
+        cluster,
+        engine,
+        ("MasterUsername", "shop"),
+        ("MasterUserPassword", "12345678"),
+        ("Tags.Tag.1.Key", "failoverd:epoch"),
+        ("Tags.Tag.1.Value", "3"),
+    ];
+    moto.query("rds", WEST, "CreateDBCluster", &settings).await?;
+    let writer = [cluster, engine, ("DBInstanceIdentifier", "restored-1"), ("DBInstanceClass", "db.r6g.large")];
+    moto.query("rds", WEST, "CreateDBInstance", &writer).await?;
+    let facts = facts_of(&json!({ "region": WEST, "cluster": "restored", "global_cluster": "world" })).await;
+    assert_eq!((facts.epoch(), facts.streaming), (Some(Epoch(3)), Some(false)));
     Ok(())
 }

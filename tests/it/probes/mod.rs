@@ -39,7 +39,7 @@ fn parse_kind(value: serde_json::Value) -> ProbeKind {
 }
 
 /// Builds a probe from its configuration.
-fn build_probe(value: serde_json::Value) -> Arc<dyn AnyProbe> {
+pub fn build_probe(value: serde_json::Value) -> Arc<dyn AnyProbe> {
     parse_kind(value).build(&probe_context(LONG_TIMEOUT)).expect("it can be built").into()
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use kernel::model::Epoch;
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 
@@ -14,6 +15,7 @@ use crate::fleet::two_way::TIMEOUT;
 use crate::fleet::two_way::campaign::{self, faults};
 use crate::fleet::two_way::cloudnativepg::{Topology, cluster_name};
 use crate::fleet::two_way::database::{Database, Fault, Location, REGIONS};
+use crate::probes::{build_probe, expect_facts};
 
 /// The third switchover meets the demotion token of the first.
 #[tokio::test(flavor = "multi_thread")]
@@ -47,7 +49,10 @@ async fn cloudnativepg_undoes_a_demotion_and_guards_a_clone() -> Result<()> {
     expect_accepted(demote.compensate(&before).await)?;
     action("promote", &east, json!({ "url": east_url })).verify().await?;
 
+    let probe = build_probe(json!({ "cloudnativepg": merged(west.clone(), json!({ "url": west_url })) }));
+    assert_eq!(expect_facts(&probe).await.epoch(), Some(Epoch(0)));
     action("promote", &west, json!({ "url": west_url })).run().await?;
+    assert_eq!(expect_facts(&probe).await.epoch(), Some(Epoch(5)));
     assert!(expect_impossible(demote.observe().await)?.contains("is a primary already"));
     let rejoin = |reuse: bool| {
         action("rejoin", &east, json!({ "url": east_url, "primary": west, "source": west_url, "reuse_archive": reuse }))

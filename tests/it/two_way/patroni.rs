@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use kernel::model::Role;
+use kernel::model::{Epoch, Role};
 use providers::ProbeKind;
 use providers::sdk::prober::{ProbeClients, ProbeContext, attempt};
 use serde_json::{Value, json};
@@ -57,16 +57,17 @@ async fn patroni_fence_outlasts_a_local_failover_and_a_paused_cluster_is_promote
     let action = |kind: &str, parameters: Value| ActionUnderTest::new(kind, parameters, &clients);
     let kind: ProbeKind = serde_json::from_value(json!({ "patroni": { "cluster": cluster_table(&pair, 0) } }))?;
     let probe = kind.build(&ProbeContext::new(ProbeClients::system(), WAIT_TIMEOUT))?;
-    let wait_for_primary = async |is_read_only: bool| {
+    let wait_for_primary = async |is_read_only: bool, epoch: u64| {
         let check = async || {
             let observation = attempt(&*probe, WAIT_TIMEOUT).await;
             let facts = observation.facts().with_context(|| format!("{observation:?}"))?;
             ensure!((facts.role, facts.read_only) == (Some(Role::Primary), Some(is_read_only)), "{facts:?}");
+            ensure!(facts.epoch() == Some(Epoch(epoch)) && facts.identity().is_some(), "{facts:?}");
             Ok(())
         };
         east.wait_for("the probe to find the primary", check).await
     };
-    wait_for_primary(false).await?;
+    wait_for_primary(false, 0).await?;
 
     let fence = action("patroni.fence", json!({ "cluster": cluster_table(&pair, 0) }));
     assert_eq!(fence.not_ready_reasons().await, "");
@@ -74,11 +75,11 @@ async fn patroni_fence_outlasts_a_local_failover_and_a_paused_cluster_is_promote
     let switchover = json!({ "leader": "east0", "candidate": "east1" });
     east.wait_for("a local switchover", async || east.call(reqwest::Method::POST, "/switchover", &switchover).await)
         .await?;
-    wait_for_primary(true).await?;
+    wait_for_primary(true, 5).await?;
     let insert = "INSERT INTO writes VALUES (1)";
     ensure!(query(&east.members[1].url(), insert).await.is_err(), "the next leader takes writes");
     fence.compensate(&before).await?;
-    wait_for_primary(false).await?;
+    wait_for_primary(false, 5).await?;
 
     west.patch(&json!({ "pause": true })).await?;
     let planned = action("patroni.promote", json!({ "cluster": cluster_table(&pair, 1), "resume": false }));

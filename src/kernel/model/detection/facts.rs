@@ -131,8 +131,13 @@ impl Facts {
 
     /// Reports the highest epoch that the target holds.
     pub fn set_epoch(&mut self, epoch: Epoch) {
-        self.figures.retain(|figure| figure.name != Self::EPOCH);
+        self.clear_epoch();
         self.figures.push(Measurement { name: Self::EPOCH.into(), value: epoch.0 as f64, unit: String::new() });
+    }
+
+    /// Reports that the target's epoch was not read.
+    pub fn clear_epoch(&mut self) {
+        self.figures.retain(|figure| figure.name != Self::EPOCH);
     }
 
     /// Returns the names of the live daemons that may change the target and do not share this daemon's journal.

@@ -95,7 +95,7 @@ impl Elasticache {
         Ok(Observation::Up { latency, facts, degraded })
     }
 
-    /// Returns the role in the global datastore. A detached group accepts writes.
+    /// Returns the role in the global datastore. A detached group accepts writes, and no secondary follows it.
     async fn fetch_facts(&self, name: &str, group: &ReplicationGroup, deadline: Instant) -> Result<Facts, ProbeError> {
         const OPERATION: &str = "elasticache DescribeGlobalReplicationGroups";
         let client = self.account.clients(deadline).await?.api(aws_sdk_elasticache::Client::new);
@@ -106,10 +106,10 @@ impl Elasticache {
         let datastore = response.global_replication_groups().first();
         let datastore = datastore
             .ok_or_else(|| ProbeError::local(CauseKind::ControlPlane, format!("{OPERATION}: an empty answer")))?;
+        let primary = Facts { role: Some(Role::Primary), figures: local_failover(group).figures(), ..Facts::default() };
         Ok(match Membership::of(datastore, &self.region, &self.group) {
-            Membership::Primary | Membership::Detached => {
-                Facts { role: Some(Role::Primary), figures: local_failover(group).figures(), ..Facts::default() }
-            }
+            Membership::Primary => primary,
+            Membership::Detached => Facts { streaming: Some(false), ..primary },
             Membership::Secondary { is_associated, .. } => Facts {
                 role: Some(Role::Replica),
                 streaming: Some(is_associated),

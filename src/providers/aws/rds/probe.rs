@@ -12,6 +12,7 @@ use super::instance::fence;
 use super::status::{
     Availability, Replication, availability, is_repairing, is_serving, parent_cluster, replication_source,
 };
+use super::tags::tagged_epoch;
 use crate::aws::cloudwatch::replica_lag::LagMetric;
 use crate::aws::local_failover::LocalFailover;
 use crate::sdk::clients::Api;
@@ -25,7 +26,7 @@ use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, read_server_name};
 use crate::sdk::traits::{AnyProbe, Probe};
 use crate::{CauseRow, ProbeParameters, Requirements};
-use kernel::model::{Cause, CauseKind, Facts, HumanDuration, Lag, Observation, Role};
+use kernel::model::{Cause, CauseKind, Epoch, Facts, HumanDuration, Lag, Observation, Role};
 
 /// The causes that this probe can report.
 const CAUSES: &[CauseRow] = &[
@@ -87,6 +88,8 @@ struct DatabaseState {
     writer: Option<String>,
     /// The role and replication facts, without the lag.
     facts: Facts,
+    /// The epoch in the tags. `None` for a cluster without one, because a global failover stores none.
+    epoch: Option<u64>,
     /// The reason why a replica is not replicating.
     replication_problem: Option<String>,
     /// The lag metric and the value of its dimension.
@@ -97,6 +100,8 @@ impl DatabaseState {
     fn from_instance(name: &str, db_instance: &DbInstance) -> Self {
         let (source, problem) =
             (replication_source(db_instance), Replication::from_instance(db_instance).problem(name));
+        let has_replicas = !db_instance.read_replica_db_instance_identifiers().is_empty()
+            || !db_instance.read_replica_db_cluster_identifiers().is_empty();
         let facts = match source {
             Some(source) => replica_facts(source, problem.is_none()),
             // The description of a cluster member does not include its role.
@@ -104,6 +109,10 @@ impl DatabaseState {
             None => Facts {
                 role: Some(Role::Primary),
                 read_only: fence::is_fenced(db_instance).then_some(true),
+                // Replicas stay with a renamed instance, and go on replicating, so only the snapshot that has taken
+                // its name shows the break. That a replica is listed does not prove that it streams.
+                // <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/USER_RenameInstance.html>
+                streaming: if has_replicas { None } else { Some(false) },
                 ..Facts::default()
             },
         };
@@ -116,6 +125,7 @@ impl DatabaseState {
             fails_over_locally: db_instance.multi_az() == Some(true),
             writer: Some(id.to_owned()),
             facts,
+            epoch: Some(tagged_epoch(db_instance.tag_list())),
             lag_metric: source.map(|_| (LagMetric::ReadReplica, id.to_owned())),
             replication_problem: problem.filter(|_| source.is_some()),
         }
@@ -137,17 +147,22 @@ impl DatabaseState {
             fails_over_locally: true,
             writer: writer.and_then(|writer| writer.db_instance_identifier()).map(str::to_owned),
             facts: source.map(|source| replica_facts(source, problem.is_none())).unwrap_or_default(),
+            epoch: Some(tagged_epoch(db_cluster.tag_list())).filter(|epoch| *epoch > 0),
             // The primary of a global database has no datapoints.
             lag_metric: is_global.then(|| (LagMetric::AuroraGlobal, id.to_owned())),
             replication_problem: problem,
         }
     }
 
-    /// Takes the role from the global database. A detached cluster accepts writes.
+    /// Takes the role from the global database. A detached cluster accepts writes, and no secondary follows it.
     fn with_membership(self, name: &str, membership: &Membership<'_>) -> Self {
         match *membership {
             Membership::Primary | Membership::Detached => Self {
-                facts: Facts { role: Some(Role::Primary), ..Facts::default() },
+                facts: Facts {
+                    role: Some(Role::Primary),
+                    streaming: matches!(membership, Membership::Detached).then_some(false),
+                    ..Facts::default()
+                },
                 replication_problem: None,
                 lag_metric: None,
                 ..self
@@ -273,7 +288,10 @@ impl Rds {
             (Err(failure), _) => return Ok(failure),
         };
         let figures = local_failover.map(LocalFailover::figures).unwrap_or_default();
-        let facts = Facts { lag: self.read_lag(&state, deadline).await, figures, ..state.facts };
+        let mut facts = Facts { lag: self.read_lag(&state, deadline).await, figures, ..state.facts };
+        if let Some(epoch) = state.epoch {
+            facts.set_epoch(Epoch(epoch));
+        }
         Ok(Observation::Up { latency, facts: (facts != Facts::default()).then(|| Box::new(facts)), degraded })
     }
 

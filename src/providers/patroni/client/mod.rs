@@ -80,6 +80,12 @@ impl Client {
         if status["state"].is_string() { Ok(status) } else { Err(Failure::refused("`api` does not lead to Patroni")) }
     }
 
+    /// Returns the epoch in the configuration of the member at `api`.
+    pub(crate) async fn epoch(&self, api: &str, deadline: Instant) -> Option<u64> {
+        let config = self.send(Method::GET, (api, "/config"), None, deadline).await.ok()?;
+        config.is_object().then(|| DynamicConfig(config).epoch())
+    }
+
     /// Returns the URL of the first member that answers.
     pub(crate) async fn find_api(&self, deadline: Instant) -> Result<String, Failure> {
         let check = |api: String| async move { self.status(&api, deadline).await.map(|_| api) };
