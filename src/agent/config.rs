@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 use crate::config::raw::{Log, VantageTls};
 use providers::postgres::agent::node::AgentSettings;
@@ -17,8 +17,9 @@ const DEFAULT_PORT: u16 = 7947;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct AgentConfig {
-    /// The declared service that the server belongs to.
-    pub(super) service: String,
+    /// The declared services that use the server.
+    #[serde(rename = "service", deserialize_with = "one_or_more")]
+    pub(super) services: Vec<String>,
     pub(super) region: String,
     /// The names in the certificates of the daemons that may request changes.
     pub(super) daemons: Vec<String>,
@@ -28,6 +29,19 @@ pub(super) struct AgentConfig {
     pub(super) postgres: AgentSettings,
     #[serde(default)]
     pub(super) log: Log,
+}
+
+fn one_or_more<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "expected a name or a list of names")]
+    enum Names {
+        One(String),
+        List(Vec<String>),
+    }
+    Ok(match Names::deserialize(deserializer)? {
+        Names::One(name) => vec![name],
+        Names::List(names) => names,
+    })
 }
 
 fn default_listen() -> SocketAddr {
@@ -51,6 +65,9 @@ impl AgentConfig {
             let message = providers::sdk::sanitize::redact::redact(error.message(), &[]);
             invalid(format!("line {}: {message}", before.matches('\n').count() + 1))
         })?;
+        if config.services.is_empty() {
+            return Err(invalid("service: name each service that uses the server".into()));
+        }
         if config.daemons.is_empty() {
             return Err(invalid("daemons: list the name in each daemon's certificate".into()));
         }

@@ -15,7 +15,10 @@ use crate::vantage::identity::{CertificateSubject, parse_subject};
 use crate::vantage::serve::{LazyTlsStream, TlsSource};
 use kernel::model::FailureDomain;
 use providers::postgres::agent::node::Node;
-use providers::postgres::agent::protocol::{MAX_MESSAGE_BYTES, Operation, PATH, Rejection, Request, Response};
+use providers::postgres::agent::protocol::{
+    EPOCH_HEADER, MAX_MESSAGE_BYTES, Operation, PATH, Rejection, Request, Response,
+};
+use providers::sdk::failure::one_line;
 
 /// The other end of a connection.
 #[derive(Clone)]
@@ -54,7 +57,7 @@ impl Source for AgentSource {
 /// The state of the route.
 pub(super) struct Handler {
     pub(super) node: Arc<Node>,
-    pub(super) service: String,
+    pub(super) services: Vec<String>,
     pub(super) region: String,
     pub(super) daemons: Vec<String>,
     /// The agent's own failure domain.
@@ -64,7 +67,8 @@ pub(super) struct Handler {
 impl Handler {
     pub(super) fn into_router(self) -> Router {
         let respond = async |State(handler): State<Arc<Self>>, Extension(caller): Extension<Caller>, body: Bytes| {
-            Json(handler.handle(&caller, &body).await)
+            let response = handler.handle(&caller, &body).await;
+            ([(EPOCH_HEADER, handler.node.epoch().to_string())], Json(response))
         };
         Router::new()
             .route(PATH, post(respond))
@@ -77,8 +81,9 @@ impl Handler {
             caller.subject.as_ref().ok_or_else(|| Rejection::Forbidden("the certificate names no vantage".into()))?;
         let request: Request = serde_json::from_slice(body)
             .map_err(|_| Rejection::Invalid("the agent does not know this request; is it an older release?".into()))?;
-        if (&request.service, &request.region) != (&self.service, &self.region) {
-            return Err(Rejection::Invalid(format!("this is the agent of {} in {}", self.service, self.region)));
+        if !self.services.contains(&request.service) || request.region != self.region {
+            let services = one_line(&self.services.join(", "));
+            return Err(Rejection::Invalid(format!("this is the agent of {services} in {}", self.region)));
         }
         if self.daemons.iter().any(|name| name == subject.vantage.as_str()) {
             // A daemon in the same failure domain would be cut off together with the server.

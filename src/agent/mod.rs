@@ -76,10 +76,11 @@ pub async fn run(file: &Path) -> Result<(), AgentError> {
     let (mut terminate, mut interrupt) = (on_signal(SignalKind::terminate())?, on_signal(SignalKind::interrupt())?);
 
     let node = Node::open(config.postgres)?;
-    let summary = format!("agent of {} in {}, listening on {}", config.service, config.region, config.listen);
+    let summary =
+        format!("agent of {} in {}, listening on {}", config.services.join(", "), config.region, config.listen);
     let handler = Handler {
         node: Arc::clone(&node),
-        service: config.service,
+        services: config.services,
         region: config.region,
         daemons: config.daemons,
         domain: identity.domain.clone(),

@@ -213,6 +213,7 @@ impl EventLoop {
             self.send_anchor()?;
         }
         let status = self.driver.status().latest();
+        self.reloader.probes().update_marks(self.driver.engine().settings(), status.mode);
         self.outside_heartbeat.send_if_due(&status.receivers, self.driver.metrics());
         let changes = self.protection.update(self.driver.now(), &status.protection, self.readiness.importance());
         changes.into_iter().try_for_each(|notice| self.driver.send_as_leader(notice))?;

@@ -1,5 +1,6 @@
 //! Runs the configured probes, and translates between their runner and the engine.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,10 +11,12 @@ use super::clock::Clock;
 use super::error::{BuildError, StartError};
 use super::open_files;
 use crate::config::load::Loaded;
+use crate::config::raw::StateAddress;
 use crate::metrics::Metrics;
 use kernel::Event;
-use kernel::model::{AwsRole, ProbeName, TargetHash};
+use kernel::model::{AwsRole, Mode, ProbeName, Settings, TargetHash};
 use providers::sdk::clients::Clients;
+use providers::sdk::prober::marks::{Marker, MarkingProbe};
 use providers::sdk::prober::runner::{Pace, ProbeRunner, ProbeSpec, RunnerEvent, RunnerHandle};
 use providers::sdk::prober::{ProbeClients, ProbeContext};
 use providers::sdk::traits::AnyProbe;
@@ -25,6 +28,7 @@ const REPORT_QUEUE_CAPACITY: usize = 32 * 1024;
 pub(crate) struct ProbeSet {
     clients: ProbeClients,
     runner: RunnerHandle,
+    marker: Arc<Marker>,
     /// An unchanged probe survives a reload, and so does its connection. Sorted by name.
     probes: Vec<CachedProbe>,
 }
@@ -36,6 +40,8 @@ struct CachedProbe {
     role: Option<Box<AwsRole>>,
     timeout: Duration,
     probe: Arc<dyn AnyProbe>,
+    /// The same probe, if its servers can hold marks.
+    marking: Option<Arc<MarkingProbe>>,
 }
 
 impl ProbeSet {
@@ -47,13 +53,38 @@ impl ProbeSet {
     ) -> Result<(Self, ProbeRunner, mpsc::Receiver<RunnerEvent>), BuildError> {
         let (report_tx, reports) = mpsc::channel(REPORT_QUEUE_CAPACITY);
         let (probe_runner, runner) = ProbeRunner::new(report_tx, stop.clone());
-        let mut probes = Self { clients: ProbeClients::system().with_apis(clients), runner, probes: Vec::new() };
+        // Members may differ in their endpoints and their lists of members, but not in the prefix.
+        let cluster = match StateAddress::parse(&loaded.file.daemon.state) {
+            Some(StateAddress::Etcd { prefix, .. }) => Some(prefix),
+            _ => None,
+        };
+        let marker = Marker::new(loaded.settings.name.as_str(), cluster.as_deref());
+        let mut probes =
+            Self { clients: ProbeClients::system().with_apis(clients), runner, marker, probes: Vec::new() };
         probes.reconfigure(loaded)?;
         Ok((probes, probe_runner, reports))
     }
 
     pub(crate) fn runner(&self) -> &RunnerHandle {
         &self.runner
+    }
+
+    /// Marks the databases of the declared services that the daemon may change in `mode`, and no others.
+    pub(crate) fn update_marks(&self, settings: &Settings, mode: Mode) {
+        let managed: BTreeSet<&ProbeName> = settings
+            .scenarios
+            .iter()
+            .filter(|scenario| scenario.regions.is_some() && scenario.mode.max(mode) != Mode::AlertOnly)
+            .flat_map(|scenario| &scenario.replication)
+            .flat_map(|pair| pair.primary.iter().chain([&pair.standby]))
+            .collect();
+        for cached in &self.probes {
+            match &cached.marking {
+                Some(probe) if managed.contains(&cached.name) => probe.start_marking(&self.marker),
+                Some(probe) => probe.stop_marking(),
+                None => {}
+            }
+        }
     }
 
     /// Replaces the probes, reusing those that did not change. After an error the current ones keep running.
@@ -64,25 +95,29 @@ impl ProbeSet {
             let (target, timeout) = (config.settings.target.clone(), config.settings.timeout.get());
             let role = config.role.clone().map(Box::new);
             let position = self.probes.binary_search_by(|cached| cached.name.cmp(&config.name));
-            let probe =
-                match position.ok().map(|position| &self.probes[position]) {
-                    Some(cached) if cached.target == target && cached.timeout == timeout && cached.role == role => {
-                        Arc::clone(&cached.probe)
-                    }
-                    _ => {
-                        let context = ProbeContext {
-                            clients: self.clients.acting_as(config.role.as_ref()),
-                            timeout,
-                            nudge: Some(self.runner.recheck_trigger(&config.name)),
-                            phase: u32::try_from(index % 1000).unwrap_or_default(),
-                        };
-                        let built = config.kind.build(&context);
+            let (probe, marking) = match position.ok().map(|position| &self.probes[position]) {
+                Some(cached) if cached.target == target && cached.timeout == timeout && cached.role == role => {
+                    (Arc::clone(&cached.probe), cached.marking.clone())
+                }
+                _ => {
+                    let context = ProbeContext {
+                        clients: self.clients.acting_as(config.role.as_ref()),
+                        timeout,
+                        nudge: Some(self.runner.recheck_trigger(&config.name)),
+                        phase: u32::try_from(index % 1000).unwrap_or_default(),
+                    };
+                    let built = config.kind.build(&context);
+                    let probe: Arc<dyn AnyProbe> =
                         Arc::from(built.map_err(|error| BuildError::Probe {
                             name: config.name.clone(),
                             reason: error.to_string(),
-                        })?)
+                        })?);
+                    match config.kind.with_marks(&probe) {
+                        Some(marking) => (Arc::clone(&marking) as Arc<dyn AnyProbe>, Some(marking)),
+                        None => (probe, None),
                     }
-                };
+                }
+            };
             specs.push(ProbeSpec {
                 name: config.name.clone(),
                 index,
@@ -91,7 +126,7 @@ impl ProbeSet {
                 timeout,
                 probe: Arc::clone(&probe),
             });
-            probes.push(CachedProbe { name: config.name.clone(), target, role, timeout, probe });
+            probes.push(CachedProbe { name: config.name.clone(), target, role, timeout, probe, marking });
         }
         probes.sort_unstable_by(|left, right| left.name.cmp(&right.name));
         self.probes = probes;

@@ -95,6 +95,10 @@ impl Reloader {
         Ok(())
     }
 
+    pub(crate) fn probes(&self) -> &ProbeSet {
+        &self.probes
+    }
+
     pub(crate) fn gate(&self) -> &Arc<Gate> {
         &self.gate
     }

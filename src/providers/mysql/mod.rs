@@ -6,7 +6,7 @@ mod actions;
 mod client;
 mod part;
 #[cfg(feature = "mysql")]
-mod probe;
+pub(crate) mod probe;
 mod probe_settings;
 #[cfg(feature = "mysql")]
 mod rebuild;

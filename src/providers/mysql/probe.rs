@@ -3,14 +3,19 @@
 //! The position is a number of transactions, taken from GTID sets. No lag is reported: on a silent link, a replica
 //! reports `Seconds_Behind_Source` as 0 for a minute. The kernel compares the positions of both servers instead.
 
+mod lineage;
+pub(crate) mod marks;
+
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use self::lineage::Lineage;
 use super::client::address::{Address, SslMode};
 use super::client::error::ClientError;
 use super::client::{Flavor, Session};
 use super::probe_settings::MysqlProbe;
+use super::server::epoch;
 use super::server::state::{Channel, State};
 use super::settings::URL_SCHEMES;
 use crate::sdk::config::SecretText;
@@ -110,6 +115,9 @@ impl Mysql {
             return Err(ProbeError::target(CauseKind::QueryFailed, "its Galera node has no quorum, or is not in sync"));
         }
         let mut facts = lock(&self.tracker).record(&state, started, self.timeout);
+        if let Some(epoch) = epoch::read_without_waiting(session).await? {
+            facts.set_epoch(epoch);
+        }
         if facts.synchronous == Some(true) {
             let sql = if state.flavor == Flavor::Mysql { "SHOW REPLICAS" } else { "SHOW REPLICA HOSTS" };
             let replicas = match session.query(sql).await {
@@ -177,6 +185,7 @@ struct Tracker {
     last_source: Option<String>,
     /// The last time at which no commit waited, or a replica had just acknowledged one.
     acknowledged_at: Option<Instant>,
+    lineage: Lineage,
 }
 
 impl Tracker {
@@ -189,6 +198,11 @@ impl Tracker {
             }
             (Role::Replica, Some(channel)) => self.describe_replica(state, channel, &mut facts),
             (Role::Replica, None) => {}
+        }
+        if let Some(lost) = self.lineage.record(state) {
+            // It is ahead of its source, and what it receives does not continue its data.
+            facts.streaming = Some(false);
+            facts.offset = facts.offset.map(|offset| offset.saturating_add(lost));
         }
         // The members of a cluster share one log, and several sources have no common one.
         if !state.has_gtids() || state.manager().is_some() || state.channels.len() > 1 {
@@ -208,6 +222,9 @@ impl Tracker {
     fn describe_replica(&mut self, state: &State, channel: &Channel, facts: &mut Facts) {
         self.last_source = channel.source_id.clone().or(self.last_source.take());
         facts.history.clone_from(&channel.source_id);
+        if state.is_writable() {
+            facts.read_only = Some(false);
+        }
         facts.source = Some(channel.source());
         facts.streaming = Some(channel.is_streaming());
         // A promotion applies the relay log, unless the applier fails.

@@ -20,7 +20,7 @@ use crate::sdk::failure::WriteFailure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, fenced_message};
 
 /// Selects the highest recorded epoch, or 0 if there is none.
-const NEWEST_EPOCH_QUERY: &str = "SELECT coalesce(max(substring(name from '^failoverd\\.epoch_([0-9]{1,18})$')::bigint), 0) AS newest \
+pub(super) const NEWEST_EPOCH_QUERY: &str = "SELECT coalesce(max(substring(name from '^failoverd\\.epoch_([0-9]{1,18})$')::bigint), 0) AS newest \
                       FROM pg_file_settings";
 
 /// The prefix of the result that the server returns instead of making the change.

@@ -2,6 +2,8 @@
 //!
 //! A server that rejects the probe's own credentials or settings is alive; `probe_errors` classifies such errors.
 
+mod marks;
+
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::{Mutex, PoisonError};
@@ -16,6 +18,7 @@ use tokio_postgres::{Client, NoTls, SimpleQueryMessage, SimpleQueryRow};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::PostgresProbe;
+use super::epoch::NEWEST_EPOCH_QUERY;
 use super::probe_errors::{Phase, classify_error};
 use super::replication::facts::{FACTS_QUERY, ROLE_QUERY};
 use super::replication::wal_senders::WalSenderCache;
@@ -31,14 +34,20 @@ use crate::sdk::probe::causes::{CONNECTION, LOCAL, degraded, down, unknown};
 use crate::sdk::prober::classify::{ProbeError, classify_io};
 use crate::sdk::prober::connection_cache::{CachedConnection, ConnectionCache};
 use crate::sdk::prober::dial::dial;
+use crate::sdk::prober::epoch_cache::CachedEpoch;
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, read_secret};
+use crate::sdk::sync::lock;
 use crate::sdk::traits::{AnyProbe, Probe};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{Cause, CauseKind, Facts, Fork, HumanDuration, Observation, Role};
+use kernel::model::{Cause, CauseKind, Epoch, Facts, Fork, HumanDuration, Observation, Role};
 
 /// A commit that has waited this long is unlikely to finish soon on its own.
 const COMMIT_HANG_THRESHOLD: Duration = Duration::from_secs(3);
+
+/// Selects the cluster, and whether the role may read the epoch. The server would log each read that it denies.
+const SESSION_QUERY: &str = "SELECT system_identifier || ' ' || (has_table_privilege('pg_file_settings', 'SELECT') \
+    AND has_function_privilege('pg_show_all_file_settings()', 'EXECUTE')) FROM pg_control_system()";
 
 /// See [`PostgresProbe`].
 pub struct Postgres {
@@ -59,9 +68,18 @@ struct Session {
     cluster: Option<String>,
     /// The start of the server's timeline, cached for each `history` that it reports.
     fork: Mutex<Option<(Option<String>, Option<Fork>)>>,
+    may_read_epoch: bool,
+    epoch: Mutex<Option<CachedEpoch>>,
 }
 
 impl Session {
+    async fn read_epoch(&self) -> Result<Option<Epoch>, ProbeError> {
+        if !self.may_read_epoch {
+            return Ok(None);
+        }
+        Ok(optional_value(&self.client, NEWEST_EPOCH_QUERY).await?.and_then(|epoch| epoch.parse().ok()).map(Epoch))
+    }
+
     async fn cached_fork(&self, history: Option<&String>) -> Result<Option<Fork>, ProbeError> {
         let cached = self.fork.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if let Some((_, fork)) = cached.filter(|(cached_history, _)| cached_history.as_ref() == history) {
@@ -165,15 +183,26 @@ impl Postgres {
             // A connection error surfaces in the query that it interrupts.
             let _ = connection.await;
         };
-        let mut pooled = self.pool.adopt(Session { client, cluster: None, fork: Mutex::default() }, driver);
-        pooled.client.cluster =
-            optional_value(&pooled.client.client, "SELECT system_identifier FROM pg_control_system()").await?;
+        let session =
+            Session { client, cluster: None, fork: Mutex::default(), may_read_epoch: false, epoch: Mutex::default() };
+        let mut pooled = self.pool.adopt(session, driver);
+        let value = optional_value(&pooled.client.client, SESSION_QUERY).await?;
+        if let Some((cluster, may_read_epoch)) = value.as_deref().and_then(|value| value.split_once(' ')) {
+            pooled.client.cluster = Some(cluster.to_owned());
+            pooled.client.may_read_epoch = may_read_epoch == "true";
+        }
         Ok(pooled)
     }
 
     /// Reads the role and lag, then runs the configured query.
     async fn run_checks(&self, session: &Session) -> Result<Facts, ProbeError> {
         let mut facts = self.read_replication(session).await?;
+        let cached = lock(&session.epoch).filter(|cached| cached.is_current(&facts));
+        let epoch = match cached {
+            Some(cached) => cached,
+            None => CachedEpoch::new(session.read_epoch().await?, &facts),
+        };
+        lock(&session.epoch).insert(epoch).report(&mut facts);
         facts.cluster.clone_from(&session.cluster);
         if facts.offset.is_some() {
             facts.fork = session.cached_fork(facts.history.as_ref()).await?;

@@ -3,6 +3,8 @@
 //! Commands: <https://redis.io/docs/latest/commands/role/>, <https://redis.io/docs/latest/commands/info/> (section
 //! `replication`).
 
+pub(crate) mod marks;
+
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
@@ -13,7 +15,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::net::UnixStream;
 use tokio_rustls::TlsConnector;
 
-use super::replication::info_field;
+use super::epoch::EPOCH_KEY;
+use super::replication::{info_field, is_writable_replica};
 use super::{RedisProbe, write_block};
 use crate::redis::client::{Address, Refusal, ServerEndpoint, classify_refusal, count_keys, server_error};
 use crate::sdk::config::diagnostics::report::Report;
@@ -24,11 +27,12 @@ use crate::sdk::probe::causes::{CONNECTION, LOCAL, down, unknown};
 use crate::sdk::prober::classify::{ProbeError, classify_chain, classify_io};
 use crate::sdk::prober::connection_cache::{CachedConnection, ConnectionCache};
 use crate::sdk::prober::dial::dial;
+use crate::sdk::prober::epoch_cache::CachedEpoch;
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, read_secret};
 use crate::sdk::traits::{AnyProbe, Probe};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, Facts, HumanDuration, Lag, Observation, Role};
+use kernel::model::{CauseKind, Epoch, Facts, HumanDuration, Lag, Observation, Role};
 
 /// Silence after which the stream counts as ended, whatever the replica reports. A primary pings every 10 s
 /// (`repl-ping-replica-period`), but a replica keeps its link up for 60 s (`repl-timeout`).
@@ -46,7 +50,29 @@ pub struct Redis {
     expect: Option<Role>,
     max_lag: Option<HumanDuration>,
     clients: ProbeClients,
-    pool: ConnectionCache<MultiplexedConnection>,
+    pool: ConnectionCache<Session>,
+}
+
+struct Session {
+    connection: MultiplexedConnection,
+    epoch: Option<CachedEpoch>,
+}
+
+impl Session {
+    async fn read_facts(&mut self) -> Result<Facts, ProbeError> {
+        let mut facts = query_facts(&mut self.connection).await?;
+        let epoch = match self.epoch.filter(|cached| cached.is_current(&facts)) {
+            Some(cached) => cached,
+            None => CachedEpoch::new(self.read_epoch().await, &facts),
+        };
+        self.epoch.insert(epoch).report(&mut facts);
+        Ok(facts)
+    }
+
+    async fn read_epoch(&mut self) -> Option<Epoch> {
+        let stored: Option<u64> = redis::cmd("GET").arg(EPOCH_KEY).query_async(&mut self.connection).await.ok()?;
+        Some(Epoch(stored.unwrap_or_default()))
+    }
 }
 
 impl Redis {
@@ -67,7 +93,7 @@ impl Redis {
         })
     }
 
-    async fn connect(&self) -> Result<CachedConnection<MultiplexedConnection>, ProbeError> {
+    async fn connect(&self) -> Result<CachedConnection<Session>, ProbeError> {
         let text = read_secret(&self.url).await?;
         let credentials = |reason: String| ProbeError::local(CauseKind::LocalCredentials, reason);
         let address = Address::parse(&text).map_err(|reason| credentials(format!("the url {reason}")))?;
@@ -95,17 +121,13 @@ impl Redis {
         }
     }
 
-    async fn log_in<S>(
-        &self,
-        address: &Address,
-        stream: S,
-    ) -> Result<CachedConnection<MultiplexedConnection>, ProbeError>
+    async fn log_in<S>(&self, address: &Address, stream: S) -> Result<CachedConnection<Session>, ProbeError>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let (client, driver) = address.wrap_stream(stream).await.map_err(|error| classify_error(&error))?;
-        let mut pooled = self.pool.adopt(client, driver);
-        in_stage(Stage::Handshake, address.log_in(&mut pooled.client))
+        let (connection, driver) = address.wrap_stream(stream).await.map_err(|error| classify_error(&error))?;
+        let mut pooled = self.pool.adopt(Session { connection, epoch: None }, driver);
+        in_stage(Stage::Handshake, address.log_in(&mut pooled.client.connection))
             .await
             .map_err(|error| classify_login_error(&error))?;
         Ok(pooled)
@@ -113,7 +135,7 @@ impl Redis {
 
     async fn fetch_facts(&self) -> Result<Facts, ProbeError> {
         if let Some(mut pooled) = self.pool.take() {
-            match query_facts(&mut pooled.client).await {
+            match pooled.client.read_facts().await {
                 // The pooled connection broke since the last attempt. The server may be up again, so reconnect.
                 Err(fault) if fault.is_connection_reset() => {}
                 result => {
@@ -130,7 +152,7 @@ impl Redis {
 
     async fn query_new_connection(&self) -> Result<Facts, ProbeError> {
         let mut pooled = self.connect().await?;
-        let result = query_facts(&mut pooled.client).await;
+        let result = pooled.client.read_facts().await;
         if result.is_ok() {
             self.pool.put_back(pooled);
         }
@@ -233,7 +255,7 @@ async fn query_facts(connection: &mut MultiplexedConnection) -> Result<Facts, Pr
     let is_fenced = role == Role::Primary && write_block::requires_replicas(&info) && is_blocked(connection).await;
     Ok(Facts {
         keys: Some(count_keys(&keyspace)),
-        read_only: is_fenced.then_some(true),
+        read_only: if is_writable_replica(&info) { Some(false) } else { is_fenced.then_some(true) },
         ..parse_replication(role, &info)
     })
 }

@@ -45,6 +45,11 @@ pub(super) fn info_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     info.lines().filter_map(|line| line.trim().split_once(':')).find_map(|(key, value)| (key == name).then_some(value))
 }
 
+/// True if `INFO replication` is that of a replica with `replica-read-only no`.
+pub(super) fn is_writable_replica(info: &str) -> bool {
+    info_field(info, "slave_read_only") == Some("0")
+}
+
 fn parse_role(reply: Reply) -> Option<Role> {
     let Reply::Array(parts) = reply else { return None };
     let mut parts = parts.into_iter();

@@ -19,7 +19,7 @@ pub(super) const BLOCK: u64 = 1_000_000;
 /// The number of replicas without which a master refuses writes.
 pub(super) const MIN_REPLICAS: &str = "min-replicas-to-write";
 /// The lag in seconds up to which a replica counts. Zero turns [`MIN_REPLICAS`] off.
-const MAX_LAG: &str = "min-replicas-max-lag";
+pub(super) const MAX_LAG: &str = "min-replicas-max-lag";
 const DEFAULT_MAX_LAG: u64 = 10;
 
 /// True if `INFO replication` shows that [`MIN_REPLICAS`] is in effect, with whatever number.
@@ -27,7 +27,11 @@ pub(super) fn requires_replicas(info: &str) -> bool {
     info_field(info, "min_slaves_good_slaves").is_some()
 }
 
-async fn read_setting(connection: &mut MultiplexedConnection, name: &str, deadline: Instant) -> Result<u64, Failure> {
+pub(super) async fn read_setting(
+    connection: &mut MultiplexedConnection,
+    name: &str,
+    deadline: Instant,
+) -> Result<u64, Failure> {
     let reply: Vec<String> = query(connection, cmd("CONFIG").arg("GET").arg(name), deadline).await?;
     let value = reply.get(1).and_then(|value| value.parse().ok());
     value.ok_or_else(|| Failure::refused(format!("redis: the server has no setting {name}")))
@@ -47,7 +51,7 @@ pub(super) async fn is_set(connection: &mut MultiplexedConnection, deadline: Ins
     }
 }
 
-async fn write_setting(
+pub(super) async fn write_setting(
     context: &ActionContext,
     connection: &mut MultiplexedConnection,
     (name, value): (&str, u64),

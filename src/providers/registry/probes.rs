@@ -1,13 +1,17 @@
 //! The configuration of any probe, across all kinds.
 
+use std::sync::Arc;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use crate::redis::probe::marks::RedisServer;
 use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::hex;
+use crate::sdk::prober::marks::{MarkTarget, MarkingProbe};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext};
 use crate::sdk::traits::AnyProbe;
 use crate::{CauseRow, ProbeParameters, Requirements, with_probes};
@@ -119,5 +123,21 @@ impl ProbeKind {
         let mut json = serde_json::to_vec(self).unwrap_or_default();
         json.extend_from_slice(account.as_bytes());
         TargetHash::new(hex::encode(Sha256::digest(&json)))
+    }
+}
+
+impl ProbeKind {
+    /// Wraps `probe`, which was built from these parameters, if its servers can hold the marks of daemons.
+    pub fn with_marks(&self, probe: &Arc<dyn AnyProbe>) -> Option<Arc<MarkingProbe>> {
+        let redis = |url| Box::new(RedisServer(url)) as Box<dyn MarkTarget>;
+        let targets: Vec<Box<dyn MarkTarget>> = match self {
+            Self::Postgres(params) => vec![Box::new(crate::postgres::PostgresProbe::clone(params))],
+            #[cfg(feature = "mysql")]
+            Self::Mysql(params) => vec![Box::new(crate::mysql::probe::marks::MysqlServer::new(params))],
+            Self::Redis(params) => vec![redis(params.url.clone())],
+            Self::Sentinel(params) => params.servers.iter().cloned().map(redis).collect(),
+            _ => return None,
+        };
+        Some(Arc::new(MarkingProbe::new(Arc::clone(probe), targets)))
     }
 }

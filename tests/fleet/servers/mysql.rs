@@ -139,6 +139,16 @@ impl Mysql {
         self.sql(&setup).await.map(drop)
     }
 
+    /// Replaces the server by one that has nothing but the account `dr`.
+    pub async fn restart_empty(&mut self) -> Result<()> {
+        self.kill9();
+        std::fs::remove_dir_all(self.data())?;
+        self.initialize().await?;
+        self.start().await?;
+        let setup = format!("SET sql_log_bin = 0; CREATE USER dr IDENTIFIED BY '{PASSWORD}'; GRANT ALL ON *.* TO dr");
+        self.sql(&setup).await.map(drop)
+    }
+
     /// Starts the server, also after [`Self::kill9`].
     pub async fn start(&mut self) -> Result<()> {
         let mut shell = command("sh");

@@ -100,7 +100,7 @@ impl SentinelGroup {
             let master = this.servers[0].first().map(|master| master.entry.port());
             let settings = |announced| {
                 format!(
-                    "save \"\"\nrepl-diskless-sync-delay 0\nrepl-ping-replica-period 1\nreplica-announce-port {announced}\n\
+                    "save 3600 1\nrepl-diskless-sync-delay 0\nrepl-ping-replica-period 1\nreplica-announce-port {announced}\n\
                      requirepass {PASSWORD}\nmasterauth {PASSWORD}\n{}",
                     master.map(|port| format!("replicaof 127.0.0.1 {port}\n")).unwrap_or_default()
                 )
@@ -212,7 +212,7 @@ impl Database for SentinelGroup {
         Ok(ids)
     }
 
-    /// Without persistence, a killed server has lost its last writes.
+    /// Without an append-only file, a killed server has lost its last writes.
     fn counts_stranded_writes(&self, fault: Fault) -> bool {
         !fault.kills()
     }

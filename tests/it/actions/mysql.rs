@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use kernel::model::Verified;
+use kernel::model::{Role, Verified};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use serde_json::{Value, json};
@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::{ActionUnderTest, WAIT_TIMEOUT, clients, expect_done, expect_impossible, expect_not_yet, expect_refused};
 use crate::fleet::servers::mysql::{Mysql, PASSWORD, Product};
 use crate::fleet::{eventually, scratch_dir};
+use crate::probes::{build_probe, expect_facts};
 
 fn action(verb: &str, params: Value) -> ActionUnderTest {
     ActionUnderTest::new(&format!("mysql.{verb}"), params, &Arc::new(clients())).with_timeout(WAIT_TIMEOUT * 10)
@@ -211,4 +212,47 @@ async fn replica_whose_binary_log_was_purged_is_rebuilt() -> Result<()> {
         assert_eq!(replica.ids().await?, [1, 2]);
     }
     Ok(())
+}
+
+async fn writable_replica_then_empty_primary(product: Product) -> Result<()> {
+    let ([mut primary, replica], dir) = (Mysql::pair(product).await?, scratch_dir("stranded")?);
+    let [source, standby] = [&primary, &replica].map(|server| build_probe(json!({ "mysql": { "url": server.url() } })));
+    replica.sql("SET GLOBAL read_only = 0").await?;
+    replica.write(771).await?;
+    let facts = expect_facts(&standby).await;
+    assert_eq!((facts.role, facts.read_only), (Some(Role::Replica), Some(false)));
+    primary.write(1).await?;
+    action("fence", json!({ "url": replica.url() })).run().await?;
+    assert!(replica.write(772).await.is_err());
+    let rejoin = action("rejoin", json!({ "url": replica.url(), "source": primary.url(), "save_to": dir.path() }));
+    rejoin.run().await?;
+    assert_eq!(rejoin.verify_with_outputs().await?.1["stranded"], "1 transaction");
+    assert_eq!((replica.ids().await?, expect_facts(&standby).await.read_only), (vec![1], None));
+
+    primary.restart_empty().await?;
+    replica.sql("STOP REPLICA; START REPLICA").await?;
+    let promote = action("promote", json!({ "url": replica.url(), "source": primary.url() }));
+    eventually(WAIT_TIMEOUT, "the replica to be ahead of its new source", async || {
+        let (source, standby) = (expect_facts(&source).await, expect_facts(&standby).await);
+        let is_ahead = standby.history == source.history && standby.offset > source.offset;
+        // An empty MariaDB source accepts any position, so only the offsets show the loss.
+        ensure!(
+            is_ahead && (standby.streaming == Some(false) || product == Product::Mariadb),
+            "{source:?} {standby:?}"
+        );
+        Ok(())
+    })
+    .await?;
+    assert_contains(&promote.not_ready_reasons().await, "keep this replica");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mysql_replica_is_rebuilt_for_its_own_writes_but_not_for_those_of_its_primary() -> Result<()> {
+    writable_replica_then_empty_primary(Product::Mysql84).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb_replica_is_rebuilt_for_its_own_writes_but_not_for_those_of_its_primary() -> Result<()> {
+    writable_replica_then_empty_primary(Product::Mariadb).await
 }

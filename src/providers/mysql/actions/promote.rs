@@ -33,6 +33,13 @@ impl Promote {
             return Some(format!("it replicates from {}, which is not the primary", channel.source()));
         }
         let errant = state.errant(&source);
+        let lost = errant.clone().without_origin(state.id());
+        if !lost.is_empty() {
+            return Some(format!(
+                "it has replicated transactions that the primary lacks ({lost}); the primary may have lost data, so \
+                 keep this replica, which may have the only copy"
+            ));
+        }
         (!errant.is_empty()).then(|| {
             format!("it has errant transactions ({errant}); rebuild it with `failoverd reprotect` or `mysql.rejoin`")
         })

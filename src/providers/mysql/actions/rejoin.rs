@@ -213,6 +213,9 @@ impl Rejoin {
         }
         // Saving may have taken hours.
         let mut pair = self.connect_checked(context).await?;
+        if pair.own.is_writable() {
+            return Err(ActionError::refused("the server takes writes again, so it is not overwritten"));
+        }
         if pair.own.errant(&pair.primary) != errant {
             return Err(ActionError::refused(
                 "an account that the fence does not stop is still writing to this server",

@@ -3,9 +3,10 @@
 //! A read-only server cannot store one, so the other actions only check it. Statements that change a role cannot be
 //! conditional: one that was sent just before a newer promotion is not stopped.
 
-use crate::mysql::client::Session;
 use crate::mysql::client::error::ClientError;
+use crate::mysql::client::{Flavor, Session};
 use crate::sdk::traits::{ActionContext, ActionResult};
+use kernel::model::Epoch;
 
 const CREATE_TABLE: &str = "CREATE DATABASE IF NOT EXISTS failoverd; CREATE TABLE IF NOT EXISTS failoverd.epoch \
     (id TINYINT PRIMARY KEY, epoch BIGINT UNSIGNED NOT NULL) ENGINE = InnoDB; ";
@@ -15,6 +16,20 @@ pub(crate) async fn read(session: &mut Session) -> Result<Option<u64>, ClientErr
     match session.query("SELECT epoch FROM failoverd.epoch").await {
         Ok(rows) => Ok(rows.first().map(|row| row.number("epoch"))),
         Err(ClientError::Server { code: 1044 | 1049 | 1142 | 1146, .. }) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns the stored epoch for a probe: zero if there is none, and `None` if the table is locked or may not be read.
+pub(crate) async fn read_without_waiting(session: &mut Session) -> Result<Option<Epoch>, ClientError> {
+    let sql = match session.flavor {
+        Flavor::Mysql => "SELECT /*+ MAX_EXECUTION_TIME(100) */ epoch FROM failoverd.epoch",
+        Flavor::Mariadb => "SET STATEMENT lock_wait_timeout = 0 FOR SELECT epoch FROM failoverd.epoch",
+    };
+    match session.query(sql).await {
+        Ok(rows) => Ok(Some(Epoch(rows.first().map_or(0, |row| row.number("epoch"))))),
+        Err(ClientError::Server { code: 1049 | 1146, .. }) => Ok(Some(Epoch(0))),
+        Err(ClientError::Server { .. }) => Ok(None),
         Err(error) => Err(error),
     }
 }

@@ -94,6 +94,15 @@ impl Gtids {
         all.normalized()
     }
 
+    /// Returns the transactions that did not originate on the server with the identity `origin`.
+    pub(crate) fn without_origin(mut self, origin: &str) -> Self {
+        self.ranges.retain(|(uuid, server), _| match self.flavor {
+            Flavor::Mysql => uuid != origin,
+            Flavor::Mariadb => server != origin,
+        });
+        self
+    }
+
     /// True if both sets have a transaction of the same server.
     pub(crate) fn shares_history(&self, other: &Self) -> bool {
         self.ranges.keys().any(|key| other.ranges.contains_key(key))

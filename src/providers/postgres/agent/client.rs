@@ -6,7 +6,7 @@ use std::time::Instant;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::protocol::{MAX_MESSAGE_BYTES, Operation, PATH, Rejection, Request, Response, Status};
+use super::protocol::{EPOCH_HEADER, MAX_MESSAGE_BYTES, Operation, PATH, Rejection, Request, Response, Status};
 use crate::sdk::clients::{CONNECT_TIMEOUT, Clients};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::fields::Fields;
@@ -14,6 +14,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::{SecretText, text_file};
 use crate::sdk::failure::{Failure, FailureKind, find_cause, format_error_chain};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, fenced_message};
+use kernel::model::Epoch;
 
 /// A `failoverd agent`. The daemon authenticates with the certificate of `[vantage_tls]`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -102,13 +103,20 @@ fn build_client([ca, certificate, key]: &[PathBuf; 3]) -> Result<reqwest::Client
         .map_err(invalid)
 }
 
+/// The answer to a request that was carried out.
+pub(crate) struct Reply {
+    status: Option<Status>,
+    /// `None` if the agent is of a release that does not report it.
+    pub(crate) epoch: Option<Epoch>,
+}
+
 /// Sends one request.
 pub(crate) async fn call(
     clients: &Clients,
     agent: &AgentAddress,
     operation: Operation,
     deadline: Instant,
-) -> Result<Option<Status>, CallError> {
+) -> Result<Reply, CallError> {
     let files = clients.local_files().vantage_tls.as_ref().ok_or_else(|| {
         CallError::Credentials("the daemon was started without [vantage_tls]; `failoverd certs` makes the files".into())
     })?;
@@ -125,7 +133,9 @@ pub(crate) async fn call(
             }
         }
         let not_an_agent = |_| CallError::NoResponse(format!("HTTP {}; is this an agent?", response.status().as_u16()));
-        serde_json::from_slice::<Response>(&body).map_err(not_an_agent)?.map_err(CallError::Rejected)
+        let status = serde_json::from_slice::<Response>(&body).map_err(not_an_agent)?.map_err(CallError::Rejected)?;
+        let epoch = response.headers().get(EPOCH_HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
+        Ok(Reply { status, epoch: epoch.map(Epoch) })
     };
     let timed_out = |_| CallError::NoResponse("timed out".into());
     tokio::time::timeout_at(deadline.into(), exchange).await.map_err(timed_out)?
@@ -133,7 +143,7 @@ pub(crate) async fn call(
 
 /// Returns the agent's status.
 pub(crate) async fn status(clients: &Clients, agent: &AgentAddress, deadline: Instant) -> Result<Status, Failure> {
-    let status = call(clients, agent, Operation::Status, deadline).await?;
+    let status = call(clients, agent, Operation::Status, deadline).await?.status;
     status.ok_or_else(|| Failure::unknown("agent: the response has no status"))
 }
 

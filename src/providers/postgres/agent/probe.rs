@@ -73,7 +73,13 @@ impl Probe for Heartbeat {
         // The runner ends the attempt at the timeout.
         let deadline = started + self.timeout * 2;
         match call(&self.clients, &self.agent, Operation::Heartbeat, deadline).await {
-            Ok(_) => with_facts(Ok(()), Facts::default(), started.elapsed()),
+            Ok(reply) => {
+                let mut facts = Facts::default();
+                if let Some(epoch) = reply.epoch {
+                    facts.set_epoch(epoch);
+                }
+                with_facts(Ok(()), facts, started.elapsed())
+            }
             Err(CallError::Credentials(reason)) => ProbeError::local(CauseKind::LocalCredentials, reason).into(),
             Err(CallError::Rejected(reason)) => ProbeError::local(CauseKind::LocalSettings, reason.to_string()).into(),
             Err(CallError::Unreachable(reason)) => ProbeError::target(CauseKind::ConnectionRefused, reason).into(),

@@ -12,6 +12,9 @@ use crate::sdk::action::stranded::StrandedWrites;
 /// The path of the only route.
 pub const PATH: &str = "/v1/agent";
 
+/// The response header with the highest epoch that the agent or its server holds.
+pub const EPOCH_HEADER: &str = "failoverd-epoch";
+
 /// Maximum size of a request or a response, in bytes.
 pub const MAX_MESSAGE_BYTES: usize = 16 << 10;
 

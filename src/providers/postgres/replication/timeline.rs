@@ -4,7 +4,7 @@
 use kernel::model::Fork;
 
 /// The default size of a WAL page.
-const WAL_PAGE_BYTES: u64 = 8192;
+pub(crate) const WAL_PAGE_BYTES: u64 = 8192;
 /// Maximum assumed size of a truncated record, in bytes.
 const MAX_PARTIAL_RECORD_BYTES: u64 = 8 * WAL_PAGE_BYTES;
 

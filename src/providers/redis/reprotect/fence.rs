@@ -6,6 +6,7 @@
 use redis::cmd;
 use serde_json::{Value, json};
 
+use super::local_writes;
 use super::settings::RedisFence;
 use crate::redis::client::{connect, query};
 use crate::redis::replication::{Role, fetch_role};
@@ -14,7 +15,7 @@ use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::traits::{Action, ActionContext, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Finding, Observed, Verified};
 
-/// Makes a master refuse writes.
+/// Makes a master, or a writable replica, refuse writes.
 pub(crate) struct Fence(pub(crate) RedisFence);
 
 impl TryAction for Fence {
@@ -31,7 +32,11 @@ impl TryAction for Fence {
         let deadline = call_deadline(context, READ_TIMEOUT);
         let mut connection = connect(&self.0.url, deadline).await?;
         let role = fetch_role(&mut connection, deadline).await?;
-        if matches!(role, Role::Replica { .. }) || write_block::is_set(&mut connection, deadline).await? {
+        let is_fenced = match role {
+            Role::Master { .. } => write_block::is_set(&mut connection, deadline).await?,
+            Role::Replica { .. } => !local_writes::are_accepted(&mut connection, deadline).await?,
+        };
+        if is_fenced {
             return Ok(Observed::Done { evidence: format!("{}, and refuses writes", role.describe()) });
         }
         epoch::check(context, &mut connection, deadline).await?;
@@ -42,9 +47,15 @@ impl TryAction for Fence {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         let mut connection = connect(&self.0.url, deadline).await?;
         epoch::check(context, &mut connection, deadline).await?;
-        write_block::set(context, &mut connection, deadline).await?;
+        let change = if local_writes::are_accepted(&mut connection, deadline).await? {
+            local_writes::refuse(context, &mut connection, deadline).await?;
+            "replica-read-only was turned on".to_owned()
+        } else {
+            write_block::set(context, &mut connection, deadline).await?;
+            format!("{} was raised", write_block::MIN_REPLICAS)
+        };
         let note = write_block::rewrite_config(context, &mut connection, deadline).await;
-        Ok(Applied::Accepted { evidence: format!("{} was raised{note}", write_block::MIN_REPLICAS) })
+        Ok(Applied::Accepted { evidence: change + &note })
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

@@ -13,6 +13,7 @@ use serde_json::Value;
 use tokio::io::AsyncReadExt;
 
 use super::history::{History, Surplus};
+use super::local_writes;
 use super::settings::RedisRejoin;
 use super::stream::{self, Download};
 use crate::redis::client::{connect, execute, query};
@@ -71,6 +72,18 @@ impl Rejoin {
             return Err(Failure::refused("both addresses lead to the same server, which cannot replicate from itself"));
         }
         Ok((own, other))
+    }
+
+    /// Fails unless the master is one, and is not fenced.
+    async fn check_master(&self, deadline: Instant) -> Result<(), Failure> {
+        let mut master = connect(&self.params.master, deadline).await?;
+        if let Role::Replica { host, port, .. } = fetch_role(&mut master, deadline).await? {
+            return Err(Failure::refused(format!("the master is itself a replica of {host}:{port}")));
+        }
+        if write_block::is_set(&mut master, deadline).await? {
+            return Err(Failure::refused("the master is fenced, so this server is not overwritten"));
+        }
+        Ok(())
     }
 
     fn directory(&self) -> Result<&PathBuf, Failure> {
@@ -143,18 +156,19 @@ impl Rejoin {
         let (mut server, role, _) = self.fetch_state(deadline).await?;
         self.fetch_histories(&mut server, deadline).await?;
         write_block::set(context, &mut server, deadline).await?;
+        local_writes::refuse(context, &mut server, deadline).await?;
+        let has_local_writes = local_writes::may_exist(&mut server, deadline).await?;
         let (mut own, mut master) = self.fetch_histories(&mut server, deadline).await?;
-        if own.surplus_over(&master) == Surplus::Nothing {
+        if !has_local_writes && own.surplus_over(&master) == Surplus::Nothing {
             return Ok(StrandedWrites::NONE);
         }
-        if matches!(role, Role::Replica { .. }) {
+        if matches!(role, Role::Replica { link, .. } if link != "connected" || !has_local_writes) {
             // A replica that has lost its master refuses PSYNC.
-            let detach = cmd("REPLICAOF").arg("NO").arg("ONE").to_owned();
-            let permit = context.acquire_permit()?;
-            execute(permit, &mut server, &detach, deadline).await?;
+            detach(context, &mut server, deadline).await?;
             (own, master) = self.fetch_histories(&mut server, deadline).await?;
         }
-        let (surplus, mut count) = (own.surplus_over(&master), None);
+        let surplus = if has_local_writes { Surplus::Unknown } else { own.surplus_over(&master) };
+        let mut count = None;
         // Leave time for the remaining work.
         let deadline = call_deadline(context, context.remaining().mul_f32(0.9));
         let saved =
@@ -221,6 +235,14 @@ impl Rejoin {
     }
 }
 
+/// Ends the replication of a fenced server, which starts a history of its own.
+async fn detach(context: &ActionContext, server: &mut MultiplexedConnection, deadline: Instant) -> ActionResult<()> {
+    let command = cmd("REPLICAOF").arg("NO").arg("ONE").to_owned();
+    let permit = context.acquire_permit()?;
+    execute(permit, server, &command, deadline).await?;
+    Ok(())
+}
+
 fn file_name(text: &str) -> String {
     text.replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_")
 }
@@ -236,7 +258,10 @@ impl TryAction for Rejoin {
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let deadline = call_deadline(context, READ_TIMEOUT);
         let (mut server, role, is_following) = self.fetch_state(deadline).await?;
-        if is_following && !write_block::is_set(&mut server, deadline).await? {
+        if is_following
+            && !write_block::is_set(&mut server, deadline).await?
+            && !local_writes::may_exist(&mut server, deadline).await?
+        {
             return Ok(Observed::InProgress { evidence: role.describe() });
         }
         epoch::check(context, &mut server, deadline).await?;
@@ -248,12 +273,24 @@ impl TryAction for Rejoin {
         let (mut server, _, is_following) = self.fetch_state(deadline).await?;
         epoch::check(context, &mut server, deadline).await?;
         let mut evidence = "it replicates already".to_owned();
-        if !is_following {
+        let has_local_writes = local_writes::may_exist(&mut server, deadline).await?;
+        if !is_following || has_local_writes {
+            self.check_master(deadline).await?;
             let stranded = self.save_and_record(context).await?;
             let (host, port) = self.master_address()?;
             let deadline = call_deadline(context, WRITE_TIMEOUT);
             // This is the connection from before the fence: if the server has restarted since, the command fails.
             epoch::check(context, &mut server, deadline).await?;
+            self.check_master(deadline).await?;
+            if !write_block::is_set(&mut server, deadline).await?
+                || local_writes::are_accepted(&mut server, deadline).await?
+            {
+                return Err(ActionError::refused("the server takes writes again, so it is not overwritten"));
+            }
+            if has_local_writes {
+                // A partial resynchronization would keep them.
+                detach(context, &mut server, deadline).await?;
+            }
             let follow = cmd("REPLICAOF").arg(&host).arg(port).to_owned();
             let permit = context.acquire_permit()?;
             execute(permit, &mut server, &follow, deadline).await?;
@@ -261,6 +298,7 @@ impl TryAction for Rejoin {
         }
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         write_block::lift(context, &mut server, deadline).await.map_err(ActionError::after_write)?;
+        local_writes::clear(context, &mut server, deadline).await.map_err(ActionError::after_write)?;
         let note = write_block::rewrite_config(context, &mut server, deadline).await;
         Ok(Applied::Accepted { evidence: evidence + &note })
     }

@@ -81,7 +81,18 @@ impl Probe for Servers {
         }
         let observations = join_all(attempts).await;
         let index = select(&observations, &mut lock(&self.last_master));
-        let selected = observations.into_iter().nth(index);
+        let all = || observations.iter().filter_map(facts_if_up);
+        let epoch = all().filter_map(Facts::epoch).max();
+        let has_writable_replica = all().any(|facts| facts.read_only == Some(false));
+        let mut selected = observations.into_iter().nth(index);
+        if let Some(Observation::Up { facts: Some(facts), .. }) = &mut selected {
+            if let Some(epoch) = epoch {
+                facts.set_epoch(epoch);
+            }
+            if has_writable_replica && facts.role == Some(Role::Replica) {
+                facts.read_only = Some(false);
+            }
+        }
         selected.unwrap_or_else(|| ProbeError::local(CauseKind::LocalSettings, "`servers` is empty").into())
     }
 }

@@ -4,8 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use kernel::model::Outputs;
+use kernel::model::{Epoch, Outputs};
+use providers::ProbeKind;
 use providers::sdk::clients::LocalFiles;
+use providers::sdk::prober::{ProbeClients, ProbeContext};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -16,6 +18,7 @@ use crate::actions::{
 use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 use crate::fleet::two_way::agent::{Certificates, Machine};
 use crate::fleet::{eventually, scratch_dir};
+use crate::probes::expect_facts;
 
 /// A primary with its agent in `east`, and its standby in `west`.
 struct Fixture {
@@ -218,4 +221,57 @@ async fn agent_refuses_old_epochs_other_callers_and_mixed_up_addresses() -> Resu
     let error = fixture.rejoin(false).at_epoch(10).run().await.expect_err("west is a standby");
     assert!(error.to_string().contains("not a primary"), "{error:#}");
     fixture.wait_until_writable().await
+}
+
+#[tokio::test]
+async fn primary_from_an_older_disk_stays_read_only() -> Result<()> {
+    let mut fixture = Fixture::start().await?;
+    fixture.east.kill9();
+    fixture.east.server.save_snapshot().await?;
+    std::fs::remove_file(fixture.east.server.data_dir().join("standby.signal"))?;
+    fixture.east.server.restart().await?;
+    fixture.wait_until_writable().await?;
+    let (url, source) = (fixture.west.url(), fixture.east.server.url());
+    fixture.action_as("dr", "postgres.catch_up", json!({ "url": url, "source": source })).verify().await?;
+    fixture.east.server.restore().await?;
+    fixture.east.start_agent().await?;
+    eventually(WAIT_TIMEOUT, "the agent to notice the newer standby", async || {
+        ensure!(fixture.east.log().contains("because west has WAL up to"), "{}", fixture.east.log());
+        Ok(())
+    })
+    .await?;
+    assert!(fixture.east.server.is_in_recovery().await?);
+    Ok(())
+}
+
+#[tokio::test]
+async fn only_writable_server_is_not_rejoined_to_a_fenced_one() -> Result<()> {
+    let fixture = Fixture::start().await?;
+    fixture.strand(1).await?;
+    fixture.action_as("dr", "postgres.fence", json!({ "url": fixture.west.url() })).run().await?;
+    let error = fixture.rejoin(true).run().await.expect_err("west is fenced");
+    assert!(error.to_string().contains("is fenced"), "{error:#}");
+    fixture.wait_until_writable().await
+}
+
+#[tokio::test]
+async fn agent_serves_each_listed_service_and_reports_its_epoch() -> Result<()> {
+    let mut fixture = Fixture::start().await?;
+    let file = fixture.east.path("agent.toml");
+    std::fs::write(&file, std::fs::read_to_string(&file)?.replace("'shop'", "['shop', 'billing']"))?;
+    fixture.east.start_agent().await?;
+    let address = |service: &str| crate::fleet::merged(agent(&fixture.east, "east"), json!({ "service": service }));
+    let fence = |service| {
+        let params = json!({ "url": fixture.east.server.url(), "agent": address(service) });
+        fixture.action_as("dr", "postgres.fence", params).at_epoch(9)
+    };
+    assert!(expect_refused(fence("other").apply().await, false)?.contains("agent of shop, billing in east"));
+    expect_accepted(fence("billing").apply().await)?;
+
+    let files = LocalFiles { stranded: None, vantage_tls: Some(fixture.certificates.files("dr")) };
+    let clients = ProbeClients::system().with_apis(Arc::new(clients().with_local_files(files)));
+    let kind: ProbeKind = serde_json::from_value(json!({ "agent": address("shop") }))?;
+    let probe = kind.build(&ProbeContext::new(clients, WAIT_TIMEOUT))?.into();
+    assert_eq!(expect_facts(&probe).await.epoch(), Some(Epoch(9)));
+    Ok(())
 }

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use crate::actions::{ActionUnderTest, CANARY, clients, expect_done, expect_not_yet, expect_refused};
 use crate::fleet::scratch_dir;
 use crate::fleet::servers::redis::{Redis, RedisOptions};
+use crate::probes::{build_probe, expect_facts};
 
 fn action(kind: &str, params: Value) -> ActionUnderTest {
     ActionUnderTest::new(kind, params, &Arc::new(clients()))
@@ -114,5 +115,42 @@ async fn replica_that_is_ahead_is_discarded_only_on_request() -> Result<()> {
     expect_refused(rejoin(&third, &new, &unwritable, false).apply().await, false)?;
     let outputs = outputs(&rejoin(&third, &new, &unwritable, true)).await?;
     assert_eq!((outputs["stranded"].as_str(), outputs["saved_to"].as_str()), ("1 write", ""));
+    Ok(())
+}
+
+#[tokio::test]
+async fn writable_replica_is_fenced_saved_and_made_a_true_copy() -> Result<()> {
+    let (master, dir) = (Redis::primary(RedisOptions::default()).await?, scratch_dir("stranded")?);
+    let replica = master.replica().await?;
+    let probe = build_probe(json!({ "redis": { "url": replica.url() } }));
+    replica.call::<()>(&["CONFIG", "SET", "replica-read-only", "no"]).await?;
+    replica.call::<()>(&["SET", "order-1", "paid"]).await?;
+    assert_eq!(expect_facts(&probe).await.read_only, Some(false));
+    action("redis.fence", json!({ "url": replica.url() })).run().await?;
+    assert!(replica.call::<()>(&["SET", "more", "1"]).await.is_err());
+    assert_eq!(expect_facts(&probe).await.read_only, None);
+
+    let outputs = outputs(&rejoin(&replica, &master, dir.path(), false)).await?;
+    assert!(String::from_utf8_lossy(&std::fs::read(&outputs["saved_to"])?).contains("order-1"));
+    assert_eq!(replica.call::<u64>(&["DBSIZE"]).await?, 0);
+    assert_eq!(replica.call::<Vec<String>>(&["CONFIG", "GET", "min-replicas-max-lag"]).await?[1], "10");
+    Ok(())
+}
+
+#[tokio::test]
+async fn only_writable_server_is_not_rejoined_to_a_fenced_one() -> Result<()> {
+    let ((old, new), dir) = (failed_over(false).await?, scratch_dir("stranded")?);
+    action("redis.fence", json!({ "url": old.url() })).run().await?;
+    assert!(expect_refused(rejoin(&new, &old, dir.path(), true).apply().await, false)?.contains("is fenced"));
+    new.call::<()>(&["SET", "a", "1"]).await
+}
+
+#[tokio::test]
+async fn server_under_sentinel_is_not_ready_without_persistence() -> Result<()> {
+    let master = Redis::primary(RedisOptions::default()).await?;
+    let fence = action("sentinel.fence", json!({ "servers": [master.url()] }));
+    assert!(fence.not_ready_reasons().await.contains("restart empty"));
+    master.call::<()>(&["CONFIG", "SET", "save", "3600 1"]).await?;
+    assert_eq!(fence.not_ready_reasons().await, "");
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! The agent's side: one PostgreSQL server, and the operations on it.
 
+mod lineage;
 mod monitor;
 mod peers;
 mod rejoin;
@@ -47,6 +48,11 @@ impl Node {
     /// Records that a daemon in another failure domain has reached the agent.
     pub fn record_heartbeat(&self) {
         *lock(&self.last_heartbeat) = Instant::now();
+    }
+
+    /// Returns the highest epoch that the agent or its server has seen.
+    pub fn epoch(&self) -> u64 {
+        self.state.get().epoch.max(self.server.stored_epoch())
     }
 
     /// Watches the server for as long as the future is polled.
@@ -110,7 +116,7 @@ impl Node {
 
     /// Rejects an epoch below the highest that the agent or the server has seen, and stores any other.
     fn admit(&self, epoch: u64) -> Result<u64, Rejection> {
-        let newest = self.state.get().epoch.max(self.server.stored_epoch());
+        let newest = self.epoch();
         if epoch < newest {
             tracing::warn!(epoch, newest, "refused a request with an old epoch");
             return Err(Rejection::Overtaken(newest));

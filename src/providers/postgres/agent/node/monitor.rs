@@ -4,6 +4,7 @@
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use super::lineage::check_not_behind;
 use super::peers::{Peers, Role};
 use super::server::{QUERY_TIMEOUT, Server};
 use super::state::{State, StateFile};
@@ -152,7 +153,7 @@ impl<'a> Monitor<'a> {
         Ok(())
     }
 
-    /// Lets a former primary take writes again if every peer confirms that none has taken over.
+    /// Lets a former primary take writes again if every peer confirms that none has taken over or has more WAL.
     async fn resume_if_confirmed(&mut self, session: &Session, observed: &ServerState) -> Result<(), Failure> {
         let fence = self.state.get().fence;
         if !matches!(fence, None | Some(FenceState::SelfImposed)) {
@@ -172,6 +173,9 @@ impl<'a> Monitor<'a> {
                     "it stays read-only until every peer confirms that it was not promoted",
                 ));
             }
+        }
+        if *observed == ServerState::Held {
+            check_not_behind(session, &self.server.settings.peers, Instant::now() + QUERY_TIMEOUT).await?;
         }
         tracing::info!("no peer has taken over: the server accepts writes again");
         self.last_peer_contact = Instant::now();

@@ -11,7 +11,7 @@ use super::server::{Server, action_context, to_failure};
 use super::state::StateFile;
 use super::stranded::{self, Surplus, remove_tree};
 use super::wal::{self, ControlData, Span};
-use crate::postgres::agent::protocol::{FenceState, JobState};
+use crate::postgres::agent::protocol::{FenceState, JobState, ServerState};
 use crate::postgres::client::connect;
 use crate::postgres::data_settings::{OnDiverged, PostgresFollow};
 use crate::postgres::follow::Follow;
@@ -55,7 +55,10 @@ impl Source {
         if session.is_in_recovery(deadline).await? {
             return Err(Failure::retryable("the server to follow is not a primary"));
         }
-        let timeline = Role::fetch(&session, deadline).await?.timeline;
+        let Role { is_writable, timeline } = Role::fetch(&session, deadline).await?;
+        if !is_writable {
+            return Err(Failure::retryable("the server to follow is a primary that is fenced"));
+        }
         let oldest = "SELECT min(substr(name, 9)) FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}$'";
         let slot = format!(
             "SELECT slot_name FROM pg_replication_slots WHERE slot_name = {slot} AND wal_status IS DISTINCT FROM 'lost'"
@@ -251,15 +254,28 @@ impl Rejoin<'_> {
         Ok(())
     }
 
+    /// Reads both servers again, since saving may have taken hours. Returns the primary as it is now.
+    async fn check_before_overwrite(&self, compared: &Source) -> Result<Source, Failure> {
+        let source = Source::fetch(self.url, self.server).await?;
+        if source.system_identifier != compared.system_identifier || source.spans != compared.spans {
+            return Err(Failure::retryable("the history of the primary has changed during the rejoin"));
+        }
+        if self.server.observe(&mut None).await == (ServerState::Primary { read_only: false }) {
+            return Err(Failure::refused("the server takes writes again, so it is not overwritten"));
+        }
+        Ok(source)
+    }
+
     /// Turns the stopped server into a standby that streams. If `method` does not get there, makes a new copy.
     async fn follow(&self, method: Method, source: &Source) -> Result<String, Failure> {
+        self.check_before_overwrite(source).await?;
         self.state.update(|state| state.is_dirty = true);
         let failure = match self.apply(method, source).await {
             Err(failure) if method != Method::Copy => failure,
             result => return result,
         };
         // Do not replace the data because the primary is away.
-        let source = Source::fetch(self.url, self.server).await?;
+        let source = self.check_before_overwrite(source).await?;
         tracing::warn!("falling back to a new copy: {failure}");
         self.server.stop(STOP_TIMEOUT).await?;
         self.apply(Method::Copy, &source).await

@@ -1,0 +1,35 @@
+//! Caches the epoch of a server between the attempts on one connection.
+
+use std::time::{Duration, Instant};
+
+use kernel::model::{Epoch, Facts, Role};
+
+const MAX_AGE: Duration = Duration::from_secs(2);
+
+/// The epoch that a server held while it had a role and a fence.
+#[derive(Clone, Copy)]
+pub(crate) struct CachedEpoch {
+    /// `None` if the server refused the read.
+    epoch: Option<Epoch>,
+    role: Option<Role>,
+    read_only: Option<bool>,
+    read_at: Instant,
+}
+
+impl CachedEpoch {
+    /// Stores an epoch that was read after `facts`.
+    pub(crate) fn new(epoch: Option<Epoch>, facts: &Facts) -> Self {
+        Self { epoch, role: facts.role, read_only: facts.read_only, read_at: Instant::now() }
+    }
+
+    /// True if the epoch is recent, and neither the role nor the fence has changed since.
+    pub(crate) fn is_current(&self, facts: &Facts) -> bool {
+        (self.role, self.read_only) == (facts.role, facts.read_only) && self.read_at.elapsed() < MAX_AGE
+    }
+
+    pub(crate) fn report(&self, facts: &mut Facts) {
+        if let Some(epoch) = self.epoch {
+            facts.set_epoch(epoch);
+        }
+    }
+}
