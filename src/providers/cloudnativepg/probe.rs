@@ -94,6 +94,20 @@ const CLUSTER_CAUSES: &[CauseRow] = &[
     unknown(CauseKind::MaintenancePending, "the operator has stopped PostgreSQL to demote the cluster"),
 ];
 
+impl CloudnativepgProbe {
+    /// Returns the settings of the check by SQL.
+    pub(crate) fn sql_probe(&self) -> PostgresProbe {
+        PostgresProbe {
+            url: self.url.clone(),
+            expect: None,
+            query: None,
+            max_lag: None,
+            max_lag_bytes: None,
+            ca_file: None,
+        }
+    }
+}
+
 impl ProbeParameters for CloudnativepgProbe {
     const ABOUT: &'static str = "Checks a CloudNativePG cluster, its role and its replication lag.";
     const CAUSES: &'static [&'static [CauseRow]] = &[CLUSTER_CAUSES, POSTGRES_CAUSES, CONNECTION, LOCAL];
@@ -115,16 +129,8 @@ impl ProbeParameters for CloudnativepgProbe {
             self.cluster.split_once('/').and_then(|(namespace, name)| path_segment(namespace).zip(path_segment(name)));
         let (namespace, name) =
             segments.ok_or_else(|| ProbeBuildError::new("cluster", "is not of the form namespace/name"))?;
-        let sql = PostgresProbe {
-            url: self.url.clone(),
-            expect: None,
-            query: None,
-            max_lag: None,
-            max_lag_bytes: None,
-            ca_file: None,
-        };
         Ok(Box::new(Cloudnativepg {
-            sql: Postgres::new(&sql, context)?,
+            sql: Postgres::new(&self.sql_probe(), context)?,
             api: Session::new(self.cluster(), context),
             path: format!("/apis/postgresql.cnpg.io/v1/namespaces/{namespace}/clusters/{name}"),
             timeout: context.timeout,

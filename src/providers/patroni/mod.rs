@@ -6,6 +6,7 @@
 #[cfg(feature = "patroni")]
 mod actions;
 pub(crate) mod client;
+pub(crate) mod marks;
 mod part;
 #[cfg(feature = "patroni")]
 mod probe;

@@ -134,6 +134,9 @@ impl ProbeKind {
             Self::Postgres(params) => vec![Box::new(crate::postgres::PostgresProbe::clone(params))],
             #[cfg(feature = "mysql")]
             Self::Mysql(params) => vec![Box::new(crate::mysql::probe::marks::MysqlServer::new(params))],
+            Self::Patroni(params) => vec![Box::new(crate::patroni::marks::Leader::of(&params.cluster))],
+            #[cfg(feature = "cloudnativepg")]
+            Self::Cloudnativepg(params) => vec![Box::new(params.sql_probe())],
             Self::Redis(params) => vec![redis(params.url.clone())],
             Self::Sentinel(params) => params.servers.iter().cloned().map(redis).collect(),
             _ => return None,

@@ -7,7 +7,7 @@ mod curl_odd_responses;
 mod dns;
 mod icmp;
 mod kubernetes;
-mod marks;
+pub mod marks;
 mod mysql;
 mod never_up;
 mod postgres;

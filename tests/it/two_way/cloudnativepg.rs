@@ -15,6 +15,7 @@ use crate::fleet::two_way::TIMEOUT;
 use crate::fleet::two_way::campaign::{self, faults};
 use crate::fleet::two_way::cloudnativepg::{Topology, cluster_name};
 use crate::fleet::two_way::database::{Database, Fault, Location, REGIONS};
+use crate::probes::marks::only_independent_daemons_notice_each_other;
 use crate::probes::{build_probe, expect_facts};
 
 /// The third switchover meets the demotion token of the first.
@@ -49,7 +50,9 @@ async fn cloudnativepg_undoes_a_demotion_and_guards_a_clone() -> Result<()> {
     expect_accepted(demote.compensate(&before).await)?;
     action("promote", &east, json!({ "url": east_url })).verify().await?;
 
-    let probe = build_probe(json!({ "cloudnativepg": merged(west.clone(), json!({ "url": west_url })) }));
+    let settings = json!({ "cloudnativepg": merged(west.clone(), json!({ "url": west_url })) });
+    only_independent_daemons_notice_each_other(&settings).await?;
+    let probe = build_probe(settings);
     assert_eq!(expect_facts(&probe).await.epoch(), Some(Epoch(0)));
     action("promote", &west, json!({ "url": west_url })).run().await?;
     assert_eq!(expect_facts(&probe).await.epoch(), Some(Epoch(5)));

@@ -15,6 +15,7 @@ use crate::fleet::servers::postgres::query;
 use crate::fleet::two_way::campaign;
 use crate::fleet::two_way::database::Fault;
 use crate::fleet::two_way::patroni::{Boot, PatroniPair};
+use crate::probes::marks::only_independent_daemons_notice_each_other;
 
 async fn run(version: Version, boot: Boot, faults: &[Fault], switchovers: usize) -> Result<()> {
     campaign::run(BINARY, Box::new(PatroniPair::start(version, boot).await?), faults, switchovers).await
@@ -68,6 +69,7 @@ async fn patroni_fence_outlasts_a_local_failover_and_a_paused_cluster_is_promote
         east.wait_for("the probe to find the primary", check).await
     };
     wait_for_primary(false, 0).await?;
+    only_independent_daemons_notice_each_other(&json!({ "patroni": { "cluster": cluster_table(&pair, 1) } })).await?;
 
     let fence = action("patroni.fence", json!({ "cluster": cluster_table(&pair, 0) }));
     assert_eq!(fence.not_ready_reasons().await, "");

@@ -43,7 +43,7 @@ async fn assert_others_stay(probe: &Arc<MarkingProbe>, count: usize) {
     }
 }
 
-async fn only_independent_daemons_notice_each_other(params: &Value) -> Result<()> {
+pub async fn only_independent_daemons_notice_each_other(params: &Value) -> Result<()> {
     let member = marking(params, &Marker::new("dr", Some("/cluster"))).await;
     let second_member = marking(params, &Marker::new("dr-2", Some("/cluster"))).await;
     assert_others_stay(&member, 0).await;
