@@ -66,7 +66,7 @@ pub fn validate(
     let domain = file.daemon.failure_domain.as_ref().or(member_domain).unwrap_or(&file.daemon.name);
     let mut vantages = witnesses::validate(file, report);
     vantages.extend(members::validate(file, report));
-    let settings = Settings {
+    let mut settings = Settings {
         name: file.daemon.name.as_str().into(),
         domain: domain.as_str().into(),
         mode: file.daemon.mode,
@@ -100,6 +100,7 @@ pub fn validate(
             .map(|(name, _)| name.as_str().into())
             .collect(),
     };
+    services::unite_shared_databases(&mut settings, report);
     recovery::objectives::validate(&settings, report);
     hazards::validate(file, &settings, report);
     witnesses::validate_quorum(&settings, file, report);

@@ -8,11 +8,13 @@ use crate::decide::approval::pending::{DueRequest, PendingCommand};
 use crate::decide::state::ScenarioState;
 use crate::journal::state::ledger::Ledger;
 use crate::model::indexes::ScenarioIndex;
+use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{
     Arguments, IncidentId, MonoTime, Plan, PlanHash, PlanName, ScenarioName, ScenarioSettings, ServiceName,
     ServiceSettings, Settings, Severity,
 };
 use crate::notify::notifier::carry_over;
+use crate::plan::SharedDatabases;
 use crate::plan::correlation::{RelatedScenarios, related_scenarios};
 use crate::plan::service_index::ServiceIndex;
 
@@ -40,6 +42,7 @@ pub(crate) struct Decider {
     pub(super) due_requests: BTreeMap<(IncidentId, Severity), DueRequest>,
     /// The scenarios with `from` and `to` of each service.
     legs: HashMap<ServiceName, Vec<ScenarioIndex>>,
+    shared_databases: SharedDatabases,
     /// True if an active region or a switchover request has changed since the scenarios were last evaluated.
     pub(super) have_roles_changed: bool,
 }
@@ -58,6 +61,7 @@ impl Decider {
             pending_command: None,
             due_requests: BTreeMap::new(),
             legs: index_legs(&settings),
+            shared_databases: SharedDatabases::default(),
             have_roles_changed: false,
             settings,
         };
@@ -120,6 +124,16 @@ impl Decider {
 
     pub(crate) fn legs_of(&self, service: &ServiceName) -> &[ScenarioIndex] {
         self.legs.get(service).map_or(&[], Vec::as_slice)
+    }
+
+    pub(crate) fn shared_databases(&self) -> &SharedDatabases {
+        &self.shared_databases
+    }
+
+    pub(crate) fn set_shared_databases(&mut self, shared: SharedDatabases) {
+        if !is_caused(Harm::SharedDatabaseIgnored) {
+            self.shared_databases = shared;
+        }
     }
 
     /// Returns true once after a change of roles that other scenarios depend on.

@@ -6,6 +6,7 @@ use crate::decide::approval::authorization::current_authorization;
 use crate::decide::approval::prompt::no_quorum_reason;
 use crate::decide::approval::request::request_approval;
 use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
 use crate::decide::guards::correlate::explain_choice;
 use crate::decide::guards::evaluate::{first_blocking_stage, startup_grace_guard};
 use crate::decide::guards::guard::GuardContext;
@@ -58,7 +59,7 @@ pub(crate) fn decide(
     let doubt = unproven_benefit(inputs, now, index);
     let needs_approver = lacks_quorum || doubt.is_some() || awaits_response(inputs, index, incident);
     if approved || (mode == Mode::Auto && !needs_approver) {
-        return (Decision::Act, wake);
+        return (act(inputs, now, scenario), wake);
     }
     let remaining = time_to_decide(inputs, now, scenario, incident);
     if !remaining.is_zero() {
@@ -69,9 +70,18 @@ pub(crate) fn decide(
             Decision::Hold(HoldReason::NoQuorum { why: inputs.monitor.describe_no_quorum(&scenario.when, now.mono) }),
             wake,
         ),
-        (OnNoAnswer::Failover, None) => (Decision::Act, wake),
+        (OnNoAnswer::Failover, None) => (act(inputs, now, scenario), wake),
         (OnNoAnswer::Failover, Some(condition)) => (Decision::Hold(HoldReason::StandbyUnhealthy { condition }), wake),
         (OnNoAnswer::Hold, _) => (Decision::Hold(HoldReason::NoAnswer), wake),
+    }
+}
+
+/// Returns the decision to act, unless the run would not be admitted.
+fn act(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> Decision {
+    match admit(inputs, now, Request::new(Occasion::Outage, scenario)) {
+        Ok(_) => Decision::Act,
+        Err(NotAdmitted::Hold(reason)) => Decision::Hold(reason),
+        Err(NotAdmitted::AlertOnly | NotAdmitted::NotAuto) => Decision::Alert,
     }
 }
 

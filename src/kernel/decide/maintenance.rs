@@ -48,8 +48,8 @@ fn is_failure_expected(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings
     scenario.when.subjects().into_iter().any(is_masked) && scenario.when.evaluate(&mut unmasked) == Truth::False
 }
 
-/// Returns the window that keeps the daemon from acting on a scenario by itself: one that explains its failure, or one
-/// on the side that it would fail over to.
+/// Returns the window that keeps the daemon from acting on a scenario by itself: one that explains its failure, one on
+/// the side that it would fail over to, or one on a service that shares its database.
 pub(crate) fn blocking_window<'a>(inputs: Inputs<'a>, scenario: &ScenarioSettings) -> Option<&'a MaintenanceWindow> {
     let maintenance = &inputs.notifier.maintenance;
     if maintenance.windows().is_empty() {
@@ -59,5 +59,8 @@ pub(crate) fn blocking_window<'a>(inputs: Inputs<'a>, scenario: &ScenarioSetting
     let subjects = watched.into_iter().chain(&scenario.requires).flat_map(Condition::subjects);
     let probes = subjects.map(|subject| &subject.probe).chain(scenario.replication.iter().map(|pair| &pair.standby));
     let of_probes = probes.filter_map(|probe| maintenance.of_probe(probe));
-    of_probes.chain(maintenance.of_service(&scenario.service)).max_by_key(|window| window.end)
+    let sharing =
+        inputs.decider.shared_databases().group_of(&scenario.service).iter().filter(|_| scenario.regions.is_some());
+    let of_services = sharing.chain([&scenario.service]).filter_map(|service| maintenance.of_service(service));
+    of_probes.chain(of_services).max_by_key(|window| window.end)
 }

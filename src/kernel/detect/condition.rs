@@ -14,6 +14,14 @@ impl Monitor {
         condition.evaluate(&mut |subject| self.evaluate_subject(subject, now))
     }
 
+    /// Like [`Self::truth`], but a probe that has just answered is not down, even before it has risen.
+    pub(crate) fn truth_by_newest_results(&self, condition: &Condition, now: MonoTime) -> Truth {
+        condition.evaluate(&mut |subject| match self.detector(&subject.probe) {
+            Some(detector) if subject.is == ExpectedState::Down && detector.is_responding() => Truth::False,
+            _ => self.evaluate_subject(subject, now),
+        })
+    }
+
     pub(crate) fn evaluate_subject(&self, subject: &Subject, now: MonoTime) -> Truth {
         let Some(&index) = self.index.get(&subject.probe) else { return Truth::Unknown };
         let health = self.verdict(index, now).health();

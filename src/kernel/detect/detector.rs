@@ -13,9 +13,11 @@ use crate::detect::local_failover::LocalFailoverReport;
 use crate::detect::replication::log_history::LogHistory;
 use crate::detect::replication::positions::Positions;
 use crate::detect::replication::replica_position::ReplicaPosition;
+use crate::detect::replication::setback::Setback;
 use crate::detect::settings_ref::SettingsRef;
 use crate::detect::sparse::{Empty, Sparse};
 use crate::detect::voting::last_up::LastUpByDomain;
+use crate::model::Epoch;
 use crate::model::{Cause, CauseKind, Facts, Follower, Health, Lag, MonoTime, Observation, ProbeName, Role, Vote};
 
 /// Maximum number of lag samples: twenty minutes at a 2 s interval.
@@ -127,6 +129,12 @@ pub(crate) struct Detector {
     /// The last time that the target was observed as a replica.
     #[serde(default)]
     pub(crate) replica_at: Option<MonoTime>,
+    /// The last time that it was observed to stream from a primary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) streamed_at: Option<MonoTime>,
+    /// Primary only: the last time that it went backwards.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) setback: Option<Box<Setback>>,
     /// Replica only: its identity at its source. `source` holds the source's address.
     #[serde(default)]
     pub(crate) follower: Option<Box<Follower>>,
@@ -183,6 +191,8 @@ impl Detector {
             log_history: Sparse::default(),
             received: None,
             replica_at: None,
+            streamed_at: None,
+            setback: None,
             follower: None,
             source: None,
             emptied_at: None,
@@ -256,10 +266,31 @@ impl Detector {
         self.facts.as_ref().and_then(|facts| facts.role)
     }
 
-    /// Returns the last reported role, whether the target is fenced, and whether it is a replica that streams.
-    fn replication_state(&self) -> (Option<Role>, bool, Option<bool>) {
+    /// Returns the facts whose change calls for an evaluation.
+    fn replication_state(&self) -> impl PartialEq + use<> {
         let streaming = self.facts.as_ref().and_then(|facts| facts.streaming);
-        (self.role(), self.is_fenced(), streaming.filter(|_| self.role() == Some(Role::Replica)))
+        let role = (self.role(), self.is_fenced(), self.is_writable_replica());
+        let marks = (self.epoch(), self.other_daemon().is_some(), self.setback.as_deref().copied());
+        (role, streaming.filter(|_| self.role() == Some(Role::Replica)), marks)
+    }
+
+    /// Returns the epoch that the target last reported.
+    pub(crate) fn epoch(&self) -> Option<Epoch> {
+        self.facts.as_ref()?.epoch()
+    }
+
+    /// Returns another daemon whose mark the target last reported.
+    pub(crate) fn other_daemon(&self) -> Option<&str> {
+        self.facts.as_ref()?.other_daemons().next()
+    }
+
+    pub(crate) fn is_writable_replica(&self) -> bool {
+        self.facts.as_ref().is_some_and(|facts| facts.role == Some(Role::Replica) && facts.read_only == Some(false))
+    }
+
+    /// Returns true if the newest attempt succeeded, even if the probe has not risen yet.
+    pub(crate) fn is_responding(&self) -> bool {
+        self.last_up.is_some() && self.last_up >= self.attempted_at()
     }
 
     /// Returns true if the target last reported that it rejects writes.
@@ -384,6 +415,11 @@ impl Detector {
             let previous =
                 self.facts.as_ref().filter(|previous| previous.keys > Some(0) && previous.history != facts.history);
             self.emptied_at = previous.map(|_| started).or(self.emptied_at).filter(|_| keys == 0);
+        }
+        if facts.role == Some(Role::Replica) && facts.streaming == Some(true) {
+            (self.streamed_at, self.setback) = (Some(started), None);
+        } else if let Some(setback) = self.facts.as_ref().and_then(|before| Setback::between(before, &facts, started)) {
+            self.setback = Some(Box::new(setback));
         }
         self.cluster = facts.identity().map(str::to_owned).or(self.cluster.take());
         if facts.role == Some(Role::Replica) {

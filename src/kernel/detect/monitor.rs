@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::detect::detector::{Detector, Pace};
+use crate::detect::replication::setback::SetbackKind;
 use crate::detect::settings_ref::SettingsRef;
 use crate::detect::tally::TallyCache;
 use crate::detect::voting::quorum::PeerVote;
@@ -187,6 +188,14 @@ impl Monitor {
 
     pub(crate) fn set_roles(&mut self, roles: StoredRoles) {
         self.roles = roles;
+    }
+
+    /// Returns true once after the probe's primary was replaced.
+    pub(crate) fn take_unreported_replacement(&mut self, probe: &ProbeName) -> bool {
+        let setback = self.index_of(probe).and_then(|index| self.detectors[index].setback.as_mut());
+        setback.is_some_and(|setback| {
+            setback.kind == SetbackKind::Replaced && !std::mem::replace(&mut setback.is_reported, true)
+        })
     }
 
     pub(crate) fn set_stale(&mut self, probe: &ProbeName, is_stale: bool) {

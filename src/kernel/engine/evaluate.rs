@@ -7,8 +7,8 @@ use crate::decide::approval::request::send_due_requests;
 use crate::decide::confirm::{confirm, confirm_silently};
 use crate::decide::decision::{RecordedDecision, announce, decide_and_record};
 use crate::decide::incident::{close_incident, close_orphans, record_evidence, track_incident};
-use crate::decide::maintenance::blocking_window;
 use crate::decide::new_side::{evaluate_condition, is_dormant};
+use crate::decide::placement::control::adopt_scenario_epoch;
 use crate::decide::replication::roles::sync_roles;
 use crate::decide::roles::stored::{Leg, reset_removed_regions};
 use crate::decide::roles::target::is_spare;
@@ -149,9 +149,12 @@ impl Engine {
             if truth == Truth::False {
                 cleared.push(index);
             }
+            if leg.is_none() {
+                adopt_scenario_epoch(&mut self.decide_context(), now, scenario);
+            }
             // 4. Record what cannot be observed later: replication, loss, extent, two primaries.
             if let Some(old) = record_evidence(&mut self.decide_context(), now, index, scenario)
-                && blocking_window(self.inputs(), scenario).is_none()
+                && leg.is_none()
             {
                 fence_returned(&mut self.run_context(), now, index, scenario, old);
             }

@@ -39,6 +39,7 @@ use crate::journal::writer::{Journal, nothing_depends_on};
 use crate::model::{Entry, MonoTime, Now, Record, Settings, WallTime};
 use crate::notify::context::{Emitter, NotifyContext};
 use crate::notify::notifier::Notifier;
+use crate::plan::SharedDatabases;
 use crate::run::context::RunContext;
 use crate::run::drills::schedule::report_missed_drills;
 use crate::run::drive::on_outcome;
@@ -103,18 +104,22 @@ impl Engine {
         };
         sync_roles(&mut engine.decide_context());
         restore_replication(&mut engine.decide_context(), now);
-        engine.update_approval_requirements();
+        engine.index_resources();
         engine
     }
 
     /// Sets the facts about actions. Without them, no parameter value that an operator supplies is rejected.
     pub fn set_action_facts(&mut self, facts: ActionFacts) {
         self.runs.set_facts(facts);
-        self.update_approval_requirements();
+        self.index_resources();
     }
 
-    /// Recomputes which changes require several approvers, from the settings and the resources that actions change.
-    fn update_approval_requirements(&mut self) {
+    /// Recomputes which changes require several approvers and which services share a database, from the settings and
+    /// the resources that actions change.
+    fn index_resources(&mut self) {
+        let shared =
+            SharedDatabases::new(&self.settings, &|spec, parameters| self.runs.facts().touches(spec, parameters));
+        self.decider.set_shared_databases(shared);
         let raised = self.runs.update_approval_requirements(&self.settings);
         self.decider.set_raised_approvals(raised);
     }
@@ -308,7 +313,7 @@ impl Engine {
         self.notifier.reconfigure(&old, &self.settings);
         self.decider.reconfigure(Arc::clone(&self.settings), self.journal.ledger());
         self.runs.reconfigure();
-        self.update_approval_requirements();
+        self.index_resources();
     }
 }
 

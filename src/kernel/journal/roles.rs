@@ -1,10 +1,10 @@
 //! The stored roles of a service's regions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{RegionName, RunId, ServiceName, WallTime};
+use crate::model::{Epoch, RegionName, RunId, ServiceName, WallTime};
 
 /// The actor that is recorded for what the daemon does by itself.
 pub(crate) const DAEMON_ACTOR: &str = "failoverd";
@@ -31,6 +31,21 @@ pub(crate) struct ServiceRoles {
     /// The time up to which the switchover schedule has been handled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) scheduled_until: Option<WallTime>,
+    /// The highest epoch in a target that this journal did not grant and has not adopted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) unknown_epoch: Option<Epoch>,
+    /// The epoch up to which those of the targets have been adopted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) adopted_epoch: Option<Epoch>,
+    /// The other daemon that the databases of each region showed when they last answered.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) other_daemons: BTreeMap<RegionName, String>,
+    /// The regions that have data which the active region has lost.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) fuller_copies: BTreeSet<RegionName>,
+    /// The move of a database that this service shares.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) shared_move: Option<SharedMove>,
 }
 
 impl ServiceRoles {
@@ -43,8 +58,21 @@ impl ServiceRoles {
             conflict: None,
             request: None,
             scheduled_until: None,
+            unknown_epoch: None,
+            adopted_epoch: None,
+            other_daemons: BTreeMap::new(),
+            fuller_copies: BTreeSet::new(),
+            shared_move: None,
         }
     }
+}
+
+/// A move that another service's run leads.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct SharedMove {
+    pub(crate) lead: RunId,
+    /// This service's run, once it has started.
+    pub(crate) run: Option<RunId>,
 }
 
 /// The reason that a region is not a standby of the active region.
@@ -58,30 +86,91 @@ pub(crate) enum PendingReason {
     /// It was a standby, and went down or lost its data.
     #[default]
     Lost,
+    /// It was promoted, and then an operator or the daemon chose to stay in the active region.
+    #[serde(skip)]
+    Abandoned,
+}
+
+/// What operators have said about the reprotect of a region.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Consent {
+    /// Nothing, so it starts only in mode `auto`.
+    #[default]
+    ByMode,
+    /// A command covers it, so it also starts in mode `approve`.
+    Given,
+    /// It was aborted, so only a command starts it again.
+    Refused,
+    /// It was aborted after a command had covered it.
+    Withdrawn,
+}
+
+impl Consent {
+    pub(crate) fn after_abort(self) -> Self {
+        match self {
+            Self::ByMode | Self::Refused => Self::Refused,
+            Self::Given | Self::Withdrawn => Self::Withdrawn,
+        }
+    }
 }
 
 /// A region that has yet to become a standby of the active region.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(from = "StoredPending", into = "StoredPending")]
 pub(crate) struct PendingRegion {
     pub(crate) reason: PendingReason,
     /// The failover that left this region, and may have stranded writes there.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) failover: Option<RunId>,
     /// True if its databases have missed an unknown amount of the active region's writes.
     pub(crate) is_stale: bool,
     /// True if the reprotect plan must run even if the databases follow the active region by themselves.
     pub(crate) needs_run: bool,
-    /// True if an operator's command covers the reprotect, so that it also starts in mode `approve`.
-    pub(crate) is_authorized: bool,
-    /// True if an operator aborted the reprotect, so that only a command starts it again.
-    pub(crate) is_held: bool,
+    pub(crate) consent: Consent,
     /// True if it went down again after a fence or a reprotect. Its return resets the counts.
     pub(crate) is_away: bool,
     /// The number of fences since it returned.
     pub(crate) fences: u32,
     /// The number of reprotect runs since it returned.
     pub(crate) attempts: u32,
+}
+
+/// A [`PendingRegion`] in the form that every release reads.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct StoredPending {
+    reason: PendingReason,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failover: Option<RunId>,
+    is_stale: bool,
+    needs_run: bool,
+    is_authorized: bool,
+    is_held: bool,
+    is_away: bool,
+    fences: u32,
+    attempts: u32,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_abandoned: bool,
+}
+
+impl From<StoredPending> for PendingRegion {
+    fn from(stored: StoredPending) -> Self {
+        let StoredPending { failover, is_stale, needs_run, is_away, fences, attempts, .. } = stored;
+        let reason = if stored.is_abandoned { PendingReason::Abandoned } else { stored.reason };
+        let consent = if stored.is_authorized { Consent::Given } else { Consent::ByMode };
+        let consent = if stored.is_held { consent.after_abort() } else { consent };
+        Self { reason, failover, is_stale, needs_run, consent, is_away, fences, attempts }
+    }
+}
+
+impl From<PendingRegion> for StoredPending {
+    fn from(pending: PendingRegion) -> Self {
+        let PendingRegion { reason, failover, is_stale, needs_run, consent, is_away, fences, attempts } = pending;
+        let is_abandoned = reason == PendingReason::Abandoned;
+        let reason = if is_abandoned { PendingReason::Lost } else { reason };
+        let is_authorized = matches!(consent, Consent::Given | Consent::Withdrawn);
+        let is_held = matches!(consent, Consent::Refused | Consent::Withdrawn);
+        Self { reason, failover, is_stale, needs_run, is_authorized, is_held, is_away, fences, attempts, is_abandoned }
+    }
 }
 
 /// A switchover that has been accepted but not started.

@@ -9,6 +9,7 @@ pub(crate) mod recovery_schedule;
 mod recovery_time;
 mod region;
 pub(crate) mod service_index;
+mod shared_databases;
 mod step_graph;
 
 pub use correlation::{correlation_budget, correlation_budgets};
@@ -19,6 +20,7 @@ pub use recovery_schedule::{DelayedRecovery, ScheduledRecovery, delayed_recoveri
 pub(crate) use recovery_time::indexed_recovery_budget;
 pub use recovery_time::{RecoveryBudget, default_estimate, precheck_budget, recovery_budget, recovery_budgets};
 pub use region::{RegionOutlook, TightestService, Wave, outlooks, region_outlooks};
+pub use shared_databases::SharedDatabases;
 pub use step_graph::{CriticalPath, Cycle, ancestors, ancestors_by_distance, critical_path, topological_order};
 pub(crate) use step_graph::{StepGraph, critical_path_total};
 

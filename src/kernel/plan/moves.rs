@@ -31,7 +31,7 @@ pub(crate) fn effect(step: &Step) -> Option<EffectKind> {
 }
 
 /// Returns the steps that precede any step with this effect.
-fn steps_before(plan: &Plan, kind: EffectKind) -> BTreeSet<StepName> {
+pub(crate) fn steps_before(plan: &Plan, kind: EffectKind) -> BTreeSet<StepName> {
     let steps = plan.steps.iter().filter(|step| effect(step) == Some(kind) && !step.terms.post_recovery);
     steps.flat_map(|step| ancestors(plan, &step.name)).collect()
 }

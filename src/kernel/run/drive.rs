@@ -3,6 +3,7 @@
 //! A step is observe → (journal intent) → apply → (journal outcome) → verify. State that must survive a crash is in the
 //! ledger. The state of a driver can be recovered by observing.
 
+use crate::decide::roles::stored::is_standby_run;
 use crate::journal::state::run::StepState;
 use crate::model::indexes::StepIndex;
 use crate::model::{CallId, CallOutcome, Decision, Entry, Gate, HoldReason, Now, Phase, RunResult};
@@ -10,10 +11,12 @@ use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::drills::lifecycle::drive_drill;
 use crate::run::finish::end_run;
+use crate::run::guards::evidence::pass_evidence_gate;
 use crate::run::guards::gate::{GateResult, pass_gate, watch_guards};
 use crate::run::guards::precheck::drive_precheck;
 use crate::run::overdue::check_overdue;
 use crate::run::roles::outcome::activate_target;
+use crate::run::shared_move::coordinate::{Barriers, abort_together, take_result};
 use crate::run::state::activity::{Activity, ActivityState, CALL_GRACE};
 use crate::run::state::driver::{Driver, relied_on};
 use crate::run::state::precheck::Precheck;
@@ -24,27 +27,40 @@ use crate::run::steps::growth::stall_reason;
 use crate::run::steps::outcome::{on_call_lost, on_step_outcome, recheck_target};
 use crate::run::undo::{drive_abort, on_undo_outcome};
 
+/// Maximum number of rounds over all runs. Another follows if a run has changed what an earlier one waits for.
+const MAX_ROUNDS: usize = 8;
+
 /// Advances all runs as far as possible. Returns true if any has finished.
 pub(crate) fn drive(cx: &mut RunContext<'_>, now: Now) -> bool {
     let mut drivers = std::mem::take(&mut cx.runs.drivers);
     let count_before = drivers.len();
     cx.runs.relied_on = relied_on(cx.journal.ledger(), &drivers);
-    for driver in &mut drivers {
-        // Every pass that reports progress has moved a step to a later state. The bound only guards against a bug
-        // here.
-        for _ in 0..(8 * (driver.steps.len() + 1)) {
-            if !drive_once(cx, now, driver) {
-                break;
-            }
+    let mut barriers = Barriers::new(cx.journal.ledger(), &drivers);
+    for _ in 0..MAX_ROUNDS {
+        for driver in &mut drivers {
+            drive_run(cx, now, driver, &barriers);
         }
-        check_overdue(cx, now, driver);
+        let before = std::mem::replace(&mut barriers, Barriers::new(cx.journal.ledger(), &drivers));
+        if before == barriers {
+            break;
+        }
     }
     drivers.retain(|driver| cx.journal.ledger().is_active(&driver.run));
     cx.runs.drivers = drivers;
     cx.runs.drivers.len() < count_before
 }
 
-fn drive_once(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> bool {
+fn drive_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, barriers: &Barriers) {
+    // Every pass that reports progress has moved a step to a later state. The bound only guards against a bug here.
+    for _ in 0..(8 * (driver.steps.len() + 1)) {
+        if !drive_once(cx, now, driver, barriers) {
+            break;
+        }
+    }
+    check_overdue(cx, now, driver);
+}
+
+fn drive_once(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, barriers: &Barriers) -> bool {
     let Some(run) = cx.journal.ledger().runs.get(&driver.run).filter(|run| run.ended.is_none()) else {
         return false;
     };
@@ -52,6 +68,9 @@ fn drive_once(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> bool {
         && let Some(progress) = drive_drill(cx, now, driver)
     {
         return progress;
+    }
+    if abort_together(cx, now, &driver.run) {
+        return true;
     }
     let run = cx.journal.run(&driver.run);
     if run.aborting.is_some() {
@@ -76,7 +95,7 @@ fn drive_once(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> bool {
     }
     let mut progress = false;
     for index in (0..driver.steps.len()).map(StepIndex) {
-        progress |= drive_step(cx, now, driver, index);
+        progress |= drive_step(cx, now, driver, index, barriers);
         // That step may have started an abort. Do not drive the others: their records would be illegal and put the
         // state in doubt.
         let run = cx.journal.run(&driver.run);
@@ -87,7 +106,7 @@ fn drive_once(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> bool {
     progress || watch_guards(cx, now, driver)
 }
 
-fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex) -> bool {
+fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, barriers: &Barriers) -> bool {
     if stall_reason(cx, now, driver, index).is_some_and(|reason| continue_short(cx, now, driver, index, &reason)) {
         return true;
     }
@@ -116,6 +135,8 @@ fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: Ste
     match &activity.state {
         ActivityState::Idle if paused || !run.is_step_ready(index) => false,
         ActivityState::Idle if driver.waits_for(cx.journal.ledger(), index).is_some() => false,
+        ActivityState::Idle if barriers.holds(&run.id, index) => false,
+        ActivityState::Idle if driver.delegate_of(index).is_some() => take_result(cx, now, driver, index),
         ActivityState::Idle => begin_step(cx, now, driver, index),
         ActivityState::Unclear { .. } if paused => false,
         ActivityState::Unclear { .. } => begin_step(cx, now, driver, index),
@@ -133,7 +154,12 @@ fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: Ste
         }
         ActivityState::Ready { before } if driver.precheck.is_open() => {
             let (before, gate) = (before.clone(), driver.gates.get(index.0).copied().flatten());
-            match gate.map_or(GateResult::Open, |gate| pass_gate(cx, now, driver, index, gate)) {
+            let result = match gate {
+                _ if is_standby_run(cx.inputs(), run) => pass_evidence_gate(cx, now, driver, index),
+                Some(gate) => pass_gate(cx, now, driver, index, gate),
+                None => GateResult::Open,
+            };
+            match result {
                 GateResult::Open => apply_step(cx, now, driver, index, before),
                 result => result == GateResult::Stopped,
             }

@@ -11,6 +11,7 @@ pub(crate) mod pace;
 pub mod parameters;
 pub(crate) mod roles;
 pub(crate) mod runs;
+pub(crate) mod shared_move;
 pub(crate) mod start;
 pub(crate) mod state;
 pub(crate) mod steps;

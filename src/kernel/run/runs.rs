@@ -171,11 +171,17 @@ impl Runs {
     }
 
     /// Registers a starting run's resources and returns the steps that it shares with active runs.
-    pub(crate) fn register_shared_steps(&mut self, ledger: &Ledger, run: &RunLedger) -> Vec<SharedStep> {
+    pub(crate) fn register_shared_steps(
+        &mut self,
+        ledger: &Ledger,
+        run: &RunLedger,
+        delegated: &[SharedStep],
+    ) -> Vec<SharedStep> {
         if self.drivers.is_empty() {
             self.resources = TouchIndex::default();
         }
-        let touches = self.facts.touched_by(&run.plan);
+        let mut touches = self.facts.touched_by(&run.plan);
+        touches.retain(|(step, _)| delegated.iter().all(|shared| shared.step != *step));
         let mut shared = Vec::new();
         for (step, touch) in &touches {
             let earlier = self.resources.overlapping(touch);

@@ -1,15 +1,21 @@
 //! Starts runs, and resumes those that an earlier process or leader left.
 
+use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
+use crate::decide::placement::control::take_control;
 use crate::decide::roles::fault::lossless_plan;
-use crate::decide::roles::stored::is_standby_run;
+use crate::decide::roles::shared::lead_of;
+use crate::decide::roles::stored::{Leg, is_standby_run};
 use crate::journal::state::incident::Incident;
 use crate::journal::state::run::StepState;
 use crate::model::text::without_output;
-use crate::model::{Arguments, Entry, Importance, NoticeKind, Now, Plan, RunId, RunKind, ScenarioSettings, Trigger};
+use crate::model::{
+    Arguments, Entry, Importance, NoticeKind, Now, Plan, PlanName, RunId, RunKind, ScenarioSettings, Settings, Trigger,
+};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::drills::lifecycle::preempt_drill;
 use crate::run::guards::precheck::begin_precheck;
+use crate::run::shared_move::lead::{delegated_steps, enlist_services};
 use crate::run::state::activity::Activity;
 use crate::run::state::driver::Driver;
 use crate::run::state::precheck::Precheck;
@@ -32,18 +38,26 @@ pub(crate) fn start_run(
     incident: Option<&Incident>,
     trigger: Trigger,
 ) -> Option<RunId> {
+    let admitted = admit(cx.inputs(), now, Request::new(Occasion::Outage, scenario)).ok()?;
     if let Some(plan) = lossless_plan(cx.inputs(), now, cx.decider.scenario_index(&scenario.name)?) {
-        return start_plan(cx, now, NewRun { scenario, incident, trigger, plan, kind: RunKind::Graceful });
+        return start_plan(cx, now, admitted, NewRun { scenario, incident, trigger, plan, kind: RunKind::Graceful });
     }
-    let plan = scenario.plan.as_ref().and_then(|plan| cx.settings.plan(plan))?;
     // `check` allows a scenario to name only plans whose parameters have defaults.
-    let plan = plan.bind(&Arguments::new()).ok()?;
-    start_plan(cx, now, NewRun { scenario, incident, trigger, plan, kind: RunKind::Ungraceful })
+    let plan = bind_plan(cx.settings, scenario.plan.as_ref(), &Arguments::new())?;
+    start_plan(cx, now, admitted, NewRun { scenario, incident, trigger, plan, kind: RunKind::Ungraceful })
+}
+
+pub(crate) fn bind_plan(settings: &Settings, name: Option<&PlanName>, arguments: &Arguments) -> Option<Plan> {
+    settings.plan(name?)?.bind(arguments).ok()
 }
 
 /// Starts a run.
-pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, new: NewRun<'_>) -> Option<RunId> {
+pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, new: NewRun<'_>) -> Option<RunId> {
     let NewRun { scenario, incident, trigger, plan, kind } = new;
+    let leg = Leg::named(cx.settings, cx.inputs(), &scenario.name);
+    if admitted.takes_control() && leg.is_some_and(|leg| !take_control(&mut cx.decide_context(), now, leg)) {
+        return None;
+    }
     let outage_start = match incident {
         Some(incident) => incident.outage_start,
         None => cx.monitor.outage_start(&scenario.when, now.mono).map_or(now.wall, |at| now.wall_of(at)),
@@ -77,6 +91,11 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, new: NewRun<'_>) -> 
         return None;
     }
     add_driver(cx, now, &run, needs_precheck);
+    if admitted.leads()
+        && let Some(leg) = leg
+    {
+        enlist_services(cx, now, leg, &run);
+    }
     if is_drill {
         let subject = format!("run {run} started, {trigger}");
         cx.notify_run(now, NoticeKind::Drill, Importance::Info, &run, subject);
@@ -86,8 +105,10 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, new: NewRun<'_>) -> 
     let note =
         if started.is_outage_switchover() { "; the database works, so it is switched over without loss" } else { "" };
     let subject = format!("{} {}: run {run} started, {trigger}{note}", scenario.severity, scenario.name);
-    let is_routine =
-        started.is_planned_switchover() || trigger.is_automatic_failback() || is_standby_run(cx.inputs(), started);
+    let is_routine = started.is_planned_switchover()
+        || trigger.is_automatic_failback()
+        || is_standby_run(cx.inputs(), started)
+        || lead_of(cx.journal.ledger(), started).is_some();
     cx.notify_run(
         now,
         NoticeKind::RunStarted,
@@ -134,8 +155,17 @@ fn recover_run(cx: &mut RunContext<'_>, now: Now, run: &RunId) {
 fn add_driver(cx: &mut RunContext<'_>, now: Now, run: &RunId, needs_precheck: bool) {
     let run = cx.journal.run(run);
     let (id, count, scenario) = (run.id.clone(), run.steps.len(), run.scenario.clone());
-    let (shared, gates) =
-        (cx.runs.register_shared_steps(cx.journal.ledger(), run), crate::plan::moves::gates(&run.plan));
+    let delegated = delegated_steps(cx.inputs(), cx.runs.facts(), run);
+    let shared = cx.runs.register_shared_steps(cx.journal.ledger(), run, &delegated);
+    let mut gates = crate::plan::moves::gates(&run.plan);
+    // The lead passes the precheck and these gates for all services of its database.
+    delegated.iter().for_each(|shared| gates[shared.step] = None);
+    let needs_precheck = needs_precheck && lead_of(cx.journal.ledger(), run).is_none();
     let precheck = if needs_precheck { begin_precheck(cx, now, &scenario) } else { Precheck::Open };
-    cx.runs.drivers.push(Driver { shared, gates, ..Driver::new(id, precheck, vec![Activity::idle(); count]) });
+    cx.runs.drivers.push(Driver {
+        shared,
+        delegated,
+        gates,
+        ..Driver::new(id, precheck, vec![Activity::idle(); count])
+    });
 }

@@ -7,8 +7,13 @@ use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
 use crate::decide::guards::limits::limit_guards;
 use crate::decide::guards::target::target_guards;
 use crate::decide::maintenance::blocking_window;
+use crate::decide::placement::conflict::describe_conflict;
+use crate::decide::placement::control::control;
+use crate::decide::placement::next_move::Conflict;
+use crate::decide::placement::state::Control;
 use crate::decide::replication::replica_veto::replica_veto;
 use crate::decide::roles::fault::{settled_at, standby_recovered_at};
+use crate::decide::roles::stored::Leg;
 use crate::detect::monitor::Monitor;
 use crate::journal::state::run::RunLedger;
 use crate::model::indexes::ScenarioIndex;
@@ -22,12 +27,13 @@ const PRECHECK_PAGE_THRESHOLD: u32 = 3;
 type GuardStage = fn(GuardContext<'_>, ScenarioIndex) -> Vec<Guard>;
 
 /// The guards in evaluation order. The first one that blocks gives the reason for the decision.
-const STAGES: [GuardStage; 11] = [
+const STAGES: [GuardStage; 12] = [
     |cx, _| base_guards(cx),
     |cx, _| vec![already_run_guard(cx)],
     |cx, _| maintenance_guard(cx).into_iter().collect(),
     |cx, index| vec![condition_guard(cx, index), startup_grace_guard(cx.inputs.monitor, cx.now)],
     |cx, index| vec![flapping_guard(cx, index), confirmation_guard(cx, index)],
+    |cx, _| control_guard(cx).into_iter().collect(),
     |cx, _| vec![Guard::new(GuardName::Replicas, replica_veto(cx.inputs.monitor, cx.now, cx.scenario))],
     correlation_guards,
     |cx, index| target_guards(cx, cx.inputs.decider.state(index).lacks_quorum),
@@ -142,11 +148,23 @@ fn confirmation_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Guard {
 }
 
 /// Returns a blocking guard during maintenance. Otherwise the guard is not listed.
-fn maintenance_guard(cx: GuardContext<'_>) -> Option<Guard> {
+pub(crate) fn maintenance_guard(cx: GuardContext<'_>) -> Option<Guard> {
     let window = blocking_window(cx.inputs, cx.scenario)?;
     // Recorded as a pause, which every release reads.
     let by = format!("{} for maintenance of {} until {}", window.by, window.scope, format_dated(window.end));
     Some(Guard::new(GuardName::Maintenance, Some(HoldReason::Paused { by })))
+}
+
+/// Returns a blocking guard while the journal is not the only account of a service with `regions`. Otherwise the guard
+/// is not listed.
+pub(crate) fn control_guard(cx: GuardContext<'_>) -> Option<Guard> {
+    let conflict = match control(cx.inputs.ledger, &cx.scenario.service) {
+        Control::Ours => return None,
+        Control::UnknownEpoch => Conflict::UnknownEpoch,
+        Control::OtherDaemon => Conflict::OtherDaemon,
+    };
+    let what = describe_conflict(cx.inputs, Leg::named(cx.inputs.settings, cx.inputs, &cx.scenario.name)?, conflict);
+    Some(Guard::new(GuardName::Placement, Some(HoldReason::StateInDoubt { what })))
 }
 
 fn flapping_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Guard {
@@ -161,7 +179,7 @@ fn denial_guard(cx: GuardContext<'_>) -> Guard {
 }
 
 /// Returns a blocking guard in standalone mode. Otherwise the guard is not listed.
-fn standalone_guard(cx: GuardContext<'_>) -> Option<Guard> {
+pub(crate) fn standalone_guard(cx: GuardContext<'_>) -> Option<Guard> {
     cx.inputs.status.is_standalone().then(|| {
         let what =
             format!("without the cluster, runs start only on command: `failoverd failover {}`", cx.scenario.name);

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::new_side::is_dormant;
+use crate::decide::placement::next_move::{Move, next_moves};
+use crate::decide::placement::observe::observe_placement;
+use crate::decide::placement::state::Progress;
 use crate::decide::policy::effective_mode;
 use crate::decide::roles::stored::Leg;
 use crate::detect::detector::Detector;
@@ -60,8 +63,14 @@ pub(crate) fn split_pairs(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSetti
     }
     if let Some(run) = inputs.ledger.active_run_of(&scenario.service) {
         let fences = || run.steps_with(EffectKind::Fence).map(|index| &run.steps[index]);
+        let is_advancing = !run.is_parked()
+            && run.paused.is_none()
+            && inputs.ledger.paused.is_none()
+            && effective_mode(inputs.settings, inputs.ledger, scenario) != Mode::AlertOnly;
         // A manual run that is about to fence one of them is the remedy.
-        if run.trigger.is_manual() && fences().any(|fence| !fence.is_finished()) {
+        let is_of_third_region = run.is_reprotect() && run.scenario != scenario.name;
+        if run.trigger.is_manual() && is_advancing && !is_of_third_region && fences().any(|fence| !fence.is_finished())
+        {
             return None;
         }
         let since = fences().filter_map(|fence| fence.changed).fold(run.started, Ord::max);
@@ -110,7 +119,7 @@ pub(crate) fn notify_two_primaries(
     let (reported, is_fence_started) = (unreported, notices.is_fence_started);
     let is_fenced_by_itself = Leg::at(cx.settings, index).is_some_and(|leg| {
         let may_act = effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::AlertOnly;
-        may_act && leg.pair.fence.is_some() && leg.pending(cx.journal.ledger()).is_some()
+        may_act && leg.pair.fence.is_some() && is_to_be_fenced(cx.inputs(), now, leg)
     });
     let (importance, message) = match &reported {
         Some((active, returned)) if is_fenced_by_itself => (
@@ -132,4 +141,9 @@ pub(crate) fn notify_two_primaries(
     let subject = format!("{} {}: {message}", scenario.severity, scenario.name);
     cx.notify_of_scenario(now, NoticeKind::TwoPrimaries, importance, about, subject);
     reported.filter(|_| !is_fence_started).map(|(old, _)| old)
+}
+
+fn is_to_be_fenced(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
+    let placement = observe_placement(inputs, now, &[leg], |_, _| Progress::Undecided);
+    placement.is_some_and(|placement| next_moves(&placement) == [Move::Fence])
 }

@@ -3,46 +3,28 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
+use crate::decide::placement::state::{Database, Traffic};
 use crate::decide::roles::stored::{Leg, last_run_end, placement};
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::check_lineage;
+use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Health, MonoTime, Now, RegionName, Role};
 
 /// The time after a move for which a resolver may still return the former region.
 const MAX_CACHE_AGE: Duration = Duration::from_secs(600);
 
-/// The state of a region's databases. If they differ, the first variant that applies to any of them counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Database {
-    /// A primary that accepts writes.
-    Writable,
-    Down,
-    /// There is no observation that is recent enough.
-    Unknown,
-    /// A primary that refuses writes.
-    Fenced,
-    Standby,
-    /// It responds without reporting a role, or the service has no database.
-    Unspecified,
-}
-
-impl Database {
-    /// Returns the state that a probe has reported since `since`.
-    fn from_detector(detector: &Detector, since: Option<MonoTime>, now: MonoTime) -> Self {
-        let is_reported = detector.has_current_facts(now) && detector.facts_at >= since;
-        match (detector.role().filter(|_| is_reported), detector.health()) {
-            (Some(Role::Primary), _) if detector.is_fenced() => Self::Fenced,
-            (Some(Role::Primary), _) => Self::Writable,
-            (Some(Role::Replica), _) => Self::Standby,
-            (None, Some(Health::Down)) => Self::Down,
-            (None, Some(Health::Up)) if detector.role().is_none() && detector.is_fresh(now) => Self::Unspecified,
-            (None, _) => Self::Unknown,
-        }
-    }
-
-    /// True if the region can be the source of a standby.
-    pub(crate) fn can_serve(self) -> bool {
-        matches!(self, Self::Writable | Self::Unspecified)
+/// Returns the state that a database's probe has reported since `since`.
+fn database_state(detector: &Detector, since: Option<MonoTime>, now: MonoTime) -> Database {
+    let is_reported = detector.has_current_facts(now) && detector.facts_at >= since;
+    let is_writable_replica = detector.is_writable_replica() && !is_caused(Harm::WritableStandbyIgnored);
+    match (detector.role().filter(|_| is_reported), detector.health()) {
+        (Some(Role::Primary), _) if detector.is_fenced() => Database::Fenced,
+        (Some(Role::Primary), _) => Database::Writable,
+        (Some(Role::Replica), _) if is_writable_replica => Database::WritableStandby,
+        (Some(Role::Replica), _) => Database::Standby,
+        (None, Some(Health::Down)) => Database::Down,
+        (None, Some(Health::Up)) if detector.role().is_none() && detector.is_fresh(now) => Database::Unspecified,
+        (None, _) => Database::Unknown,
     }
 }
 
@@ -72,19 +54,39 @@ impl<'a> Observed<'a> {
         self.leg.scenario.replication.iter().filter_map(move |pair| self.inputs.monitor.detector(&pair.standby))
     }
 
+    /// Returns each database in `from` with its counterpart in `to`.
+    pub(crate) fn pairs(self) -> impl Iterator<Item = (&'a Detector, &'a Detector)> {
+        self.sources().zip(self.targets())
+    }
+
+    fn traffic_probe(self, region: &RegionName) -> Option<&'a Detector> {
+        let probe = placement(self.inputs.settings, self.leg.service())?.traffic_probes.get(region)?;
+        self.inputs.monitor.detector(probe).filter(|_| !is_caused(Harm::TrafficIgnored))
+    }
+
+    /// Returns the traffic probes of both regions.
+    pub(crate) fn traffic_probes(self) -> impl Iterator<Item = &'a Detector> {
+        [&self.leg.pair.from, &self.leg.pair.to].into_iter().filter_map(move |region| self.traffic_probe(region))
+    }
+
+    /// Returns the probes of the databases and the traffic of both regions.
+    pub(crate) fn evidence(self) -> impl Iterator<Item = &'a Detector> {
+        self.sources().chain(self.targets()).chain(self.traffic_probes())
+    }
+
     fn states(self, detectors: impl Iterator<Item = &'a Detector>) -> impl Iterator<Item = Database> {
-        detectors.map(move |detector| Database::from_detector(detector, self.since, self.now.mono))
+        detectors.map(move |detector| database_state(detector, self.since, self.now.mono))
     }
 
     /// Returns the state of the active region. It is writable only if all of its databases are.
     pub(crate) fn source(self) -> Database {
         let others = self.states(self.sources()).filter(|state| *state != Database::Writable).min();
-        others.or_else(|| self.sources().next().map(|_| Database::Writable)).unwrap_or(Database::Unspecified)
+        others.or_else(|| self.sources().next().map(|_| Database::Writable)).unwrap_or(Database::Absent)
     }
 
     /// Returns the state of `to`. It is writable if any of its databases is.
     pub(crate) fn target(self) -> Database {
-        self.states(self.targets()).min().unwrap_or(Database::Unspecified)
+        self.states(self.targets()).min().unwrap_or(Database::Absent)
     }
 
     pub(crate) fn is_target_all_writable(self) -> bool {
@@ -92,20 +94,25 @@ impl<'a> Observed<'a> {
     }
 
     /// True if every database in `to` replicates from its counterpart in `from`.
+    pub(crate) fn target_replicates(self) -> bool {
+        let is_standby = |state| matches!(state, Database::Standby | Database::WritableStandby | Database::Unspecified);
+        self.states(self.targets()).all(is_standby) && self.pairs().all(|(source, target)| streams_from(source, target))
+    }
+
+    /// True if `to` replicates from `from`, and takes no writes of its own.
     pub(crate) fn target_follows(self) -> bool {
-        matches!(self.target(), Database::Standby | Database::Unspecified)
-            && self.sources().zip(self.targets()).all(|(source, target)| streams_from(source, target))
+        self.target_replicates() && !self.target().takes_writes()
     }
 
     /// True if every database in `from` replicates from its counterpart in `to`.
     pub(crate) fn source_follows(self) -> bool {
-        self.source() == Database::Standby
-            && self.sources().zip(self.targets()).all(|(source, target)| streams_from(target, source))
+        matches!(self.source(), Database::Standby | Database::WritableStandby)
+            && self.pairs().all(|(source, target)| streams_from(target, source))
     }
 
     /// True if a database in `from` has no data, and its counterpart in `to` has. That may be the last copy (S17).
     pub(crate) fn is_source_emptied(self) -> bool {
-        self.sources().zip(self.targets()).any(|(source, target)| is_empty(source) && !is_empty(target))
+        self.pairs().any(|(source, target)| is_empty(source) && !is_empty(target))
     }
 
     /// True if a database has not been probed since the last run, although it will be soon.
@@ -117,42 +124,52 @@ impl<'a> Observed<'a> {
         self.sources().chain(self.targets()).any(is_due)
     }
 
-    /// Returns whether traffic goes to a region, or `None` if that is not known.
-    pub(crate) fn has_traffic(self, region: &RegionName) -> Option<bool> {
-        let probe = placement(self.inputs.settings, self.leg.service())?.traffic_probes.get(region)?;
-        let detector = self.inputs.monitor.detector(probe)?;
+    /// Returns whether traffic has been seen to go to a region since the service last moved.
+    pub(crate) fn traffic(self, region: &RegionName) -> Traffic {
+        let Some(detector) = self.traffic_probe(region) else { return Traffic::Unobserved };
         let moved_at = self.inputs.ledger.roles.get(self.leg.service()).and_then(|roles| roles.moved_at);
-        let since = self.since.max(moved_at.map(|at| self.now.mono_of(at)));
-        if !detector.is_fresh(self.now.mono) || detector.in_doubt() || Some(detector.seen()) < since {
-            return None;
+        let (now, moved_at) = (self.now.mono, moved_at.map(|at| self.now.mono_of(at)));
+        // A clock that was set back must not put the move into the future.
+        let moved_at = moved_at.filter(|at| *at <= now);
+        if let Some(role) = detector.role() {
+            return match role {
+                _ if !detector.has_current_facts(now) || detector.facts_at < moved_at => Traffic::Unknown,
+                Role::Primary => Traffic::Here,
+                Role::Replica => Traffic::Elsewhere,
+            };
         }
-        let may_be_cached = moved_at.is_some_and(|at| {
-            self.now.wall.since(at) < MAX_CACHE_AGE && detector.last_bad < Some(self.now.mono_of(at))
-        });
-        match (detector.health()?, detector.role()) {
-            (Health::Up, Some(role)) => Some(role == Role::Primary),
-            (Health::Up, None) if *region == self.leg.pair.from || !may_be_cached => Some(true),
-            (Health::Down, _) => Some(false),
-            _ => None,
+        // A probe without a role may ask a resolver, and is of no use until that has dropped the former region.
+        let shows_former_region = |at: MonoTime| match *region == self.leg.pair.from {
+            true => detector.last_up < Some(at),
+            false => detector.last_bad < Some(at),
+        };
+        let is_current =
+            detector.is_fresh(now) && !detector.in_doubt() && Some(detector.seen()) >= detector.attempted_at();
+        match detector.health().filter(|_| is_current) {
+            None | Some(Health::Unknown) => Traffic::Unknown,
+            _ if moved_at.is_some_and(|at| now.since(at) < MAX_CACHE_AGE && shows_former_region(at)) => {
+                Traffic::Unobserved
+            }
+            Some(Health::Up) => Traffic::Here,
+            Some(Health::Down) => Traffic::Elsewhere,
         }
     }
 
     /// True if the system that routes the traffic has reported on `to` before, but did not at the last attempt.
     pub(crate) fn is_routing_unavailable(self) -> bool {
-        let placement = placement(self.inputs.settings, self.leg.service());
-        let probe = placement.and_then(|placement| placement.traffic_probes.get(&self.leg.pair.to));
-        let detector = probe.and_then(|probe| self.inputs.monitor.detector(probe));
+        let detector = self.traffic_probe(&self.leg.pair.to);
         detector.is_some_and(|detector| detector.role().is_some() && detector.facts_at < detector.attempted_at())
-    }
-
-    /// True if traffic goes to `to` and not to `from`.
-    pub(crate) fn has_traffic_moved(self) -> bool {
-        self.has_traffic(&self.leg.pair.to) == Some(true) && self.has_traffic(&self.leg.pair.from) != Some(true)
     }
 }
 
 fn streams_from(source: &Detector, standby: &Detector) -> bool {
-    standby.facts.as_ref().is_none_or(|facts| facts.streaming != Some(false)) && check_lineage(source, standby).is_ok()
+    // A provider's API has no log positions. There, only the primary's list of replicas shows that it was replaced.
+    let has_no_replica = source.facts.as_ref().is_some_and(|facts| {
+        facts.role == Some(Role::Primary) && facts.streaming == Some(false) && facts.offset.is_none()
+    });
+    !has_no_replica
+        && standby.facts.as_ref().is_none_or(|facts| facts.streaming != Some(false))
+        && check_lineage(source, standby).is_ok()
 }
 
 /// True if the database reports that it holds no data.

@@ -1,12 +1,14 @@
 //! Tracks a region from its loss until it is a standby again.
 
 use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::placement::lineage::is_fuller_copy;
+use crate::decide::placement::state::Database;
 use crate::decide::policy::effective_mode;
 use crate::decide::replication::loss::record_loss_of;
-use crate::decide::roles::observed::{Database, Observed, is_empty};
+use crate::decide::roles::observed::{Observed, is_empty};
 use crate::decide::roles::stored::{Leg, store_pending};
 use crate::detect::detector::Detector;
-use crate::journal::roles::{PendingReason, PendingRegion};
+use crate::journal::roles::{Consent, PendingReason, PendingRegion};
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::{Condition, Health, Mode, Now, Role, RunResult, Truth};
@@ -33,13 +35,13 @@ fn next_state(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Option<PendingRegio
     let observed = Observed::new(inputs, now, leg);
     let mut pending = leg.pending(inputs.ledger).cloned().or_else(|| is_lost(observed).then(PendingRegion::default))?;
     let is_busy = leg.active_run(inputs.ledger).is_some() || inputs.ledger.active_run_of(&leg.fence_lane()).is_some();
-    if pending.reason == PendingReason::Lost && !pending.is_stale && !is_busy && is_promoted_by_restart(observed) {
+    if pending.reason == PendingReason::Lost && !pending.is_stale && !is_busy && may_be_promoted_by_hand(observed) {
         return None;
     }
     match observed.target() {
         // An orphan that is promoted by hand has all the writes, unless the active region goes on.
         Database::Writable | Database::Fenced if pending.reason == PendingReason::Orphaned => {
-            pending.is_stale |= observed.source() == Database::Writable;
+            pending.is_stale |= !may_be_promoted_by_hand(observed);
         }
         Database::Writable | Database::Fenced => pending.is_stale = true,
         _ if observed.target_follows() && observed.source().can_serve() => {
@@ -77,20 +79,22 @@ fn is_lost(observed: Observed<'_>) -> bool {
     };
     match observed.target() {
         Database::Down => observed.targets().all(|detector| detector.role() == Some(Role::Replica)),
-        Database::Writable => {
-            observed.source() == Database::Writable && observed.sources().zip(observed.targets()).any(has_restarted)
-        }
+        Database::Writable => observed.source() == Database::Writable && observed.pairs().any(has_restarted),
         _ => false,
     }
 }
 
-/// True if a standby that outlived the active region has come back as a primary. It missed no write while it was down.
-fn is_promoted_by_restart(observed: Observed<'_>) -> bool {
-    let has_outlived =
-        |(source, target): (&Detector, &Detector)| target.replica_at > source.facts_at && !is_empty(target);
-    observed.source() == Database::Down
-        && observed.target() == Database::Writable
-        && observed.sources().zip(observed.targets()).all(has_outlived)
+/// True if a standby has come back as a primary, and the active region was not seen to serve all the while. Operators
+/// may have failed over in the meantime.
+fn may_be_promoted_by_hand(observed: Observed<'_>) -> bool {
+    let has_served_throughout = |source: &Detector, target: &Detector| {
+        source.health() == Some(Health::Up) && source.last_bad.max(Some(source.since())) <= target.replica_at
+    };
+    let is_possible = |(source, target): (&Detector, &Detector)| {
+        let is_contradicted = observed.source() == Database::Writable && has_served_throughout(source, target);
+        !is_contradicted && (!is_empty(target) || is_empty(source))
+    };
+    observed.target() == Database::Writable && observed.pairs().all(is_possible)
 }
 
 /// Compares a returned primary with its successor, before a reprotect overwrites it.
@@ -151,12 +155,10 @@ pub(crate) fn is_reachable(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, pending: 
 
 /// True if the reprotect starts without a further command.
 pub(crate) fn may_reprotect(inputs: Inputs<'_>, leg: Leg<'_>, pending: &PendingRegion) -> bool {
-    let is_allowed = match effective_mode(inputs.settings, inputs.ledger, leg.scenario) {
-        Mode::Auto => true,
-        Mode::Approve => pending.is_authorized,
-        Mode::AlertOnly => false,
-    };
-    is_allowed && !pending.is_held && leg.pair.reprotect.is_some() && pending.attempts < MAX_ATTEMPTS
+    let mode = effective_mode(inputs.settings, inputs.ledger, leg.scenario);
+    let is_allowed =
+        matches!((mode, pending.consent), (Mode::Auto, Consent::ByMode) | (Mode::Auto | Mode::Approve, Consent::Given));
+    is_allowed && leg.pair.reprotect.is_some() && pending.attempts < MAX_ATTEMPTS
 }
 
 /// Returns the state of the leg's `to` as a standby.
@@ -172,6 +174,7 @@ pub(crate) fn standby_state(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Stand
         _ if leg.active_run(inputs.ledger).is_some_and(RunLedger::is_reprotect) => StandbyState::Reprotecting,
         _ if !has_database && is_away(inputs, now, leg) => StandbyState::Down,
         pending if observed.target_follows() && !pending.is_some_and(is_unproven) => StandbyState::Ready,
+        _ if is_fuller_copy(inputs, leg) => StandbyState::NotReplicating,
         Some(pending) if !is_reachable(inputs, now, leg, pending) => StandbyState::Down,
         Some(_) if observed.source() == Database::Down => StandbyState::NotReplicating,
         Some(pending) if may_reprotect(inputs, leg, pending) && !observed.is_source_emptied() => {
@@ -181,8 +184,8 @@ pub(crate) fn standby_state(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Stand
         None => match observed.target() {
             Database::Down => StandbyState::Down,
             Database::Unknown => StandbyState::Unknown,
-            Database::Writable | Database::Fenced => StandbyState::NeedsReprotect,
-            Database::Standby | Database::Unspecified => StandbyState::NotReplicating,
+            Database::Writable | Database::WritableStandby | Database::Fenced => StandbyState::NeedsReprotect,
+            Database::Standby | Database::Unspecified | Database::Absent => StandbyState::NotReplicating,
         },
     }
 }

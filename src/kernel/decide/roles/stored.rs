@@ -1,14 +1,16 @@
 //! Reads and changes the stored roles of a service.
 
 use crate::decide::context::{DecideContext, Inputs};
+use crate::event::Effect;
 use crate::journal::changes::RoleChange;
-use crate::journal::roles::{PendingReason, PendingRegion, ServiceRoles};
+use crate::journal::roles::{Consent, PendingReason, PendingRegion, ServiceRoles};
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::RunLedger;
+use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{
-    EffectKind, Importance, MonoTime, NoticeKind, Now, Placement, RegionName, RegionPair, ScenarioSettings,
-    ServiceName, Settings, Trigger,
+    EffectKind, Importance, MonoTime, NoticeKind, Now, Placement, RegionName, RegionPair, ScenarioName,
+    ScenarioSettings, ServiceName, Settings, Trigger,
 };
 use crate::notify::context::Emitter;
 
@@ -25,6 +27,10 @@ impl<'a> Leg<'a> {
     pub(crate) fn at(settings: &'a Settings, index: ScenarioIndex) -> Option<Self> {
         let scenario = &settings.scenarios[index];
         Some(Self { index, scenario, pair: scenario.regions.as_deref()? })
+    }
+
+    pub(crate) fn named(settings: &'a Settings, inputs: Inputs<'_>, scenario: &ScenarioName) -> Option<Self> {
+        Self::at(settings, inputs.decider.scenario_index(scenario)?)
     }
 
     pub(crate) fn service(self) -> &'a ServiceName {
@@ -49,6 +55,34 @@ impl<'a> Leg<'a> {
     /// Returns the service's active run if it belongs to this leg.
     pub(crate) fn active_run(self, ledger: &Ledger) -> Option<&RunLedger> {
         ledger.active_run_of(self.service()).filter(|run| run.scenario == self.scenario.name)
+    }
+
+    /// Returns the run that moves the service along this leg, until `to` is the active region.
+    pub(crate) fn active_move(self, ledger: &Ledger) -> Option<&RunLedger> {
+        self.active_run(ledger).filter(|run| !run.is_reprotect() && !run.has_moved_roles)
+    }
+
+    /// Returns the legs of the same direction of the services that share a database with this one.
+    pub(crate) fn sharing(self, settings: &'a Settings, inputs: Inputs<'_>) -> impl Iterator<Item = Self> {
+        let group = inputs.decider.shared_databases().group_of(self.service());
+        let indexes = group
+            .iter()
+            .filter(move |other| *other != self.service())
+            .flat_map(move |other| inputs.decider.legs_of(other));
+        let legs = indexes.filter_map(move |index| Self::at(settings, *index));
+        legs.filter(move |other| (&other.pair.from, &other.pair.to) == (&self.pair.from, &self.pair.to))
+    }
+
+    /// Returns those of them that are active, and so would move too.
+    pub(crate) fn moving_along(self, settings: &'a Settings, inputs: Inputs<'_>) -> Vec<Self> {
+        self.sharing(settings, inputs).filter(|other| other.is_active(inputs.ledger)).collect()
+    }
+
+    /// Records a change of the service's roles that only later evaluations read. The leg must be active.
+    pub(crate) fn update_roles(self, cx: &mut DecideContext<'_>, now: Now, change: impl FnOnce(&mut ServiceRoles)) {
+        let mut roles = self.roles(cx.journal.ledger());
+        change(&mut roles);
+        nothing_depends_on(store_roles(cx, now, self.service(), roles));
     }
 
     /// Returns the leg of the opposite direction.
@@ -105,13 +139,20 @@ pub(crate) fn wake_at(cx: &mut DecideContext<'_>, leg: Leg<'_>, at: MonoTime) {
 #[must_use]
 pub(crate) fn store_roles(cx: &mut DecideContext<'_>, now: Now, service: &ServiceName, roles: ServiceRoles) -> bool {
     let previous = cx.journal.ledger().roles.get(service);
-    let affects_others =
-        previous.is_none_or(|previous| previous.active != roles.active || previous.request != roles.request);
+    let affects_others = previous.is_none_or(|previous| {
+        previous.active != roles.active
+            || previous.request != roles.request
+            || previous.shared_move != roles.shared_move
+    });
+    let has_moved = previous.and_then(|previous| previous.moved_at) != roles.moved_at;
     let change = RoleChange::Roles { service: service.clone(), roles: Box::new(roles) };
     if !cx.commit(now, change.to_entry()) {
         return false;
     }
     cx.decider.have_roles_changed |= affects_others;
+    if has_moved && let Some(placement) = placement(cx.settings, service) {
+        cx.effects.extend(placement.traffic_probes.values().cloned().map(Effect::ProbeNow));
+    }
     // The data-loss guard may be evaluated before the monitor's roles are synchronized again.
     for leg in active_legs(cx.settings, cx.inputs(), service) {
         let is_stale = leg.pending(cx.journal.ledger()).is_some_and(|pending| pending.is_stale);
@@ -140,7 +181,7 @@ pub(crate) fn store_pending(
 /// Returns the roles after the service has moved along `leg`, by a run or else by hand.
 pub(crate) fn roles_after_move(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: Option<&RunLedger>) -> ServiceRoles {
     let before = leg.roles(inputs.ledger);
-    let is_authorized = run.is_some_and(RunLedger::is_switchover);
+    let consent = if run.is_some_and(RunLedger::is_switchover) { Consent::Given } else { Consent::ByMode };
     let failover = run.filter(|run| !run.is_switchover());
     let was_fenced = run.is_some_and(|run| run.steps_with(EffectKind::Fence).any(|step| run.is_done(step)));
     let pending = |region: &RegionName| match before.pending.get(region) {
@@ -149,19 +190,23 @@ pub(crate) fn roles_after_move(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: 
             failover: failover.map(|run| run.id.clone()),
             is_stale: !leg.scenario.replication.is_empty(),
             needs_run: true,
-            is_authorized,
+            consent,
             fences: u32::from(was_fenced),
             ..PendingRegion::default()
         },
         Some(earlier) => PendingRegion {
             needs_run: true,
-            is_authorized: is_authorized && !earlier.is_stale,
+            consent: match earlier.consent {
+                Consent::Refused | Consent::Withdrawn => Consent::Refused,
+                _ if earlier.is_stale => Consent::ByMode,
+                _ => consent,
+            },
             is_away: false,
             fences: 0,
             attempts: 0,
             ..earlier.clone()
         },
-        None => PendingRegion { reason: PendingReason::Orphaned, needs_run: true, is_authorized, ..Default::default() },
+        None => PendingRegion { reason: PendingReason::Orphaned, needs_run: true, consent, ..Default::default() },
     };
     let regions = placement(inputs.settings, leg.service()).into_iter().flat_map(|placement| &placement.regions);
     let others = regions.filter(|region| **region != leg.pair.to);
@@ -170,6 +215,9 @@ pub(crate) fn roles_after_move(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: 
         moved_by: run.map(|run| run.id.clone()),
         pending: others.map(|region| (region.clone(), pending(region))).collect(),
         scheduled_until: before.scheduled_until,
+        unknown_epoch: before.unknown_epoch,
+        adopted_epoch: before.adopted_epoch,
+        other_daemons: before.other_daemons.clone(),
         ..ServiceRoles::new(leg.pair.to.clone())
     }
 }

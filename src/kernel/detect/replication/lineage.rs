@@ -4,6 +4,7 @@
 //! promoted separately both have a timeline 2.
 
 use crate::detect::detector::Detector;
+use crate::detect::replication::setback::SetbackKind;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{HoldReason, OffsetUnit, ProbeName, Role, Writes};
 
@@ -70,20 +71,55 @@ pub(crate) fn check_lineage(primary: &Detector, standby: &Detector) -> Result<()
             "it and {primary_name} each have a timeline {timeline} of their own; rebuild it from {primary_name}"
         ));
     }
-    // A replica cannot have replayed a position that its primary had not yet written at a later observation.
-    let is_ahead = received.replayed.is_some_and(|(since, replayed)| {
-        let newest = primary.positions.newest().filter(|(_, position)| position.offset < replayed);
-        let newest = newest.filter(|_| primary.role() == Some(Role::Primary)).map(|(at, _)| at);
-        let timed_out = since + standby.settings.timeout.get();
-        let replayed_by = received.replayed_by.map_or(timed_out, |answered| answered.min(timed_out));
-        newest.max(primary.log_history.last_below(replayed)) > Some(replayed_by)
-    });
-    if is_ahead {
+    if is_ahead(primary, standby) {
         return diverged(format!(
             "it has replayed more than {primary_name} had written, so it has diverged; rebuild it from {primary_name}"
         ));
     }
     Ok(())
+}
+
+/// True if the standby has replayed a position that the primary had not yet written at a later observation.
+fn is_ahead(primary: &Detector, standby: &Detector) -> bool {
+    let Some(received) = &standby.received else { return false };
+    received.replayed.is_some_and(|(since, replayed)| {
+        let newest = primary.positions.newest().filter(|(_, position)| position.offset < replayed);
+        let newest = newest.filter(|_| primary.role() == Some(Role::Primary)).map(|(at, _)| at);
+        let timed_out = since + standby.settings.timeout.get();
+        let replayed_by = received.replayed_by.map_or(timed_out, |answered| answered.min(timed_out));
+        newest.max(primary.log_history.last_below(replayed)) > Some(replayed_by)
+    })
+}
+
+/// Returns how the primary has gone backwards since the other server last streamed.
+fn setback_since_stream(primary: &Detector, other: &Detector) -> Option<SetbackKind> {
+    primary.setback.as_ref().filter(|setback| Some(setback.at) > other.streamed_at).map(|setback| setback.kind)
+}
+
+/// True if the primary is no longer the server that the other one was a copy of.
+pub(crate) fn was_replaced_beside(primary: &Detector, other: &Detector) -> bool {
+    // A newly made server holds no epoch.
+    let is_original = other.role() == Some(Role::Replica) || other.epoch() > primary.epoch();
+    setback_since_stream(primary, other) == Some(SetbackKind::Replaced)
+        || (!same_cluster(primary, other) && is_original)
+}
+
+/// True if a standby has a part of the log that its primary has lost.
+pub(crate) fn has_lost_log_of(primary: &Detector, standby: &Detector) -> bool {
+    let Some(received) = standby.received.as_ref().filter(|_| standby.role() == Some(Role::Replica)) else {
+        return false;
+    };
+    if let Some(SetbackKind::Older { offset }) = setback_since_stream(primary, standby) {
+        return offset < received.proven();
+    }
+    // A Redis server with a new history may count from zero.
+    let has_keys = primary.facts.as_ref().is_some_and(|facts| facts.keys.is_some());
+    let is_comparable = !has_keys || received.history.as_deref() == primary.log_history.history();
+    // One that is ahead and streams has writes of its own, unless the primary was seen to go backwards: a MariaDB
+    // replica streams from an empty server.
+    let is_detached = standby.facts.as_ref().is_some_and(|facts| facts.streaming == Some(false));
+    let is_primarys_loss = is_detached || primary.setback.is_some();
+    primary.role() == Some(Role::Primary) && is_comparable && is_primarys_loss && is_ahead(primary, standby)
 }
 
 impl Detector {

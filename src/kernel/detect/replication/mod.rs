@@ -6,3 +6,4 @@ pub(crate) mod log_history;
 pub(crate) mod positions;
 pub(crate) mod predicted_loss;
 pub(crate) mod replica_position;
+pub(crate) mod setback;

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::failback::{failback_scenario, stored_loss};
-use crate::decide::policy::effective_mode;
+use crate::decide::guards::admit::{Occasion, Request, admit};
+use crate::decide::placement::control::epoch_ahead;
 use crate::decide::replication::loss::{Comparison, compare_primaries};
-use crate::decide::roles::stored::Leg;
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::UnknownLoss;
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
@@ -19,12 +19,12 @@ use crate::model::indexes::ScenarioIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::time_format::{format_allowance, format_span};
 use crate::model::{
-    Arguments, Divergence, EffectKind, Gate, HoldReason, HumanDuration, Mode, Now, Plan, ProbeName, ReplicationPair,
-    Role, RunKind, ScenarioSettings, ServiceName, Trigger, Truth,
+    Arguments, Divergence, EffectKind, Gate, HoldReason, HumanDuration, Now, Plan, ProbeName, ReplicationPair, Role,
+    RunKind, ScenarioSettings, ServiceName, Trigger, Truth,
 };
 use crate::plan::moves::{effect, gates, may_prepare_target, moves};
 use crate::run::context::RunContext;
-use crate::run::roles::reprotect::{base_holds, fence_left_region};
+use crate::run::roles::reprotect::admit_fence;
 use crate::run::start::{NewRun, start_plan};
 
 /// The result of the divergence check.
@@ -89,14 +89,7 @@ pub(crate) fn start_failback(
         }
         _ => (RunKind::Graceful, None, matches!(command, Command::Failback { discard: true, .. }), None),
     };
-    if effective_mode(cx.settings, cx.journal.ledger(), scenario) == Mode::AlertOnly {
-        return Err(guard_refusal(
-            "alert-only: `failoverd mode approve` first, or change the mode in the configuration",
-        ));
-    }
-    if let Some(reason) = base_holds(cx.inputs(), now, scenario).into_iter().next() {
-        return Err(guard_refusal(reason.to_string()));
-    }
+    let admitted = admit(cx.inputs(), now, Request::new(Occasion::Failback, scenario))?;
     let incident = incident
         .map(|id| require_open_for_scenario(cx.settings, cx.journal.ledger(), id, &scenario.name))
         .transpose()?;
@@ -113,7 +106,7 @@ pub(crate) fn start_failback(
     };
     let trigger = Trigger::Failback { by, discards: divergence_check.discards, allow_data_loss: allowed };
     let new = NewRun { scenario: &reversed, incident: incident.as_ref(), trigger, plan, kind };
-    match start_plan(cx, now, new) {
+    match start_plan(cx, now, admitted, new) {
         Some(run) => Ok(Answer::for_run(format!("run {run} started; {}", divergence_check.summary), run)),
         None => Err(guard_refusal("the run could not be started; see `failoverd explain`")),
     }
@@ -140,15 +133,22 @@ pub(crate) fn fail_back_when_due(
         state.wake = Some(due);
         return true;
     }
-    let may_act = effective_mode(cx.settings, ledger, scenario) == Mode::Auto && !cx.status.is_standalone();
-    let plan = cx.settings.plan(plan).filter(|_| may_act && base_holds(cx.inputs(), now, scenario).is_empty());
+    let Ok(admitted) = admit(cx.inputs(), now, Request::new(Occasion::AutomaticFailback, scenario)) else {
+        return true;
+    };
+    let plan = cx.settings.plan(plan);
     let Some(Ok(plan)) = plan.map(|plan| plan.bind(&Arguments::new())) else { return true };
     let reversed = failback_scenario(cx.monitor, scenario);
     let loses_nothing = check_divergence(cx.monitor, now, scenario, false).is_ok()
         && check_failback_loss(cx.inputs(), now, (scenario, &reversed), &plan, None).is_ok();
     if loses_nothing {
         let trigger = Trigger::Failback { by: Trigger::POLICY.to_owned(), discards: Vec::new(), allow_data_loss: None };
-        start_plan(cx, now, NewRun { scenario: &reversed, incident: None, trigger, plan, kind: RunKind::Graceful });
+        start_plan(
+            cx,
+            now,
+            admitted,
+            NewRun { scenario: &reversed, incident: None, trigger, plan, kind: RunKind::Graceful },
+        );
     }
     true
 }
@@ -162,9 +162,6 @@ pub(crate) fn fence_returned(
     scenario: &ScenarioSettings,
     old: ProbeName,
 ) {
-    if let Some(leg) = Leg::at(cx.settings, index) {
-        return fence_left_region(cx, now, leg);
-    }
     let plan = scenario.fence_returned.as_ref().and_then(|plan| cx.settings.plan(plan));
     let Some(Ok(plan)) = plan.map(|plan| plan.bind(&Arguments::new())) else { return };
     let active = cx.journal.ledger().active_run_of(&scenario.service);
@@ -179,21 +176,23 @@ pub(crate) fn fence_returned(
     };
     // A service has one run at a time, so the fence runs beside the failover under a separate service name.
     let lane = ServiceName::new(format!("{}@fence", scenario.service));
-    let is_busy =
-        cx.journal.ledger().active_run_of(&lane).is_some() || (active.is_some() && cx.status.serial_runs_only());
-    if effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::Auto || !has_promoted || is_busy {
+    // The journal is no evidence if it is older than the servers, or if they have swapped roles again since.
+    let was_promoted_again = |pair: &ReplicationPair| {
+        let servers = cx.monitor.primary_of(scenario, pair).zip(cx.monitor.detector(&pair.standby));
+        moving_plan.is_none() && servers.is_some_and(|(old, new)| old.has_replaced(new))
+    };
+    let is_contradicted =
+        epoch_ahead(cx.inputs(), scenario).is_some() || scenario.replication.iter().any(was_promoted_again);
+    if !has_promoted || is_contradicted || cx.journal.ledger().active_run_of(&lane).is_some() {
         return;
     }
-    let mut hold_reasons = base_holds(cx.inputs(), now, scenario).into_iter();
-    if hold_reasons.any(|reason| active.is_none() || !matches!(reason, HoldReason::RunActive { .. })) {
-        return;
-    }
+    let Some(admitted) = admit_fence(cx.inputs(), now, Occasion::FenceReturned, scenario) else { return };
     let service = if active.is_some() { lane } else { scenario.service.clone() };
     let scenario = &ScenarioSettings { service, ..scenario.clone() };
     let trigger = Trigger::TwoPrimaries { old };
     let new = NewRun { scenario, incident: None, trigger, plan, kind: RunKind::Graceful };
     cx.notifier.scenario_mut(index).is_fence_started = true;
-    start_plan(cx, now, new);
+    start_plan(cx, now, admitted, new);
 }
 
 /// True if the role that `fence` names is certain to be the old primary, in a scenario whose plan exchanges roles.

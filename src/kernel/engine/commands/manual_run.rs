@@ -1,16 +1,15 @@
 //! The commands that start a run: `failover`, `execute` and `drill`.
 
 use crate::decide::failback::{Direction, scenario_moved_by};
-use crate::decide::guards::evaluate::base_guards;
-use crate::decide::guards::guard::{GuardContext, GuardName};
-use crate::decide::guards::target::{StandbyApplication, data_loss_hold, target_guards_with};
-use crate::decide::policy::effective_mode;
+use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
+use crate::decide::guards::target::StandbyApplication;
 use crate::decide::roles::stored::Leg;
 use crate::decide::roles::target::take_over_incident;
 use crate::engine::cluster::standalone::standalone_incident;
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
 use crate::engine::commands::failback::start_failback;
 use crate::engine::commands::lookup::{require_open_for_scenario, require_plan, require_scenario};
+use crate::engine::commands::roles::lookup::refuse_last_fence;
 use crate::engine::commands::roles::lookup::{refuse_reprotect_plan, require_active};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
@@ -69,9 +68,11 @@ pub(crate) fn execute(
         let message = format!("plan {name} promotes a replica, and {reason} (--allow-data-loss DURATION accepts it)");
         return Err(refuse(RefusalCode::Guard, message));
     }
-    let scenario = scenario.unwrap_or_else(|| ScenarioSettings {
-        service: owning_service(cx.settings, cx.runs, &plan),
-        ..synthetic_scenario(cx.settings, &plan)
+    let scenario = scenario.unwrap_or_else(|| {
+        let service = owning_service(cx.settings, cx.runs, &plan);
+        let scenarios = cx.decider.services().scenarios(cx.settings, &service).map(|(_, scenario)| scenario);
+        let mode = scenarios.filter(|scenario| scenario.plan.is_some()).map(|scenario| scenario.mode).min();
+        ScenarioSettings { service, mode: mode.unwrap_or(Mode::Auto), ..synthetic_scenario(cx.settings, &plan) }
     });
     start_manual_run(cx, now, by, &scenario, plan, command)
 }
@@ -79,6 +80,13 @@ pub(crate) fn execute(
 /// Returns the service whose resources a plan without a scenario changes, so that its run excludes other runs of
 /// that service. A plan that changes no service's resources is its own service.
 fn owning_service(settings: &Settings, runs: &Runs, plan: &Plan) -> ServiceName {
+    let names_plan = |scenario: &&ScenarioSettings| {
+        let mut names = scenario.regions.iter().flat_map(|pair| pair.plans()).chain(&scenario.fence_returned);
+        names.any(|name| *name == plan.name)
+    };
+    if let Some(scenario) = settings.scenarios.iter().find(names_plan) {
+        return scenario.service.clone();
+    }
     let touches = runs.facts().touched_by(plan);
     let owner = settings.scenarios.iter().find(|scenario| {
         let other_touches = scenario.plan.as_ref().and_then(|plan| settings.plan(plan));
@@ -101,10 +109,6 @@ fn start_manual_run(
         Command::Failover { allow_data_loss, .. } => (RunKind::Ungraceful, *allow_data_loss),
         _ => (RunKind::Ungraceful, None),
     };
-    if effective_mode(cx.settings, cx.journal.ledger(), scenario) == Mode::AlertOnly {
-        let message = "alert-only: `failoverd mode approve` first, or change the mode in the configuration";
-        return Err(refuse(RefusalCode::Guard, message));
-    }
     require_active(cx.inputs(), scenario)?;
     let incident = match command {
         Command::Execute { incident: Some(id), .. } => {
@@ -112,27 +116,16 @@ fn start_manual_run(
         }
         _ => cx.journal.ledger().open_incident(&scenario.name).cloned(),
     };
-    let guard_cx = GuardContext { inputs: cx.inputs(), now, scenario, incident: incident.as_ref() };
-    let mut guards = base_guards(guard_cx);
     // In an outage, the operator may know better than the standby's health check.
     let application = if incident.is_some() { StandbyApplication::Waived } else { StandbyApplication::Required };
-    guards.extend(target_guards_with(guard_cx, true, application));
-    let allowed = allow_data_loss.map(|loss| (loss, cx.monitor.loss_shown(scenario, now.mono)));
-    let loss = data_loss_hold(cx.monitor, scenario, now.mono, allowed);
-    let reason = guards
-        .into_iter()
-        .filter(|guard| guard.name != GuardName::DataLoss)
-        .find_map(|guard| guard.hold_reason)
-        .or(loss);
-    if let Some(reason) = reason {
-        let hint = match reason {
-            HoldReason::LagAboveRpo { .. } | HoldReason::LagUnknown { .. } => {
-                " (--allow-data-loss DURATION accepts it)"
-            }
-            _ => "",
-        };
-        return Err(refuse(RefusalCode::Guard, format!("{reason}{hint}")));
-    }
+    let request = Request { application, allowed_loss: allow_data_loss, ..Request::new(Occasion::Command, scenario) };
+    let admitted = admit(cx.inputs(), now, request).map_err(|reason| match reason {
+        NotAdmitted::Hold(HoldReason::LagAboveRpo { .. } | HoldReason::LagUnknown { .. }) => {
+            refuse(RefusalCode::Guard, format!("{reason} (--allow-data-loss DURATION accepts it)"))
+        }
+        _ => reason.into(),
+    })?;
+    refuse_last_fence(cx.inputs(), now, &scenario.service, &plan.name)?;
     let by = match collect_approval(cx, now, by, &plan_change(cx.decider, cx.runs, scenario, &plan), command)? {
         Ok(approvers) => approvers.into_names(),
         Err(pending) => return Ok(pending),
@@ -146,7 +139,7 @@ fn start_manual_run(
     let incident = incident.or_else(|| standalone_incident(cx, now, scenario));
     let trigger = Trigger::Manual { by, allow_data_loss: allow_data_loss.map(HumanDuration::get) };
     let new = NewRun { scenario, incident: incident.as_ref(), trigger, plan, kind };
-    match start_plan(cx, now, new) {
+    match start_plan(cx, now, admitted, new) {
         Some(run) => Ok(Answer::for_run(format!("run {run} started"), run)),
         None => Err(refuse(RefusalCode::Guard, "the run could not be started; see `failoverd explain`")),
     }

@@ -158,7 +158,7 @@ fn stop_reprotecting(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, id: 
     let leg = cx.decider.scenario_index(&run.scenario).and_then(|index| Leg::at(cx.settings, index));
     if let Some(leg) = leg.filter(|_| run.is_reprotect()) {
         let pending = leg.pending(cx.journal.ledger()).cloned();
-        let pending = pending.map(|pending| PendingRegion { is_held: true, ..pending });
+        let pending = pending.map(|pending| PendingRegion { consent: pending.consent.after_abort(), ..pending });
         require_recorded(store_pending(&mut cx.decide_context(), now, leg, pending))?;
     }
     cx.commit_or_refuse(now, Entry::RunAborting { run: id.clone(), by: by.to_string(), compensate: false })?;

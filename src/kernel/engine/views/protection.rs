@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use crate::decide::context::Inputs;
 use crate::decide::guards::guard::GuardName;
 use crate::decide::maintenance::blocking_window;
+use crate::decide::roles::shared::awaited_move;
 use crate::decide::roles::standby::{describe_standby, standby_state};
-use crate::decide::roles::stored::Leg;
+use crate::decide::roles::stored::{Leg, active_legs};
 use crate::journal::state::run::RunLedger;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{Mode, Now, Role, ScenarioSettings, ServiceName, Truth};
@@ -15,9 +16,10 @@ use crate::report::protection::{Protection, Reason, Unprotected};
 use crate::report::view::{ScenarioView, StandbyState};
 
 /// The guards that would block a failover now, whatever its cause.
-const GUARDS: [(GuardName, Reason); 9] = [
+const GUARDS: [(GuardName, Reason); 10] = [
     (GuardName::State, Reason::StateInDoubt),
     (GuardName::Paused, Reason::Paused),
+    (GuardName::Placement, Reason::RoleConflict),
     (GuardName::StartupGrace, Reason::WarmingUp),
     (GuardName::Tilt, Reason::WarmingUp),
     (GuardName::Standby, Reason::BackupDown),
@@ -64,6 +66,10 @@ pub(crate) fn service_protection(inputs: Inputs<'_>, now: Now, views: &[Scenario
 fn target_protection(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, view: &ScenarioView) -> Option<Unprotected> {
     let mut protection = Protection { service: leg.service().clone(), unprotected: None };
     weaken(inputs, &mut protection, leg.scenario, view);
+    let legs = active_legs(inputs.settings, inputs, leg.service());
+    if let Some(lead) = legs.into_iter().find_map(|leg| awaited_move(inputs, leg)) {
+        protection.mark_unprotected(Reason::RunActive, || format!("run {} moves its database", lead.id));
+    }
     if let Some(conflict) = inputs.ledger.roles.get(leg.service()).and_then(|roles| roles.conflict.as_ref()) {
         protection.mark_unprotected(Reason::RoleConflict, || conflict.clone());
     }

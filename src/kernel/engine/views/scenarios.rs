@@ -195,8 +195,11 @@ fn passing_detail(guard: GuardName) -> &'static str {
         GuardName::FailoversAtOnce => "policy.failovers_at_once is not reached",
         GuardName::After => "the services that it depends on are up",
         GuardName::Denied => "nobody denied it",
-        GuardName::Cluster | GuardName::Maintenance | GuardName::Leads | GuardName::Quorum | GuardName::Benefit => {
-            "passes"
-        }
+        GuardName::Cluster
+        | GuardName::Placement
+        | GuardName::Maintenance
+        | GuardName::Leads
+        | GuardName::Quorum
+        | GuardName::Benefit => "passes",
     }
 }

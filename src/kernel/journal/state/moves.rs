@@ -88,6 +88,14 @@ impl RunLedger {
         self.promotions().any(|index| self.may_have_changed(index))
     }
 
+    /// True if a change of the traffic was accepted after the promotions. One before them only drains the old side.
+    pub(crate) fn has_routed(&self) -> bool {
+        let drains = crate::plan::moves::steps_before(&self.plan, EffectKind::Promote);
+        self.steps_with(EffectKind::Route).filter(|step| !drains.contains(&self.plan.steps[*step].name)).any(|step| {
+            self.is_done(step) || matches!(self.steps[step].state, StepState::Applied(Applied::Accepted { .. }))
+        })
+    }
+
     pub(crate) fn is_done(&self, index: StepIndex) -> bool {
         matches!(self.steps[index].state, StepState::Ended(StepEnd::Done { .. }))
     }

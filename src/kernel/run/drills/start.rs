@@ -2,11 +2,7 @@
 //! determines what it may change.
 
 use crate::decide::context::Inputs;
-use crate::decide::guards::evaluate::base_guards;
-use crate::decide::guards::guard::GuardContext;
-use crate::decide::guards::target::target_guards;
-use crate::decide::new_side::is_dormant;
-use crate::decide::policy::effective_mode;
+use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::event::{Refusal, RefusalCode, refuse};
 use crate::model::{
     Arguments, Condition, DrillSettings, HumanDuration, Mode, Now, OnNoAnswer, Plan, RunId, ScenarioSettings, Settings,
@@ -27,23 +23,21 @@ pub(crate) fn start_drill(
     let configured = cx.settings.scenario_of_plan(&drill.plan.name).cloned();
     let scenario = configured.unwrap_or_else(|| synthetic_scenario(cx.settings, &drill.plan));
     let isolation_error = isolation_error(cx.settings, drill, &cx.runs.facts);
-    if let Some(reason) = isolation_error.or_else(|| drill_blocker(cx.inputs(), now, &scenario, drill)) {
+    if let Some(reason) = isolation_error.or_else(|| drill_blocker(cx.inputs(), now, drill)) {
         return Err(refuse(RefusalCode::Guard, reason));
     }
+    let admitted = admit(cx.inputs(), now, Request::new(Occasion::Drill, &scenario))?;
     let plan = drill.plan.bind(&Arguments::new()).map_err(|reason| refuse(RefusalCode::Guard, reason))?;
     let trigger = Trigger::Drill { by: by.to_owned(), terms: Box::new(drill.terms.clone()) };
     let new = NewRun { scenario: &scenario, incident: None, trigger, plan, kind: drill.kind };
-    let run = start_plan(cx, now, new);
+    let run = start_plan(cx, now, admitted, new);
     run.ok_or_else(|| refuse(RefusalCode::Guard, "the run could not be started; see `failoverd explain`"))
 }
 
 /// Returns the reason that a drill must not start now.
-fn drill_blocker(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, drill: &DrillSettings) -> Option<String> {
+fn drill_blocker(inputs: Inputs<'_>, now: Now, drill: &DrillSettings) -> Option<String> {
     if inputs.status.is_standalone() {
         return Some("this member leads without the cluster".into());
-    }
-    if effective_mode(inputs.settings, inputs.ledger, scenario) == Mode::AlertOnly {
-        return Some("alert-only: `failoverd mode approve` first, or change the mode in the configuration".into());
     }
     if let Some(open) = inputs.ledger.open_incidents().next() {
         return Some(format!("incident {} of {} is open", open.id, open.scenario));
@@ -57,15 +51,6 @@ fn drill_blocker(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, dril
     let local = drill.schedule.as_ref().and_then(|schedule| schedule.local(now.wall)).unwrap_or_else(|| utc(now));
     if let Some(window) = drill.blocked.iter().find(|window| window.contains(&local)) {
         return Some(format!("its drills are blocked from {window}"));
-    }
-    let guard_cx = GuardContext { inputs, now, scenario, incident: None };
-    let mut guards = base_guards(guard_cx);
-    // The target of a dormant direction is the active region, which is no standby.
-    if !is_dormant(inputs.ledger, scenario) {
-        guards.extend(target_guards(guard_cx, false));
-    }
-    if let Some(reason) = guards.into_iter().find_map(|guard| guard.hold_reason) {
-        return Some(reason.to_string());
     }
     let alarm = drill.terms.stop_when.iter().find(|alarm| inputs.monitor.truth(alarm, now.mono) != Truth::False)?;
     Some(match inputs.monitor.truth(alarm, now.mono) {

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use crate::decide::replication::loss::{Comparison, compare_primaries};
+use crate::decide::roles::shared::lead_of;
+use crate::decide::roles::stored::Leg;
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::{UnknownLoss, same_cluster};
 use crate::journal::state::run::RunLedger;
@@ -69,6 +71,14 @@ impl RunGuards<'_> {
         }
         if self.scenario.replication.is_empty() {
             return self.unmeasured_return();
+        }
+        let Self { inputs, now, run, gate, .. } = *self;
+        if let Some(lead) = lead_of(inputs.ledger, run)
+            && inputs.decider.shared_databases().covers(&lead.service, &run.service)
+        {
+            // The lead knows what was predicted and accepted. Once it has moved its traffic, there is no way back.
+            let promotion = lead.promotions().next().filter(|_| !lead.has_routed() && !lead.is_recovered())?;
+            return RunGuards::new(inputs, now, lead, (promotion, gate))?.data_loss(context);
         }
         // This includes a promotion that was sent and then skipped by an operator.
         let was_sent = |step: StepIndex| self.run.steps[step].is_finished() && self.run.steps[step].attempts > 0;
@@ -271,7 +281,7 @@ impl RunGuards<'_> {
         let stayed_fenced = was_fenced && (loss.is_err() || sides.source.is_some_and(Detector::is_fenced));
         let was_accepted = self.accepts_unknown() && !Self::was_down_at_start(sides);
         let is_settled = self.is_source_silent(sides) || self.is_quiet_since_promotion(sides);
-        if is_within || stayed_fenced || was_accepted || is_settled {
+        if is_within || stayed_fenced || was_accepted || is_settled || self.was_fenced_on_return(sides) {
             return None;
         }
         // The interval may have been downtime. Transactions and commit times show what the source really has.
@@ -298,6 +308,19 @@ impl RunGuards<'_> {
             self.new_objection(StopReason::StrandedWrites, problem, "those writes are lost", &cost_to_stay)
                 .with_loss(loss.ok()),
         )
+    }
+
+    /// True if this daemon has fenced the old side when it returned during the run. That settled the move: stopping now
+    /// would leave the traffic with a fenced server.
+    fn was_fenced_on_return(&self, sides: DirectedPair<'_>) -> bool {
+        let (inputs, now) = (self.inputs, self.now.mono);
+        let leg = Leg::named(inputs.settings, inputs, &self.run.scenario);
+        let back = leg.and_then(|leg| leg.reversed(inputs.settings, inputs));
+        let since_fence = back.and_then(|back| inputs.times.since_run(&back.fence_lane(), now));
+        let refuses_writes = |source: &Detector| source.is_fenced() || !source.has_current_facts(now);
+        since_fence.is_some()
+            && since_fence < inputs.times.since_start(&self.run.id, now)
+            && sides.source.is_some_and(refuses_writes)
     }
 
     /// Objects if, without `replication` to measure it, the old side serves again after the promotion. It then accepts

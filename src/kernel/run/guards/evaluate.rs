@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::failback::failback_scenario;
+use crate::decide::guards::evaluate::control_guard;
+use crate::decide::guards::guard::GuardContext;
 use crate::decide::policy::effective_mode;
+use crate::decide::roles::shared::lead_of;
 use crate::detect::detector::Detector;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
-use crate::model::sabotage::{Sabotage, is_broken};
+use crate::model::sabotage::{Harm, Sabotage, is_broken, is_caused};
 use crate::model::{
     Condition, EffectKind, ExpectedState, Gate, GuardStop, Health, HumanDuration, Mode, MonoTime, Now, ProbeName, Role,
     ScenarioSettings, StopReason, Subject, Trigger, Truth,
@@ -78,7 +81,8 @@ impl<'a> RunGuards<'a> {
 
     /// Returns the first objection that no operator has overruled.
     pub(crate) fn objection(&self, context: CheckContext) -> Option<Objection> {
-        let guards: [&dyn Fn() -> Option<Objection>; 5] = [
+        let guards: [&dyn Fn() -> Option<Objection>; 6] = [
+            &|| self.stood_down(),
             &|| self.condition_cleared(context),
             &|| self.data_loss(context),
             &|| self.promoted_earlier(),
@@ -141,6 +145,23 @@ impl<'a> RunGuards<'a> {
         may_prepare_target(&self.run.plan, effects, |index| !self.run.steps[index].is_finished())
     }
 
+    /// Objects to the first fence, promotion or traffic change of a run that would no longer be admitted. After that,
+    /// stopping would leave the service between two regions.
+    fn stood_down(&self) -> Option<Objection> {
+        let Self { inputs, now, run, .. } = *self;
+        if run.has_begun_move() || self.gate == Gate::AfterPromotion || lead_of(inputs.ledger, run).is_some() {
+            return None;
+        }
+        let problem = match effective_mode(inputs.settings, inputs.ledger, &self.scenario) {
+            Mode::AlertOnly if !is_caused(Harm::AdmitsEverything) => "the mode is alert-only now".to_owned(),
+            _ => control_guard(GuardContext { inputs, now, scenario: &self.scenario, incident: None })?
+                .hold_reason?
+                .to_string(),
+        };
+        let (cost_to_continue, cost_to_stay) = ("moves the service all the same", "the service stays where it is");
+        Some(self.new_objection(StopReason::ConditionCleared, problem, cost_to_continue, cost_to_stay))
+    }
+
     /// Until the first fence, promotion or traffic change, a service that is healthy again is not moved (S10).
     fn condition_cleared(&self, context: CheckContext) -> Option<Objection> {
         let commits = [EffectKind::Fence, EffectKind::Promote, EffectKind::Route];
@@ -148,6 +169,7 @@ impl<'a> RunGuards<'a> {
         // Before the first change, the precheck covers this case and aborts.
         if self.run.trigger.is_manual()
             || !self.run.has_changes()
+|| lead_of(self.inputs.ledger, self.run).is_some()
             || self.gate == Gate::AfterPromotion
             // The step at the gate was just observed as not done, regardless of its earlier attempts.
             || steps.any(|index| index != self.step && self.run.may_have_changed(index))
@@ -156,16 +178,11 @@ impl<'a> RunGuards<'a> {
             return None;
         }
         let (monitor, now) = (self.inputs.monitor, self.now.mono);
-        let is_responding =
-            |detector: &Detector| detector.last_up.is_some() && detector.last_up >= detector.attempted_at();
-        let truth = self.scenario.when.evaluate(&mut |subject: &Subject| match self.detector(&subject.probe) {
-            Some(detector) if subject.is == ExpectedState::Down && is_responding(detector) => Truth::False,
-            _ => monitor.evaluate_subject(subject, now),
-        });
+        let truth = monitor.truth_by_newest_results(&self.scenario.when, now);
         let mut primaries =
             self.scenario.replication.iter().filter_map(|pair| monitor.primary_of(&self.scenario, pair));
         let needs_promotion =
-            primaries.any(|primary| primary.health() == Some(Health::Down) && !is_responding(primary));
+            primaries.any(|primary| primary.health() == Some(Health::Down) && !primary.is_responding());
         let veto = self.scenario.unless.iter().find(|veto| monitor.truth(veto, now) == Truth::True);
         let is_unconfirmed =
             context == CheckContext::Stopped(StopReason::ConditionCleared) && !self.is_confirmed_again();

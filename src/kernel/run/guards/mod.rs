@@ -3,6 +3,8 @@
 pub(crate) mod approvers;
 pub(super) mod data_loss;
 pub(super) mod evaluate;
+pub(crate) mod evidence;
 mod failed_fence;
 pub(crate) mod gate;
+pub(crate) mod placement;
 pub(crate) mod precheck;

@@ -1,12 +1,14 @@
-//! Gives up a switchover that began in an outage, so that the failover can take over.
+//! Gives up a move that the facts have overtaken.
 
 use std::time::Duration;
 
 use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::target_guards;
+use crate::decide::placement::state::Database;
 use crate::decide::policy::time_to_decide;
 use crate::decide::roles::fault::MIN_SWITCHOVER_TIME;
-use crate::decide::roles::observed::{Database, Observed};
+use crate::decide::roles::observed::Observed;
+use crate::decide::roles::shared::lead_of;
 use crate::decide::roles::stored::Leg;
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
@@ -23,7 +25,11 @@ pub(crate) fn give_up_switchover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>
     let Some(run) = leg.active_run(cx.journal.ledger()).filter(|run| run.is_outage_switchover()) else { return };
     let observed = Observed::new(cx.inputs(), now, leg);
     let is_reversible = !run.may_have_promoted() && !run.past_no_return() && observed.target() != Database::Writable;
-    if !is_reversible || run.aborting.is_some() || cx.is_suspended(&run.id) {
+    if !is_reversible
+        || run.aborting.is_some()
+        || cx.is_suspended(&run.id)
+        || lead_of(cx.journal.ledger(), run).is_some()
+    {
         return;
     }
     let is_lost = observed.sources().any(|source| matches!(source.health(), Some(Health::Down | Health::Unknown)));
@@ -39,6 +45,16 @@ pub(crate) fn give_up_switchover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>
     // A fence is lifted, in case the failover is blocked. Growth alone stays, because the failover needs it.
     let (by, compensate) = (run.failure_actor(step, &reason), run.has_begun_move());
     nothing_depends_on(cx.commit(now, Entry::RunAborting { run: run.id.clone(), by, compensate }));
+}
+
+/// Ends the leg's move after its promotion, because the old side serves again and has too many writes to leave behind.
+pub(crate) fn give_up_promoted_target(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
+    let Some(run) = leg.active_move(cx.journal.ledger()).filter(|run| !cx.is_suspended(&run.id)) else { return };
+    let (from, to) = (&leg.pair.from, &leg.pair.to);
+    let by = format!(
+        "{from} serves again, still has the traffic, and has more new writes than may be lost; {to} is given up"
+    );
+    nothing_depends_on(cx.commit(now, Entry::RunAborting { run: run.id.clone(), by, compensate: false }));
 }
 
 fn is_open(run: &RunLedger, step: StepIndex) -> bool {

@@ -1,12 +1,13 @@
 //! Records what a run did to the roles of its service, and reports the end of a fence, a reprotect or a switchover.
 
 use crate::decide::context::Inputs;
-use crate::decide::roles::observed::{Database, Observed};
+use crate::decide::placement::state::Database;
+use crate::decide::roles::observed::Observed;
 use crate::decide::roles::standby::{MAX_ATTEMPTS, may_reprotect};
 use crate::decide::roles::stored::{Leg, is_standby_run, roles_after_move, store_pending, store_roles};
 use crate::event::Effect;
 use crate::journal::changes::RoleChange;
-use crate::journal::roles::PendingRegion;
+use crate::journal::roles::{PendingReason, PendingRegion};
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
 use crate::model::{Importance, Now, RunId, RunResult, Settings, StepEnd};
@@ -22,7 +23,7 @@ const FOLLOW_UP_OUTPUT: &str = "follow_up";
 
 /// Returns the leg that a run belongs to.
 fn leg_of<'a>(settings: &'a Settings, inputs: Inputs<'_>, run: &RunLedger) -> Option<Leg<'a>> {
-    Leg::at(settings, inputs.decider.scenario_index(&run.scenario)?).filter(|_| !run.is_drill())
+    Leg::named(settings, inputs, &run.scenario).filter(|_| !run.is_drill())
 }
 
 /// Makes the target of a move the active region, once the run has recovered the service there.
@@ -48,8 +49,13 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
     let ledger = cx.journal.ledger();
     let has_source = matches!(Observed::new(cx.inputs(), now, leg).source(), Database::Writable | Database::Fenced);
     if result == RunResult::Aborted && run.may_have_promoted() && has_source && leg.is_active(ledger) {
-        // The operator chose to stay, so the promoted server must not be adopted as a move by hand.
-        let pending = PendingRegion { is_stale: true, ..leg.pending(ledger).cloned().unwrap_or_default() };
+        // The move was given up, so the promoted server must not be adopted as a move by hand.
+        let pending = PendingRegion {
+            reason: PendingReason::Abandoned,
+            is_stale: true,
+            needs_run: true,
+            ..leg.pending(ledger).cloned().unwrap_or_default()
+        };
         nothing_depends_on(store_pending(&mut cx.decide_context(), now, leg, Some(pending)));
         return;
     }

@@ -3,23 +3,22 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
-use crate::decide::guards::evaluate::base_guards;
-use crate::decide::guards::guard::{GuardContext, GuardName};
-use crate::decide::maintenance::blocking_window;
-use crate::decide::policy::effective_mode;
-use crate::decide::roles::observed::{Database, Observed};
+use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
+use crate::decide::placement::next_move::Move;
+use crate::decide::placement::state::Database;
+use crate::decide::roles::observed::Observed;
+use crate::decide::roles::shared::is_keeper;
+use crate::decide::roles::source::check_source;
 use crate::decide::roles::standby::{has_returned, is_reachable, may_reprotect};
 use crate::decide::roles::stored::{Leg, last_run_end, store_pending, wake_at};
 use crate::journal::roles::{DAEMON_ACTOR, PendingReason, PendingRegion};
 use crate::journal::state::run::StepState;
 use crate::journal::writer::nothing_depends_on;
-use crate::model::{
-    Arguments, Entry, HoldReason, Mode, MonoTime, Now, Plan, PlanName, RegionName, RunId, RunKind, ScenarioSettings,
-    Settings, Trigger, Truth,
-};
+use crate::model::Epoch;
+use crate::model::{Arguments, EffectKind, Entry, MonoTime, Now, Plan, RunId, RunKind, ScenarioSettings, Trigger};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
-use crate::run::start::{NewRun, start_plan};
+use crate::run::start::{NewRun, bind_plan, start_plan};
 
 /// Maximum number of fences after one return.
 const MAX_FENCES: u32 = 10;
@@ -28,24 +27,21 @@ const FIRST_BACKOFF: Duration = Duration::from_secs(5);
 /// The time that a standby gets to restart or to resume replication by itself.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The reason that a region must not be overwritten with the data of the active region.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum UnsafeSource {
-    #[error("the active region {0} is not known to be healthy")]
-    Unhealthy(RegionName),
-    #[error("the database in the active region {0} is not known to accept writes")]
-    NotWritable(RegionName),
-    #[error("traffic goes to {0}")]
-    TargetServes(RegionName),
-}
-
-/// Starts the fence or the reprotect that the leg's `to` needs now, if any.
-pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
-    let Some(pending) = leg.pending(cx.journal.ledger()).cloned() else { return };
+/// Carries out [`Move::Fence`] or [`Move::Rejoin`] for the leg's `to`: it starts the fence or the reprotect that is due.
+pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, next: Move) {
+    let pending = leg.pending(cx.journal.ledger()).cloned().unwrap_or_default();
+    // The other services of a shared database wait until it follows. Their runs are for their compute and their steps.
+    if !is_keeper(cx.inputs(), leg) && (next == Move::Fence || !Observed::new(cx.inputs(), now, leg).target_follows()) {
+        return;
+    }
     if cx.journal.ledger().active_run_of(&leg.fence_lane()).is_some() {
         return;
     }
-    let fence_at = fence_due(cx.inputs(), now, leg, &pending);
+    if let Some(run) = overtaken_reprotect(cx.inputs(), leg) {
+        let by = "a later fence has raised the epoch, so it starts again".to_owned();
+        return nothing_depends_on(cx.commit(now, Entry::RunAborting { run, by, compensate: false }));
+    }
+    let fence_at = fence_due(cx.inputs(), now, leg, &pending, next);
     let reprotect_at = reprotect_due(cx.inputs(), now, leg, &pending);
     // A fence that the probe cannot see must not keep the reprotect from starting.
     let is_repeated_fence = fence_at.is_some_and(|at| at > MonoTime::ZERO);
@@ -64,31 +60,25 @@ pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
         if let Some(run) = stuck_reprotect(cx.inputs(), now, leg, &pending) {
             let by = format!("{} is made a standby first", leg.pair.to);
             nothing_depends_on(cx.commit(now, Entry::RunAborting { run, by, compensate: false }));
-        } else if let Some(plan) = bind_plan(cx.settings, leg.pair.reprotect.as_ref(), &Arguments::new()) {
-            start_reprotect(cx, now, leg, pending, plan, DAEMON_ACTOR.to_owned());
+        } else if let Some(plan) = bind_plan(cx.settings, leg.pair.reprotect.as_ref(), &Arguments::new())
+            && let Ok(admitted) = admit(cx.inputs(), now, Request::new(Occasion::AutomaticReprotect, leg.scenario))
+        {
+            start_reprotect(cx, now, admitted, leg, pending, plan, DAEMON_ACTOR.to_owned());
         }
     } else if let Some(at) = fence_at.into_iter().chain(reprotect_at).min() {
         wake_at(&mut cx.decide_context(), leg, at);
     }
 }
 
-pub(crate) fn bind_plan(settings: &Settings, name: Option<&PlanName>, arguments: &Arguments) -> Option<Plan> {
-    settings.plan(name?)?.bind(arguments).ok()
-}
-
-/// Returns the reasons of the guards that block every run of the service. A missing failover plan is none.
-pub(crate) fn base_holds(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> Vec<HoldReason> {
-    let guards = base_guards(GuardContext { inputs, now, scenario, incident: None });
-    guards.into_iter().filter(|guard| guard.name != GuardName::Plan).filter_map(|guard| guard.hold_reason).collect()
-}
-
-/// True if a fence may start now, beside the service's own run.
-fn may_fence(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> bool {
-    let is_ignored =
-        |reason: &HoldReason| matches!(reason, HoldReason::RunActive { .. }) && !inputs.status.serial_runs_only();
-    effective_mode(inputs.settings, inputs.ledger, scenario) != Mode::AlertOnly
-        && blocking_window(inputs, scenario).is_none()
-        && base_holds(inputs, now, scenario).iter().all(is_ignored)
+/// Admits a fence, which may run beside the service's own run.
+pub(crate) fn admit_fence(
+    inputs: Inputs<'_>,
+    now: Now,
+    occasion: Occasion,
+    scenario: &ScenarioSettings,
+) -> Option<Admitted> {
+    let beside = inputs.ledger.active_run_of(&scenario.service).filter(|_| !inputs.status.serial_runs_only());
+    admit(inputs, now, Request { despite: beside.map(|run| &run.id), ..Request::new(occasion, scenario) }).ok()
 }
 
 fn backoff(count: u32) -> Duration {
@@ -97,17 +87,8 @@ fn backoff(count: u32) -> Duration {
 
 /// Returns the time at which `to` is fenced: zero if it has not been fenced since it returned, and `None` if it is not
 /// to be fenced.
-fn fence_due(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, pending: &PendingRegion) -> Option<MonoTime> {
+fn fence_due(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, pending: &PendingRegion, next: Move) -> Option<MonoTime> {
     let observed = Observed::new(inputs, now, leg);
-    let is_superseded = match observed.source() {
-        Database::Writable | Database::Unspecified => true,
-        // Somebody may have moved the service by hand.
-        Database::Standby => false,
-        Database::Down | Database::Unknown | Database::Fenced => {
-            pending.reason == PendingReason::WasActive
-                && observed.sources().all(|source| source.attempted_at().is_some())
-        }
-    };
     let failed_at = observed.targets().filter_map(|detector| detector.last_bad).max();
     // A run along this leg either promotes the region or fences it itself. A restart may have lifted that fence.
     let is_handled = leg
@@ -120,36 +101,34 @@ fn fence_due(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, pending: &PendingRegion
         && leg.pair.reprotect_when.is_some()
         && has_returned(inputs, now, leg)
         && !may_reprotect(inputs, leg, pending);
-    let may_write = observed.target() == Database::Writable || is_about_to_start;
-    let is_needed = may_write && is_superseded && !observed.has_traffic_moved();
+    let is_needed = next == Move::Fence || is_about_to_start;
     if !is_needed || is_handled || leg.pair.fence.is_none() || pending.fences >= MAX_FENCES {
         return None;
     }
     let moved_at = inputs.ledger.roles.get(leg.service()).and_then(|roles| roles.moved_at).map(|at| now.mono_of(at));
     let fenced_at = last_run_end(inputs, now, &leg.fence_lane()).filter(|at| Some(*at) >= failed_at.max(moved_at));
     let due = fenced_at.filter(|_| pending.fences > 0).map_or(MonoTime::ZERO, |at| at + backoff(pending.fences));
-    may_fence(inputs, now, leg.scenario).then_some(due)
+    admit_fence(inputs, now, Occasion::Fence, leg.scenario).map(|_| due)
 }
 
 /// Returns the time at which the reprotect starts by itself, or `None` if it does not.
 fn reprotect_due(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, pending: &PendingRegion) -> Option<MonoTime> {
     let observed = Observed::new(inputs, now, leg);
-    let is_ignored = |reason: &HoldReason| {
-        matches!(reason, HoldReason::RunActive { .. }) && stuck_reprotect(inputs, now, leg, pending).is_some()
-    };
+    let stuck = stuck_reprotect(inputs, now, leg, pending);
+    let request = Request { despite: stuck.as_ref(), ..Request::new(Occasion::AutomaticReprotect, leg.scenario) };
     if !may_reprotect(inputs, leg, pending)
         || !is_reachable(inputs, now, leg, pending)
         || observed.awaits_results()
-        || blocking_window(inputs, leg.scenario).is_some()
         || check_source(inputs, now, leg).is_err()
         || observed.is_source_emptied()
-        || !base_holds(inputs, now, leg.scenario).iter().all(is_ignored)
+        || admit(inputs, now, request).is_err()
     {
         return None;
     }
     let last_run = last_run_end(inputs, now, leg.service()).unwrap_or_default();
     let retry_at = if pending.attempts == 0 { MonoTime::ZERO } else { last_run + backoff(pending.attempts) };
-    let may_resume = !pending.needs_run && !matches!(observed.target(), Database::Writable | Database::Fenced);
+    let may_resume = !pending.needs_run
+        && !matches!(observed.target(), Database::Writable | Database::WritableStandby | Database::Fenced);
     let returned_at = observed.targets().map(|detector| detector.since()).fold(last_run, Ord::max);
     Some(if may_resume { retry_at.max(returned_at + RESUME_TIMEOUT) } else { retry_at })
 }
@@ -165,58 +144,56 @@ fn stuck_reprotect(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, pending: &Pending
     (is_stuck && is_waiting).then(|| run.id.clone())
 }
 
-/// Checks that the active region can be the source of a standby.
-pub(crate) fn check_source(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Result<(), UnsafeSource> {
-    if inputs.monitor.outage(&leg.scenario.when, now.mono).truth != Truth::False {
-        return Err(UnsafeSource::Unhealthy(leg.pair.from.clone()));
-    }
-    check_source_database(inputs, now, leg)
-}
-
-/// Like [`check_source`], whatever the health of the application.
-pub(crate) fn check_source_database(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Result<(), UnsafeSource> {
-    let observed = Observed::new(inputs, now, leg);
-    if !observed.source().can_serve() {
-        Err(UnsafeSource::NotWritable(leg.pair.from.clone()))
-    } else if observed.has_traffic(&leg.pair.to) == Some(true) {
-        Err(UnsafeSource::TargetServes(leg.pair.to.clone()))
-    } else {
-        Ok(())
-    }
+/// Returns the leg's reprotect if it has stopped at an epoch of this journal. A standby replicates that epoch when its
+/// former primary is fenced, and no retry of the same run can pass it.
+fn overtaken_reprotect(inputs: Inputs<'_>, leg: Leg<'_>) -> Option<RunId> {
+    let run = leg.active_run(inputs.ledger).filter(|run| run.is_reprotect() && run.aborting.is_none())?;
+    let refused_for = run.steps.iter().find_map(|step| match &step.state {
+        StepState::Parked { reason } => Epoch::from_refusal(reason),
+        _ => None,
+    })?;
+    inputs.ledger.has_granted(refused_for).then(|| run.id.clone())
 }
 
 fn start_fence(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, pending: PendingRegion) {
-    let pending = PendingRegion { fences: pending.fences + 1, ..pending };
+    // A standby that took writes follows again once it is fenced, but is no true copy.
+    let pending = PendingRegion { needs_run: true, fences: pending.fences + 1, ..pending };
     if store_pending(&mut cx.decide_context(), now, leg, Some(pending)) {
-        run_fence(cx, now, leg);
+        run_fence(cx, now, leg, leg);
     }
 }
 
-/// Fences `from` if it accepts writes while the run along this leg has promoted `to` but not yet recovered.
-pub(crate) fn fence_left_region(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
-    let run = leg.active_run(cx.journal.ledger());
-    let has_promoted = run.is_some_and(|run| run.aborting.is_none() && run.may_have_promoted());
-    let back = leg.reversed(cx.settings, cx.inputs());
-    let is_free = |back: &Leg<'_>| cx.journal.ledger().active_run_of(&back.fence_lane()).is_none();
-    if let Some(back) = back.filter(|back| has_promoted && is_free(back) && may_fence(cx.inputs(), now, leg.scenario)) {
-        cx.notifier.scenario_mut(leg.index).is_fence_started = true;
-        run_fence(cx, now, back);
+/// Carries out [`Move::FenceOldSide`]: fences `from` while the run along this leg goes on.
+pub(crate) fn fence_old_side(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
+    let (inputs, ledger) = (cx.inputs(), cx.journal.ledger());
+    let Some((back, run)) = leg.reversed(cx.settings, inputs).zip(leg.active_move(ledger)) else { return };
+    let own_fence = run.steps_with(EffectKind::Fence).filter_map(|step| run.steps[step].changed).max();
+    let started = now.mono_of(run.started);
+    let last_try = last_run_end(inputs, now, &back.fence_lane()).filter(|at| *at >= started);
+    let changed_at = own_fence.map(|at| now.mono_of(at)).max(last_try);
+    let is_seen_since = Observed::new(inputs, now, leg).sources().all(|source| source.facts_at > changed_at);
+    // The wait grows with the run, so that a fence that keeps failing does not fill the journal.
+    let is_due = last_try.is_none_or(|at| now.mono >= at + (at.since(started) / 2).max(FIRST_BACKOFF));
+    if is_seen_since && is_due && ledger.active_run_of(&back.fence_lane()).is_none() {
+        run_fence(cx, now, leg, back);
     }
 }
 
-/// Starts the leg's fence plan in its own lane.
-fn run_fence(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
+/// Starts the fence plan of `leg` in its own lane. `active` is the service's active leg between the same regions.
+fn run_fence(cx: &mut RunContext<'_>, now: Now, active: Leg<'_>, leg: Leg<'_>) {
+    let Some(admitted) = admit_fence(cx.inputs(), now, Occasion::Fence, active.scenario) else { return };
     let plan = bind_plan(cx.settings, leg.pair.fence.as_ref(), &Arguments::new());
     let (Some(plan), Some(pair)) = (plan, leg.scenario.replication.first()) else { return };
     let scenario = &ScenarioSettings { service: leg.fence_lane(), ..leg.scenario.clone() };
     let trigger = Trigger::TwoPrimaries { old: pair.standby.clone() };
-    start_plan(cx, now, NewRun { scenario, incident: None, trigger, plan, kind: RunKind::Graceful });
+    start_plan(cx, now, admitted, NewRun { scenario, incident: None, trigger, plan, kind: RunKind::Graceful });
 }
 
 /// Counts the attempt and starts the reprotect plan.
 pub(crate) fn start_reprotect(
     cx: &mut RunContext<'_>,
     now: Now,
+    admitted: Admitted,
     leg: Leg<'_>,
     pending: PendingRegion,
     plan: Plan,
@@ -226,5 +203,10 @@ pub(crate) fn start_reprotect(
     let pending = PendingRegion { attempts: pending.attempts + 1, needs_run: true, ..pending };
     store_pending(&mut cx.decide_context(), now, leg, Some(pending)).then_some(())?;
     let trigger = Trigger::Reprotect { by };
-    start_plan(cx, now, NewRun { scenario: leg.scenario, incident: None, trigger, plan, kind: RunKind::Graceful })
+    start_plan(
+        cx,
+        now,
+        admitted,
+        NewRun { scenario: leg.scenario, incident: None, trigger, plan, kind: RunKind::Graceful },
+    )
 }

@@ -4,25 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
-use crate::decide::guards::guard::{GuardContext, GuardName};
+use crate::decide::guards::admit::{Admitted, NotAdmitted, Occasion, Request, admit};
 use crate::decide::guards::limits::concurrency_hold;
-use crate::decide::guards::target::{StandbyApplication, target_guards_with};
-use crate::decide::maintenance::blocking_window;
-use crate::decide::policy::effective_mode;
+use crate::decide::guards::target::StandbyApplication;
 use crate::decide::roles::fault::is_application_failure;
 use crate::decide::roles::observed::Observed;
+use crate::decide::roles::source::{UnsafeSource, check_source, check_source_database};
 use crate::decide::roles::standby::{describe_standby, standby_state};
 use crate::decide::roles::stored::{Leg, store_roles, wake_at};
 use crate::journal::roles::{ServiceRoles, SwitchoverRequest};
 use crate::model::{
-    Arguments, EffectKind, HoldReason, Importance, Mode, Now, Plan, RegionName, RunId, RunKind, ScenarioName,
-    ServiceName, Settings, Trigger,
+    Arguments, EffectKind, HoldReason, Importance, Now, Plan, RegionName, RunId, RunKind, ScenarioName, ServiceName,
+    Settings, Trigger,
 };
 use crate::plan::moves::effect;
 use crate::report::view::StandbyState;
 use crate::run::context::RunContext;
-use crate::run::roles::reprotect::{UnsafeSource, base_holds, bind_plan, check_source, check_source_database};
-use crate::run::start::{NewRun, start_plan};
+use crate::run::start::{NewRun, bind_plan, start_plan};
 
 /// The actor that is recorded for a scheduled switchover.
 pub(crate) const SCHEDULE_ACTOR: &str = "schedule";
@@ -35,10 +33,8 @@ const REQUEST_TTL: Duration = Duration::from_secs(2 * 3600);
 pub(crate) enum Obstacle {
     #[error("scenario {0} has no `switchover` plan")]
     NoPlan(ScenarioName),
-    #[error("the mode is alert-only; run `failoverd mode approve` first, or change the mode in the configuration")]
-    AlertOnly,
     #[error("{0}")]
-    Guard(HoldReason),
+    NotAdmitted(#[from] NotAdmitted),
     #[error("{0}")]
     Source(#[from] UnsafeSource),
     #[error("{0}")]
@@ -47,28 +43,45 @@ pub(crate) enum Obstacle {
     Dependency(ServiceName, RegionName),
     #[error("its traffic probe gets no response, so traffic may not be able to follow the database")]
     RoutingUnavailable,
-    #[error("a maintenance window is open")]
-    Maintenance,
+
     #[error("it did not get its turn within two hours")]
     Expired,
 }
 
-/// Returns the plan if the service can be switched over along this leg now.
-pub(crate) fn check_switchover(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Result<Plan, Obstacle> {
-    let scenario = leg.scenario;
+/// A switchover that may start now.
+pub(crate) struct Switchover<'a> {
+    pub(crate) leg: Leg<'a>,
+    pub(crate) plan: Plan,
+    admitted: Admitted,
+}
+
+/// Checks that the service can be switched over along this leg now.
+pub(crate) fn check_switchover<'a>(
+    inputs: Inputs<'_>,
+    now: Now,
+    leg: Leg<'a>,
+    occasion: Occasion,
+) -> Result<Switchover<'a>, Obstacle> {
     let plan = bind_plan(inputs.settings, leg.pair.switchover.as_ref(), &Arguments::new());
-    let plan = plan.ok_or_else(|| Obstacle::NoPlan(scenario.name.clone()))?;
-    if effective_mode(inputs.settings, inputs.ledger, scenario) == Mode::AlertOnly {
-        return Err(Obstacle::AlertOnly);
+    let plan = plan.ok_or_else(|| Obstacle::NoPlan(leg.scenario.name.clone()))?;
+    // A standby that grows first may be healthy by the time of the fence.
+    let grows = plan.steps.iter().any(|step| effect(step) == Some(EffectKind::Scale));
+    let application = if grows { StandbyApplication::Waived } else { StandbyApplication::Required };
+    let admitted = admit(inputs, now, Request { application, ..Request::new(occasion, leg.scenario) });
+    // The roles say more about an unhealthy standby than its condition does.
+    if matches!(admitted, Ok(_) | Err(NotAdmitted::Hold(HoldReason::StandbyUnhealthy { .. }))) {
+        check_roles(inputs, now, leg, occasion)?;
     }
-    if let Some(reason) = base_holds(inputs, now, scenario).into_iter().next() {
-        return Err(Obstacle::Guard(reason));
-    }
+    Ok(Switchover { leg, plan, admitted: admitted? })
+}
+
+fn check_roles(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, occasion: Occasion) -> Result<(), Obstacle> {
     if let Some(conflict) = inputs.ledger.roles.get(leg.service()).and_then(|roles| roles.conflict.clone()) {
         return Err(Obstacle::Roles(conflict));
     }
-    match inputs.ledger.open_incident(&scenario.name) {
-        Some(incident) if is_application_failure(inputs, now, leg, incident) => {
+    match inputs.ledger.open_incident(&leg.scenario.name) {
+        // A schedule leaves an outage to the service's mode and approvers.
+        Some(incident) if occasion == Occasion::Switchover && is_application_failure(inputs, now, leg, incident) => {
             check_source_database(inputs, now, leg)?
         }
         _ => check_source(inputs, now, leg)?,
@@ -76,29 +89,26 @@ pub(crate) fn check_switchover(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Re
     if Observed::new(inputs, now, leg).is_routing_unavailable() {
         return Err(Obstacle::RoutingUnavailable);
     }
-    let state = standby_state(inputs, now, leg);
-    if state != StandbyState::Ready {
-        return Err(Obstacle::Roles(describe_standby(leg, state)));
+    match standby_state(inputs, now, leg) {
+        StandbyState::Ready => Ok(()),
+        state => Err(Obstacle::Roles(describe_standby(leg, state))),
     }
-    // A standby that grows first may be healthy by the time of the fence.
-    let grows = plan.steps.iter().any(|step| effect(step) == Some(EffectKind::Scale));
-    let application = if grows { StandbyApplication::Waived } else { StandbyApplication::Required };
-    let guards = target_guards_with(GuardContext { inputs, now, scenario, incident: None }, true, application);
-    // The run waits until the standby has caught up, so its lag does not count here.
-    let reason =
-        guards.into_iter().filter(|guard| guard.name != GuardName::DataLoss).find_map(|guard| guard.hold_reason);
-    reason.map_or(Ok(plan), |reason| Err(Obstacle::Guard(reason)))
 }
 
 pub(crate) fn start_switchover(
     cx: &mut RunContext<'_>,
     now: Now,
-    leg: Leg<'_>,
-    plan: Plan,
+    switchover: Switchover<'_>,
     by: String,
 ) -> Option<RunId> {
+    let Switchover { leg, plan, admitted } = switchover;
     let trigger = Trigger::Switchover { by };
-    start_plan(cx, now, NewRun { scenario: leg.scenario, incident: None, trigger, plan, kind: RunKind::Graceful })
+    start_plan(
+        cx,
+        now,
+        admitted,
+        NewRun { scenario: leg.scenario, incident: None, trigger, plan, kind: RunKind::Graceful },
+    )
 }
 
 /// Records a request for each leg. Each starts once the services that it depends on have moved.
@@ -146,26 +156,15 @@ pub(crate) fn start_requested(cx: &mut RunContext<'_>, now: Now, legs: &[Leg<'_>
     let roles = ServiceRoles { request: None, ..first.roles(cx.journal.ledger()) };
     let is_stored = store_roles(&mut cx.decide_context(), now, first.service(), roles);
     let Some(leg) = leg.filter(|_| is_stored) else { return };
-    let turn = if request.by == SCHEDULE_ACTOR { check_scheduled(cx.inputs(), now, leg).and(turn) } else { turn };
-    match turn.and_then(|_| check_switchover(cx.inputs(), now, leg)) {
-        Ok(plan) => drop(start_switchover(cx, now, leg, plan, request.by)),
+    let occasion = if request.by == SCHEDULE_ACTOR { Occasion::ScheduledSwitchover } else { Occasion::Switchover };
+    match turn.and_then(|_| check_switchover(cx.inputs(), now, leg, occasion)) {
+        Ok(switchover) => drop(start_switchover(cx, now, switchover, request.by)),
         Err(obstacle) => {
             let importance = if request.by == SCHEDULE_ACTOR { Importance::Info } else { Importance::Page };
             let subject = format!("the switchover of {} to {} is cancelled: {obstacle}", leg.service(), request.to);
             leg.notify(cx, now, importance, subject);
         }
     }
-}
-
-/// A schedule moves neither a service under maintenance, nor one whose outage is for its mode and approvers to decide.
-fn check_scheduled(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Result<(), Obstacle> {
-    if blocking_window(inputs, leg.scenario).is_some() {
-        return Err(Obstacle::Maintenance);
-    }
-    if inputs.ledger.open_incident(&leg.scenario.name).is_some() {
-        check_source(inputs, now, leg)?;
-    }
-    Ok(())
 }
 
 /// Returns whether the request may start now, or the reason that it never will.
@@ -179,8 +178,12 @@ fn has_turn(inputs: Inputs<'_>, now: Now, request: &SwitchoverRequest) -> Result
         if roles.is_some_and(|roles| roles.active == *region) {
             continue;
         }
-        let is_moving = inputs.ledger.active_run_of(service).is_some_and(|run| run.is_switchover());
-        if !is_moving && roles.is_none_or(|roles| roles.request.is_none()) {
+        let is_moving = inputs.ledger.active_run_of(service).is_some_and(|run| !run.is_reprotect());
+        if !is_moving
+            && roles.is_none_or(|roles| {
+                roles.request.is_none() && roles.shared_move.as_ref().is_none_or(|shared| shared.run.is_some())
+            })
+        {
             return Err(Obstacle::Dependency(service.clone(), region.clone()));
         }
         is_free = false;

@@ -26,6 +26,9 @@ pub(crate) struct Driver {
     /// The changes that this run shares with earlier runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) shared: Vec<SharedStep>,
+    /// The steps that the run which moves a shared database does in place of this one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) delegated: Vec<SharedStep>,
     /// The gate in front of each step.
     #[serde(default)]
     pub(crate) gates: Vec<Option<Gate>>,
@@ -44,6 +47,7 @@ impl Driver {
             undo: Undo::default(),
             outcome_deadline: None,
             shared: Vec::new(),
+            delegated: Vec::new(),
             gates: Vec::new(),
             pending_change: None,
             overdue: Overdue::default(),
@@ -72,12 +76,17 @@ impl Driver {
 
     /// Returns the run and step that this step waits for because they change the same resource.
     pub(crate) fn waits_for<'l>(&self, ledger: &'l Ledger, step: StepIndex) -> Option<(&'l RunLedger, StepIndex)> {
-        let mut shared_steps = self.shared.iter().filter(|shared| shared.step == step);
+        let mut shared_steps = self.shared.iter().chain(&self.delegated).filter(|shared| shared.step == step);
         shared_steps.find_map(|SharedStep { with: (run, other_step), .. }| {
             let run = ledger.runs.get(run).filter(|_| ledger.is_active(run))?;
             // An aborting run may undo the change.
             (!run.steps[*other_step].is_finished() || run.aborting.is_some()).then_some((run, *other_step))
         })
+    }
+
+    /// Returns the run and step whose result this step takes.
+    pub(crate) fn delegate_of(&self, step: StepIndex) -> Option<&(RunId, StepIndex)> {
+        self.delegated.iter().find(|shared| shared.step == step).map(|shared| &shared.with)
     }
 
     pub(crate) fn observe_again(&mut self, now: Now, index: StepIndex) {

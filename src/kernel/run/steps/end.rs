@@ -1,11 +1,13 @@
 //! Ends a step, fails it, or stops it for an operator.
 
 use crate::decide::drills::record_drill_verdict;
+use crate::decide::placement::control::record_epoch;
 use crate::decide::roles::stored::is_standby_run;
 use crate::event::Effect;
 use crate::journal::roles::DAEMON_ACTOR;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
+use crate::model::Epoch;
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
 use crate::model::time_format::format_span;
@@ -65,6 +67,13 @@ pub(crate) fn done(evidence: String, already: bool) -> StepEnd {
 
 /// Handles a failed step according to its plan's error policy.
 pub(crate) fn fail_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, reason: String) {
+    let run = cx.journal.run(&driver.run);
+    if let Some(epoch) = Epoch::from_refusal(&reason).filter(|_| !run.is_drill())
+        && let Some(scenario) = cx.settings.scenario(&run.scenario)
+    {
+        // No probe may be able to read it, and the next attempt would have a higher epoch.
+        record_epoch(&mut cx.decide_context(), now, &scenario.service, epoch);
+    }
     fail_or_stop(cx, now, driver, index, reason, None);
 }
 

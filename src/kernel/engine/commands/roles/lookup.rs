@@ -2,8 +2,12 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::new_side::is_dormant;
+use crate::decide::placement::state::Traffic;
+use crate::decide::roles::observed::Observed;
 use crate::decide::roles::stored::{Leg, active_legs};
 use crate::event::{Refusal, RefusalCode, refuse};
+use crate::model::Now;
+use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{PlanName, RegionName, ScenarioSettings, ServiceName, Settings};
 
 /// Returns the legs that leave the service's active region. There is at least one.
@@ -47,5 +51,33 @@ pub(crate) fn refuse_reprotect_plan(settings: &Settings, plan: &PlanName) -> Res
     };
     let Some(ScenarioSettings { service, .. }) = settings.scenarios.iter().find(names_plan) else { return Ok(()) };
     let message = format!("plan {plan} overwrites a region of {service}; run it with `failoverd reprotect {service}`");
+    Err(refuse(RefusalCode::Guard, message))
+}
+
+/// Refuses the fence plan of a region that serves, or that may be the only one to accept writes.
+pub(crate) fn refuse_last_fence(
+    inputs: Inputs<'_>,
+    now: Now,
+    service: &ServiceName,
+    plan: &PlanName,
+) -> Result<(), Refusal> {
+    let mut legs = inputs.decider.legs_of(service).iter().filter_map(|index| Leg::at(inputs.settings, *index));
+    let Some(leg) = legs.find(|leg| leg.pair.fence.as_ref() == Some(plan)) else { return Ok(()) };
+    let (observed, from, to) = (Observed::new(inputs, now, leg), &leg.pair.from, &leg.pair.to);
+    // A region that waits for its rejoin may be fenced at any moment.
+    let is_pending = inputs.ledger.roles.get(service).is_some_and(|roles| roles.pending.contains_key(from));
+    let is_replaced = match observed.traffic(to) {
+        Traffic::Elsewhere => true,
+        _ if is_pending => false,
+        Traffic::Here => observed.traffic(from) == Traffic::Here && observed.source().can_serve(),
+        Traffic::Unknown | Traffic::Unobserved => observed.source().can_serve(),
+    };
+    if is_replaced || is_caused(Harm::AdmitsEverything) {
+        return Ok(());
+    }
+    let message = format!(
+        "plan {plan} would stop the writes of {service} in {to}, and {from} does not serve in its place. To move the \
+         service, run `failoverd switchover {service}`"
+    );
     Err(refuse(RefusalCode::Guard, message))
 }

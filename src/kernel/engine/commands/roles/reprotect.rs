@@ -1,25 +1,25 @@
 //! The command that makes a region a standby of the active region again.
 
 use crate::decide::context::Inputs;
-use crate::decide::policy::effective_mode;
-use crate::decide::roles::observed::{Database, Observed};
+use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
+use crate::decide::placement::state::Database;
+use crate::decide::roles::observed::Observed;
+use crate::decide::roles::source::{DISCARD_PARAMETER, check_overwrite, check_source};
 use crate::decide::roles::standby::{describe_standby, standby_state};
 use crate::decide::roles::stored::{Leg, store_pending};
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
 use crate::engine::commands::roles::lookup::{require_leg_to, require_legs};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
-use crate::journal::roles::PendingRegion;
+use crate::journal::roles::{Consent, PendingReason, PendingRegion};
 use crate::journal::writer::require_recorded;
-use crate::model::{Arguments, Entry, HoldReason, Mode, Now, Plan, RunId};
+use crate::model::{Arguments, Entry, Now, Plan, RunId};
 use crate::notify::context::Emitter;
 use crate::report::view::StandbyState;
 use crate::run::context::RunContext;
 use crate::run::drive::drive;
-use crate::run::roles::reprotect::{base_holds, bind_plan, check_source, start_reprotect};
-
-/// The plan parameter that allows overwriting writes that cannot be saved.
-const DISCARD_PARAMETER: &str = "discard";
+use crate::run::roles::reprotect::start_reprotect;
+use crate::run::start::bind_plan;
 
 /// Handles `failoverd reprotect`. One region starts now, and the others follow it.
 pub(crate) fn reprotect(
@@ -39,7 +39,7 @@ pub(crate) fn reprotect(
     let Some((&leg, others)) = chosen.split_first() else {
         return Ok(Answer::new(format!("every other region of {service} is a standby already")));
     };
-    let plan = check_reprotect(cx.inputs(), now, leg, *discard)?;
+    let (plan, admitted) = check_reprotect(cx.inputs(), now, leg, *discard)?;
     let change = plan_change(cx.decider, cx.runs, leg.scenario, &plan);
     let by = match collect_approval(cx, now, by, &change, command)? {
         Ok(approvers) => approvers.into_names(),
@@ -50,14 +50,17 @@ pub(crate) fn reprotect(
         drive(cx, now);
     }
     if let Some(run) = cx.journal.ledger().active_run_of(service) {
-        return Err(refuse(RefusalCode::NotNow, format!("run {} is ending; repeat the command when it has", run.id)));
+        let message = format!("run {} has been aborted and is ending; repeat the command when it has", run.id);
+        return Err(refuse(RefusalCode::NotNow, message));
     }
-    for other in others {
+    let mut sharing: Vec<Leg<'_>> = chosen.iter().flat_map(|leg| leg.moving_along(cx.settings, cx.inputs())).collect();
+    sharing.retain(|other| other.pending(cx.journal.ledger()).is_some());
+    for other in others.iter().chain(&sharing) {
         let pending = authorized(cx.inputs(), now, *other);
         require_recorded(store_pending(&mut cx.decide_context(), now, *other, Some(pending)))?;
     }
     let pending = authorized(cx.inputs(), now, leg);
-    let run = start_reprotect(cx, now, leg, pending, plan, by);
+    let run = start_reprotect(cx, now, admitted, leg, pending, plan, by);
     let run = run.ok_or_else(|| refuse(RefusalCode::State, "the journal cannot be written; see `failoverd status`"))?;
     let then: String = others.iter().flat_map(|other| [", then ", other.pair.to.as_str()]).collect();
     Ok(Answer::for_run(format!("run {run} started: {} becomes a standby of {}{then}", leg.pair.to, leg.pair.from), run))
@@ -91,7 +94,7 @@ fn stopped_reprotect(inputs: Inputs<'_>, leg: Leg<'_>) -> Option<RunId> {
 }
 
 /// Returns the plan if it may start now.
-fn check_reprotect(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, discard: bool) -> Result<Plan, Refusal> {
+fn check_reprotect(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, discard: bool) -> Result<(Plan, Admitted), Refusal> {
     let refusal =
         |reason: String| refuse(RefusalCode::Guard, format!("{} cannot be reprotected: {reason}", leg.pair.to));
     let name = leg.pair.reprotect.as_ref();
@@ -100,22 +103,12 @@ fn check_reprotect(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, discard: bool) ->
     let arguments: Arguments = parameters.map(|parameter| (parameter.name.clone(), true.into())).collect();
     let plan = bind_plan(inputs.settings, name, &arguments);
     let plan = plan.ok_or_else(|| refusal(format!("scenario {} has no usable `reprotect` plan", leg.scenario.name)))?;
-    if effective_mode(inputs.settings, inputs.ledger, leg.scenario) == Mode::AlertOnly {
-        return Err(refusal("the mode is alert-only; run `failoverd mode approve` first".to_owned()));
-    }
-    let replaced = stopped_reprotect(inputs, leg).map(|run| HoldReason::RunActive { run });
-    if let Some(reason) = base_holds(inputs, now, leg.scenario).iter().find(|reason| Some(*reason) != replaced.as_ref())
-    {
-        return Err(refusal(reason.to_string()));
-    }
+    let replaced = stopped_reprotect(inputs, leg);
+    let request = Request { despite: replaced.as_ref(), ..Request::new(Occasion::Reprotect, leg.scenario) };
+    let admitted = admit(inputs, now, request).map_err(|reason| refusal(reason.to_string()))?;
     check_source(inputs, now, leg).map_err(|reason| refusal(reason.to_string()))?;
-    if !discard && Observed::new(inputs, now, leg).is_source_emptied() {
-        let from = &leg.pair.from;
-        return Err(refusal(format!(
-            "it has data, and the database in {from} is empty; `--discard` overwrites it anyway"
-        )));
-    }
-    Ok(plan)
+    check_overwrite(inputs, now, leg, discard).map_err(|reason| refusal(reason.to_string()))?;
+    Ok((plan, admitted))
 }
 
 /// Returns the region's state with new attempts, which start in mode `approve` too.
@@ -123,11 +116,16 @@ fn authorized(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> PendingRegion {
     let pending = leg.pending(inputs.ledger).cloned().unwrap_or_default();
     let is_primary = matches!(Observed::new(inputs, now, leg).target(), Database::Writable | Database::Fenced);
     let is_stale = pending.is_stale || is_primary;
+    let reason = if is_primary && pending.reason != PendingReason::WasActive {
+        PendingReason::Abandoned
+    } else {
+        pending.reason
+    };
     PendingRegion {
         is_stale,
         needs_run: true,
-        is_authorized: true,
-        is_held: false,
+        reason,
+        consent: Consent::Given,
         is_away: false,
         fences: 0,
         attempts: 0,

@@ -1,0 +1,191 @@
+//! The one gate before every run. A plan starts only with the [`Admitted`] that [`admit`] returns.
+
+use crate::decide::context::Inputs;
+use crate::decide::guards::dependencies::dependency_guard;
+use crate::decide::guards::evaluate::{base_guards, control_guard, maintenance_guard, standalone_guard};
+use crate::decide::guards::guard::{GuardContext, GuardName};
+use crate::decide::guards::shared::{Initiator, shared_database_hold};
+use crate::decide::guards::target::{StandbyApplication, data_loss_hold, target_guards_with};
+use crate::decide::new_side::is_dormant;
+use crate::decide::placement::control::{can_adopt, is_other_daemon_alive, unknown_epoch};
+use crate::decide::policy::effective_mode;
+use crate::decide::roles::stored::Leg;
+use crate::event::{Refusal, RefusalCode, refuse};
+use crate::model::sabotage::{Harm, is_caused};
+use crate::model::{HoldReason, HumanDuration, Mode, Now, RunId, ScenarioSettings};
+
+/// The occasion for a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Occasion {
+    /// A decision on an incident, which has passed the guards of its condition, its target and the limits.
+    Outage,
+    /// `failover` or `execute`.
+    Command,
+    Switchover,
+    ScheduledSwitchover,
+    Failback,
+    AutomaticFailback,
+    /// Another service's run moves the shared database.
+    SharedDatabase,
+    /// The `fence` plan of a service with `regions`.
+    Fence,
+    /// The `fence_returned` plan of a scenario.
+    FenceReturned,
+    Reprotect,
+    AutomaticReprotect,
+    Drill,
+}
+
+/// A guard of the gate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Check {
+    /// The mode is not `alert-only`.
+    Acts,
+    /// The mode is `auto`.
+    Auto,
+    /// The daemon is neither in doubt, tilted nor paused, and the service has no other run.
+    Idle,
+    /// No maintenance window is open.
+    Window,
+    /// This member has not left its cluster.
+    Cluster,
+    /// The targets hold no unknown epoch, and no other daemon has been seen.
+    Ours,
+    /// No other daemon is seen now. The operator's word settles the rest.
+    Alone,
+    /// The target meets `requires`, and no `unless` applies.
+    Target,
+    /// The predicted loss is within the RPO, or has been accepted.
+    Loss,
+    /// The other services of a shared database may move too.
+    Shared,
+    /// The services in `after` have recovered.
+    After,
+}
+
+impl Occasion {
+    /// The table of guards. A switchover and a failback wait for the last write, so their runs check the loss.
+    #[rustfmt::skip]
+    fn checks(self) -> &'static [Check] {
+        use Check::{Acts, After, Alone, Auto, Cluster, Idle, Loss, Ours, Shared, Target, Window};
+        match self {
+            Self::Outage              => &[Acts, Idle, Ours,  Window, Cluster,               Shared],
+            Self::Command             => &[Acts, Idle, Alone,                  Target, Loss, Shared],
+            Self::Switchover          => &[Acts, Idle, Ours,                   Target,       Shared],
+            Self::ScheduledSwitchover => &[Acts, Idle, Ours,  Window, Cluster, Target,       Shared],
+            Self::Failback            => &[Acts, Idle],
+            Self::AutomaticFailback   => &[Auto, Idle, Ours,  Window, Cluster],
+            Self::SharedDatabase      => &[Acts, Idle, Ours,                                 After],
+            Self::Fence               => &[Acts, Idle, Ours,  Window, Cluster],
+            Self::FenceReturned       => &[Auto, Idle, Ours,  Window],
+            Self::Reprotect           => &[Acts, Idle, Alone],
+            Self::AutomaticReprotect  => &[Acts, Idle, Ours,  Window, Cluster],
+            Self::Drill               => &[Acts, Idle,                Cluster, Target, Loss],
+        }
+    }
+}
+
+/// A run that asks to start.
+#[derive(Clone, Copy)]
+pub(crate) struct Request<'a> {
+    pub(crate) occasion: Occasion,
+    pub(crate) scenario: &'a ScenarioSettings,
+    /// An active run of the service that is no obstacle, because the new one replaces it or runs beside it.
+    pub(crate) despite: Option<&'a RunId>,
+    pub(crate) application: StandbyApplication,
+    pub(crate) allowed_loss: Option<HumanDuration>,
+}
+
+impl<'a> Request<'a> {
+    pub(crate) fn new(occasion: Occasion, scenario: &'a ScenarioSettings) -> Self {
+        Self { occasion, scenario, despite: None, application: StandbyApplication::Required, allowed_loss: None }
+    }
+}
+
+/// The proof that a run has passed the gate. Starting the run spends it.
+#[derive(Debug)]
+pub(crate) struct Admitted(Occasion);
+
+impl Admitted {
+    /// True if the run is an operator's word that this daemon's journal counts.
+    pub(crate) fn takes_control(&self) -> bool {
+        self.0.checks().contains(&Check::Alone)
+    }
+
+    /// True if the other services of a shared database accompany the run.
+    pub(crate) fn leads(&self) -> bool {
+        self.0.checks().contains(&Check::Shared)
+    }
+}
+
+/// The reason that a run does not start.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NotAdmitted {
+    #[error("alert-only: `failoverd mode approve` first, or change the mode in the configuration")]
+    AlertOnly,
+    #[error("the mode is not auto")]
+    NotAuto,
+    #[error("{0}")]
+    Hold(HoldReason),
+}
+
+impl From<NotAdmitted> for Refusal {
+    fn from(reason: NotAdmitted) -> Self {
+        refuse(RefusalCode::Guard, reason.to_string())
+    }
+}
+
+/// Evaluates the guards of the request's occasion, in order.
+pub(crate) fn admit(inputs: Inputs<'_>, now: Now, request: Request<'_>) -> Result<Admitted, NotAdmitted> {
+    let Request { occasion, scenario, .. } = request;
+    let cx = GuardContext { inputs, now, scenario, incident: None };
+    let mode = effective_mode(inputs.settings, inputs.ledger, scenario);
+    let leg = Leg::named(inputs.settings, inputs, &scenario.name);
+    for check in occasion.checks() {
+        let hold = match check {
+            Check::Idle => idle_hold(cx, request.despite),
+            _ if is_caused(Harm::AdmitsEverything) => None,
+            Check::Acts if mode == Mode::AlertOnly => return Err(NotAdmitted::AlertOnly),
+            Check::Auto if mode != Mode::Auto => return Err(NotAdmitted::NotAuto),
+            Check::Acts | Check::Auto => None,
+            Check::Window => maintenance_guard(cx).and_then(|guard| guard.hold_reason),
+            Check::Cluster => standalone_guard(cx).and_then(|guard| guard.hold_reason),
+            Check::Alone if leg.is_none_or(|leg| can_take_control(inputs, now, leg)) => None,
+            Check::Ours | Check::Alone => control_guard(cx).and_then(|guard| guard.hold_reason),
+            // A drill may rehearse the way back, whose target is the active region and no standby.
+            Check::Target | Check::Loss if is_dormant(inputs.ledger, scenario) => None,
+            Check::Target => {
+                let guards = target_guards_with(cx, occasion != Occasion::Drill, request.application);
+                guards.into_iter().filter(|guard| guard.name != GuardName::DataLoss).find_map(|guard| guard.hold_reason)
+            }
+            Check::Loss => {
+                let allowed = request.allowed_loss.map(|loss| (loss, inputs.monitor.loss_shown(scenario, now.mono)));
+                data_loss_hold(inputs.monitor, scenario, now.mono, allowed)
+            }
+            Check::Shared => {
+                let heeds_windows = occasion.checks().contains(&Check::Window);
+                let initiator = if heeds_windows { Initiator::Daemon } else { Initiator::Operator };
+                leg.and_then(|leg| shared_database_hold(cx, leg, initiator))
+            }
+            Check::After => dependency_guard(cx).hold_reason,
+        };
+        if let Some(reason) = hold {
+            return Err(NotAdmitted::Hold(reason));
+        }
+    }
+    Ok(Admitted(occasion))
+}
+
+fn idle_hold(cx: GuardContext<'_>, despite: Option<&RunId>) -> Option<HoldReason> {
+    base_guards(cx).into_iter().filter_map(|guard| guard.hold_reason).find(|reason| match reason {
+        // The request brings its own plan.
+        HoldReason::NoPlan => false,
+        HoldReason::RunActive { run } => Some(run) != despite,
+        _ => true,
+    })
+}
+
+fn can_take_control(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
+    !is_other_daemon_alive(inputs, now, leg)
+        && unknown_epoch(inputs.ledger, leg.service()).is_none_or(|epoch| can_adopt(inputs, epoch))
+}

@@ -1,0 +1,64 @@
+//! The guard that a move must pass for the other services of a shared database.
+
+use crate::decide::guards::guard::{GuardContext, GuardName};
+use crate::decide::guards::target::target_guards;
+use crate::decide::maintenance::blocking_window;
+use crate::decide::placement::state::Database;
+use crate::decide::roles::observed::Observed;
+use crate::decide::roles::stored::{Leg, active_legs};
+use crate::model::{HoldReason, ServiceName};
+
+/// Who has decided on a move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Initiator {
+    Daemon,
+    /// An operator's command overrules windows and denials.
+    Operator,
+}
+
+/// Returns the reason that another service of the same database must not be moved along this leg.
+pub(crate) fn shared_database_hold(cx: GuardContext<'_>, leg: Leg<'_>, initiator: Initiator) -> Option<HoldReason> {
+    let group = cx.inputs.decider.shared_databases().group_of(leg.service());
+    group.iter().filter(|other| *other != leg.service()).find_map(|other| hold_for(cx, leg, other, initiator))
+}
+
+fn hold_for(cx: GuardContext<'_>, leg: Leg<'_>, service: &ServiceName, initiator: Initiator) -> Option<HoldReason> {
+    let GuardContext { inputs, now, .. } = cx;
+    let veto = |reason: String| {
+        Some(HoldReason::Vetoed { condition: format!("{service} shares the database and would move too: {reason}") })
+    };
+    let mut legs = active_legs(inputs.settings, inputs, service);
+    legs.retain(|other| other.pair.from == leg.pair.from);
+    if legs.is_empty() {
+        return None;
+    }
+    if let Some(run) = legs.iter().find_map(|other| other.active_move(inputs.ledger)) {
+        return Some(HoldReason::RunActive { run: run.id.clone() });
+    }
+    let incident = legs.iter().find_map(|other| inputs.ledger.open_incident(&other.scenario.name));
+    // A service that is down already has nothing to lose, and must not keep the others down.
+    let is_serving = incident.is_none() && Observed::new(inputs, now, leg).source() == Database::Writable;
+    let Some(other) = legs.into_iter().find(|other| other.pair.to == leg.pair.to) else {
+        return if is_serving { veto(format!("it cannot run in {}", leg.pair.to)) } else { None };
+    };
+    if is_serving && let Some(run) = inputs.ledger.active_run_of(service) {
+        return veto(format!("its run {} is active", run.id));
+    }
+    if initiator == Initiator::Daemon {
+        if let Some(window) = blocking_window(inputs, other.scenario) {
+            return veto(window.to_string());
+        }
+        if let Some(denial) = incident.and_then(|incident| incident.answered.as_ref()).filter(|answer| !answer.approved)
+        {
+            return veto(format!("{} has denied that", denial.by));
+        }
+    }
+    let has_own_database = !inputs.decider.shared_databases().covers(leg.service(), service);
+    let applies = |name: GuardName| match name {
+        GuardName::Standby => is_serving,
+        GuardName::DataLoss => has_own_database && initiator == Initiator::Daemon,
+        _ => true,
+    };
+    let guards = target_guards(GuardContext { scenario: other.scenario, incident, ..cx }, true);
+    veto(guards.into_iter().filter(|guard| applies(guard.name)).find_map(|guard| guard.hold_reason)?.to_string())
+}

@@ -1,0 +1,175 @@
+//! Notices that the journal is not the only account of a service: its targets hold epochs that the journal did not
+//! grant, or the mark of another daemon.
+//!
+//! Both are recorded. Otherwise a restart during a partition would forget the other daemon, and the runs of other
+//! services would count past the epoch.
+
+use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::placement::state::Control;
+use crate::decide::roles::observed::Observed;
+use crate::decide::roles::stored::{Leg, active_legs, store_roles};
+use crate::detect::detector::Detector;
+use crate::journal::changes::RoleChange;
+use crate::journal::roles::ServiceRoles;
+use crate::journal::state::ledger::Ledger;
+use crate::model::sabotage::{Harm, is_caused};
+use crate::model::{Epoch, Importance, NoticeKind, Now, RegionName, Role, ScenarioSettings, ServiceName};
+use crate::notify::context::Emitter;
+
+/// The number of epochs that are skipped beyond the highest one read. Later runs of the lost journal may have left
+/// theirs in targets that no probe reads, such as compute.
+const EPOCH_MARGIN: u64 = 10_000;
+
+/// No journal counts this far, so a higher epoch is damage and is never adopted.
+const MAX_EPOCH: Epoch = Epoch(1 << 50);
+
+pub(crate) fn control(ledger: &Ledger, service: &ServiceName) -> Control {
+    if other_daemon(ledger, service).is_some() {
+        Control::OtherDaemon
+    } else if unknown_epoch(ledger, service).is_some() {
+        Control::UnknownEpoch
+    } else {
+        Control::Ours
+    }
+}
+
+pub(crate) fn other_daemon<'a>(ledger: &'a Ledger, service: &ServiceName) -> Option<&'a str> {
+    ledger.roles.get(service)?.other_daemons.values().next().map(String::as_str)
+}
+
+pub(crate) fn unknown_epoch(ledger: &Ledger, service: &ServiceName) -> Option<Epoch> {
+    ledger.roles.get(service)?.unknown_epoch
+}
+
+/// Records the epochs and marks that the targets of a leg show now.
+pub(crate) fn track_control(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>) {
+    let observed = Observed::new(cx.inputs(), now, leg);
+    let agents = leg.pair.reprotect_when.iter().flat_map(|when| when.subjects());
+    let agents = agents.filter_map(|subject| cx.monitor.detector(&subject.probe));
+    let epochs = observed.evidence().chain(agents).filter_map(Detector::epoch);
+    let unknown = epochs.filter(|epoch| is_unknown(cx.journal.ledger(), leg.service(), *epoch)).max();
+    let marks =
+        [(&leg.pair.from, read_mark(observed.sources(), now)), (&leg.pair.to, read_mark(observed.targets(), now))];
+    for (region, mark) in marks {
+        record_mark(cx, now, leg, region, mark);
+    }
+    if let Some(epoch) = unknown {
+        record_epoch(cx, now, leg.service(), epoch);
+    }
+}
+
+/// What the databases of a region say about other daemons.
+enum Mark {
+    Of(String),
+    None,
+    /// One does not answer. A partition hides the other daemon just when it would act.
+    Unknown,
+}
+
+fn read_mark<'a>(databases: impl Iterator<Item = &'a Detector>, now: Now) -> Mark {
+    let mut mark = Mark::None;
+    for database in databases.filter(|_| !is_caused(Harm::MarksIgnored)) {
+        if !database.has_current_facts(now.mono) {
+            mark = Mark::Unknown;
+        } else if let Some(name) = database.other_daemon() {
+            return Mark::Of(name.to_owned());
+        }
+    }
+    mark
+}
+
+/// True if a database shows the other daemon now, and not only at its last answer.
+pub(crate) fn is_other_daemon_alive(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
+    let observed = Observed::new(inputs, now, leg);
+    matches!(read_mark(observed.sources().chain(observed.targets()), now), Mark::Of(_))
+}
+
+fn record_mark(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>, region: &RegionName, mark: Mark) {
+    let stored = cx.journal.ledger().roles.get(leg.service());
+    let is_stored = stored.is_some_and(|roles| roles.other_daemons.contains_key(region));
+    match mark {
+        Mark::Of(name) if !is_stored => leg.update_roles(cx, now, |roles| {
+            roles.other_daemons.insert(region.clone(), name);
+        }),
+        Mark::None if is_stored => leg.update_roles(cx, now, |roles| {
+            roles.other_daemons.remove(region);
+        }),
+        _ => {}
+    }
+}
+
+fn is_unknown(ledger: &Ledger, service: &ServiceName, epoch: Epoch) -> bool {
+    let adopted = || ledger.roles.get(service).and_then(|roles| roles.adopted_epoch);
+    !ledger.has_granted(epoch) && Some(epoch) > adopted() && !is_caused(Harm::EpochsIgnored)
+}
+
+/// Records that a target of the service holds this epoch, unless the journal knows it.
+pub(crate) fn record_epoch(cx: &mut DecideContext<'_>, now: Now, service: &ServiceName, epoch: Epoch) {
+    let ledger = cx.journal.ledger();
+    if is_unknown(ledger, service, epoch)
+        && Some(epoch) > unknown_epoch(ledger, service)
+        && let Some(leg) = active_legs(cx.settings, cx.inputs(), service).first()
+    {
+        leg.update_roles(cx, now, |roles| roles.unknown_epoch = Some(epoch));
+    }
+}
+
+/// True if the journal can continue above this epoch.
+pub(crate) fn can_adopt(inputs: Inputs<'_>, epoch: Epoch) -> bool {
+    epoch <= inputs.ledger.epoch || (epoch <= MAX_EPOCH && inputs.status.can_skip_epochs())
+}
+
+#[must_use]
+fn continue_above(cx: &mut DecideContext<'_>, now: Now, epoch: Epoch) -> bool {
+    if epoch <= cx.journal.ledger().epoch {
+        return true;
+    }
+    can_adopt(cx.inputs(), epoch)
+        && cx.commit(now, RoleChange::EpochsSkipped { through: Epoch(epoch.0 + EPOCH_MARGIN) }.to_entry())
+}
+
+/// Makes this journal the account of the service again, on evidence or on an operator's word.
+#[must_use]
+pub(crate) fn take_control(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>) -> bool {
+    if control(cx.journal.ledger(), leg.service()) == Control::Ours {
+        return true;
+    }
+    let mut roles = ServiceRoles { other_daemons: Default::default(), ..leg.roles(cx.journal.ledger()) };
+    if let Some(epoch) = roles.unknown_epoch.take() {
+        if !continue_above(cx, now, epoch) {
+            return false;
+        }
+        roles.adopted_epoch = Some(cx.journal.ledger().epoch);
+        // What the old journal was about to do may have been done, and undone, since.
+        (roles.request, roles.shared_move) = (None, None);
+    }
+    store_roles(cx, now, leg.service(), roles)
+}
+
+/// Returns the highest epoch in the databases of a scenario without `from` and `to`, if the journal has not reached it.
+pub(crate) fn epoch_ahead(inputs: Inputs<'_>, scenario: &ScenarioSettings) -> Option<Epoch> {
+    let probes = scenario.replication.iter().flat_map(|pair| pair.primary.iter().chain([&pair.standby]));
+    let highest = probes.filter_map(|probe| inputs.monitor.detector(probe)?.epoch()).max();
+    highest.filter(|epoch| *epoch > inputs.ledger.epoch)
+}
+
+/// Adopts that epoch if every database has the role that the configuration gives it. They would refuse the failover.
+pub(crate) fn adopt_scenario_epoch(cx: &mut DecideContext<'_>, now: Now, scenario: &ScenarioSettings) {
+    let Some(epoch) = epoch_ahead(cx.inputs(), scenario) else { return };
+    let has_role = |detector: Option<&Detector>, role: Role| {
+        detector.is_some_and(|detector| detector.has_current_facts(now.mono) && detector.role() == Some(role))
+    };
+    let is_as_configured = scenario.replication.iter().all(|pair| {
+        has_role(cx.monitor.primary_of(scenario, pair), Role::Primary)
+            && has_role(cx.monitor.detector(&pair.standby), Role::Replica)
+    });
+    let is_idle = cx.journal.ledger().active_run_of(&scenario.service).is_none();
+    if is_as_configured && is_idle && scenario.watches_after.is_none() && continue_above(cx, now, epoch) {
+        let subject = format!(
+            "a database of {} holds epoch {epoch}, so the state was older than the servers. They have their configured \
+             roles, and later runs continue above that epoch",
+            scenario.name
+        );
+        cx.notify(now, NoticeKind::Daemon, Importance::Info, None, subject);
+    }
+}

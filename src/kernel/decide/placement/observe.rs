@@ -1,0 +1,75 @@
+//! Builds the placement of a service from its probes and the journal.
+
+use crate::decide::context::Inputs;
+use crate::decide::placement::control::control;
+use crate::decide::placement::lineage::lineage;
+use crate::decide::placement::state::{ActiveSide, Lineage, Placement, Progress, ServiceHealth, Side, Task, Traffic};
+use crate::decide::roles::observed::Observed;
+use crate::decide::roles::shared::{awaited_move, is_keeper};
+use crate::decide::roles::stored::Leg;
+use crate::journal::state::run::RunLedger;
+use crate::model::sabotage::{Harm, is_caused};
+use crate::model::{Now, Truth};
+
+/// Returns the placement of the service whose active legs these are, or `None` if there are none. `progress` evaluates
+/// the guards of a run that moves it.
+pub(crate) fn observe_placement(
+    inputs: Inputs<'_>,
+    now: Now,
+    legs: &[Leg<'_>],
+    progress: impl Fn(Leg<'_>, &RunLedger) -> Progress,
+) -> Option<Placement> {
+    let first = *legs.first()?;
+    let observed = Observed::new(inputs, now, first);
+    let mut active = ActiveSide {
+        database: observed.source(),
+        traffic: observed.traffic(&first.pair.from),
+        health: service_health(inputs, now, legs),
+    };
+    let side = |leg: &Leg<'_>| {
+        let observed = Observed::new(inputs, now, *leg);
+        let task = match leg.active_move(inputs.ledger) {
+            Some(run) => Task::MoveHere(progress(*leg, run)),
+            None if awaited_move(inputs, *leg).is_some() => Task::Accompany,
+            None if leg.pending(inputs.ledger).is_some() => Task::Rejoin,
+            None => Task::None,
+        };
+        let database = observed.target();
+        let traffic = match observed.traffic(&leg.pair.to) {
+            _ if database.takes_writes() && serves_other_service(inputs, now, *leg) => Traffic::Here,
+            own => own,
+        };
+        Side { database, traffic, lineage: lineage(inputs, observed, *leg), task }
+    };
+    let mut others: Vec<Side> = legs.iter().map(side).collect();
+    if is_caused(Harm::StoredStateFences) {
+        for side in others.iter_mut().filter(|side| side.database.takes_writes()) {
+            (active.traffic, side.traffic, side.lineage) = (Traffic::Here, Traffic::Elsewhere, Lineage::Superseded);
+        }
+    }
+    Some(Placement { control: control(inputs.ledger, first.service()), active, others })
+}
+
+fn service_health(inputs: Inputs<'_>, now: Now, legs: &[Leg<'_>]) -> ServiceHealth {
+    let Some(leg) = legs.iter().find(|leg| inputs.ledger.open_incident(&leg.scenario.name).is_some()) else {
+        return ServiceHealth::Serving;
+    };
+    if inputs.monitor.outage(&leg.scenario.when, now.mono).truth == Truth::False {
+        ServiceHealth::Serving
+    } else if inputs.monitor.truth_by_newest_results(&leg.scenario.when, now.mono) == Truth::True {
+        ServiceHealth::Failed
+    } else {
+        ServiceHealth::Recovering
+    }
+}
+
+/// True if a fence of the leg's `to` would take the database from a service that has stayed there.
+fn serves_other_service(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
+    if leg.pending(inputs.ledger).is_none() || !is_keeper(inputs, leg) {
+        return false;
+    }
+    leg.sharing(inputs.settings, inputs).any(|other| {
+        let is_leaving = inputs.ledger.active_run_of(other.service()).is_some_and(RunLedger::may_have_promoted);
+        !is_leaving && Observed::new(inputs, now, other).traffic(&leg.pair.to) == Traffic::Here
+    })
+}

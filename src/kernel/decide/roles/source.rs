@@ -1,0 +1,66 @@
+//! Checks that the active region is fit to be copied over another.
+
+use crate::decide::context::Inputs;
+use crate::decide::placement::lineage::is_fuller_copy;
+use crate::decide::placement::state::Traffic;
+use crate::decide::roles::observed::Observed;
+use crate::decide::roles::stored::Leg;
+use crate::model::{Now, Plan, RegionName, Truth};
+
+/// The plan parameter that allows overwriting writes that cannot be saved.
+pub(crate) const DISCARD_PARAMETER: &str = "discard";
+
+/// The reason that a region must not be overwritten with the data of the active region.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum UnsafeSource {
+    #[error("the active region {0} is not known to be healthy")]
+    Unhealthy(RegionName),
+    #[error("the database in the active region {0} is not known to accept writes")]
+    NotWritable(RegionName),
+    #[error("traffic goes to {0}")]
+    TargetServes(RegionName),
+    #[error("it has data, and the database in {0} is empty; `--discard` overwrites it anyway")]
+    Empty(RegionName),
+    #[error("it has data that the database in {0} has lost; `--discard` overwrites it anyway")]
+    LostData(RegionName),
+}
+
+/// Checks that the active region can be the source of a standby.
+pub(crate) fn check_source(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Result<(), UnsafeSource> {
+    if inputs.monitor.outage(&leg.scenario.when, now.mono).truth != Truth::False {
+        return Err(UnsafeSource::Unhealthy(leg.pair.from.clone()));
+    }
+    check_source_database(inputs, now, leg)
+}
+
+/// Like [`check_source`], whatever the health of the application.
+pub(crate) fn check_source_database(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Result<(), UnsafeSource> {
+    let observed = Observed::new(inputs, now, leg);
+    if !observed.source().can_serve() {
+        Err(UnsafeSource::NotWritable(leg.pair.from.clone()))
+    } else if observed.traffic(&leg.pair.to) == Traffic::Here {
+        Err(UnsafeSource::TargetServes(leg.pair.to.clone()))
+    } else {
+        Ok(())
+    }
+}
+
+/// Like [`check_source_database`]. Without `discard`, it also refuses to overwrite what may be the last copy (S17).
+pub(crate) fn check_overwrite(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, discard: bool) -> Result<(), UnsafeSource> {
+    check_source_database(inputs, now, leg)?;
+    if discard {
+        Ok(())
+    } else if Observed::new(inputs, now, leg).is_source_emptied() {
+        Err(UnsafeSource::Empty(leg.pair.from.clone()))
+    } else if is_fuller_copy(inputs, leg) {
+        Err(UnsafeSource::LostData(leg.pair.from.clone()))
+    } else {
+        Ok(())
+    }
+}
+
+/// True if an operator may have started this plan with `--discard`. One without the parameter does not record that.
+pub(crate) fn discards(plan: &Plan) -> bool {
+    let parameter = plan.parameters.iter().find(|parameter| parameter.name == DISCARD_PARAMETER);
+    parameter.is_none_or(|parameter| parameter.value == Some(true.into()))
+}

@@ -1,0 +1,41 @@
+//! Notices a primary that returns with less than it had.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::{Facts, MonoTime, Role};
+
+/// The last time that a primary went backwards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Setback {
+    pub(crate) at: MonoTime,
+    pub(crate) kind: SetbackKind,
+    pub(crate) is_reported: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum SetbackKind {
+    /// Its log ended at this earlier position. A crash that loses no acknowledged write may do that too.
+    Older { offset: u64 },
+    /// It is another server, or has lost most of its data.
+    Replaced,
+}
+
+impl Setback {
+    /// Compares two consecutive reports of one server.
+    pub(crate) fn between(before: &Facts, after: &Facts, at: MonoTime) -> Option<Self> {
+        if before.role != Some(Role::Primary) {
+            return None;
+        }
+        let is_another = before.identity().zip(after.identity()).is_some_and(|(before, after)| before != after);
+        let earlier_offset = after.offset.filter(|offset| Some(*offset) < before.offset);
+        let kind = match before.keys.zip(after.keys) {
+            _ if is_another => SetbackKind::Replaced,
+            // Redis may count from zero after any restart, so only the keys show what it has kept.
+            Some((had, has)) if before.history != after.history => {
+                (earlier_offset.is_some() && has < had.div_ceil(2)).then_some(SetbackKind::Replaced)?
+            }
+            _ => SetbackKind::Older { offset: earlier_offset? },
+        };
+        Some(Self { at, kind, is_reported: false })
+    }
+}

@@ -1,0 +1,103 @@
+//! Finds the services that share a database, and so can only move together.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use crate::model::execution::touch::Touch;
+use crate::model::{ActionSpec, EffectKind, OnNoAnswer, Parameter, ServiceName, Settings};
+use crate::plan::moves::moves;
+
+/// The groups of services with `regions` whose failovers promote the same server, directly or through a third service.
+#[derive(Debug, Default)]
+pub struct SharedDatabases {
+    groups: Vec<Vec<ServiceName>>,
+    members: HashMap<ServiceName, Member>,
+}
+
+#[derive(Debug)]
+struct Member {
+    group: usize,
+    servers: BTreeSet<Touch>,
+}
+
+impl SharedDatabases {
+    /// Finds the groups. `touches` returns the resources that an action changes.
+    pub fn new(settings: &Settings, touches: &dyn Fn(&ActionSpec, &[Parameter]) -> BTreeSet<Touch>) -> Self {
+        let mut servers: BTreeMap<&ServiceName, BTreeSet<Touch>> = BTreeMap::new();
+        let mut users: BTreeMap<Touch, Vec<&ServiceName>> = BTreeMap::new();
+        let mut with_return_probe = BTreeSet::new();
+        for scenario in &settings.scenarios {
+            let Some(pair) = &scenario.regions else { continue };
+            let Some(plan) = scenario.plan.as_ref().and_then(|plan| settings.plan(plan)) else { continue };
+            let promotions = moves(plan).filter(|spec| spec.effect == EffectKind::Promote);
+            for server in promotions.flat_map(|spec| touches(spec, &plan.parameters)) {
+                users.entry(server.clone()).or_default().push(&scenario.service);
+                servers.entry(&scenario.service).or_default().insert(server);
+            }
+            if pair.reprotect_when.is_some() {
+                with_return_probe.insert(&scenario.service);
+            }
+        }
+        let mut shared = Self::default();
+        while let Some(&first) = servers.keys().next() {
+            let (mut found, mut open) = (Vec::new(), vec![first]);
+            while let Some(service) = open.pop() {
+                let Some(own) = servers.remove(service) else { continue };
+                open.extend(own.iter().filter_map(|server| users.remove(server)).flatten());
+                found.push((service.clone(), Member { group: shared.groups.len(), servers: own }));
+            }
+            if found.len() > 1 {
+                // The first one rejoins the database for all, which may take its agent.
+                found.sort_by_key(|(service, _)| (!with_return_probe.contains(service), service.clone()));
+                shared.groups.push(found.iter().map(|(service, _)| service.clone()).collect());
+                shared.members.extend(found);
+            }
+        }
+        shared
+    }
+
+    /// Returns the groups. Each has at least two services.
+    pub fn groups(&self) -> &[Vec<ServiceName>] {
+        &self.groups
+    }
+
+    /// Gives the scenarios of each group its strictest mode, RPO, `approvals` and `on_no_answer`. Returns the services
+    /// whose settings have changed.
+    pub fn apply_strictest(&self, settings: &mut Settings) -> BTreeSet<ServiceName> {
+        let mut groups: BTreeMap<usize, Vec<_>> = BTreeMap::new();
+        for scenario in settings.scenarios.iter_mut().filter(|scenario| scenario.regions.is_some()) {
+            if let Some(member) = self.members.get(&scenario.service) {
+                groups.entry(member.group).or_default().push(scenario);
+            }
+        }
+        let mut changed = BTreeSet::new();
+        for scenarios in groups.into_values() {
+            let Some(mode) = scenarios.iter().map(|scenario| scenario.mode).max() else { continue };
+            let rpo = scenarios.iter().filter_map(|scenario| scenario.rpo).min();
+            let approvals = scenarios.iter().map(|scenario| scenario.approvals).fold(1, u32::max);
+            let holds = scenarios.iter().any(|scenario| scenario.on_no_answer == OnNoAnswer::Hold);
+            let strictest = (mode, rpo, approvals, if holds { OnNoAnswer::Hold } else { OnNoAnswer::Failover });
+            for scenario in scenarios {
+                if (scenario.mode, scenario.rpo, scenario.approvals, scenario.on_no_answer) != strictest {
+                    (scenario.mode, scenario.rpo, scenario.approvals, scenario.on_no_answer) = strictest;
+                    changed.insert(scenario.service.clone());
+                }
+            }
+        }
+        changed
+    }
+
+    /// Returns the group of a service, including itself, or nothing if it shares no database.
+    pub(crate) fn group_of(&self, service: &ServiceName) -> &[ServiceName] {
+        self.members.get(service).map_or(&[], |member| &self.groups[member.group])
+    }
+
+    pub(crate) fn is_same_group(&self, service: &ServiceName, other: &ServiceName) -> bool {
+        self.members.get(service).zip(self.members.get(other)).is_some_and(|(own, other)| own.group == other.group)
+    }
+
+    /// True if `service` has every database of `other`.
+    pub(crate) fn covers(&self, service: &ServiceName, other: &ServiceName) -> bool {
+        let both = self.members.get(service).zip(self.members.get(other));
+        both.is_some_and(|(own, other)| own.servers.is_superset(&other.servers))
+    }
+}

@@ -1,0 +1,119 @@
+//! Checks the evidence for a fence or a reprotect again, immediately before each of its changes (S19).
+
+use std::time::Duration;
+
+use crate::decide::context::Inputs;
+use crate::decide::placement::conflict::describe_conflict;
+use crate::decide::placement::next_move::{Conflict, Move};
+use crate::decide::policy::effective_mode;
+use crate::decide::roles::observed::Observed;
+use crate::decide::roles::source::{check_overwrite, discards};
+use crate::decide::roles::stored::{Leg, active_legs};
+use crate::detect::detector::Detector;
+use crate::event::Effect;
+use crate::journal::roles::DAEMON_ACTOR;
+use crate::journal::state::run::RunLedger;
+use crate::journal::writer::nothing_depends_on;
+use crate::model::indexes::StepIndex;
+use crate::model::sabotage::{Harm, is_caused};
+use crate::model::{EffectKind, Entry, Health, Mode, MonoTime, Now, ProbeName, Trigger};
+use crate::notify::context::Emitter;
+use crate::plan::moves::effect;
+use crate::run::context::RunContext;
+use crate::run::guards::gate::GateResult;
+use crate::run::guards::placement::plan_moves;
+use crate::run::state::activity::GateWait;
+use crate::run::state::driver::Driver;
+
+/// Minimum time that a change waits for its evidence before the run is cancelled. A slow probe gets its `max_age`.
+const MIN_PATIENCE: Duration = Duration::from_secs(15);
+
+/// Holds a step until probe attempts that began after it was ready still call for it. Cancels the run if they do not.
+pub(crate) fn pass_evidence_gate(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    driver: &mut Driver,
+    index: StepIndex,
+) -> GateResult {
+    let (inputs, run) = (cx.inputs(), cx.journal.run(&driver.run));
+    if matches!(effect(&run.plan.steps[index]), Some(EffectKind::Verify | EffectKind::Notify)) {
+        return GateResult::Open;
+    }
+    let activity = &mut driver.steps[index];
+    let previous = activity.gate.take();
+    let since = previous.as_ref().map_or(now.mono, |wait| wait.since);
+    let leg = Leg::named(cx.settings, inputs, &run.scenario);
+    let probes = leg.map(|leg| deciding_probes(inputs, now, leg)).unwrap_or_default();
+    let requested = unanswered(&probes, since);
+    let why = match leg {
+        None => "its scenario is no longer in the configuration".to_owned(),
+        Some(_) if !requested.is_empty() => "for fresh probe results".to_owned(),
+        Some(leg) => {
+            let Err(reason) = check_evidence(inputs, now, leg, run) else {
+                // Time spent at the gate does not count against the step's timeout.
+                activity.deadline = activity.deadline.map(|deadline| deadline + now.mono.since(since));
+                return GateResult::Open;
+            };
+            reason
+        }
+    };
+    let wake = since + probes.iter().map(|probe| probe.settings.max_age.get()).fold(MIN_PATIENCE, Duration::max);
+    if now.mono >= wake {
+        let reason = if requested.is_empty() { why } else { "its probes gave no fresh results".to_owned() };
+        let by = run.failure_actor(index, &format!("nothing was changed, because {reason}"));
+        nothing_depends_on(cx.commit(now, Entry::RunAborting { run: driver.run.clone(), by, compensate: false }));
+        return GateResult::Stopped;
+    }
+    if previous.is_none() {
+        cx.effects.extend(requested.iter().cloned().map(Effect::ProbeNow));
+    }
+    // None runs at its fast interval, because those of traffic share the rate limit of their provider.
+    activity.gate = Some(GateWait { since, wake, requested, probes: Vec::new(), why });
+    GateResult::Waiting
+}
+
+/// Returns the probes whose results could show that the leg's `to` serves.
+fn deciding_probes<'a>(inputs: Inputs<'a>, now: Now, leg: Leg<'a>) -> Vec<&'a Detector> {
+    let observed = Observed::new(inputs, now, leg);
+    let mut probes: Vec<&Detector> = observed.sources().chain(observed.targets()).collect();
+    // Nothing is concluded from a server that is down, and its timeout would delay the fence.
+    probes.retain(|database| database.health() != Some(Health::Down) || database.in_doubt());
+    probes.extend(observed.traffic_probes());
+    if let Some(leaving) = leg.reversed(inputs.settings, inputs).filter(|leaving| leaving.is_active(inputs.ledger)) {
+        probes.extend(leaving.scenario.when.down_probes().iter().filter_map(|probe| inputs.monitor.detector(probe)));
+    }
+    probes
+}
+
+fn unanswered(probes: &[&Detector], since: MonoTime) -> Vec<ProbeName> {
+    let old = probes.iter().filter(|probe| probe.attempted_at() < Some(since));
+    old.map(|probe| probe.settings.name.clone()).collect()
+}
+
+/// Returns the reason that the run must not change the leg's `to` now.
+fn check_evidence(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &RunLedger) -> Result<(), String> {
+    let mode = effective_mode(inputs.settings, inputs.ledger, leg.scenario);
+    if mode == Mode::AlertOnly && !is_caused(Harm::AdmitsEverything) {
+        return Err("the mode is alert-only".to_owned());
+    }
+    let moves = plan_moves(inputs, now, &active_legs(inputs.settings, inputs, leg.service()));
+    let is_by_operator = matches!(&run.trigger, Trigger::Reprotect { by } if by != DAEMON_ACTOR);
+    let leaves_region =
+        |(active, next): &(Leg<'_>, Move)| *next == Move::FenceOldSide && active.pair.from == leg.pair.to;
+    match moves.iter().find(|(active, _)| active.index == leg.index).map(|(_, next)| *next) {
+        Some(Move::Page(conflict @ (Conflict::OtherDaemon | Conflict::UnknownEpoch))) => {
+            Err(describe_conflict(inputs, leg, conflict))
+        }
+        // The operator's word takes the place of the lineage.
+        Some(_) if is_by_operator => {
+            check_overwrite(inputs, now, leg, discards(&run.plan)).map_err(|why| why.to_string())
+        }
+        Some(Move::Fence | Move::Rejoin) if run.is_reprotect() => {
+            check_overwrite(inputs, now, leg, false).map_err(|why| why.to_string())
+        }
+        Some(Move::Fence | Move::Rejoin) => Ok(()),
+        Some(Move::Page(conflict)) => Err(describe_conflict(inputs, leg, conflict)),
+        None if !run.is_reprotect() && moves.iter().any(leaves_region) => Ok(()),
+        _ => Err(format!("nothing shows that {} serves in place of {}", leg.pair.from, leg.pair.to)),
+    }
+}

@@ -1,0 +1,51 @@
+//! The next moves of a service, with the progress of its run as the run's guards see it.
+
+use crate::decide::context::Inputs;
+use crate::decide::placement::next_move::{Move, next_moves};
+use crate::decide::placement::observe::observe_placement;
+use crate::decide::placement::state::{Database, Progress};
+use crate::decide::roles::observed::Observed;
+use crate::decide::roles::shared::lead_of;
+use crate::decide::roles::stored::Leg;
+use crate::journal::state::run::RunLedger;
+use crate::model::sabotage::{Harm, is_caused};
+use crate::model::{Gate, Now, StopReason, Trigger};
+use crate::run::guards::evaluate::{CheckContext, RunGuards};
+
+/// Returns each of a service's active legs with the next move for its `to`.
+pub(crate) fn plan_moves<'a>(inputs: Inputs<'_>, now: Now, legs: &[Leg<'a>]) -> Vec<(Leg<'a>, Move)> {
+    let placement = observe_placement(inputs, now, legs, |leg, run| progress(inputs, now, leg, run));
+    legs.iter().copied().zip(placement.iter().flat_map(next_moves)).collect()
+}
+
+fn progress(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &RunLedger) -> Progress {
+    let Some(promotion) = run.promotions().find(|step| run.may_have_changed(*step)) else { return Progress::Undecided };
+    let is_led = lead_of(inputs.ledger, run)
+        .is_some_and(|lead| inputs.decider.shared_databases().covers(&lead.service, &run.service));
+    if run.aborting.is_some() || is_led || Observed::new(inputs, now, leg).source() != Database::Writable {
+        return Progress::Undecided;
+    }
+    let has_routed = |other: Leg<'_>| {
+        let has_arrived = inputs.ledger.roles.get(other.service()).is_some_and(|roles| roles.active == leg.pair.to);
+        has_arrived || other.active_move(inputs.ledger).is_some_and(RunLedger::has_routed)
+    };
+    if run.has_routed()
+        || leg.sharing(inputs.settings, inputs).any(has_routed)
+        || is_caused(Harm::ReturnedSideAlwaysFenced)
+    {
+        return Progress::Routed;
+    }
+    // An operator who has moved a healthy service is asked, not overruled.
+    let is_operators_choice = matches!(run.trigger, Trigger::Manual { .. }) && run.incident.is_none();
+    let is_overtaken = run.stops.iter().any(|(_, stop)| stop.reason == StopReason::StrandedWrites);
+    let guards = RunGuards::new(inputs, now, run, (promotion, Gate::AfterPromotion));
+    if is_overtaken && !is_operators_choice {
+        Progress::Overtaken
+    } else if run.is_parked() || guards.is_none_or(|guards| guards.data_loss(CheckContext::Between).is_some()) {
+        Progress::Undecided
+    } else if run.is_planned() || is_operators_choice {
+        Progress::PromotedAsPlanned
+    } else {
+        Progress::Promoted
+    }
+}
