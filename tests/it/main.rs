@@ -34,6 +34,7 @@ mod objectives;
 mod operations;
 mod partitions;
 mod permissions;
+mod placement;
 mod probes;
 mod readiness;
 mod run_guards;
