@@ -5,9 +5,13 @@
 
 mod benefit;
 mod cases;
+mod commands;
+mod harm;
 mod managed;
+mod referee;
 mod setup;
 mod simulation;
+mod surprises;
 mod world;
 
 use failoverd_kernel::Command;

@@ -1,6 +1,8 @@
 //! The expanded configuration of services with several regions.
 
 use failoverd_kernel::model::*;
+use failoverd_kernel::plan::SharedDatabases;
+use failoverd_kernel::run::parameters::touches_from_target;
 use serde_json::json;
 
 use crate::fixtures;
@@ -8,6 +10,8 @@ use crate::fixtures;
 pub const REGIONS: [&str; 3] = ["a", "b", "c"];
 /// The services. Each one depends on the next, so the order of evaluation is not the order of recovery.
 pub const SERVICES: [&str; 2] = ["shop", "store"];
+/// A plan of no service, with an approval and a task.
+pub const CHORES: &str = "chores";
 pub const RPO_SECS: u64 = 4;
 
 /// The application in a standby region.
@@ -34,6 +38,12 @@ pub struct Setup {
     pub standby: Standby,
     /// True if the databases are probed through a provider's API, with the objectives that this allows.
     pub is_managed: bool,
+    /// True if all services use the first one's database.
+    pub shares_database: bool,
+    /// The interval of the traffic probes. The others run every second.
+    pub traffic_interval_secs: u64,
+    /// True once the first service has another name, and with it its probes, scenarios and plans.
+    pub is_renamed: bool,
 }
 
 impl Default for Setup {
@@ -49,6 +59,9 @@ impl Default for Setup {
             schedule: None,
             standby: Standby::Unchecked,
             is_managed: false,
+            shares_database: false,
+            traffic_interval_secs: 1,
+            is_renamed: false,
         }
     }
 }
@@ -221,6 +234,7 @@ impl Setup {
             ..fixtures::probe(probe_name(kind, service, region).as_str())
         };
         let mut plans: Vec<Plan> = directions.iter().flat_map(|direction| direction.plans()).collect();
+        plans.push(chores());
         plans.sort_by(|first, second| first.name.cmp(&second.name));
         let mut settings = Settings {
             name: format!("member-{member}").as_str().into(),
@@ -239,7 +253,26 @@ impl Setup {
         if self.is_managed {
             allow_provider_times(&mut settings);
         }
+        if self.shares_database {
+            share_database(&mut settings);
+        }
+        if self.traffic_interval_secs > 1 {
+            slow_down_traffic_probes(&mut settings, self.traffic_interval_secs);
+        }
+        if self.is_renamed {
+            let json = serde_json::to_string(&settings).expect("JSON");
+            settings = serde_json::from_str(&self.rename(&json)).expect("the same");
+        }
         if self.has_database { settings } else { without_database(settings) }
+    }
+
+    /// Returns `text` with the current name of the first service.
+    pub fn rename(self, text: &str) -> String {
+        if self.is_renamed { text.replace(SERVICES[0], "shop2") } else { text.to_owned() }
+    }
+
+    pub fn service_name(self, service: usize) -> ServiceName {
+        self.rename(SERVICES[service]).as_str().into()
     }
 }
 
@@ -265,10 +298,48 @@ fn without_database(mut settings: Settings) -> Settings {
     for scenario in &mut settings.scenarios {
         (scenario.rpo, scenario.replication, scenario.requires) = (None, Vec::new(), Vec::new());
     }
-    for plan in &mut settings.plans {
+    for plan in settings.plans.iter_mut().filter(|plan| plan.name.as_str() != CHORES) {
         plan.steps.retain(|step| ["grow", "route", "shrink"].contains(&step.name.as_str()));
         plan.steps.iter_mut().for_each(|step| step.after.clear());
         plan.point_of_no_return = None;
     }
     settings
+}
+
+fn chores() -> Plan {
+    let step = |name: &str, work| Step {
+        name: name.into(),
+        after: Vec::new(),
+        work,
+        timeout: HumanDuration::secs(15),
+        retry: Retry::default(),
+        on_error: OnError::Park,
+        estimate: HumanDuration::secs(2),
+        terms: Terms::default(),
+    };
+    let steps = vec![
+        step("ask", Work::Approval { message: "Go on?".into() }),
+        step("call", Work::Task { message: "Call the provider.".into(), remind: None }),
+    ];
+    Plan { name: CHORES.into(), steps, point_of_no_return: None, parameters: Vec::new(), rto: None }
+}
+
+/// Points the database steps of every service at the first service's servers.
+fn share_database(settings: &mut Settings) {
+    for step in settings.plans.iter_mut().flat_map(|plan| &mut plan.steps) {
+        if let Work::Action(spec) = &mut step.work
+            && ["fence", "promote", "follow"].contains(&step.name.as_str())
+        {
+            spec.target = format!("database {}", spec.params["region"]);
+            spec.params["service"] = json!(0);
+        }
+    }
+    SharedDatabases::new(settings, &|spec, _| touches_from_target(spec)).apply_strictest(settings);
+}
+
+fn slow_down_traffic_probes(settings: &mut Settings, seconds: u64) {
+    for probe in settings.probes.iter_mut().filter(|probe| probe.region.is_none()) {
+        (probe.interval, probe.fast_interval) = (HumanDuration::secs(seconds), HumanDuration::secs(seconds));
+        probe.max_age = HumanDuration::secs(3 * seconds);
+    }
 }

@@ -3,21 +3,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::referee::{Referee, Scene, check_no_doubt};
 use failoverd_kernel::journal::state::ledger::Ledger;
 use failoverd_kernel::model::*;
 use failoverd_kernel::report::view::{StandbyState, StatusView};
 use failoverd_kernel::{Answer, Command, Effect, Engine, Event, Refusal};
 
-use super::setup::{REGIONS, RPO_SECS, SERVICES, Setup, Standby, probe_name};
-use super::world::{Provider, Status, World, addressed};
-use crate::trace::{Violation, ensure};
+use super::setup::{REGIONS, Setup, Standby, probe_name};
+use super::world::{Daemon, Provider, Status, TICK_MS, World};
+use crate::trace::Violation;
 
-/// The step of virtual time, in milliseconds.
-const TICK_MS: u64 = 200;
 /// 2026-01-05T00:00:00Z
 const START_WALL_MS: i64 = 1_767_571_200_000;
-/// Maximum time for which two primaries may accept writes before a page, in milliseconds.
-const MAX_SILENCE_MS: u64 = 5_000;
 
 pub struct Simulation {
     pub world: World,
@@ -33,8 +30,27 @@ pub struct Simulation {
     term: u64,
     requested_probes: BTreeSet<ProbeName>,
     calls: Vec<StepCall>,
-    /// For each service, the time since which two primaries have accepted writes under the current leader.
-    split_since: Vec<Option<u64>>,
+    second: Option<SecondDaemon>,
+    pub referee: Referee,
+}
+
+/// A daemon with the same configuration and a journal of its own.
+struct SecondDaemon {
+    engine: Engine,
+    requested_probes: BTreeSet<ProbeName>,
+    calls: Vec<StepCall>,
+}
+
+impl SecondDaemon {
+    fn send(&mut self, now: Now, event: Event) {
+        for effect in self.engine.handle(now, event) {
+            match effect {
+                Effect::ProbeNow(probe) => drop(self.requested_probes.insert(probe)),
+                Effect::Call(call) => self.calls.push(*call),
+                _ => {}
+            }
+        }
+    }
 }
 
 impl Simulation {
@@ -52,9 +68,11 @@ impl Simulation {
             term: 0,
             requested_probes: BTreeSet::new(),
             calls: Vec::new(),
-            split_since: vec![None; setup.services],
+            second: None,
+            referee: Referee::default(),
         };
         sim.world.has_pilot_lights = setup.standby == Standby::PilotLight;
+        sim.world.shares_database = setup.shares_database;
         if setup.is_managed {
             let lag = Duration::from_secs(90);
             sim.world.provider = Some(Provider { is_multi_az: false, status: Status::Available, lag });
@@ -96,6 +114,39 @@ impl Simulation {
         }
     }
 
+    /// Restarts every member from a backup of the journal. An empty one is a lost state.
+    pub fn restore_state(&mut self, backup: &[Record]) {
+        self.lose_calls();
+        self.records = backup.to_vec();
+        self.engines = (0..self.engines.len()).map(|member| self.new_engine(member)).collect();
+        self.crash();
+    }
+
+    /// Gives the first service another name, and reloads every member.
+    pub fn rename_service(&mut self) {
+        self.setup.is_renamed = true;
+        self.referee.restart_clocks();
+        if self.setup.is_cluster {
+            let (now, follower) = (self.now(), 1 - self.leader);
+            drop(self.engines[follower].handle(now, Event::Reload(Box::new(self.setup.settings(follower)))));
+        }
+        self.reload(|_| {});
+    }
+
+    pub fn start_second_daemon(&mut self) {
+        let mut engine = Engine::new(self.setup.settings(2), &[], self.now()).expect("no records");
+        drop(engine.begin(self.now(), "test"));
+        self.second = Some(SecondDaemon { engine, requested_probes: BTreeSet::new(), calls: Vec::new() });
+    }
+
+    pub fn stop_second_daemon(&mut self) {
+        self.second = None;
+    }
+
+    pub fn has_second_daemon(&self) -> bool {
+        self.second.is_some()
+    }
+
     /// Passes the lead to the other member of the cluster.
     pub fn hand_over(&mut self) {
         self.lose_calls();
@@ -107,14 +158,14 @@ impl Simulation {
     /// Lets every second call in flight reach its target. No outcome comes back.
     fn lose_calls(&mut self) {
         for call in std::mem::take(&mut self.calls).iter().filter(|call| call.call.0.is_multiple_of(2)) {
-            self.perform(call);
+            self.perform(Daemon::First, call);
         }
-        self.split_since.fill(None);
+        self.referee.restart_clocks();
     }
 
     fn elect_other(&mut self) {
         (self.leader, self.term) = (1 - self.leader, self.term + 1);
-        self.send(Event::JournalReadable { format: 2 });
+        self.send(Event::JournalReadable { format: 3 });
         self.send(Event::Leads { term: Term(self.term) });
     }
 
@@ -141,14 +192,8 @@ impl Simulation {
         self.time += TICK_MS;
         self.world.advance(self.time);
         let (now, requested) = (self.now(), std::mem::take(&mut self.requested_probes));
-        let is_round = self.time.is_multiple_of(1_000);
-        for (kind, service, region) in self.setup.probes().into_iter().filter(|_| is_round || !requested.is_empty()) {
-            let probe = probe_name(kind, service, region);
-            if is_round || requested.contains(&probe) {
-                let event =
-                    Event::Observed { probe, started: now.mono, observation: self.world.probe(kind, service, region) };
-                self.engines.iter_mut().for_each(|engine| engine.ingest(now, event.clone()));
-            }
+        for event in self.probe(Daemon::First, &requested) {
+            self.engines.iter_mut().for_each(|engine| engine.ingest(now, event.clone()));
         }
         // A call takes one step of time, so that the world can change between two phases.
         let calls = std::mem::take(&mut self.calls);
@@ -160,13 +205,60 @@ impl Simulation {
             }
         }
         for call in calls {
-            let outcome = self.perform(&call);
+            let outcome = self.perform(Daemon::First, &call);
             self.send(Event::Outcome { call: call.call, outcome });
         }
-        for service in 0..if self.setup.has_database { self.setup.services } else { 0 } {
-            let result = self.check_primaries(service);
-            self.record(result);
+        self.tick_second_daemon();
+        self.judge(Daemon::First, Referee::check_state);
+    }
+
+    /// Runs the probes that are due or requested.
+    fn probe(&mut self, daemon: Daemon, requested: &BTreeSet<ProbeName>) -> Vec<Event> {
+        let mut events = Vec::new();
+        if requested.is_empty() && !self.time.is_multiple_of(1_000) {
+            return events;
         }
+        for (kind, service, region) in self.setup.probes() {
+            let probe: ProbeName = self.setup.rename(probe_name(kind, service, region).as_str()).as_str().into();
+            let interval = if kind == "traffic" { self.setup.traffic_interval_secs } else { 1 };
+            if self.time.is_multiple_of(interval * 1_000) || requested.contains(&probe) {
+                let observation = self.world.probe(daemon, kind, service, region);
+                events.push(Event::Observed { probe, started: self.now().mono, observation });
+            }
+        }
+        events
+    }
+
+    fn tick_second_daemon(&mut self) {
+        let now = self.now();
+        let Some(second) = &mut self.second else { return };
+        let (requested, calls) = (std::mem::take(&mut second.requested_probes), std::mem::take(&mut second.calls));
+        let mut events = self.probe(Daemon::Second, &requested);
+        for call in calls {
+            events.push(Event::Outcome { call: call.call, outcome: self.perform(Daemon::Second, &call) });
+        }
+        let Some(second) = &mut self.second else { return };
+        events.into_iter().for_each(|event| second.engine.ingest(now, event));
+        second.send(now, Event::Tick);
+    }
+
+    fn judge(&mut self, daemon: Daemon, check: impl FnOnce(&mut Referee, Scene<'_>) -> Result<(), Violation>) {
+        let engine = match (daemon, &self.second) {
+            (Daemon::Second, Some(second)) => &second.engine,
+            _ => &self.engines[self.leader],
+        };
+        let scene = Scene {
+            world: &self.world,
+            setup: self.setup,
+            daemon,
+            engine,
+            notices: &self.notices,
+            has_two_daemons: self.second.is_some(),
+            time: self.time,
+            now: self.now(),
+        };
+        let result = check(&mut self.referee, scene);
+        self.record(result);
     }
 
     fn record(&mut self, result: Result<(), Violation>) {
@@ -176,56 +268,11 @@ impl Simulation {
         self.violation = self.violation.clone().or(result.err().map(at_time));
     }
 
-    fn perform(&mut self, call: &StepCall) -> CallOutcome {
-        if call.phase == Phase::Apply {
-            let result = self.check_change(call);
-            self.record(result);
+    fn perform(&mut self, daemon: Daemon, call: &StepCall) -> CallOutcome {
+        if call.phase == Phase::Apply && self.world.is_delivered(daemon, call) {
+            self.judge(daemon, |referee, scene| referee.check_change(scene, call));
         }
-        self.world.perform(call)
-    }
-
-    /// Two primaries never accept writes in silence.
-    fn check_primaries(&mut self, service: usize) -> Result<(), Violation> {
-        let is_split = (0..self.setup.regions).filter(|region| self.world.is_writable(service, *region)).count() > 1;
-        let since = &mut self.split_since[service];
-        *since = since.or(Some(self.time)).filter(|_| is_split);
-        let Some(since) = since.filter(|since| self.time == since + MAX_SILENCE_MS) else { return Ok(()) };
-        let is_page = |notice: &Notice| {
-            notice.kind == NoticeKind::TwoPrimaries
-                && notice.subject.contains(SERVICES[service])
-                && notice.importance == Importance::Page
-                && notice.at >= WallTime(START_WALL_MS + since as i64 - MAX_SILENCE_MS as i64)
-        };
-        // Two standbys may return while the active region is down, which has paged.
-        let is_outage =
-            || self.ledger().open_incidents().any(|incident| incident.scenario.as_str().starts_with(SERVICES[service]));
-        ensure(self.notices.iter().any(is_page) || is_outage(), "L5", || {
-            format!("two primaries of {} in silence", SERVICES[service])
-        })
-    }
-
-    /// A switchover loses nothing, a failover no more than the RPO, and the region that serves is not overwritten.
-    fn check_change(&self, call: &StepCall) -> Result<(), Violation> {
-        let ([service, region, source], run) = (addressed(call), &self.ledger().runs[&call.run]);
-        let is_serving = self.world.services[service].traffic == region && self.world.is_writable(service, region);
-        let lost = || self.world.only_in(service, source, region);
-        match (call.step.as_str(), &run.trigger) {
-            ("promote", _) if run.kind == RunKind::Graceful => {
-                // A source that restarts lifts its fence, which no probe can see at once.
-                let has_lost_fence = !self.world.services[service].servers[source].is_fenced;
-                ensure(lost().is_empty() || has_lost_fence, "S17", || format!("{} loses {:?}", call.run, lost()))
-            }
-            ("promote", Trigger::Automatic) if !self.setup.is_managed => {
-                let limit = (RPO_SECS + 2) * 1_000 / TICK_MS;
-                ensure(lost().len() as u64 <= limit, "S5", || format!("{} loses {} writes", call.run, lost().len()))
-            }
-            (_, Trigger::Reprotect { .. } | Trigger::TwoPrimaries { .. }) => {
-                let is_harmless = !is_serving
-                    || self.ledger().active_run_of(&SERVICES[service].into()).is_some_and(|other| other.id != run.id);
-                ensure(is_harmless, "S17", || format!("{} changes the region that serves", call.run))
-            }
-            _ => Ok(()),
-        }
+        self.world.perform(daemon, call)
     }
 
     fn send(&mut self, event: Event) -> Option<Result<Answer, Refusal>> {
@@ -239,12 +286,18 @@ impl Simulation {
         for effect in effects {
             match effect {
                 Effect::Journal(records) => {
+                    self.judge(Daemon::First, |_, scene| {
+                        records.iter().try_for_each(|record| scene.check_start(record))
+                    });
                     self.records.extend(records.iter().cloned());
                     if self.setup.is_cluster {
                         drop(self.engines[1 - self.leader].handle(now, Event::Replicated { records, within: None }));
                     }
                 }
-                Effect::Notify(notice) => self.notices.push(notice),
+                Effect::Notify(notice) => {
+                    self.record(check_no_doubt(&notice));
+                    self.notices.push(notice);
+                }
                 Effect::ProbeNow(probe) => drop(self.requested_probes.insert(probe)),
                 Effect::Call(call) => self.calls.push(*call),
                 Effect::Reply(answer) => reply = Some(answer),
@@ -255,7 +308,10 @@ impl Simulation {
     }
 
     pub fn command_by(&mut self, by: &str, command: Command) -> Result<Answer, Refusal> {
-        self.send(Event::Command { by: by.into(), role: access::Role::Approver, command }).expect("a reply")
+        let event = Event::Command { by: by.into(), role: access::Role::Approver, command: command.clone() };
+        let answer = self.send(event).expect("a reply")?;
+        self.referee.record_command(self.time, &command, &answer);
+        Ok(answer)
     }
 
     pub fn command(&mut self, command: Command) -> Result<Answer, Refusal> {
@@ -281,8 +337,7 @@ impl Simulation {
         let is_in_order = |service: usize| {
             let traffic = self.world.services[service].traffic;
             let follows = |region: usize| {
-                self.world.is_streaming(service, region)
-                    && self.world.services[service].servers[region].source == Some(traffic)
+                self.world.is_streaming(service, region) && self.world.server(service, region).source == Some(traffic)
             };
             self.world.is_writable(service, traffic)
                 && (0..self.setup.regions).all(|region| region == traffic || follows(region))
@@ -302,12 +357,13 @@ impl Simulation {
 
     /// Returns the acknowledged writes of a service that are neither in the region that serves nor saved.
     pub fn missing_writes(&self, service: usize) -> usize {
-        let service = &self.world.services[service];
-        let log = &service.servers[service.traffic].log;
+        let (database, service) =
+            (&self.world.services[self.world.database_of(service)], &self.world.services[service]);
+        let log = &database.servers[service.traffic].log;
         service
             .acknowledged
             .iter()
-            .filter(|write| log.binary_search(write).is_err() && !service.saved.contains(write))
+            .filter(|write| log.binary_search(write).is_err() && !database.saved.contains(write))
             .count()
     }
 

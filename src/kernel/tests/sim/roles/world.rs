@@ -1,6 +1,7 @@
 //! A double of replicated databases and their traffic. It knows every acknowledged write.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::time::Duration;
 
 use failoverd_kernel::model::*;
@@ -8,6 +9,29 @@ use serde_json::json;
 
 /// A write, identified by the time of its acknowledgement in milliseconds.
 pub type Write = u64;
+
+/// The step of virtual time, in milliseconds.
+pub const TICK_MS: u64 = 200;
+/// The time for which a daemon's mark counts as alive, in milliseconds.
+const MARK_TTL_MS: u64 = 10_000;
+
+/// One of two daemons that do not share a journal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Daemon {
+    /// It runs outside the regions.
+    First,
+    /// It runs in the first region.
+    Second,
+}
+
+/// A failure of the network. Clients still reach every region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Partition {
+    /// The first daemon reaches nothing.
+    Daemon,
+    /// A region is cut off from the other regions, and from a daemon outside it.
+    Region(usize),
+}
 
 #[derive(Clone, Debug, Default)]
 pub struct Server {
@@ -24,6 +48,14 @@ pub struct Server {
     is_large: bool,
     /// True if it receives nothing from its source.
     pub is_cut_off: bool,
+    /// True for a standby that is not read-only.
+    pub accepts_writes: bool,
+    /// The highest epoch under which it was changed. Standbys replicate it.
+    pub epoch: Epoch,
+    /// The writes that it lost when its disk was restored.
+    pub forgotten: Vec<Write>,
+    /// The time at which each daemon last left its mark.
+    marks: [Option<u64>; 2],
 }
 
 #[derive(Clone, Debug)]
@@ -31,6 +63,8 @@ pub struct Service {
     pub servers: Vec<Server>,
     /// The region that clients write to.
     pub traffic: usize,
+    /// The highest epoch under which the traffic was moved.
+    traffic_epoch: Epoch,
     pub acknowledged: Vec<Write>,
     /// The writes that were saved before a server was overwritten.
     pub saved: BTreeSet<Write>,
@@ -77,6 +111,10 @@ pub struct World {
     /// True if a growth is reported as stalled.
     pub is_short_of_capacity: bool,
     pub provider: Option<Provider>,
+    pub partition: Option<Partition>,
+    /// True if all services use the first one's servers. Each keeps its own traffic and compute.
+    pub shares_database: bool,
+    now: u64,
     histories: u64,
 }
 
@@ -89,7 +127,8 @@ impl World {
     pub fn new(regions: usize, services: usize) -> Self {
         let server = |region| Server { source: (region > 0).then_some(0), is_large: region == 0, ..Server::default() };
         let servers = (0..regions).map(server).collect();
-        let service = Service { servers, traffic: 0, acknowledged: Vec::new(), saved: BTreeSet::new() };
+        let service =
+            Service { servers, traffic: 0, traffic_epoch: Epoch(0), acknowledged: Vec::new(), saved: BTreeSet::new() };
         let (is_up, services) = (vec![true; regions], vec![service; services]);
         Self {
             is_up,
@@ -102,12 +141,54 @@ impl World {
             has_pilot_lights: false,
             is_short_of_capacity: false,
             provider: None,
+            partition: None,
+            shares_database: false,
+            now: 0,
             histories: 0,
         }
     }
 
+    /// Returns the service whose servers hold the data of `service`.
+    pub fn database_of(&self, service: usize) -> usize {
+        if self.shares_database { 0 } else { service }
+    }
+
+    /// Returns the services that use the same database as `service`, including itself.
+    pub fn users(&self, service: usize) -> Range<usize> {
+        if self.shares_database { 0..self.services.len() } else { service..service + 1 }
+    }
+
+    pub fn server(&self, service: usize, region: usize) -> &Server {
+        &self.services[self.database_of(service)].servers[region]
+    }
+
+    pub fn server_mut(&mut self, service: usize, region: usize) -> &mut Server {
+        let database = self.database_of(service);
+        &mut self.services[database].servers[region]
+    }
+
+    fn are_linked(&self, region: usize, other: usize) -> bool {
+        !matches!(self.partition, Some(Partition::Region(cut)) if (region == cut) != (other == cut))
+    }
+
+    pub fn reaches(&self, daemon: Daemon, region: usize) -> bool {
+        match daemon {
+            Daemon::First => self.reaches_traffic(daemon) && self.partition != Some(Partition::Region(region)),
+            Daemon::Second => self.are_linked(0, region),
+        }
+    }
+
+    fn reaches_traffic(&self, daemon: Daemon) -> bool {
+        daemon == Daemon::Second || self.partition != Some(Partition::Daemon)
+    }
+
+    /// True if the service's clients write to this region.
+    pub fn serves(&self, service: usize, region: usize) -> bool {
+        self.services[service].traffic == region && self.is_writable(service, region)
+    }
+
     pub fn is_writable(&self, service: usize, region: usize) -> bool {
-        let server = &self.services[service].servers[region];
+        let server = self.server(service, region);
         self.is_up[region] && server.source.is_none() && !server.is_fenced && self.status(region) == Status::Available
     }
 
@@ -116,28 +197,58 @@ impl World {
     }
 
     pub fn is_streaming(&self, service: usize, region: usize) -> bool {
-        let servers = &self.services[service].servers;
+        let servers = &self.services[self.database_of(service)].servers;
         let server = &servers[region];
-        let is_connected = |source: usize| self.is_up[source] && servers[source].history == server.history;
+        let is_connected = |source: usize| {
+            let continues_log =
+                server.log.is_empty() || servers[source].log.get(server.log.len() - 1) == server.log.last();
+            self.is_up[source]
+                && self.are_linked(region, source)
+                && servers[source].history == server.history
+                && continues_log
+        };
         self.is_up[region] && !server.is_cut_off && server.source.is_some_and(is_connected)
     }
 
     /// Replicates the earlier writes, then lets the client make one.
     pub fn advance(&mut self, now: u64) {
+        self.now = now;
         for service in 0..self.services.len() {
-            for region in (0..self.is_up.len()).filter(|region| self.is_streaming(service, *region)).collect::<Vec<_>>()
-            {
-                let servers = &mut self.services[service].servers;
-                let source = &servers[servers[region].source.expect("a standby")];
-                let missing = source.log.get(servers[region].log.len()..).unwrap_or_default().to_vec();
-                servers[region].log.extend(missing);
+            if self.database_of(service) == service {
+                self.replicate(service);
             }
-            if self.is_writable(service, self.services[service].traffic) {
-                let service = &mut self.services[service];
-                service.servers[service.traffic].log.push(now);
-                service.acknowledged.push(now);
+            let region = self.services[service].traffic;
+            if self.is_writable(service, region) {
+                // Services that share a log must not make the same write.
+                let write = now + service as u64;
+                self.server_mut(service, region).log.push(write);
+                self.services[service].acknowledged.push(write);
             }
         }
+    }
+
+    fn replicate(&mut self, service: usize) {
+        for region in (0..self.is_up.len()).filter(|region| self.is_streaming(service, *region)).collect::<Vec<_>>() {
+            let servers = &mut self.services[service].servers;
+            let source = &servers[servers[region].source.expect("a standby")];
+            let (missing, epoch) = (source.log[servers[region].log.len()..].to_vec(), source.epoch);
+            servers[region].log.extend(missing);
+            servers[region].epoch = servers[region].epoch.max(epoch);
+        }
+    }
+
+    /// Brings a server back from a disk that has only the first half of its log.
+    pub fn restore_disk(&mut self, service: usize, region: usize) {
+        let server = self.server_mut(service, region);
+        let kept = (server.log.len() / 2).max(server.promoted_at.unwrap_or(0));
+        server.forgotten.extend(server.log.split_off(kept));
+        self.restart(region);
+    }
+
+    /// Promotes a region and sends the clients there, as people do without the daemon. They leave no epoch.
+    pub fn move_by_hand(&mut self, service: usize, region: usize) {
+        self.promote(self.database_of(service), region);
+        self.users(service).for_each(|user| self.services[user].traffic = region);
     }
 
     /// Brings a region back after a restart, which lifts its fences.
@@ -158,12 +269,12 @@ impl World {
         if server.source.take().is_some() {
             (server.history, server.promoted_at) = (self.histories, Some(server.log.len()));
         }
-        server.is_fenced = false;
+        (server.is_fenced, server.accepts_writes) = (false, false);
     }
 
     /// Returns the writes that `region` has and `other` lacks.
     pub fn only_in(&self, service: usize, region: usize, other: usize) -> Vec<Write> {
-        let servers = &self.services[service].servers;
+        let servers = &self.services[self.database_of(service)].servers;
         servers[region].log.iter().copied().filter(|write| servers[other].log.binary_search(write).is_err()).collect()
     }
 
@@ -171,14 +282,47 @@ impl World {
         let stranded = if self.can_save { self.only_in(service, region, source) } else { Vec::new() };
         let service = &mut self.services[service];
         let (log, history) = (service.servers[source].log.clone(), service.servers[source].history);
-        let is_large = service.servers[region].is_large;
-        service.servers[region] =
-            Server { source: Some(source), log, history, saved: stranded.len(), is_large, ..Server::default() };
+        let Server { is_large, marks, .. } = service.servers[region];
+        let epoch = service.servers[source].epoch;
+        service.servers[region] = Server {
+            source: Some(source),
+            log,
+            history,
+            saved: stranded.len(),
+            is_large,
+            epoch,
+            marks,
+            ..Server::default()
+        };
         service.saved.extend(stranded);
     }
 
-    pub fn probe(&self, kind: &str, service: usize, region: usize) -> Observation {
-        let (server, has_traffic) = (&self.services[service].servers[region], self.services[service].traffic == region);
+    /// Probes a target as `daemon` sees it. A database probe also leaves that daemon's mark.
+    pub fn probe(&mut self, daemon: Daemon, kind: &str, service: usize, region: usize) -> Observation {
+        if kind == "traffic" && !self.reaches_traffic(daemon) {
+            return Observation::unknown(CauseKind::QueryFailed, "no response");
+        }
+        if kind != "traffic" && !self.reaches(daemon, region) {
+            return Observation::down(CauseKind::ConnectionRefused, "no route");
+        }
+        let (mut observation, now) = (self.observe(kind, service, region), self.now);
+        let Observation::Up { facts: Some(facts), .. } = &mut observation else { return observation };
+        if kind == "traffic" {
+            facts.set_epoch(self.services[service].traffic_epoch);
+        } else if self.provider.is_none() {
+            let server = self.server_mut(service, region);
+            facts.set_epoch(server.epoch);
+            server.marks[daemon as usize] = Some(now);
+            if server.marks[1 - daemon as usize].is_some_and(|at| now < at + MARK_TTL_MS) {
+                facts.add_other_daemon("other");
+            }
+        }
+        observation
+    }
+
+    fn observe(&self, kind: &str, service: usize, region: usize) -> Observation {
+        let is_large = self.services[service].servers[region].is_large;
+        let (server, has_traffic) = (self.server(service, region), self.services[service].traffic == region);
         let role = |is_primary| Some(if is_primary { Role::Primary } else { Role::Replica });
         if let Some(provider) = self.provider.filter(|_| kind == "db") {
             return self.ask_provider(provider, service, region);
@@ -192,7 +336,7 @@ impl World {
             "health" if has_traffic && !self.is_writable(service, region) => {
                 return Observation::down(CauseKind::HttpStatus, "503");
             }
-            "health" if self.is_broken[region] || (self.has_pilot_lights && !server.is_large) => {
+            "health" if self.is_broken[region] || (self.has_pilot_lights && !is_large) => {
                 return Observation::down(CauseKind::HttpStatus, "503");
             }
             "health" => return Observation::up(Duration::from_millis(5)),
@@ -201,7 +345,10 @@ impl World {
                 offset: Some(server.log.len() as u64),
                 keys: Some(server.log.len() as u64),
                 history: Some(server.history.to_string()),
-                read_only: server.source.is_none().then_some(server.is_fenced),
+                read_only: match server.source {
+                    None => Some(server.is_fenced),
+                    Some(_) => server.accepts_writes.then_some(false),
+                },
                 promoted_at: server.promoted_at.map(|length| length as u64),
                 streaming: server.source.map(|_| self.is_streaming(service, region)),
                 lag: self.is_streaming(service, region).then(Lag::default),
@@ -236,13 +383,34 @@ impl World {
         Observation::Up { latency: Duration::from_millis(5), facts: Some(Box::new(facts)), degraded: None }
     }
 
+    /// True if the call reaches its target.
+    pub fn is_delivered(&self, daemon: Daemon, call: &StepCall) -> bool {
+        let (verb, [_, region, source]) = (call.step.as_str(), addressed(call));
+        match verb {
+            _ if self.hanging == Some(verb) => false,
+            "route" => self.reaches_traffic(daemon),
+            "follow" if !self.is_up[source] || !self.are_linked(region, source) => false,
+            _ => self.is_up[region] && self.reaches(daemon, region),
+        }
+    }
+
+    /// Returns the epoch that the call's target holds. Compute holds none.
+    fn epoch_mut(&mut self, call: &StepCall) -> Option<&mut Epoch> {
+        let [service, region, _] = addressed(call);
+        match call.step.as_str() {
+            "route" => Some(&mut self.services[service].traffic_epoch),
+            "fence" | "promote" | "follow" => Some(&mut self.server_mut(service, region).epoch),
+            _ => None,
+        }
+    }
+
     /// Performs one phase of a step, whose name is its verb.
-    pub fn perform(&mut self, call: &StepCall) -> CallOutcome {
+    pub fn perform(&mut self, daemon: Daemon, call: &StepCall) -> CallOutcome {
+        let held = self.epoch_mut(call).map_or(Epoch(0), |held| *held);
         let (verb, [service, region, source]) = (call.step.as_str(), addressed(call));
         let server = &self.services[service].servers[region];
-        let is_reachable = (verb == "route" || self.is_up[region]) && (verb != "follow" || self.is_up[source]);
         let is_done = match verb {
-            "fence" => server.is_fenced || server.source.is_some(),
+            "fence" => server.is_fenced || (server.source.is_some() && !server.accepts_writes),
             "promote" => server.source.is_none() && !server.is_fenced,
             "route" => self.services[service].traffic == region,
             "follow" => server.source == Some(source) && self.is_streaming(service, region),
@@ -250,7 +418,7 @@ impl World {
         };
         let (evidence, reason) = ("as requested".to_owned(), "no response".to_owned());
         let would_destroy = || verb == "follow" && !self.can_save && !self.only_in(service, region, source).is_empty();
-        match (call.phase, is_reachable && self.hanging != Some(verb)) {
+        match (call.phase, self.is_delivered(daemon, call)) {
             (Phase::Observe, false) => CallOutcome::Observed(Observed::Unknown { reason }),
             (Phase::Observe, _) if is_done => CallOutcome::Observed(Observed::Done { evidence }),
             (Phase::Observe, _) => CallOutcome::Observed(Observed::NotDone { evidence, before: json!("before") }),
@@ -270,6 +438,11 @@ impl World {
             (Phase::Verify, true) if is_done => CallOutcome::Verified(Verified::yes(evidence)),
             (Phase::Verify, _) => CallOutcome::Verified(Verified::Lost { reason }),
             (_, false) => CallOutcome::Applied(Applied::Unknown { reason }),
+            _ if call.epoch < held => {
+                let reason =
+                    format!("fenced by epoch {held}: it was written under it, and this run has epoch {}", call.epoch);
+                CallOutcome::Applied(Applied::Refused { reason, again: false })
+            }
             (Phase::Apply, _)
                 if self.refused == Some(verb) || (would_destroy() && call.spec.params["discard"] != true) =>
             {
@@ -279,11 +452,15 @@ impl World {
             (phase, _) => {
                 let is_apply = phase == Phase::Apply;
                 match verb {
+                    "fence" if server.source.is_some() => self.server_mut(service, region).accepts_writes = false,
                     "fence" => self.services[service].servers[region].is_fenced = is_apply,
                     "promote" => self.promote(service, region),
                     "route" => self.services[service].traffic = region,
                     "follow" => self.follow(service, region, source),
                     _ => self.services[service].servers[region].is_large = (verb == "grow") == is_apply,
+                }
+                if let Some(held) = self.epoch_mut(call) {
+                    *held = call.epoch.max(*held);
                 }
                 CallOutcome::Applied(Applied::Accepted { evidence })
             }
