@@ -37,15 +37,17 @@ pub fn start(
     (journal, authority): (SqliteJournal, SqliteAuthority),
     events: mpsc::Sender<StoreEvent>,
 ) -> std::io::Result<(EtcdJournal, EtcdAuthority, Cluster)> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let awaited_path = crate::store::schema::with_suffix(&journal.shared.path, ".awaited");
     let peers = Peers::new(
         local_member.name.clone(),
         &settings.members,
         peer_state::load_awaited(&awaited_path).map_err(std::io::Error::other)?,
     );
+    let standalone_journal = StandaloneJournal::open(&journal.shared.path).map_err(std::io::Error::other)?;
+    // The files are read first, because dropping a runtime on an error panics in an asynchronous caller.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let shared = Arc::new(Shared {
-        standalone_journal: Mutex::new(StandaloneJournal::open(&journal.shared.path).map_err(std::io::Error::other)?),
+        standalone_journal: Mutex::new(standalone_journal),
         peers: Mutex::new(peers),
         awaited_path,
         store_health: Mutex::new(Err("etcd has not answered yet".to_owned())),
