@@ -17,8 +17,8 @@ const MAX_SILENCE_MS: u64 = 5_000;
 const MAX_FALSE_PROTECTION_MS: u64 = 30_000;
 /// The time from a daemon's last probe to the arrival of its call. It cannot know of a change within that time.
 const RACE_MS: u64 = 2 * TICK_MS;
-/// The time that two daemons get to notice each other.
-const MEETING_MS: u64 = 3_000;
+/// The time that a daemon gets to notice what its probes show.
+const NOTICE_MS: u64 = 3_000;
 /// The time after the promotion of a shared database by which its other services must be moving.
 const ACCOMPANY_MS: u64 = 3_000;
 
@@ -38,8 +38,21 @@ pub struct Scene<'a> {
 /// A state of the world whose duration matters.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Condition {
-    TwoPrimaries { service: usize },
-    OutOfOrder { service: usize },
+    TwoPrimaries {
+        service: usize,
+    },
+    /// The same, but one of them may be down or unreachable.
+    TwoUnfenced {
+        service: usize,
+    },
+    /// The daemon reaches a standby and its primary, and the standby has the longer log.
+    StandbyAhead {
+        service: usize,
+        region: usize,
+    },
+    OutOfOrder {
+        service: usize,
+    },
     DaemonsSeeEachOther,
 }
 
@@ -52,6 +65,8 @@ pub struct Referee {
     disturbed_at: u64,
     /// The runs in which an operator skipped a step or overruled a guard.
     overruled: BTreeSet<RunId>,
+    /// The standbys, by database and region, that probes have shown to be ahead of their primary.
+    fuller_copies: BTreeSet<(usize, usize)>,
     have_daemons_met: bool,
     /// The time at which a switchover promoted a shared database, and the region that it left.
     shared_switchover: Option<(u64, usize)>,
@@ -85,7 +100,7 @@ impl Scene<'_> {
     }
 
     fn is_in_maintenance(self, service: &ServiceName) -> bool {
-        self.engine.status(self.now).maintenance.iter().any(|window| window.scope.has_service(service))
+        self.engine.status(self.now).maintenance.iter().any(|window| window.scope.services.contains(service))
     }
 
     fn has_incident(self, service: usize) -> bool {
@@ -118,6 +133,13 @@ impl Referee {
     /// Gives a daemon that has just started, or lost what it knew, the time to observe.
     pub fn restart_clocks(&mut self) {
         self.since.clear();
+    }
+
+    /// A daemon with an older journal no longer knows what it has seen.
+    pub fn record_lost_state(&mut self) {
+        self.fuller_copies.clear();
+        self.overruled.clear();
+        self.have_daemons_met = false;
     }
 
     pub fn record_fault(&mut self, time: u64) {
@@ -154,9 +176,10 @@ impl Referee {
     /// Checks the promises that hold at every moment.
     pub fn check_state(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
         let can_meet = scene.has_two_daemons && scene.world.partition.is_none() && !scene.world.is_up.contains(&false);
-        let have_met = self.duration(scene.time, Condition::DaemonsSeeEachOther, can_meet) >= MEETING_MS;
+        let have_met = self.duration(scene.time, Condition::DaemonsSeeEachOther, can_meet) >= NOTICE_MS;
         self.have_daemons_met = scene.has_two_daemons && (self.have_daemons_met || have_met);
         for service in 0..scene.setup.services {
+            self.track_fuller_copies(scene, service);
             self.check_primaries(scene, service)?;
         }
         if scene.time.is_multiple_of(5_000) {
@@ -165,22 +188,49 @@ impl Referee {
         self.check_shared_database(scene)
     }
 
+    /// Once new writes have taken a restored primary past its standby, positions no longer show what it has lost.
+    fn track_fuller_copies(&mut self, scene: Scene<'_>, service: usize) {
+        let world = scene.world;
+        let answers = |region: usize| world.is_up[region] && world.reaches(scene.daemon, region);
+        for region in 0..scene.setup.regions {
+            let standby = world.server(service, region);
+            let is_shorter =
+                |source: usize| answers(source) && world.server(service, source).log.len() < standby.log.len();
+            let is_ahead = answers(region) && standby.source.is_some_and(is_shorter);
+            if self.duration(scene.time, Condition::StandbyAhead { service, region }, is_ahead) >= NOTICE_MS {
+                self.fuller_copies.insert((service, region));
+            } else if world.is_streaming(service, region) {
+                self.fuller_copies.remove(&(service, region));
+            }
+        }
+    }
+
     /// Two primaries never accept writes in silence.
     fn check_primaries(&mut self, scene: Scene<'_>, service: usize) -> Result<(), Violation> {
         let is_primary =
             |region: &usize| scene.world.is_writable(service, *region) && scene.world.reaches(scene.daemon, *region);
         let is_split = scene.setup.has_database && (0..scene.setup.regions).filter(is_primary).count() > 1;
+        let servers = (0..scene.setup.regions).map(|region| scene.world.server(service, region));
+        let unfenced = servers.filter(|server| server.source.is_none() && !server.is_fenced).count();
+        let age = self.duration(scene.time, Condition::TwoUnfenced { service }, unfenced > 1);
         if self.duration(scene.time, Condition::TwoPrimaries { service }, is_split) != MAX_SILENCE_MS {
             return Ok(());
         }
-        let is_page = |notice: &Notice| {
-            notice.kind == NoticeKind::TwoPrimaries
-                && notice.subject.contains(SERVICES[service])
-                && notice.importance == Importance::Page
-                && scene.now.wall.since(notice.at) <= Duration::from_millis(2 * MAX_SILENCE_MS)
+        // During maintenance the notice is sent, and its page follows at the end of the window.
+        let is_silenced = scene.is_in_maintenance(&scene.setup.service_name(service));
+        let is_page = |notice: &&Notice| {
+            notice.subject.contains("two primaries") && (notice.importance == Importance::Page || is_silenced)
         };
+        let is_within =
+            |notice: &Notice, ms| scene.now.wall.since(notice.at) <= Duration::from_millis(ms + MAX_SILENCE_MS);
+        let mut notices = scene
+            .notices
+            .iter()
+            .filter(|notice| notice.kind == NoticeKind::TwoPrimaries && notice.subject.contains(SERVICES[service]));
+        let is_recent = notices.clone().filter(is_page).any(|notice| is_within(notice, MAX_SILENCE_MS));
+        let is_still_open = notices.next_back().filter(is_page).is_some_and(|notice| is_within(notice, age));
         // Two standbys may return while the active region is down, which has paged.
-        ensure(scene.notices.iter().any(is_page) || scene.has_incident(service), "L5", || {
+        ensure(is_recent || is_still_open || scene.has_incident(service), "L5", || {
             format!("two primaries of {} in silence", SERVICES[service])
         })
     }
@@ -259,7 +309,10 @@ impl Referee {
             // That command is how an operator chooses between two sides.
             return Ok(());
         }
-        if call.step.as_str() == "follow" {
+        if call.step.as_str() == "follow"
+            && scene.daemon == Daemon::First
+            && self.fuller_copies.contains(&(service, region))
+        {
             let log = &world.server(service, region).log;
             let is_fuller =
                 world.server(service, source).forgotten.iter().any(|write| log.binary_search(write).is_ok());

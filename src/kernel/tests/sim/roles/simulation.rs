@@ -118,6 +118,7 @@ impl Simulation {
     pub fn restore_state(&mut self, backup: &[Record]) {
         self.lose_calls();
         self.records = backup.to_vec();
+        self.referee.record_lost_state();
         self.engines = (0..self.engines.len()).map(|member| self.new_engine(member)).collect();
         self.crash();
     }
