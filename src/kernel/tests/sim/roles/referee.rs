@@ -96,6 +96,14 @@ impl Scene<'_> {
         let mode = ledger.mode.as_ref().map_or(settings.mode, |(mode, _)| *mode);
         ensure(mode != Mode::AlertOnly, "admit", || format!("{run} starts in mode alert-only"))?;
         let Some(scenario) = settings.scenario(scenario).filter(|_| is_automatic(trigger)) else { return Ok(()) };
+        // A service follows a move of its shared database that began before the window.
+        let last_move = ledger.runs.newest(None).find(|other| other.id < *run && is_move(other));
+        let is_led = self.setup.shares_database
+            && last_move.is_some_and(|lead| lead.service != scenario.service)
+            && self.world.services[0].traffic != self.world.services[1].traffic;
+        if is_led && *trigger == Trigger::Automatic {
+            return Ok(());
+        }
         ensure(!self.is_in_maintenance(&scenario.service), "admit", || format!("{run} starts during maintenance"))
     }
 
