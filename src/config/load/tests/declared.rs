@@ -279,3 +279,16 @@ fn declaration_keys_match_the_schema() {
     keys.sort_unstable();
     assert_eq!(schema["properties"].as_object().unwrap().keys().collect::<Vec<_>>(), keys);
 }
+
+#[test]
+fn services_of_one_server_get_the_strictest_settings() {
+    let cart = SHOP.replace("shop", "cart").replace(r#"rpo = "10s""#, "rpo = \"20s\"\nmode = \"alert-only\"");
+    let loaded = config(&format!("{SHOP}{}", cart.replace("two.example", "two.example/1"))).load_ok();
+    assert!(loaded.warnings.to_string().contains("cart shares a database with shop"), "{}", loaded.warnings);
+    for scenario in &loaded.settings.scenarios {
+        assert_eq!(scenario.mode, kernel::model::Mode::AlertOnly);
+        assert_eq!(scenario.rpo, Some(kernel::model::HumanDuration::secs(10)));
+    }
+    let apart = config(&format!("{SHOP}{}", cart.replace("redis://", "redis://cart."))).load_ok();
+    assert!(!apart.warnings.to_string().contains("shares a database"), "{}", apart.warnings);
+}

@@ -329,3 +329,14 @@ fn automatic_failback_needs_mode_auto_and_is_not_repeated_after_an_abort() {
     harness.run_for(120);
     assert_eq!((harness.runs().len(), harness.result()), (2, Some(RunResult::Aborted)));
 }
+
+#[test]
+fn automatic_failback_waits_for_the_end_of_maintenance() {
+    let mut harness = drained_and_recovered();
+    let scope = MaintenanceScope { services: ["shop".into()].into(), ..MaintenanceScope::default() };
+    harness.command(Command::StartMaintenance { scope, duration: HumanDuration::secs(120), reason: None }).unwrap();
+    harness.run_for(110);
+    assert_eq!(harness.runs().len(), 1);
+    harness.run_for(50);
+    assert_eq!(harness.latest_run().trigger.to_string(), "automatic failback");
+}

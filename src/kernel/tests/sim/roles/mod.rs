@@ -9,6 +9,7 @@ mod commands;
 mod harm;
 mod managed;
 mod referee;
+mod second_faults;
 mod setup;
 mod simulation;
 mod surprises;

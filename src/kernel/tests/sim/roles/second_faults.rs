@@ -1,0 +1,157 @@
+//! The placement with a second fault, and the commands that its pages recommend.
+
+use failoverd_kernel::Command;
+use failoverd_kernel::model::{HumanDuration, Mode};
+use failoverd_kernel::report::protection::Reason;
+
+use super::cases::{A, B, SHOP};
+use super::commands::{execute, start_maintenance};
+use super::setup::Setup;
+use super::simulation::Simulation;
+use super::switchover;
+use super::world::Partition;
+
+fn fail_over_to_b() -> Command {
+    Command::Failover { scenario: "shop-a-to-b".into(), allow_data_loss: Some(HumanDuration::secs(3_600)) }
+}
+
+fn reprotect(discard: bool) -> Command {
+    Command::Reprotect { service: "shop".into(), region: None, discard }
+}
+
+/// Returns two services of one database, of which neither waits for the other.
+fn shared_database() -> Simulation {
+    let mut sim = Simulation::new(Setup { services: 2, shares_database: true, ..Setup::default() });
+    sim.reload(|settings| settings.services.iter_mut().for_each(|service| service.after.clear()));
+    sim
+}
+
+#[test]
+fn fence_that_has_started_spares_a_side_that_got_the_traffic() {
+    let mut sim = Simulation::new(Setup { traffic_interval_secs: 10, ..Setup::default() });
+    sim.world.is_up[A] = false;
+    sim.run_for(25);
+    sim.world.restart(A);
+    sim.expect(5, |sim| sim.runs_of("fence") == 1);
+    sim.world.services[SHOP].traffic = A;
+    sim.expect(60, |sim| sim.has_notice("nothing was changed"));
+    assert!(sim.world.serves(SHOP, A), "{}", sim.trace());
+}
+
+#[test]
+fn returned_primary_is_fenced_only_once_the_traffic_is_known() {
+    let mut sim = Simulation::new(Setup::default());
+    sim.world.is_up[A] = false;
+    sim.run_for(20);
+    sim.world.hanging = Some("route");
+    sim.world.restart(A);
+    sim.expect(20, |sim| sim.pages("neither is fenced") == 1);
+    assert!(sim.world.is_writable(SHOP, A));
+    sim.world.hanging = None;
+    sim.expect_protected(B);
+}
+
+#[test]
+fn both_choices_between_two_primaries_work() {
+    for (command, region) in [(fail_over_to_b(), B), (reprotect(false), A)] {
+        let mut sim = Simulation::new(Setup::default());
+        sim.world.promote(SHOP, B);
+        sim.expect(20, |sim| sim.pages("neither is fenced") == 1);
+        sim.command(command).expect("started");
+        sim.expect_protected(region);
+    }
+}
+
+#[test]
+fn fuller_copy_outlasts_a_restart_and_both_choices_work() {
+    for (command, region) in [(fail_over_to_b(), B), (reprotect(true), A)] {
+        let mut sim = Simulation::new(Setup::default());
+        sim.run_for(60);
+        sim.world.restore_disk(SHOP, A);
+        sim.expect(20, |sim| sim.pages("has data that it lacks") == 1);
+        sim.run_for(120);
+        sim.crash();
+        sim.run_for(10);
+        assert!(sim.command(reprotect(false)).is_err_and(|refusal| refusal.message.contains("--discard")));
+        sim.command(command).expect("started");
+        sim.expect_protected(region);
+    }
+}
+
+#[test]
+fn operator_fails_over_although_state_and_region_are_lost_together() {
+    let mut sim = Simulation::new(Setup::default());
+    for region in [B, A] {
+        sim.command(switchover(SHOP, region)).expect("started");
+        sim.expect_protected(region);
+    }
+    sim.world.is_up[A] = false;
+    sim.restore_state(&[]);
+    sim.run_for(30);
+    assert!(sim.runs_of("") == 0 && sim.pages("failoverd failover shop-a-to-b") > 0, "{}", sim.trace());
+    sim.command(fail_over_to_b()).expect("started");
+    sim.expect(20, |sim| sim.world.serves(SHOP, B));
+}
+
+#[test]
+fn mark_of_a_lost_daemon_outlasts_a_restart_and_yields_to_an_operator() {
+    let mut sim = Simulation::new(Setup::default());
+    sim.start_second_daemon();
+    sim.run_for(10);
+    assert!(sim.command(fail_over_to_b()).is_err_and(|refusal| refusal.message.contains("another daemon")));
+    sim.world.is_up[A] = false;
+    sim.stop_second_daemon();
+    sim.crash();
+    sim.run_for(40);
+    assert_eq!((sim.runs_of(""), sim.reason()), (0, Some(Reason::RoleConflict)));
+    sim.command(fail_over_to_b()).expect("started");
+    sim.expect(20, |sim| sim.world.serves(SHOP, B));
+}
+
+#[test]
+fn alert_only_stops_a_failover_before_its_promotion() {
+    let mut sim = Simulation::new(Setup::default());
+    sim.world.is_up[A] = false;
+    sim.expect(20, |sim| sim.runs_of("failover") == 1);
+    sim.command(Command::Mode { mode: Some(Mode::AlertOnly) }).expect("set");
+    sim.expect(20, |sim| sim.pages("the mode is alert-only now") == 1);
+    assert!(!sim.world.is_writable(SHOP, B));
+    sim.command(Command::Mode { mode: None }).expect("set");
+    sim.expect(20, |sim| sim.world.serves(SHOP, B));
+}
+
+#[test]
+fn execute_does_not_fence_the_region_that_serves() {
+    let refusal = Simulation::new(Setup::default()).command(execute("shop-fence-b-to-a")).expect_err("refused");
+    assert!(refusal.message.contains("does not serve in its place"), "{refusal}");
+}
+
+#[test]
+fn shared_database_stays_if_one_service_cannot_accompany_it() {
+    let mut sim = shared_database();
+    sim.command(switchover(SHOP, B)).expect("started");
+    let run = sim.ledger().active_run_of(&"store".into()).expect("it accompanies").id.clone();
+    sim.command(Command::Abort { run: Some(run), all: false }).expect("aborted");
+    sim.expect_protected(A);
+    assert!(sim.has_notice("which shares the database, was aborted"), "{}", sim.trace());
+}
+
+#[test]
+fn services_of_a_shared_database_give_a_move_up_together() {
+    let mut sim = shared_database();
+    (sim.world.partition, sim.world.hanging) = (Some(Partition::Region(A)), Some("route"));
+    sim.run_for(20);
+    assert_eq!(sim.runs_of("failover"), 2);
+    (sim.world.partition, sim.world.hanging) = (None, None);
+    sim.expect_protected(A);
+}
+
+#[test]
+fn window_of_one_service_holds_its_shared_database() {
+    let mut sim = shared_database();
+    sim.command(start_maintenance(sim.setup.service_name(1), 60)).expect("opened");
+    sim.world.is_up[A] = false;
+    sim.run_for(50);
+    assert_eq!(sim.runs_of(""), 0);
+    sim.expect(40, |sim| sim.world.serves(SHOP, B) && sim.world.serves(1, B));
+}
