@@ -109,12 +109,8 @@ async fn fence_despite_running_writes(primary: &mut Mysql, replica: &mut Mysql) 
     let (write, before) = tokio::join!(primary.write(7), fenced);
     let before = before?;
     assert!(write.is_err(), "a commit that no replica has was acknowledged");
-    // `KILL` only flags a session, which ends when its thread next runs.
-    eventually(WAIT_TIMEOUT, "the session to end", async || {
-        ensure!(holder.ping().await.is_err(), "it still responds");
-        Ok(())
-    })
-    .await?;
+    // The fence ends sessions only until it is set, so this one may be left. It cannot commit in either case.
+    assert!(holder.query_drop("COMMIT").await.is_err(), "an open transaction has passed the fence");
     primary.kill9();
     primary.start().await?;
     assert!(primary.write(8).await.is_err(), "the restart has lifted the fence");
