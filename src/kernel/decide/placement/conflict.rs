@@ -7,12 +7,12 @@ use crate::decide::roles::stored::Leg;
 
 pub(crate) fn describe_conflict(inputs: Inputs<'_>, leg: Leg<'_>, conflict: Conflict) -> String {
     let (service, from, to) = (leg.service(), &leg.pair.from, &leg.pair.to);
+    let leave = format!(
+        "To run in {to}, without the writes that only {from} has: `failoverd failover {} --allow-data-loss 1h`",
+        leg.scenario.name
+    );
     let choices = |option: &str| {
-        format!(
-            "To run in {to}, without the writes that only {from} has: `failoverd failover {} --allow-data-loss 1h`. \
-             To stay in {from}, without those that only {to} has: `failoverd reprotect {service}{option}`",
-            leg.scenario.name
-        )
+        format!("{leave}. To stay in {from}, without those that only {to} has: `failoverd reprotect {service}{option}`")
     };
     match conflict {
         Conflict::OtherDaemon => format!(
@@ -38,9 +38,11 @@ pub(crate) fn describe_conflict(inputs: Inputs<'_>, leg: Leg<'_>, conflict: Conf
             choices(" --discard")
         ),
         Conflict::ActiveIsStandby => {
-            format!("the database in the active region {from} is a standby and accepts no writes")
+            format!("the database in the active region {from} is a standby and accepts no writes. {leave}")
         }
-        Conflict::ActiveIsFenced => format!("the database in the active region {from} is fenced and accepts no writes"),
+        Conflict::ActiveIsFenced => {
+            format!("the database in the active region {from} is fenced and accepts no writes. {leave}")
+        }
         Conflict::TwoWritable => format!(
             "the database in {to} accepts writes, but the active region is {from}. Nothing proves which one serves, so \
              neither is fenced. {}",

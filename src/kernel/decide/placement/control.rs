@@ -7,7 +7,7 @@
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::state::Control;
 use crate::decide::roles::observed::Observed;
-use crate::decide::roles::stored::{Leg, active_legs, store_roles};
+use crate::decide::roles::stored::{Leg, active_legs, placement, store_roles};
 use crate::detect::detector::Detector;
 use crate::journal::changes::RoleChange;
 use crate::journal::roles::ServiceRoles;
@@ -44,9 +44,7 @@ pub(crate) fn unknown_epoch(ledger: &Ledger, service: &ServiceName) -> Option<Ep
 /// Records the epochs and marks that the targets of a leg show now.
 pub(crate) fn track_control(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>) {
     let observed = Observed::new(cx.inputs(), now, leg);
-    let agents = leg.pair.reprotect_when.iter().flat_map(|when| when.subjects());
-    let agents = agents.filter_map(|subject| cx.monitor.detector(&subject.probe));
-    let epochs = observed.evidence().chain(agents).filter_map(Detector::epoch);
+    let epochs = held_epochs(cx.inputs(), now, leg);
     let unknown = epochs.filter(|epoch| is_unknown(cx.journal.ledger(), leg.service(), *epoch)).max();
     let marks =
         [(&leg.pair.from, read_mark(observed.sources(), now)), (&leg.pair.to, read_mark(observed.targets(), now))];
@@ -55,6 +53,30 @@ pub(crate) fn track_control(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>) 
     }
     if let Some(epoch) = unknown {
         record_epoch(cx, now, leg.service(), epoch);
+    }
+}
+
+/// Returns the epochs that the databases, their agents and the traffic of a leg last reported.
+fn held_epochs<'a>(inputs: Inputs<'a>, now: Now, leg: Leg<'a>) -> impl Iterator<Item = Epoch> {
+    let agents = leg.pair.reprotect_when.iter().flat_map(|when| when.subjects());
+    let agents = agents.filter_map(move |subject| inputs.monitor.detector(&subject.probe));
+    Observed::new(inputs, now, leg).evidence().chain(agents).filter_map(Detector::epoch)
+}
+
+/// Drops the records that nothing else would end: the mark in a region that was removed from the configuration, and an
+/// epoch that cannot be adopted, once an operator has removed it from its target.
+pub(crate) fn forget_removed(cx: &mut DecideContext<'_>, now: Now, legs: &[Leg<'_>]) {
+    let Some(&first) = legs.first() else { return };
+    let roles = cx.journal.ledger().roles.get(first.service());
+    let Some((roles, configured)) = roles.zip(placement(cx.settings, first.service())) else { return };
+    let is_repaired = roles.unknown_epoch > Some(MAX_EPOCH)
+        && legs.iter().all(|leg| held_epochs(cx.inputs(), now, *leg).all(|epoch| epoch <= MAX_EPOCH));
+    if roles.other_daemons.keys().any(|region| !configured.regions.contains(region)) {
+        first
+            .update_roles(cx, now, |roles| roles.other_daemons.retain(|region, _| configured.regions.contains(region)));
+    }
+    if is_repaired {
+        first.update_roles(cx, now, |roles| roles.unknown_epoch = None);
     }
 }
 

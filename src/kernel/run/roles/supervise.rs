@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::decide::context::DecideContext;
 use crate::decide::guards::local_failover::request_reports;
-use crate::decide::placement::control::track_control;
+use crate::decide::placement::control::{forget_removed, track_control};
 use crate::decide::placement::lineage::{report_replaced_database, track_fuller_copy};
 use crate::decide::placement::next_move::Move;
 use crate::decide::placement::record::record_findings;
@@ -78,6 +78,7 @@ pub(crate) fn supervise(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) -> bool
 
 /// Records what the probes show now and may not show later. The placement is built from that.
 fn track_evidence(cx: &mut DecideContext<'_>, now: Now, legs: &[Leg<'_>]) {
+    forget_removed(cx, now, legs);
     for &leg in legs {
         track_control(cx, now, leg);
         track_fuller_copy(cx, now, leg);

@@ -1,7 +1,7 @@
 //! The placement with a second fault, and the commands that its pages recommend.
 
 use failoverd_kernel::Command;
-use failoverd_kernel::model::{HumanDuration, Mode};
+use failoverd_kernel::model::{Epoch, HumanDuration, Mode};
 use failoverd_kernel::report::protection::Reason;
 
 use super::cases::{A, B, SHOP};
@@ -154,4 +154,14 @@ fn window_of_one_service_holds_its_shared_database() {
     sim.run_for(50);
     assert_eq!(sim.runs_of(""), 0);
     sim.expect(40, |sim| sim.world.serves(SHOP, B) && sim.world.serves(1, B));
+}
+
+#[test]
+fn damaged_epoch_is_never_adopted_and_blocks_until_it_is_removed() {
+    let mut sim = Simulation::new(Setup::default());
+    sim.world.server_mut(SHOP, B).epoch = Epoch(u64::MAX);
+    sim.run_for(30);
+    assert_eq!((sim.ledger().epoch, sim.reason()), (Epoch(0), Some(Reason::RoleConflict)));
+    sim.world.server_mut(SHOP, B).epoch = Epoch(0);
+    sim.expect_protected(A);
 }
