@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use crate::decide::approval::authorization::current_authorization;
 use crate::decide::approval::prompt::no_quorum_reason;
+use crate::decide::approval::request::is_asked_in_auto;
 use crate::decide::approval::request::request_approval;
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
@@ -87,7 +88,8 @@ fn act(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> Decision {
 
 /// True if a request is open that a change to mode `auto` does not answer.
 fn awaits_response(inputs: Inputs<'_>, index: ScenarioIndex, incident: &Incident) -> bool {
-    has_approval_request(inputs.settings, inputs.ledger, incident) && !inputs.decider.state(index).is_asked_in_auto
+    has_approval_request(inputs.settings, inputs.ledger, incident)
+        && !is_asked_in_auto(inputs.ledger, &inputs.settings.scenarios[index], &incident.id)
 }
 
 /// Returns the command with which an operator can end a hold.

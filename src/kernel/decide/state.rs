@@ -26,8 +26,6 @@ pub(crate) struct ScenarioState {
     pub(crate) silenced_until: Option<MonoTime>,
     /// The time since which the databases or the traffic have differed from the stored roles.
     pub(crate) differs_since: Option<MonoTime>,
-    /// True if the newest approval request was made in mode `auto`. It lapses with its reason.
-    pub(crate) is_asked_in_auto: bool,
     /// The time at which the databases were last probed out of turn, because of an outage.
     pub(crate) reports_requested: Option<MonoTime>,
     /// The time at which the decision may change without new events.
@@ -49,7 +47,6 @@ impl Default for ScenarioState {
             is_silenced: false,
             silenced_until: None,
             differs_since: None,
-            is_asked_in_auto: false,
             reports_requested: None,
             wake: None,
             is_settled: false,

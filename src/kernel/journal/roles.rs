@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Epoch, RegionName, RunId, ServiceName, WallTime};
+use crate::model::{Epoch, IncidentId, RegionName, RunId, ServiceName, WallTime};
 
 /// The actor that is recorded for what the daemon does by itself.
 pub(crate) const DAEMON_ACTOR: &str = "failoverd";
@@ -46,6 +46,9 @@ pub(crate) struct ServiceRoles {
     /// The move of a database that this service shares.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) shared_move: Option<SharedMove>,
+    /// The incident whose approval request was made in mode `auto`. That request lapses with its reason.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) asked_in_auto: Option<IncidentId>,
 }
 
 impl ServiceRoles {
@@ -63,6 +66,7 @@ impl ServiceRoles {
             other_daemons: BTreeMap::new(),
             fuller_copies: BTreeSet::new(),
             shared_move: None,
+            asked_in_auto: None,
         }
     }
 }

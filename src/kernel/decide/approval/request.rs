@@ -9,6 +9,7 @@ use crate::decide::approval::pending::{DueRequest, Occasion};
 use crate::decide::approval::prompt::{describe_stakes, format_approval_request, no_quorum_reason, plan_name};
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::policy::{effective_mode, time_to_decide};
+use crate::decide::roles::stored::Leg;
 use crate::journal::changes::StateChange;
 use crate::journal::events::Change;
 use crate::journal::queries::has_approval_request;
@@ -76,12 +77,22 @@ pub(crate) fn request_approval(
     let is_listed = announced.is_some() && incident.asked.is_none() && without_quorum.is_none();
     let is_first = !has_approval_request(cx.settings, cx.journal.ledger(), incident);
     let is_auto = effective_mode(cx.settings, cx.journal.ledger(), scenario) == Mode::Auto;
-    let state = &mut cx.decider.scenarios[index];
-    state.is_asked_in_auto = is_auto && without_quorum.is_none() && (is_first || state.is_asked_in_auto);
+    let was_lapsing = is_asked_in_auto(cx.journal.ledger(), scenario, id);
+    let lapses = is_auto && without_quorum.is_none() && (is_first || was_lapsing);
+    if lapses != was_lapsing
+        && let Some(leg) = Leg::at(cx.settings, index)
+    {
+        leg.update_roles(cx, now, |roles| roles.asked_in_auto = lapses.then(|| id.clone()));
+    }
     let entry = Entry::ApprovalAsked { incident: id.clone(), plan_hash, epoch, until: deadline, without_quorum };
     if cx.commit(now, entry) && !is_listed {
         announce_request(cx, now, DueRequest { incident: id.clone(), deadline, occasion: Occasion::New });
     }
+}
+
+/// True if the incident's request was made in mode `auto`, and so lapses with its reason.
+pub(crate) fn is_asked_in_auto(ledger: &Ledger, scenario: &ScenarioSettings, id: &IncidentId) -> bool {
+    ledger.roles.get(&scenario.service).is_some_and(|roles| roles.asked_in_auto.as_ref() == Some(id))
 }
 
 /// True if the incident's request is for this plan, and no run of the service has started since.

@@ -130,8 +130,6 @@ struct ScenarioSnapshot {
     silenced_until: Option<MonoTime>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     differs_since: Option<MonoTime>,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    is_asked_in_auto: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     reports_requested: Option<MonoTime>,
     wake: Option<MonoTime>,
@@ -170,7 +168,6 @@ impl ScenarioSnapshot {
             is_silenced: state.is_silenced,
             silenced_until: state.silenced_until,
             differs_since: state.differs_since,
-            is_asked_in_auto: state.is_asked_in_auto,
             reports_requested: state.reports_requested,
             wake,
         }
@@ -199,7 +196,6 @@ impl ScenarioSnapshot {
             is_silenced: self.is_silenced,
             silenced_until: self.silenced_until,
             differs_since: self.differs_since,
-            is_asked_in_auto: self.is_asked_in_auto,
             reports_requested: self.reports_requested,
             wake,
             is_settled: false,

@@ -149,7 +149,9 @@ fn pilot_light_takes_over_by_itself_only_from_a_lost_region() {
         sim.world.is_broken[A] = true;
         sim.expect_no_run(1_000);
         assert!(sim.pages("A move may not help: the database in a works") > 0, "{}", sim.trace());
-        // The request lapses with its reason.
+        // The request lapses with its reason, also after a restart.
+        sim.crash();
+        sim.run_for(10);
         sim.world.is_up[A] = false;
         sim.expect_moved(20);
     }
