@@ -119,10 +119,27 @@ impl Facts {
     pub const LOCAL_FAILOVER: &str = "local_failover";
     /// The name of the figure that is present while that provider reboots, patches, fails over or recovers the primary.
     pub const REPAIRING: &str = "repairing";
+
+    /// The name of the figure that is present while a primary refuses writes only because it has restarted, and waits
+    /// for its role to be confirmed.
+    pub const HELD: &str = "held";
+
+    /// The name of the figure that is present while a standby fails to replicate, although nobody has stopped it.
+    pub const REPLICATION_BROKEN: &str = "replication_broken";
     /// The name of the figure that holds [`Self::epoch`].
     const EPOCH: &str = "failoverd_epoch";
     /// The prefix of the figures that name [`Self::other_daemons`].
     const OTHER_DAEMON: &str = "failoverd_daemon:";
+
+    /// True if the figure of this name is present.
+    pub fn has_flag(&self, name: &str) -> bool {
+        self.figures.iter().any(|figure| figure.name == name)
+    }
+
+    /// Reports a figure that says something by its presence.
+    pub fn set_flag(&mut self, name: &str) {
+        self.figures.push(Measurement { name: name.into(), value: 1.0, unit: String::new() });
+    }
 
     /// Returns the highest epoch that the target holds: zero if it holds none, and `None` if that was not read.
     pub fn epoch(&self) -> Option<Epoch> {
