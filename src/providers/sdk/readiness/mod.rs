@@ -5,6 +5,7 @@
 //!
 //! Everything here is read-only: a connection opened to inspect a certificate sends no request.
 
+pub mod database;
 pub mod reachability;
 
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
