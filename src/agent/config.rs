@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Deserializer};
 
 use crate::config::raw::{Log, VantageTls};
+use kernel::model::HumanDuration;
 use providers::postgres::agent::node::AgentSettings;
 use providers::sdk::config::text_file;
 
@@ -13,6 +14,8 @@ use providers::sdk::config::text_file;
 pub const DEFAULT_CONFIG: &str = "/etc/failoverd-agent/agent.toml";
 
 const DEFAULT_PORT: u16 = 7947;
+/// The daemon has paged for the waiting commits by then.
+const MIN_ASYNCHRONOUS_AFTER: HumanDuration = HumanDuration::secs(20);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -25,6 +28,9 @@ pub(super) struct AgentConfig {
     pub(super) daemons: Vec<String>,
     #[serde(default = "default_listen")]
     pub(super) listen: SocketAddr,
+    /// Time after which commits stop waiting for a synchronous standby that is gone (default: never).
+    #[serde(default)]
+    pub(super) asynchronous_after: Option<HumanDuration>,
     pub(super) vantage_tls: VantageTls,
     pub(super) postgres: AgentSettings,
     #[serde(default)]
@@ -57,6 +63,16 @@ pub struct ConfigError {
 }
 
 impl AgentConfig {
+    /// Like [`Self::load`], and checks that the server is where the file says.
+    pub(super) fn load_installed(file: &Path) -> Result<Self, ConfigError> {
+        let config = Self::load(file)?;
+        config
+            .postgres
+            .check_installation()
+            .map_err(|error| ConfigError { file: file.to_owned(), reason: error.to_string() })?;
+        Ok(config)
+    }
+
     pub(super) fn load(file: &Path) -> Result<Self, ConfigError> {
         let invalid = |reason: String| ConfigError { file: file.to_owned(), reason };
         let text = text_file::read(file).map_err(|error| invalid(error.to_string()))?;
@@ -73,6 +89,9 @@ impl AgentConfig {
         }
         if config.postgres.peers.contains_key(&config.region) {
             return Err(invalid(format!("postgres.peers: {} is the agent's own region; remove it", config.region)));
+        }
+        if config.asynchronous_after.is_some_and(|limit| limit.get() < MIN_ASYNCHRONOUS_AFTER.get()) {
+            return Err(invalid("asynchronous_after: write 20s or more".into()));
         }
         config.postgres.validate().map_err(|error| invalid(error.to_string()))?;
         Ok(config)

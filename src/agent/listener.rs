@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, State};
+use axum::http::HeaderMap;
 use axum::routing::post;
 use axum::{Extension, Json, Router};
 use tokio::io::AsyncWriteExt;
@@ -16,7 +17,8 @@ use crate::vantage::serve::{LazyTlsStream, TlsSource};
 use kernel::model::FailureDomain;
 use providers::postgres::agent::node::Node;
 use providers::postgres::agent::protocol::{
-    EPOCH_HEADER, MAX_MESSAGE_BYTES, Operation, PATH, Rejection, Request, Response,
+    ALERT_ONLY_HEADER, CHECKS_PATH, EPOCH_HEADER, MAX_MESSAGE_BYTES, Operation, PATH, RESTARTING_HEADER, Rejection,
+    Request, Response,
 };
 use providers::sdk::failure::one_line;
 
@@ -66,17 +68,41 @@ pub(super) struct Handler {
 
 impl Handler {
     pub(super) fn into_router(self) -> Router {
-        let respond = async |State(handler): State<Arc<Self>>, Extension(caller): Extension<Caller>, body: Bytes| {
-            let response = handler.handle(&caller, &body).await;
-            ([(EPOCH_HEADER, handler.node.epoch().to_string())], Json(response))
+        let respond = async |State(handler): State<Arc<Self>>,
+                             Extension(caller): Extension<Caller>,
+                             headers: HeaderMap,
+                             body: Bytes| {
+            // The status may be from the middle of a restart that has ended since.
+            let was_restarting = handler.node.is_restarting();
+            let response = handler.handle(&caller, &headers, &body).await;
+            let is_restarting = was_restarting || handler.node.is_restarting();
+            (
+                [(EPOCH_HEADER, handler.node.epoch().to_string()), (RESTARTING_HEADER, is_restarting.to_string())],
+                Json(response),
+            )
+        };
+        let check = async |State(handler): State<Arc<Self>>,
+                           Extension(caller): Extension<Caller>,
+                           headers: HeaderMap,
+                           body: Bytes| {
+            Json(match handler.authorize(&caller, &headers, &body) {
+                Ok(Operation::Status) => Ok(handler.node.checks().await),
+                Ok(_) => Err(Rejection::Invalid("this path answers only a request for the status".into())),
+                Err(rejection) => Err(rejection),
+            })
         };
         Router::new()
             .route(PATH, post(respond))
+            .route(CHECKS_PATH, post(check))
             .layer(DefaultBodyLimit::max(MAX_MESSAGE_BYTES))
             .with_state(Arc::new(self))
     }
 
-    async fn handle(&self, caller: &Caller, body: &[u8]) -> Response {
+    async fn handle(&self, caller: &Caller, headers: &HeaderMap, body: &[u8]) -> Response {
+        Arc::clone(&self.node).handle(self.authorize(caller, headers, body)?).await
+    }
+
+    fn authorize(&self, caller: &Caller, headers: &HeaderMap, body: &[u8]) -> Result<Operation, Rejection> {
         let subject =
             caller.subject.as_ref().ok_or_else(|| Rejection::Forbidden("the certificate names no vantage".into()))?;
         let request: Request = serde_json::from_slice(body)
@@ -86,6 +112,11 @@ impl Handler {
             return Err(Rejection::Invalid(format!("this is the agent of {services} in {}", self.region)));
         }
         if self.daemons.iter().any(|name| name == subject.vantage.as_str()) {
+            if headers.get(ALERT_ONLY_HEADER).is_none_or(|value| value != "true") {
+                self.node.record_acting_daemon(subject.vantage.as_str(), &request.service);
+            } else if request.operation == Operation::Heartbeat {
+                self.node.record_watching_daemon(subject.vantage.as_str(), &request.service);
+            }
             // A daemon in the same failure domain would be cut off together with the server.
             if subject.domain != self.domain {
                 self.node.record_heartbeat();
@@ -94,6 +125,6 @@ impl Handler {
             tracing::warn!(caller = %subject.vantage, address = %caller.address, "refused a caller that is not in `daemons`");
             return Err(Rejection::Forbidden(format!("{} is not in `daemons` of the agent", subject.vantage)));
         }
-        Arc::clone(&self.node).handle(request.operation).await
+        Ok(request.operation)
     }
 }

@@ -56,7 +56,7 @@ pub enum AgentError {
 /// # Errors
 /// Returns the first problem.
 pub fn check(file: &Path) -> Result<(), AgentError> {
-    Identity::load(&AgentConfig::load(file)?.vantage_tls)?.server_config()?;
+    Identity::load(&AgentConfig::load_installed(file)?.vantage_tls)?.server_config()?;
     Ok(())
 }
 
@@ -91,7 +91,7 @@ pub async fn run(file: &Path) -> Result<(), AgentError> {
     systemd.ready(&summary);
     tokio::select! {
         () = serve(source, handler.into_router(), LIMITS, CancellationToken::new()) => {}
-        () = node.watch() => {}
+        () = node.watch_with(config.asynchronous_after.map(|limit| limit.get())) => {}
         () = renew_certificate(&config.vantage_tls, identity, &tls) => {}
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}

@@ -15,7 +15,7 @@ use crate::config::raw::StateAddress;
 use crate::metrics::Metrics;
 use kernel::Event;
 use kernel::model::{AwsRole, Mode, ProbeName, Settings, TargetHash};
-use providers::sdk::clients::Clients;
+use providers::sdk::clients::{AlertOnly, Clients};
 use providers::sdk::prober::marks::{Marker, MarkingProbe};
 use providers::sdk::prober::runner::{Pace, ProbeRunner, ProbeSpec, RunnerEvent, RunnerHandle};
 use providers::sdk::prober::{ProbeClients, ProbeContext};
@@ -71,6 +71,12 @@ impl ProbeSet {
 
     /// Marks the databases of the declared services that the daemon may change in `mode`, and no others.
     pub(crate) fn update_marks(&self, settings: &Settings, mode: Mode) {
+        let watched =
+            settings.scenarios.iter().filter(|scenario| scenario.regions.is_some() && scenario.mode == Mode::AlertOnly);
+        self.clients.apis.set_alert_only(match mode {
+            Mode::AlertOnly => AlertOnly::All,
+            _ => AlertOnly::Services(watched.map(|scenario| scenario.service.to_string()).collect()),
+        });
         let managed: BTreeSet<&ProbeName> = settings
             .scenarios
             .iter()

@@ -38,6 +38,7 @@ tests          faketime                      faketime
 tests          mariadb-client                mariadb-dump
 tests          mariadb-server-core           /usr/sbin/mariadbd
 tests          nginx                         nginx                                         nginx
+tests          pgbouncer                     /usr/sbin/pgbouncer                           pgbouncer
 tests          openssl                       openssl
 tests          patroni                       patroni                                       patroni
 tests          python3-etcd                  /usr/lib/python3/dist-packages/etcd

@@ -1,10 +1,12 @@
-//! Checks that a setting can be changed with `ALTER SYSTEM`, which managed services and operators withhold.
+//! Changes settings with `ALTER SYSTEM`, which managed services and operators withhold.
 
 use std::time::Instant;
 
 use super::quote::quote_literal;
 use crate::postgres::client::Session;
 use crate::sdk::clients::{Failure, FailureKind};
+use crate::sdk::failure::WriteFailure;
+use crate::sdk::traits::{ActionContext, ActionResult};
 
 /// `allow_alter_system` exists from PostgreSQL 17, and also binds superusers.
 const STATUS_QUERY: &str =
@@ -33,4 +35,22 @@ pub(crate) async fn check(
         Err(failure) if failure.code.as_deref() != Some(UNDEFINED_FUNCTION) => Err(failure),
         _ => denied(format!("the user may not run ALTER SYSTEM: grant it for {setting}")),
     }
+}
+
+/// Writes a setting. It has no effect before the next reload.
+pub(crate) async fn set(
+    context: &ActionContext,
+    session: &Session,
+    setting: &str,
+    value: &str,
+    deadline: Instant,
+) -> ActionResult<()> {
+    if setting.contains('.') {
+        // Before PostgreSQL 17, the session must know a custom setting.
+        session.query(&format!("SET {setting} = ''; RESET {setting}"), deadline).await?;
+    }
+    let sql = format!("ALTER SYSTEM SET {setting} = {}", quote_literal(value));
+    let permit = context.acquire_permit()?;
+    session.execute(permit, &sql, deadline).await.map_err(WriteFailure::preparatory)?;
+    Ok(())
 }

@@ -8,10 +8,13 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::manager::{RoleChange, check_if_reachable, check_unmanaged};
+use super::replication::questions::{ServerCheck, check_slots};
+use super::replication::synchronous::{FENCE_NAME, StandbyNames};
 use super::{PostgresFence, alter_system, epoch};
 use crate::postgres::client::{Session, connect, parse_count};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Failure, FailureKind};
+use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{Action, ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Finding, Observed, Verified};
@@ -24,6 +27,10 @@ const READ_ONLY_SQL_TRANSACTION: &str = "25006";
 const OLDER_SESSIONS: &str = "FROM pg_stat_activity WHERE pid <> pg_backend_pid() \
      AND coalesce(application_name, '') !~ '^Patroni( heartbeat| restapi)?$' AND (backend_type IS NULL OR \
      (backend_type = 'client backend' AND (backend_start IS NULL OR backend_start < pg_conf_load_time())))";
+
+/// The writes that the strongest fence by SQL does not stop.
+const REMAINING_RISK: &str = "a client that asks for READ WRITE, and also turns synchronous_commit off or cancels its \
+    commit, still gets an acknowledgement; an agent prevents that";
 
 const STANDBY_EVIDENCE: &str = "it is a standby, and accepts no writes";
 
@@ -76,14 +83,14 @@ impl FenceState {
     }
 }
 
-/// Fails if a role or database overrides the setting, since the fence would not apply to it.
+/// Fails if a role or database turns the setting off, since the fence would not apply to it.
 async fn check_no_overrides(session: &Session, deadline: Instant) -> Result<(), Failure> {
     let sql = "SELECT coalesce(string_agg(coalesce('role ' || r.rolname, '') || \
                    coalesce(' database ' || d.datname, ''), ', '), '') \
                    FROM pg_db_role_setting s LEFT JOIN pg_roles r ON r.oid = s.setrole \
                    LEFT JOIN pg_database d ON d.oid = s.setdatabase \
                    WHERE EXISTS (SELECT 1 FROM unnest(s.setconfig) c \
-                   WHERE c ~* '^(default_transaction_read_only|transaction_read_only)=')";
+                   WHERE c ~* '^(default_transaction_read_only|transaction_read_only)=(of|f|n|0)')";
     match session.query_value(sql, deadline).await?.trim() {
         "" => Ok(()),
         overrides => Err(Failure::refused(format!(
@@ -135,9 +142,47 @@ impl Fence {
         check_if_reachable(&self.params.url, self.params.ca_file.as_deref(), RoleChange::Fence, deadline).await
     }
 
+    pub(super) fn allows_standby(&self) -> bool {
+        self.params.allow_standby
+    }
+
     /// True if the server is a standby and that counts as fenced.
     async fn is_allowed_standby(&self, session: &Session, deadline: Instant) -> Result<bool, Failure> {
         Ok(self.params.allow_standby && session.is_in_recovery(deadline).await?)
+    }
+
+    /// True for the fence of a declared service, which its promotion lifts. Other plans may lift theirs with SQL of
+    /// their own, after which every commit would hang.
+    fn holds_commits(&self) -> bool {
+        self.params.allow_standby || self.params.agent.is_some()
+    }
+
+    /// Returns the standby names if the fence still has to replace them.
+    async fn names_to_fence(&self, session: &Session, deadline: Instant) -> Result<Option<StandbyNames>, Failure> {
+        if !self.holds_commits() || session.query_value("SHOW is_superuser", deadline).await? != "on" {
+            return Ok(None);
+        }
+        Ok(Some(StandbyNames::fetch(session, deadline).await?).filter(|names| !names.is_fenced()))
+    }
+
+    /// Returns the findings about the server that hold with and without an agent.
+    pub(super) async fn check_server(&self, subject: &str, questions: &[Question], deadline: Instant) -> Vec<Finding> {
+        let session = match self.connect(deadline).await {
+            Ok(session) => session,
+            Err(failure) => return vec![finding_from_failure(subject, failure)],
+        };
+        let mut findings = ask(&mut ServerCheck { session: &session, names: None, deadline }, subject, questions).await;
+        findings.extend(check_slots(&session, subject, deadline).await);
+        findings
+    }
+
+    /// Writes the dirty pages while the server still takes writes, to shorten its restart.
+    pub(super) async fn checkpoint(&self, context: &ActionContext) -> ActionResult<()> {
+        let deadline = call_deadline(context, READ_TIMEOUT.min(context.remaining() / 4));
+        let Ok(session) = self.connect(deadline).await else { return Ok(()) };
+        let permit = context.acquire_permit()?;
+        let _best_effort = session.execute(permit, "CHECKPOINT", deadline).await;
+        Ok(())
     }
 
     /// Applies the remaining changes. Returns the number of terminated sessions and the epoch guard's note. Sets
@@ -147,11 +192,15 @@ impl Fence {
         let session = self.connect_unmanaged(deadline).await?;
         let state = FenceState::fetch(&session, deadline).await?;
         let guard = epoch::record(context, &session, deadline).await?;
-        if !state.read_only {
+        let names = self.names_to_fence(&session, deadline).await?;
+        if !state.read_only || names.is_some() {
             let permit = context.acquire_permit()?;
             let set = session.execute(permit, "ALTER SYSTEM SET default_transaction_read_only = on", deadline).await;
             *changed = !set.as_ref().is_err_and(|failure| failure.0.kind != FailureKind::Unknown);
             set?;
+            if let Some(names) = names {
+                names.set(context, &session, FENCE_NAME, deadline).await?;
+            }
             guard.call_guarded(context, &session, "pg_reload_conf()", deadline).await?;
         }
         drop(session);
@@ -166,7 +215,9 @@ impl Fence {
     async fn wait_for_reload(&self, deadline: Instant) -> Result<Session, Failure> {
         loop {
             let session = self.connect(deadline).await?;
-            if FenceState::fetch(&session, deadline).await?.read_only {
+            if FenceState::fetch(&session, deadline).await?.read_only
+                && self.names_to_fence(&session, deadline).await?.is_none()
+            {
                 return Ok(session);
             }
             if Instant::now() + Duration::from_millis(100) >= deadline {
@@ -181,6 +232,14 @@ impl Fence {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         let session = self.connect(deadline).await?;
         let guard = epoch::record(context, &session, deadline).await?;
+        if self.holds_commits() {
+            // An interrupted fence may have written the setting without loading it.
+            let names = StandbyNames::fetch(&session, deadline).await?;
+            let sql = format!("SELECT FROM pg_file_settings WHERE setting = '{FENCE_NAME}'");
+            if names.is_fenced() || session.query(&sql, deadline).await.is_ok_and(|result| result.returned > 0) {
+                names.set(context, &session, names.unfenced(), deadline).await?;
+            }
+        }
         let permit = context.acquire_permit()?;
         session.execute(permit, "ALTER SYSTEM RESET default_transaction_read_only", deadline).await?;
         guard.call_guarded(context, &session, "pg_reload_conf()", deadline).await?;
@@ -199,7 +258,15 @@ impl TryAction for Fence {
             .map_err(to_finding)?;
         drop(session);
         let observed = self.observe(&context.context).await;
-        Ok(vec![Finding::from_observed(&context.subject, observed)])
+        let finding = Finding::from_observed(&context.subject, observed);
+        if !self.holds_commits() {
+            return Ok(vec![finding]);
+        }
+        let mut findings = vec![Question::FenceHolds.mark(finding).with("not stopped", REMAINING_RISK)];
+        findings.extend(
+            self.check_server(&context.subject, &[Question::FenceHolds, Question::RestartKeepsRole], deadline).await,
+        );
+        Ok(findings)
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
@@ -209,7 +276,7 @@ impl TryAction for Fence {
             return Ok(Observed::Done { evidence: STANDBY_EVIDENCE.into() });
         }
         let state = FenceState::fetch(&session, deadline).await?;
-        if state.is_fenced() {
+        if state.is_fenced() && self.names_to_fence(&session, deadline).await?.is_none() {
             return Ok(Observed::Done { evidence: state.describe() });
         }
         epoch::check(context, &session, deadline).await?;

@@ -21,6 +21,7 @@ use super::PostgresProbe;
 use super::epoch::NEWEST_EPOCH_QUERY;
 use super::probe_errors::{Phase, classify_error};
 use super::replication::facts::{FACTS_QUERY, ROLE_QUERY};
+use super::replication::held::HeldPrimary;
 use super::replication::wal_senders::WalSenderCache;
 use super::replication::{aurora, facts, timeline};
 use super::settings::URL_SCHEMES;
@@ -61,6 +62,8 @@ pub struct Postgres {
     timeout: Duration,
     pool: ConnectionCache<Session>,
     senders: WalSenderCache,
+    /// The time since which the primary has lacked the standby that its commits wait for.
+    blocked_since: Mutex<Option<Instant>>,
 }
 
 struct Session {
@@ -132,6 +135,7 @@ impl Postgres {
             timeout: context.timeout,
             pool: ConnectionCache::new(context.nudge.clone()),
             senders: WalSenderCache::default(),
+            blocked_since: Mutex::default(),
         })
     }
 
@@ -197,6 +201,17 @@ impl Postgres {
     /// Reads the role and lag, then runs the configured query.
     async fn run_checks(&self, session: &Session) -> Result<Facts, ProbeError> {
         let mut facts = self.read_replication(session).await?;
+        if facts.role == Some(Role::Replica) && facts.streaming == Some(false) && session.may_read_epoch {
+            facts = match optional_value(&session.client, &HeldPrimary::query())
+                .await?
+                .as_deref()
+                .and_then(HeldPrimary::parse)
+            {
+                Some(held) => held.facts(facts),
+                // A hold may have ended between the two queries.
+                None => self.read_replication(session).await?,
+            };
+        }
         let cached = lock(&session.epoch).filter(|cached| cached.is_current(&facts));
         let epoch = match cached {
             Some(cached) => cached,
@@ -272,6 +287,19 @@ impl Postgres {
         result
     }
 
+    /// Reports that commits would hang, also while none is waiting: clients may cancel theirs, or have given up.
+    fn track_blocked_commits(&self, facts: Option<&mut Facts>) {
+        let mut since = lock(&self.blocked_since);
+        match facts {
+            Some(facts)
+                if facts.read_only == Some(false) && facts.streaming.is_some() && facts.synchronous.is_none() =>
+            {
+                facts.commits_hang = facts.commits_hang.max(Some(since.get_or_insert_with(Instant::now).elapsed()));
+            }
+            _ => *since = None,
+        }
+    }
+
     fn evaluate(&self, facts: &Facts) -> Result<(), ProbeError> {
         crate::sdk::prober::check_role(self.expect, facts.role)?;
         // Unknown lag is not high lag: a standby whose primary has just died must not be reported down. The policy
@@ -338,7 +366,9 @@ impl ProbeParameters for PostgresProbe {
 impl Probe for Postgres {
     async fn attempt(&self) -> Observation {
         let started = Instant::now();
-        match self.fetch_facts().await {
+        let mut result = self.fetch_facts().await;
+        self.track_blocked_commits(result.as_mut().ok());
+        match result {
             Ok(facts) => {
                 let hang_cause = facts.commits_hang.filter(|age| *age > COMMIT_HANG_THRESHOLD).map(|age| {
                     let text = format!(

@@ -5,15 +5,18 @@ use std::time::Instant;
 use serde_json::Value;
 
 use super::manager::{RoleChange, check_unmanaged};
-use super::quote::quote_literal;
+use super::replication::held::{HeldPrimary, OWN_TIMELINES};
+use super::replication::questions::ServerCheck;
+use super::replication::synchronous::StandbyNames;
 use super::{PostgresPromote, alter_system, epoch, standby, verify_write};
 use crate::postgres::client::{Session, connect};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::Failure;
 use crate::sdk::failure::WriteFailure;
+use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Finding, Observed, Verified};
+use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// Makes a standby writable. Requires PostgreSQL 12 or later.
 ///
@@ -42,14 +45,42 @@ impl Promote {
 
     async fn has_fence_to_lift(&self, session: &Session, deadline: Instant) -> Result<bool, Failure> {
         let sql = "SELECT current_setting('default_transaction_read_only')";
-        Ok(self.params.lift_fence && session.query_value(sql, deadline).await? == "on")
+        Ok(self.params.lift_fence
+            && (session.query_value(sql, deadline).await? == "on"
+                || StandbyNames::fetch(session, deadline).await?.is_fenced()))
     }
 
     /// Returns the new value of `synchronous_standby_names`, unless the server has it already.
-    async fn names_to_set(&self, session: &Session, deadline: Instant) -> Result<Option<&str>, Failure> {
-        let Some(names) = self.params.synchronous_standby_names.as_deref() else { return Ok(None) };
-        let current = session.query_value("SELECT current_setting('synchronous_standby_names')", deadline).await?;
-        Ok((current != names).then_some(names))
+    async fn names_to_set(&self, session: &Session, deadline: Instant) -> Result<Option<String>, Failure> {
+        let own = StandbyNames::fetch(session, deadline).await?;
+        let names = match self.params.synchronous_standby_names.as_deref() {
+            // A primary whose standbys still stream stays synchronous.
+            Some("") if self.params.lift_fence && own.would_commit(own.unfenced()) => own.unfenced(),
+            Some(names) => names,
+            None if self.params.lift_fence => own.unfenced(),
+            None => return Ok(None),
+        };
+        Ok((own.current != names).then(|| names.to_owned()))
+    }
+
+    /// Returns the answers for the standby of a declared service.
+    async fn answer_questions(&self, session: &Session, deadline: Instant) -> Vec<Finding> {
+        use Question::{CommitsAlone, Complete, Promotable, RestartKeepsRole, ServesOldPrimary};
+        let mut server = ServerCheck { session, names: self.params.synchronous_standby_names.as_deref(), deadline };
+        let mut findings = ask(
+            &mut server,
+            "PostgreSQL standby",
+            &[Promotable, CommitsAlone, ServesOldPrimary, Complete, RestartKeepsRole],
+        )
+        .await;
+        if let Ok(Some(_)) = HeldPrimary::fetch(session, deadline).await {
+            findings.push(Finding::not_ready(
+                "PostgreSQL standby",
+                Aspect::Matches,
+                "it is a former primary that follows no server",
+            ));
+        }
+        findings
     }
 
     /// Fails if a manager would undo the promotion, or if a setting that it needs cannot be changed.
@@ -95,6 +126,13 @@ impl TryAction for Promote {
             standby::check_readiness(&session, self.params.system_identifier.as_deref(), names, deadline).await;
         let refusal = self.check_allowed(&session, deadline).await.err();
         findings.extend(refusal.map(|failure| finding_from_failure("PostgreSQL standby", failure)));
+        if self.params.lift_fence {
+            let mark = |finding: Finding| {
+                if finding.aspect == Aspect::Permitted { Question::Promotable.mark(finding) } else { finding }
+            };
+            findings = findings.into_iter().map(mark).collect();
+            findings.extend(self.answer_questions(&session, deadline).await);
+        }
         Ok(findings)
     }
 
@@ -121,13 +159,23 @@ impl TryAction for Promote {
             check_unmanaged(&session, RoleChange::Promote, deadline).await?;
         }
         let guard = epoch::record(context, &session, deadline).await?;
+        let mut needs_reload = false;
+        if self.params.lift_fence
+            && let Some(held) = HeldPrimary::fetch(&session, deadline).await?
+        {
+            let sql = format!("SELECT concat_ws(' ', current_setting('{OWN_TIMELINES}', true), {} + 1)", held.timeline);
+            let timelines = session.query_value(&sql, deadline).await?;
+            alter_system::set(context, &session, OWN_TIMELINES, &timelines, deadline).await?;
+            needs_reload = true;
+        }
         if let Some(names) = self.names_to_set(&session, deadline).await? {
-            let setting = format!("ALTER SYSTEM SET synchronous_standby_names = {}", quote_literal(names));
-            for sql in [setting.as_str(), "SELECT pg_reload_conf()"] {
-                let permit = context.acquire_permit()?;
-                // The server accepts no writes yet, so the setting has had no effect.
-                session.execute(permit, sql, deadline).await.map_err(WriteFailure::preparatory)?;
-            }
+            StandbyNames::fetch(&session, deadline).await?.set(context, &session, &names, deadline).await?;
+            needs_reload = true;
+        }
+        if needs_reload && !is_fenced {
+            let permit = context.acquire_permit()?;
+            // The server accepts no writes yet, so the settings have had no effect.
+            session.execute(permit, "SELECT pg_reload_conf()", deadline).await.map_err(WriteFailure::preparatory)?;
         }
         if is_fenced {
             let permit = context.acquire_permit()?;

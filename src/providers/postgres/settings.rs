@@ -44,8 +44,8 @@ pub struct PostgresPromote {
     /// never has, and every commit would hang. Needs a superuser.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub synchronous_standby_names: Option<String>,
-    /// Whether to reset `default_transaction_read_only`, which `postgres.fence` may have set while this server was a
-    /// primary (default: false). Needs a superuser.
+    /// Whether to lift the fence that `postgres.fence` may have set while this server was a primary (default: false).
+    /// Commits then keep waiting for standbys that still stream from it. Needs a superuser.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lift_fence: bool,
     /// Name of the promoted service, for the guard "one promotion per service and epoch" (default: `postgres`).
@@ -402,7 +402,7 @@ impl Parameters for PostgresVerifyWrite {
 ///
 /// A server that cannot be reached is not fenced: it may come back and accept writes. Fence it in another way, by its
 /// network or its power. A server in recovery is refused: it is a standby, and would refuse writes after its promotion.
-/// If a role or database has its own `default_transaction_read_only`, the fence would not apply to it. The action is
+/// If a role or database turns `default_transaction_read_only` off, the fence would not apply to it. The action is
 /// then refused, and the message names the role or database.
 ///
 /// A server that Patroni, CloudNativePG, repmgr or pg_auto_failover manages is refused, because its manager can promote
@@ -412,6 +412,11 @@ impl Parameters for PostgresVerifyWrite {
 /// (`SET transaction_read_only = off`), and so can a driver (`setReadOnly(false)`). Superusers can lift the fence. To
 /// stop them too, block the network. Writes without a client session also continue: prepared transactions (the evidence
 /// counts them), logical subscriptions and background workers (`pg_cron`).
+///
+/// With `allow_standby` or `agent`, as in a declared service, a superuser also sets `synchronous_standby_names` to a
+/// standby that does not exist. A session that asks for writes then gets no acknowledgement, unless it turns
+/// `synchronous_commit` off or cancels its commit. Lift that fence with an undo, or with `lift_fence` of
+/// `postgres.promote`.
 ///
 /// The databases still accept connections. `ALLOW_CONNECTIONS` and `CONNECT` are stored in the catalog, so the standby
 /// would receive them and accept no connections after its promotion.
@@ -434,8 +439,9 @@ pub struct PostgresFence {
     /// Whether a server in recovery counts as fenced (default: false). It is left unchanged.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_standby: bool,
-    /// Agent on the server's machine. It also fences a server that is stopped, and stops one that hangs or cannot be
-    /// made read-only. If the agent does not answer, the server is fenced by SQL.
+    /// Agent on the server's machine. It then restarts the server in recovery, where nobody can write. Without
+    /// `allow_standby`, the step waits for that. The agent also fences a server that is stopped or hangs. If it does
+    /// not answer, the server is fenced by SQL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub agent: Option<AgentAddress>,
 }

@@ -68,7 +68,7 @@ impl Postgres {
     pub async fn from_directory(data: &Path) -> Result<Self> {
         let mut this = Self::new("copy")?;
         copy_dir(data, &this.data_dir()).await?;
-        this.configure(&[])?;
+        this.configure(&base_settings())?;
         this.start().await?;
         Ok(this)
     }

@@ -47,3 +47,13 @@ async fn postgres_is_switched_over_twenty_times() -> Result<()> {
 async fn redis_is_switched_over_twenty_times() -> Result<()> {
     on_redis(0, 20).await
 }
+
+/// Needs root. `PG_BIN` selects another version of PostgreSQL.
+#[test]
+#[ignore = "make faults"]
+fn postgres_with_production_settings_goes_there_and_back() -> Result<()> {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/install/postgresql.sh");
+    let status = std::process::Command::new(script).arg(env!("CARGO_BIN_EXE_failoverd")).status()?;
+    anyhow::ensure!(status.success(), "{script}: {status}");
+    Ok(())
+}

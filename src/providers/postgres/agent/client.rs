@@ -4,9 +4,13 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::protocol::{EPOCH_HEADER, MAX_MESSAGE_BYTES, Operation, PATH, Rejection, Request, Response, Status};
+use super::protocol::{
+    ALERT_ONLY_HEADER, CHECKS_PATH, Checks, EPOCH_HEADER, MAX_MESSAGE_BYTES, Operation, PATH, RESTARTING_HEADER,
+    Rejection, Request, Status,
+};
 use crate::sdk::clients::{CONNECT_TIMEOUT, Clients};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::fields::Fields;
@@ -104,8 +108,10 @@ fn build_client([ca, certificate, key]: &[PathBuf; 3]) -> Result<reqwest::Client
 }
 
 /// The answer to a request that was carried out.
-pub(crate) struct Reply {
-    status: Option<Status>,
+pub(crate) struct Reply<T = Status> {
+    pub(crate) body: Option<T>,
+    /// True while a fenced server is being restarted in recovery.
+    pub(crate) is_restarting: bool,
     /// `None` if the agent is of a release that does not report it.
     pub(crate) epoch: Option<Epoch>,
 }
@@ -117,14 +123,41 @@ pub(crate) async fn call(
     operation: Operation,
     deadline: Instant,
 ) -> Result<Reply, CallError> {
+    post(clients, agent, PATH, operation, deadline).await
+}
+
+/// Returns the agent's checks, or `None` if it is of a release that makes none.
+pub(crate) async fn checks(
+    clients: &Clients,
+    agent: &AgentAddress,
+    deadline: Instant,
+) -> Result<Option<Checks>, Failure> {
+    Ok(post(clients, agent, CHECKS_PATH, Operation::Status, deadline).await?.body)
+}
+
+async fn post<T: DeserializeOwned>(
+    clients: &Clients,
+    agent: &AgentAddress,
+    path: &str,
+    operation: Operation,
+    deadline: Instant,
+) -> Result<Reply<T>, CallError> {
     let files = clients.local_files().vantage_tls.as_ref().ok_or_else(|| {
         CallError::Credentials("the daemon was started without [vantage_tls]; `failoverd certs` makes the files".into())
     })?;
     let client = clients.shared.vantage_client.get_or_build(files, || build_client(files))?;
     let request = Request { service: agent.service.clone(), region: agent.region.clone(), operation };
     let exchange = async {
-        let url = format!("{}{PATH}", agent.url.trim_end_matches('/'));
-        let mut response = client.post(url).json(&request).send().await?;
+        let url = format!("{}{path}", agent.url.trim_end_matches('/'));
+        let mut response = client
+            .post(url)
+            .header(ALERT_ONLY_HEADER, clients.is_alert_only(&agent.service).to_string())
+            .json(&request)
+            .send()
+            .await?;
+        if path == CHECKS_PATH && response.status() == reqwest::StatusCode::NOT_FOUND {
+            return Ok(Reply { body: None, is_restarting: false, epoch: None });
+        }
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await? {
             body.extend_from_slice(&chunk);
@@ -133,9 +166,12 @@ pub(crate) async fn call(
             }
         }
         let not_an_agent = |_| CallError::NoResponse(format!("HTTP {}; is this an agent?", response.status().as_u16()));
-        let status = serde_json::from_slice::<Response>(&body).map_err(not_an_agent)?.map_err(CallError::Rejected)?;
+        let body = serde_json::from_slice::<Result<Option<T>, Rejection>>(&body)
+            .map_err(not_an_agent)?
+            .map_err(CallError::Rejected)?;
         let epoch = response.headers().get(EPOCH_HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
-        Ok(Reply { status, epoch: epoch.map(Epoch) })
+        let is_restarting = response.headers().get(RESTARTING_HEADER).is_some_and(|value| value == "true");
+        Ok(Reply { body, is_restarting, epoch: epoch.map(Epoch) })
     };
     let timed_out = |_| CallError::NoResponse("timed out".into());
     tokio::time::timeout_at(deadline.into(), exchange).await.map_err(timed_out)?
@@ -143,7 +179,7 @@ pub(crate) async fn call(
 
 /// Returns the agent's status.
 pub(crate) async fn status(clients: &Clients, agent: &AgentAddress, deadline: Instant) -> Result<Status, Failure> {
-    let status = call(clients, agent, Operation::Status, deadline).await?.status;
+    let status = call(clients, agent, Operation::Status, deadline).await?.body;
     status.ok_or_else(|| Failure::unknown("agent: the response has no status"))
 }
 

@@ -3,17 +3,42 @@
 //! A request selects one of a fixed set of operations. It names no path, program or address: those come from the
 //! agent's own configuration.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use crate::sdk::action::stranded::StrandedWrites;
 
-/// The path of the only route.
+/// The path of the operations.
 pub const PATH: &str = "/v1/agent";
 
 /// The response header with the highest epoch that the agent or its server holds.
 pub const EPOCH_HEADER: &str = "failoverd-epoch";
+
+/// The request header that is `true` if the caller is in mode `alert-only` for the service.
+pub const ALERT_ONLY_HEADER: &str = "failoverd-alert-only";
+
+/// The response header that is `true` while a fenced server is being restarted in recovery.
+pub const RESTARTING_HEADER: &str = "failoverd-restarting";
+
+/// The path that answers a request for the status with the [`Checks`]. Earlier releases do not have it.
+pub const CHECKS_PATH: &str = "/v1/agent/checks";
+
+/// What the agent finds when it tries, without changing anything, what a rejoin needs.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Checks {
+    /// For each peer that has one, the reason that the server could not become its standby.
+    pub(crate) problems: BTreeMap<String, String>,
+    /// For each peer that could not be asked, the error.
+    pub(crate) unknown: BTreeMap<String, String>,
+    /// The `failover` slots of the server that a peer does not have.
+    pub(crate) unsynchronized_slots: Vec<String>,
+}
+
+/// Separates the method in the evidence of a job from what the owner must know or do.
+pub(crate) const NOTE_SEPARATOR: &str = ". ";
 
 /// Maximum size of a request or a response, in bytes.
 pub const MAX_MESSAGE_BYTES: usize = 16 << 10;

@@ -6,6 +6,7 @@ use std::{fs, io};
 
 use rustix::process::Pid;
 
+use super::disks;
 use crate::sdk::clients::Failure;
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::traits::Permit;
@@ -60,7 +61,7 @@ impl DataDir {
     }
 
     /// Returns the path of a copy in progress.
-    fn new_path(&self) -> PathBuf {
+    pub fn new_path(&self) -> PathBuf {
         self.sibling(".failoverd-new")
     }
 
@@ -167,6 +168,8 @@ impl DataDir {
                 if path.exists() {
                     fs::rename(&path, &old).map_err(|error| io_failure("put aside", &path, &error))?;
                 }
+                disks::swap(&ready, &old)
+                    .map_err(|error| io_failure("move the WAL and tablespaces of", &ready, &error))?;
                 fs::rename(&ready, &path).map_err(|error| io_failure("rename", &ready, &error))?;
                 Ok(old)
             })

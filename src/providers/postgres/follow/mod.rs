@@ -6,6 +6,7 @@
 
 pub(super) mod config_backup;
 pub(super) mod data_dir;
+pub(super) mod disks;
 mod divergence;
 mod primary;
 
@@ -15,7 +16,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use self::config_backup::ConfigBackup;
-use self::data_dir::{DataDir, DirState, ServerProcess};
+use self::data_dir::{DataDir, DirState, ServerProcess, io_failure, run_blocking};
 use self::divergence::detect_divergence;
 use self::primary::PrimaryState;
 use super::{OnDiverged, PostgresFollow};
@@ -23,6 +24,7 @@ use crate::postgres::client::programs::{ProcessOutput, Program, Target};
 use crate::postgres::client::{Session, connect};
 use crate::postgres::manager::{RoleChange, check_directory_unmanaged, check_if_reachable};
 use crate::postgres::quote::quote_literal;
+use crate::postgres::replication::synchronous::StandbyNames;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, TryAction};
@@ -197,7 +199,7 @@ impl Follow {
     }
 
     /// Performs all remaining work.
-    pub(super) async fn rejoin(&self, context: &ActionContext) -> ActionResult<String> {
+    async fn rejoin(&self, context: &ActionContext) -> ActionResult<String> {
         let target = Target::read(&self.params.source)?;
         let layout = self.precheck(context).await?;
         let mut evidence = String::from("it runs");
@@ -253,15 +255,15 @@ impl Follow {
     }
 
     /// Replaces the stopped server's data with a new copy of the source. The old data is retained.
-    async fn replace_data(&self, context: &ActionContext, target: &Target, owner: (u32, u32)) -> ActionResult<String> {
+    pub(super) async fn replace_data(
+        &self,
+        context: &ActionContext,
+        target: &Target,
+        owner: (u32, u32),
+    ) -> ActionResult<String> {
         ConfigBackup::new(self.data_dir.path()).save(context).await?;
         self.base_backup(context, target, owner).await?;
         self.swap(context).await
-    }
-
-    /// Replaces the data of the stopped server, whatever its state. [`Follow::rejoin`] then starts it.
-    pub(super) async fn copy_source(&self, context: &ActionContext, owner: (u32, u32)) -> ActionResult<String> {
-        self.replace_data(context, &Target::read(&self.params.source)?, owner).await
     }
 
     /// Runs `pg_controldata` on the data directory.
@@ -273,7 +275,7 @@ impl Follow {
 
     /// True if the stopped primary's timeline has the same number as the source's. `pg_rewind` would wrongly conclude
     /// that no rewind is needed.
-    async fn has_twin_timeline(&self, context: &ActionContext, owner: (u32, u32)) -> Result<bool, Failure> {
+    pub(super) async fn has_twin_timeline(&self, context: &ActionContext, owner: (u32, u32)) -> Result<bool, Failure> {
         let deadline = call_deadline(context, READ_TIMEOUT);
         let control = self.control_data(owner, deadline).await?;
         Ok(self.data_dir.parse_timeline(&control.output)
@@ -281,14 +283,45 @@ impl Follow {
     }
 
     async fn rewind(&self, context: &ActionContext, target: &Target, owner: (u32, u32)) -> ActionResult<String> {
+        let Some(reason) = self.try_rewind(context, target, owner).await? else { return Ok("it was rewound".into()) };
+        match self.params.on_diverged {
+            OnDiverged::Refuse => Err(ActionError::refused(format!(
+                "it cannot be rewound; `on_diverged = \"base_backup\"` would make a new copy in its place: {reason}"
+            ))),
+            OnDiverged::BaseBackup => self.replace_data(context, target, owner).await,
+        }
+    }
+
+    /// Completes the crash recovery that `pg_rewind` needs. Its own attempt finds no `config_directory` before
+    /// PostgreSQL 15, and may recycle the WAL that it is about to read.
+    async fn recover(&self, context: &ActionContext, owner: (u32, u32)) -> ActionResult<()> {
+        if self.control_data(owner, call_deadline(context, READ_TIMEOUT)).await?.output.contains(" shut down") {
+            return Ok(());
+        }
+        let mut program = self.program("postgres", owner);
+        let directory = self.params.config_directory.as_deref().unwrap_or(self.data_dir.path());
+        program.arguments = vec!["--single".into(), "-D".into(), directory.into()];
+        program.arguments.extend(["-c", "wal_keep_size=1TB", "template1"].map(Into::into));
+        let permit = context.acquire_permit()?;
+        // If this fails, `pg_rewind` refuses the directory.
+        program.execute(permit, call_deadline(context, context.remaining()), None).await?;
+        Ok(())
+    }
+
+    /// Runs `pg_rewind` on the stopped server. Returns the reason if it fails.
+    pub(super) async fn try_rewind(
+        &self,
+        context: &ActionContext,
+        target: &Target,
+        owner: (u32, u32),
+    ) -> ActionResult<Option<String>> {
         let mut program = self.program("pg_rewind", owner);
         program.arguments = vec!["--target-pgdata".into(), self.data_dir.path().into(), "--source-server".into()];
-        program.arguments.extend([target.url.clone().into(), "--write-recovery-conf".into()]);
-        if let Some(dir) = &self.params.config_directory {
-            let mut option = std::ffi::OsString::from("--config-file=");
-            option.push(dir.join("postgresql.conf"));
-            program.arguments.push(option);
-        }
+        program.arguments.extend([
+            target.url.clone().into(),
+            "--write-recovery-conf".into(),
+            "--no-ensure-shutdown".into(),
+        ]);
         program.environment = target.environment();
         // Stop early without authority. Each change below takes its own permit.
         let _ = context.acquire_permit()?;
@@ -296,19 +329,28 @@ impl Follow {
         let source = connect(&self.params.source, self.params.ca_file.as_deref(), deadline).await?;
         let not_sent = |failure: Failure| Failure { kind: failure.kind.before_sending(), ..failure };
         primary::ensure_checkpoint(context, &source, deadline).await.map_err(|error| error.map_failure(not_sent))?;
-        ConfigBackup::new(self.data_dir.path()).save(context).await?;
+        self.recover(context, owner).await?;
+        let backup = ConfigBackup::new(self.data_dir.path());
+        backup.save(context).await?;
+        backup.clear(context).await?;
         let permit = context.acquire_permit()?;
         let process = program.execute(permit, call_deadline(context, context.remaining()), Some(target)).await?;
         if process.well && self.data_dir.has_standby_signal() {
-            return Ok(process.said);
+            return Ok(None);
         }
-        let reason = process.describe();
-        match self.params.on_diverged {
-            OnDiverged::Refuse => Err(ActionError::refused(format!(
-                "it cannot be rewound; `on_diverged = \"base_backup\"` would make a new copy in its place: {reason}"
-            ))),
-            OnDiverged::BaseBackup => self.replace_data(context, target, owner).await,
-        }
+        backup.restore(context, owner).await?;
+        Ok(Some(process.describe()))
+    }
+
+    /// Prepares the disks of the WAL and the tablespaces for a copy, and returns the options of `pg_basebackup`.
+    async fn stage_disks(&self, context: &ActionContext, owner: (u32, u32)) -> ActionResult<Vec<std::ffi::OsString>> {
+        let tablespaces = primary::tablespaces(&self.params, call_deadline(context, READ_TIMEOUT)).await?;
+        let path = self.data_dir.path().to_owned();
+        let stage = move || {
+            disks::stage(&path, &tablespaces, owner).map_err(|error| io_failure("prepare the disks of", &path, &error))
+        };
+        let permit = context.acquire_permit()?;
+        Ok(permit.send(run_blocking(stage)).await?)
     }
 
     /// Makes a base backup of the new primary next to the data directory.
@@ -320,6 +362,7 @@ impl Follow {
             .map(Into::into)
             .into();
         program.arguments.extend(["--pgdata".into(), dir.into(), "--dbname".into(), target.url.clone().into()]);
+        program.arguments.extend(self.stage_disks(context, owner).await?);
         if let Some(slot) = &self.params.slot {
             program.arguments.extend(["--slot".into(), slot.into()]);
         }
@@ -334,7 +377,7 @@ impl Follow {
     }
 
     /// Replaces the data directory with the copy. The old directory is retained.
-    async fn swap(&self, context: &ActionContext) -> ActionResult<String> {
+    pub(super) async fn swap(&self, context: &ActionContext) -> ActionResult<String> {
         let permit = context.acquire_permit()?;
         let old_dir = self.data_dir.swap(permit).await?;
         Ok(format!("a new copy of the source is in its place; what was there is in {}", old_dir.display()))
@@ -360,7 +403,7 @@ impl Follow {
     /// Corrects the standby's settings, and returns the `synchronous_standby_names` that it cleared. The rewind copies
     /// the new primary's settings, including the slot from its time as a standby. Also, after a future promotion, an
     /// old fence would still apply, and commits would wait for the standby that is now the primary.
-    async fn fix_settings(&self, context: &ActionContext, target: &Target) -> ActionResult<Option<String>> {
+    pub(super) async fn fix_settings(&self, context: &ActionContext, target: &Target) -> ActionResult<Option<String>> {
         let deadline = call_deadline(context, READ_TIMEOUT);
         let session = connect(&self.params.url, self.params.ca_file.as_deref(), deadline).await?;
         let primary = PrimaryState::fetch(&self.params, deadline).await?;
@@ -379,9 +422,11 @@ impl Follow {
             None => "ALTER SYSTEM SET primary_slot_name = ''".to_owned(),
         };
         let names = blocking_standby_names(&session, deadline).await?;
-        let clear = names.as_ref().map(|_| "ALTER SYSTEM SET synchronous_standby_names = ''");
+        if names.is_some() {
+            StandbyNames::fetch(&session, deadline).await?.set(context, &session, "", deadline).await?;
+        }
         let statements = [slot.as_str(), "ALTER SYSTEM RESET default_transaction_read_only", "SELECT pg_reload_conf()"];
-        for sql in clear.into_iter().chain(statements) {
+        for sql in statements {
             let permit = context.acquire_permit()?;
             session.execute(permit, sql, deadline).await?;
         }

@@ -73,3 +73,11 @@ async fn wait_for_checkpoint(session: &Session, deadline: Instant) -> Result<(),
     }
     Ok(())
 }
+
+/// Returns the OID and the location of each of the source's tablespaces.
+pub(super) async fn tablespaces(params: &PostgresFollow, deadline: Instant) -> Result<Vec<(String, String)>, Failure> {
+    let sql = "SELECT coalesce(json_agg(ARRAY[oid::text, pg_tablespace_location(oid)]), '[]') FROM pg_tablespace \
+               WHERE pg_tablespace_location(oid) LIKE '/%'";
+    let list = connect(&params.source, params.ca_file.as_deref(), deadline).await?.query_value(sql, deadline).await?;
+    serde_json::from_str(&list).map_err(|_| Failure::unknown("postgres: the source does not list its tablespaces"))
+}

@@ -61,6 +61,7 @@ SELECT r,
     FROM followers) END,
   CASE WHEN NOT r THEN CASE
     WHEN current_setting('synchronous_standby_names') = ''
+      OR current_setting('failoverd.leaving_synchronous', true) = 'on'
       OR current_setting('synchronous_commit') NOT IN ('on', 'remote_apply') THEN false
     WHEN EXISTS (SELECT FROM followers WHERE state = 'streaming' AND sync_state IN ('sync', 'quorum'))
       THEN true END END,
@@ -83,6 +84,9 @@ SELECT r,
       'history', to_hex(received_tli), 'slot', slot_name, 'source', concat_ws(':', sender_host, sender_port),
       'name', regexp_replace(coalesce(substring(conninfo from '(?:^| )application_name=(.*)$'),
         substring(conninfo from 'fallback_application_name=(.*)$')), ' [a-z_]+=.*$', ''),
+      'should_stream', (SELECT setting <> '' FROM pg_settings WHERE name = 'primary_conninfo')
+        AND NOT pg_is_wal_replay_paused()
+        AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'RecoveryApplyDelay'),
       'kept_back', extract(epoch FROM current_setting('recovery_min_apply_delay', true)::interval) * 1000)
     FROM (SELECT) always LEFT JOIN pg_stat_wal_receiver ON true)
   ELSE (SELECT json_build_object(
@@ -92,7 +96,7 @@ SELECT r,
       'replayed', pg_last_wal_replay_lsn() - '0/0'::pg_lsn,
       'read_only', current_setting('default_transaction_read_only') = 'on',
       'hang', (SELECT extract(epoch FROM clock_timestamp() - min(query_start)) FROM pg_stat_activity
-        WHERE wait_event = 'SyncRep'),
+        WHERE wait_event = 'SyncRep' AND current_setting('synchronous_standby_names') <> 'failoverd_fence'),
       'completed', txid_snapshot_xmax(s) - (SELECT count(*) FROM txid_snapshot_xip(s)),
       'waits_for', (
         SELECT json_agg(json_build_object('name', application_name, 'slot', slot_name,
@@ -126,6 +130,8 @@ struct Details {
     name: Option<String>,
     slot: Option<String>,
     source: Option<String>,
+    /// True if a replica has a source, and nobody has paused or delayed its replay.
+    should_stream: Option<bool>,
     /// The intentional apply delay of a replica, in milliseconds.
     kept_back: Option<f64>,
     /// The position at which a promoted primary's replay ended.
@@ -205,6 +211,9 @@ pub(crate) fn interpret(columns: [Option<&str>; COLUMN_COUNT], senders: &WalSend
             facts.follower = Some(Follower { name: details.name, slot: details.slot })
                 .filter(|follower| *follower != Follower::default());
             facts.source = details.source.filter(|source| !source.is_empty());
+            if streaming == Some(false) && details.should_stream == Some(true) {
+                facts.set_flag(Facts::REPLICATION_BROKEN);
+            }
             facts.last_message = silence.and_then(message_age);
             // While the replica is not streaming, it cannot know how much it has not received.
             let age = age.and_then(|age| age.parse().ok());

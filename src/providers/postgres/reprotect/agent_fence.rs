@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::postgres::agent::client::{AgentAddress, change, status};
-use crate::postgres::agent::protocol::{Operation, Status};
+use crate::postgres::agent::client::{AgentAddress, call, change, checks, status};
+use crate::postgres::agent::protocol::Operation;
 use crate::postgres::fence::Fence;
+use crate::postgres::replication::questions::lost_slots;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::readiness::database::Question;
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
@@ -27,9 +29,26 @@ pub(crate) struct AgentFence {
     pub(crate) clients: Arc<Clients>,
 }
 
+/// How far the agent's fence is, with the state of the server.
+enum Progress {
+    Open(String),
+    Restarting,
+    Fenced(String),
+}
+
+const RESTARTING: &str = "the server is being restarted in recovery";
+
 impl AgentFence {
-    async fn status(&self, context: &ActionContext) -> Result<Status, Failure> {
-        status(&self.clients, &self.agent, call_deadline(context, STATUS_TIMEOUT)).await
+    async fn progress(&self, context: &ActionContext) -> Result<Progress, Failure> {
+        let reply = call(&self.clients, &self.agent, Operation::Status, call_deadline(context, STATUS_TIMEOUT)).await?;
+        let status = reply.body.ok_or_else(|| Failure::unknown("agent: the response has no status"))?;
+        Ok(match reply.is_restarting {
+            // The fence by SQL holds meanwhile, and a failover cannot wait.
+            true if self.by_sql.allows_standby() => Progress::Fenced(RESTARTING.into()),
+            true => Progress::Restarting,
+            false if status.is_fenced() => Progress::Fenced(status.server.to_string()),
+            false => Progress::Open(status.server.to_string()),
+        })
     }
 
     async fn change(&self, context: &ActionContext, operation: Operation) -> ActionResult<()> {
@@ -48,18 +67,26 @@ impl TryAction for AgentFence {
         let to_finding = |failure| finding_from_failure(&context.subject, failure);
         status(&self.clients, &self.agent, deadline).await.map_err(to_finding)?;
         self.by_sql.check_no_manager(deadline).await.map_err(to_finding)?;
-        Ok(vec![Finding::ready(&context.subject, Aspect::Permitted)])
+        let mut findings = vec![Question::FenceHolds.mark(Finding::ready(&context.subject, Aspect::Permitted))];
+        let (server, checks) = tokio::join!(
+            self.by_sql.check_server(&context.subject, &[Question::RestartKeepsRole], deadline),
+            checks(&self.clients, &self.agent, deadline)
+        );
+        findings.extend(server);
+        if let Some(checks) = checks.map_err(to_finding)? {
+            findings.extend(lost_slots(&context.subject, &checks.unsynchronized_slots.join(", ")));
+        }
+        Ok(findings)
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let unmanaged = self.by_sql.check_no_manager(call_deadline(context, MANAGER_TIMEOUT));
-        let (unmanaged, status) = tokio::join!(unmanaged, self.status(context));
+        let (unmanaged, status) = tokio::join!(unmanaged, self.progress(context));
         unmanaged?;
         match status {
-            Ok(status) if status.is_fenced() => Ok(Observed::Done { evidence: status.server.to_string() }),
-            Ok(status) => {
-                Ok(Observed::NotDone { evidence: status.server.to_string(), before: json!({ "fenced": false }) })
-            }
+            Ok(Progress::Fenced(evidence)) => Ok(Observed::Done { evidence }),
+            Ok(Progress::Restarting) => Ok(Observed::InProgress { evidence: RESTARTING.into() }),
+            Ok(Progress::Open(evidence)) => Ok(Observed::NotDone { evidence, before: json!({ "fenced": false }) }),
             Err(failure) => self.by_sql.try_observe(context).await.map_err(|error| with_agent_failure(error, &failure)),
         }
     }
@@ -69,14 +96,18 @@ impl TryAction for AgentFence {
             // The observation was made by SQL.
             return self.by_sql.try_apply(context, before).await;
         }
+        if !self.by_sql.allows_standby() {
+            self.by_sql.checkpoint(context).await?;
+        }
         self.change(context, Operation::Fence { epoch: context.epoch.0 }).await?;
         Ok(Applied::Accepted { evidence: "the agent has fenced the server".into() })
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        match self.status(context).await {
-            Ok(status) if status.is_fenced() => Ok(Verified::yes(format!("{}, and accepts no writes", status.server))),
-            Ok(status) => Ok(Verified::Lost { reason: status.server.to_string() }),
+        match self.progress(context).await {
+            Ok(Progress::Fenced(server)) => Ok(Verified::yes(format!("{server}, and accepts no writes"))),
+            Ok(Progress::Restarting) => Ok(Verified::NotYet { evidence: RESTARTING.into() }),
+            Ok(Progress::Open(reason)) => Ok(Verified::Lost { reason }),
             Err(failure) => self.by_sql.try_verify(context).await.map_err(|error| with_agent_failure(error, &failure)),
         }
     }

@@ -6,6 +6,8 @@ use serde_json::Value;
 
 use super::settings::PostgresCatchUp;
 use crate::postgres::client::{Session, connect};
+use crate::postgres::replication::held::HeldPrimary;
+use crate::postgres::replication::synchronous::StandbyNames;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
 use crate::sdk::clients::Failure;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
@@ -75,6 +77,49 @@ pub(crate) async fn wait_for_standby(
     }
 }
 
+/// Checks that `standby` has all the WAL of a primary that was restarted in recovery. The shutdown has sent it, so the
+/// standby need not have reconnected.
+async fn compare_with_held(
+    standby: &Session,
+    primary: &Session,
+    held: HeldPrimary,
+    deadline: Instant,
+) -> Result<Verified, Failure> {
+    let not_yet = |evidence: String| Ok(Verified::NotYet { evidence });
+    if !held.is_fenced {
+        return not_yet("the source has restarted, and may take writes again".into());
+    }
+    let sql = "SELECT concat_ws(' ', pg_is_in_recovery(), system_identifier, \
+        (SELECT max(left(name, 8)) FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}$')) FROM pg_control_system()";
+    if standby.query_value(sql, deadline).await? != primary.query_value(sql, deadline).await? {
+        return not_yet("it is not a standby on the timeline of the primary".into());
+    }
+    match held.position.saturating_sub(standby.query_count(STANDBY_POSITION, deadline).await?) {
+        0 => Ok(Verified::yes(format!("it has reached {}, the end of the fenced primary's WAL", held.position))),
+        behind => not_yet(format!("it is {behind} bytes behind")),
+    }
+}
+
+/// True if a client that asks for `READ WRITE` gets no acknowledgement. Its commit leaves nothing in any schema.
+async fn is_commit_held(primary: &Session, client: Session, deadline: Instant) -> Result<bool, Failure> {
+    let pid = client.query_count("SELECT pg_backend_pid()::text", deadline).await?;
+    let write = "BEGIN READ WRITE; SET LOCAL synchronous_commit = on; \
+        SELECT pg_logical_emit_message(true, 'failoverd', 'fence'); COMMIT";
+    let waiting = format!("SELECT FROM pg_stat_activity WHERE pid = {pid} AND wait_event = 'SyncRep'");
+    let watch = async {
+        while primary.query(&waiting, deadline).await?.returned == 0 {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(true)
+    };
+    let is_held = tokio::select! {
+        acknowledged = client.query(write, deadline) => acknowledged.map(|_| false),
+        is_held = watch => is_held,
+    };
+    client.cancel(MAX_LAG).await;
+    is_held
+}
+
 impl TryAction for CatchUp {
     async fn try_observe(&self, _context: &ActionContext) -> ActionResult<Observed> {
         Ok(Observed::InProgress { evidence: "comparing the WAL positions".into() })
@@ -88,6 +133,15 @@ impl TryAction for CatchUp {
         let (deadline, ca_file) = (call_deadline(context, READ_TIMEOUT), self.0.ca_file.as_deref());
         let (primary, standby) =
             tokio::try_join!(connect(&self.0.source, ca_file, deadline), connect(&self.0.url, ca_file, deadline))?;
+        if primary.is_in_recovery(deadline).await? {
+            if let Some(held) = HeldPrimary::fetch(&primary, deadline).await? {
+                return Ok(compare_with_held(&standby, &primary, held, deadline).await?);
+            }
+        } else if StandbyNames::fetch(&primary, deadline).await?.is_fenced()
+            && !is_commit_held(&primary, connect(&self.0.source, ca_file, deadline).await?, deadline).await?
+        {
+            return Ok(Verified::NotYet { evidence: "the fenced primary still acknowledges commits".into() });
+        }
         Ok(wait_for_standby(&standby, &primary, deadline).await?)
     }
 }

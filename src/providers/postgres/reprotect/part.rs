@@ -64,11 +64,12 @@ impl Part for PostgresPart {
             (Stage::CatchUp, _) => vec![catch_up("catch-up", "5m")],
             // The promotion waits for this step, and the server is probably gone.
             (Stage::Fence, Purpose::Failover) => vec![fence("2s")],
-            // The agent might stop the server, which must keep sending its WAL.
-            (Stage::Fence, Purpose::Switchover) => vec![
-                step("fence", json!({ "fence": { "url": from.url, "ca_file": from.ca_file } }), "10s"),
-                catch_up("last-write", "10s"),
-            ],
+            // Without `allow_standby`, the step waits until the server has restarted in recovery.
+            (Stage::Fence, Purpose::Switchover) if from.agent.is_some() => {
+                let fence = json!({ "url": from.url, "ca_file": from.ca_file, "agent": agent(change.from) });
+                vec![step("fence", json!({ "fence": fence }), "2m"), catch_up("last-write", "15s")]
+            }
+            (Stage::Fence, Purpose::Switchover) => vec![fence("10s"), catch_up("last-write", "10s")],
             (Stage::Fence, _) => vec![fence("10m")],
             (Stage::Promote, _) => {
                 let promote = json!({

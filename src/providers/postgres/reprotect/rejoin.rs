@@ -7,14 +7,15 @@ use serde_json::Value;
 
 use super::catch_up::replication_problem;
 use super::settings::PostgresRejoin;
-use crate::postgres::agent::client::{change, status};
-use crate::postgres::agent::protocol::{JobState, Operation, ServerState, Status};
+use crate::postgres::agent::client::{change, checks, status};
+use crate::postgres::agent::protocol::{JobState, NOTE_SEPARATOR, Operation, ServerState, Status};
 use crate::postgres::client::connect;
 use crate::postgres::manager::{RoleChange, check_if_reachable};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::failure::one_line;
+use crate::sdk::readiness::database::Question;
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
@@ -34,6 +35,24 @@ impl Rejoin {
     async fn status(&self, context: &ActionContext) -> Result<Option<Status>, Failure> {
         let Some(agent) = &self.params.agent else { return Ok(None) };
         status(&self.clients, agent, call_deadline(context, READ_TIMEOUT)).await.map(Some)
+    }
+
+    /// Has the agent try its access to the future primary.
+    async fn check_way_back(&self, context: &ReadyContext) -> Option<Finding> {
+        let deadline = call_deadline(&context.context, READ_TIMEOUT);
+        let (subject, peer) = (&context.subject, &self.params.peer);
+        let finding = match checks(&self.clients, self.params.agent.as_ref()?, deadline).await.transpose()? {
+            Ok(checks) => match checks.unknown.get(peer) {
+                Some(reason) => Finding::unknown(subject, Aspect::Permitted, one_line(reason)),
+                None => Finding::from_problem(
+                    subject,
+                    Aspect::Permitted,
+                    checks.problems.get(peer).map(|problem| one_line(problem)),
+                ),
+            },
+            Err(failure) => finding_from_failure(subject, failure),
+        };
+        Some(Question::ServesOldPrimary.mark(finding))
     }
 
     /// Fails if the server answers and has a manager.
@@ -71,14 +90,21 @@ impl TryAction for Rejoin {
             // A failover works without an agent.
             None => return Ok(Vec::new()),
             Some(status) if !status.peers.contains(&self.params.peer) => {
-                Some(format!("`postgres.peers` of the agent has no region {}", self.params.peer))
+                let problem = format!("`postgres.peers` of the agent has no region {}", self.params.peer);
+                return Err(Question::ServesOldPrimary.mark(Finding::not_ready(
+                    &context.subject,
+                    Aspect::Permitted,
+                    problem,
+                )));
             }
             Some(Status { server: server @ ServerState::Unresponsive { .. }, .. }) => {
                 Some(one_line(&server.to_string()))
             }
             Some(_) => None,
         };
-        Ok(vec![Finding::from_problem(&context.subject, Aspect::Matches, problem)])
+        let mut findings = vec![Finding::from_problem(&context.subject, Aspect::Matches, problem)];
+        findings.extend(self.check_way_back(context).await);
+        Ok(findings)
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
@@ -113,12 +139,17 @@ impl TryAction for Rejoin {
             (None, None) => Verified::yes("it streams from the primary"),
             (None, Some(job)) => {
                 let stranded = job.stranded.clone().unwrap_or(StrandedWrites::NONE);
-                let method = match &job.state {
-                    JobState::Done { evidence } => format!("{evidence}; "),
-                    _ => String::new(),
+                let (method, note) = match &job.state {
+                    JobState::Done { evidence } => {
+                        let (method, note) = evidence.split_once(NOTE_SEPARATOR).unwrap_or((evidence, ""));
+                        (format!("{method}; "), note)
+                    }
+                    _ => (String::new(), ""),
                 };
+                let mut outputs = stranded.outputs("transactions");
+                outputs.insert("note".to_owned(), one_line(note));
                 let evidence = one_line(&format!("it streams from the primary; {method}{stranded}"));
-                Verified::Yes { evidence, outputs: stranded.outputs("transactions") }
+                Verified::Yes { evidence, outputs }
             }
             (Some(problem), job) => match job.filter(|job| job.run == run_name(context)).map(|job| &job.state) {
                 Some(JobState::Failed { reason, is_transient: false }) => Verified::Failed { reason: one_line(reason) },

@@ -99,7 +99,15 @@ pub struct PostgresRejoin {
 
 impl PostgresRejoin {
     /// The outputs available to later steps.
-    pub const OUTPUTS: &'static [Output] = StrandedWrites::OUTPUTS;
+    pub const OUTPUTS: &'static [Output] = &[
+        StrandedWrites::OUTPUTS[0],
+        StrandedWrites::OUTPUTS[1],
+        Output {
+            name: "note",
+            meaning: "how to start the saved copy, and the replication slots that were lost; may be empty",
+            sample: "Lost replication slots: warehouse",
+        },
+    ];
 }
 
 impl RequiredPermissions for PostgresRejoin {

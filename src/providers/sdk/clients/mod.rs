@@ -110,6 +110,16 @@ type AwsRegions = HashMap<(Option<AwsRole>, String), Arc<crate::aws::client::Reg
 /// Clients that are rebuilt when their credential or certificate files change.
 type ClientCache<K, C> = std::sync::Mutex<HashMap<K, Arc<super::host::watched_files::Watched<C>>>>;
 
+/// The services that the daemon only watches.
+#[derive(Debug, Default)]
+pub enum AlertOnly {
+    /// All of them, as in any process that is not a daemon.
+    #[default]
+    All,
+    /// Those with these names.
+    Services(std::collections::BTreeSet<String>),
+}
+
 /// State shared by all identities.
 pub(crate) struct Shared {
     rds: RateLimit,
@@ -123,6 +133,7 @@ pub(crate) struct Shared {
     http_clients: ClientCache<Option<PathBuf>, reqwest::Client>,
     /// Authenticates with the vantage certificate.
     pub(crate) vantage_client: super::host::watched_files::Watched<reqwest::Client>,
+    alert_only: std::sync::Mutex<AlertOnly>,
     changes: std::sync::Mutex<BTreeMap<String, String>>,
 }
 
@@ -139,6 +150,7 @@ impl Clients {
             clusters: std::sync::Mutex::default(),
             http_clients: std::sync::Mutex::default(),
             vantage_client: Default::default(),
+            alert_only: std::sync::Mutex::default(),
             changes: std::sync::Mutex::default(),
         };
         Self {
@@ -169,6 +181,18 @@ impl Clients {
     #[must_use]
     pub fn with_local_files(self, files: LocalFiles) -> Self {
         Self { local_files: Arc::new(files), ..self }
+    }
+
+    /// Sets the services whose agents must leave their servers as they are.
+    pub fn set_alert_only(&self, services: AlertOnly) {
+        *super::sync::lock(&self.shared.alert_only) = services;
+    }
+
+    pub(crate) fn is_alert_only(&self, service: &str) -> bool {
+        match &*super::sync::lock(&self.shared.alert_only) {
+            AlertOnly::All => true,
+            AlertOnly::Services(names) => names.contains(service),
+        }
     }
 
     /// Returns the files on the daemon's machine.

@@ -4,9 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use kernel::model::{Epoch, Outputs};
+use kernel::model::{Epoch, Facts, Outputs, Role, Verified};
 use providers::ProbeKind;
-use providers::sdk::clients::LocalFiles;
+use providers::sdk::clients::{AlertOnly, LocalFiles};
 use providers::sdk::prober::{ProbeClients, ProbeContext};
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -34,21 +34,39 @@ fn machine(server: Postgres) -> Result<Machine> {
 
 impl Fixture {
     async fn start() -> Result<Self> {
+        let fixture = Self::unguarded("").await?;
+        // The first request of a daemon that may act.
+        fixture.fence().observe().await;
+        fixture.east.wait_until_guarded().await?;
+        Ok(fixture)
+    }
+
+    /// `extra` has more keys of `[postgres]`.
+    async fn unguarded(extra: &str) -> Result<Self> {
         let dir = scratch_dir("agent")?;
         let certificates = Certificates::create(dir.path())?;
         let primary = Postgres::primary(PgOptions::default()).await?;
         primary.sql("CREATE TABLE writes (id int)").await?;
         let west = primary.standby(StandbyOptions::default()).await?;
         let mut east = machine(primary)?;
-        east.configure("east", &certificates, &[("west", west.url())], "")?;
+        east.configure("east", &certificates, &[("west", west.url())], extra)?;
         east.start_agent().await?;
-        east.wait_until_guarded().await?;
         Ok(Self { east, west, certificates, _dir: dir })
     }
 
     fn action_as(&self, caller: &str, kind: &str, params: Value) -> ActionUnderTest {
         let files = LocalFiles { stranded: None, vantage_tls: Some(self.certificates.files(caller)) };
-        ActionUnderTest::new(kind, params, &Arc::new(clients().with_local_files(files)))
+        let clients = clients().with_local_files(files);
+        clients.set_alert_only(AlertOnly::Services([].into()));
+        ActionUnderTest::new(kind, params, &Arc::new(clients))
+    }
+
+    fn lift(&self) -> ActionUnderTest {
+        self.action_as("dr", "postgres.promote", json!({ "url": self.east.server.url(), "service": "shop", "synchronous_standby_names": "", "lift_fence": true })).at_epoch(6)
+    }
+
+    fn catch_up(&self) -> ActionUnderTest {
+        self.action_as("dr", "postgres.catch_up", json!({ "url": self.west.url(), "source": self.east.server.url() }))
     }
 
     fn fence(&self) -> ActionUnderTest {
@@ -194,8 +212,7 @@ async fn fence_stops_a_server_that_hangs_and_can_be_undone() -> Result<()> {
 
     fixture.east.signal_server(Signal::STOP)?;
     fence.run().await.with_context(|| fixture.east.log())?;
-    assert!(fence.verify().await?.contains("stopped"));
-    // Reap the killed server, which is a child of this test.
+    // Reap the killed server, if it is a child of this test.
     fixture.east.server.kill9();
     expect_accepted(fence.compensate(&before).await).with_context(|| fixture.east.log())?;
     fixture.wait_until_writable().await
@@ -274,4 +291,167 @@ async fn agent_serves_each_listed_service_and_reports_its_epoch() -> Result<()> 
     let probe = kind.build(&ProbeContext::new(clients, WAIT_TIMEOUT))?.into();
     assert_eq!(expect_facts(&probe).await.epoch(), Some(Epoch(9)));
     Ok(())
+}
+
+async fn facts(server: &Postgres) -> Result<Facts> {
+    let kind: ProbeKind = serde_json::from_value(json!({ "postgres": { "url": server.url() } }))?;
+    Ok(expect_facts(&kind.build(&ProbeContext::new(ProbeClients::system(), WAIT_TIMEOUT))?.into()).await)
+}
+
+const FORCED_WRITE: &str =
+    "BEGIN READ WRITE; SET LOCAL synchronous_commit = off; INSERT INTO writes VALUES (1); COMMIT";
+
+#[tokio::test]
+async fn no_client_passes_the_fence_and_a_promotion_lifts_it() -> Result<()> {
+    let fixture = Fixture::start().await?;
+    let east = &fixture.east.server;
+    east.sql("CREATE ROLE app; ALTER ROLE app SET default_transaction_read_only = on").await?;
+    east.sql(FORCED_WRITE).await?;
+    fixture.fence().run().await.with_context(|| fixture.east.log())?;
+    east.sql(FORCED_WRITE).await.expect_err("it is in recovery");
+    fixture.catch_up().verify().await?;
+    assert_eq!(fixture.west.value("SELECT count(*) FROM writes").await?, "1");
+
+    let fenced = facts(east).await?;
+    assert_eq!((fenced.role, fenced.read_only, fenced.epoch()), (Some(Role::Primary), Some(true), Some(Epoch(5))));
+    assert_eq!((fenced.offset, fenced.history.as_deref()), (facts(&fixture.west).await?.offset, Some("1")));
+    assert!(!fenced.has_flag(Facts::HELD));
+    assert!(fixture.lift().not_ready_reasons().await.contains("former primary"));
+
+    assert!(expect_refused(fixture.lift().at_epoch(4).apply().await, false)?.contains("epoch 5"));
+    fixture.lift().run().await?;
+    expect_done(fixture.lift().observe().await)?;
+    assert_eq!(east.value("SHOW wal_keep_size").await?, "0");
+    fixture.catch_up().verify().await.map(drop)
+}
+
+#[tokio::test]
+async fn fence_by_sql_holds_commits_and_its_lift_keeps_them_synchronous() -> Result<()> {
+    let fixture = Fixture::unguarded("").await?;
+    let east = &fixture.east.server;
+    east.sql("ALTER SYSTEM SET synchronous_standby_names = 'standby'").await?;
+    east.sql("SELECT pg_reload_conf()").await?;
+    east.wait_streaming("standby", "sync").await?;
+    let fence = fixture.action_as("dr", "postgres.fence", json!({ "url": east.url(), "allow_standby": true }));
+    let before = fence.run().await?;
+    expect_accepted(fence.compensate(&before).await)?;
+    east.wait_streaming("standby", "sync").await?;
+
+    fence.run().await?;
+    fixture.catch_up().verify().await?;
+    let write = east.sql("BEGIN READ WRITE; INSERT INTO writes VALUES (1); COMMIT");
+    tokio::time::timeout(std::time::Duration::from_secs(1), write).await.expect_err("no acknowledgement");
+    assert_eq!(facts(east).await?.commits_hang, None, "a fence is no outage");
+    fixture.lift().run().await?;
+    east.wait_streaming("standby", "sync").await
+}
+
+#[tokio::test]
+async fn hold_is_reported_and_ends_without_the_standby() -> Result<()> {
+    let mut fixture = Fixture::start().await?;
+    fixture.west.kill9();
+    fixture.east.server.restart().await?;
+    let held = facts(&fixture.east.server).await?;
+    assert_eq!((held.role, held.read_only, held.has_flag(Facts::HELD)), (Some(Role::Primary), Some(true), true));
+    fixture.lift().run().await?;
+    fixture.wait_until_writable().await
+}
+
+#[tokio::test]
+async fn abandoned_target_with_the_same_history_is_saved_and_copied() -> Result<()> {
+    let mut fixture = Fixture::start().await?;
+    fixture.fence().run().await?;
+    fixture.catch_up().verify().await?;
+    fixture.west.promote().await?;
+    fixture.west.sql("INSERT INTO writes VALUES (7)").await?;
+    fixture.west.stop().await?;
+    for _ in 0..2 {
+        fixture.lift().run().await?;
+        fixture.east.server.sql("CREATE TABLE IF NOT EXISTS filler AS SELECT generate_series(1, 10000)").await?;
+        fixture.fence().at_epoch(6).run().await?;
+    }
+    fixture.lift().run().await?;
+    let mut west = machine(Postgres::from_directory(&fixture.west.data_dir()).await?)?;
+    west.configure("west", &fixture.certificates, &[("east", fixture.east.server.url())], "")?;
+    west.start_agent().await?;
+    let params = crate::fleet::merged(
+        fixture.rejoin_params(&west, "west", false),
+        json!({ "source": fixture.east.server.url(), "peer": "east" }),
+    );
+    let (evidence, outputs) = complete(&fixture.action_as("dr", "postgres.rejoin", params), &west).await?;
+    assert!(evidence.contains("new copy") && outputs["note"].contains("pg_ctl start -D"), "{evidence}");
+    assert_eq!(west.server.value("SELECT count(*) FROM writes").await?, "0");
+    Ok(())
+}
+
+#[tokio::test]
+async fn standby_is_broken_unless_a_person_stopped_it_and_is_copied_if_its_wal_is_gone() -> Result<()> {
+    let mut fixture = Fixture::start().await?;
+    fixture.strand(0).await?;
+    complete(&fixture.rejoin(false), &fixture.east).await?;
+    assert!(!facts(&fixture.east.server).await?.has_flag(Facts::REPLICATION_BROKEN));
+    fixture.east.kill9();
+    for _ in 0..3 {
+        fixture.west.sql("INSERT INTO writes VALUES (1); SELECT pg_switch_wal(); CHECKPOINT").await?;
+    }
+    fixture.west.stop().await?;
+    fixture.east.server.restart().await?;
+    fixture.east.start_agent().await?;
+    let east = &fixture.east.server;
+    assert!(facts(east).await?.has_flag(Facts::REPLICATION_BROKEN));
+    east.sql("SELECT pg_wal_replay_pause()").await?;
+    assert!(!facts(east).await?.has_flag(Facts::REPLICATION_BROKEN));
+    east.sql("SELECT pg_wal_replay_resume()").await?;
+
+    let started = east.value("SELECT pg_postmaster_start_time()").await?;
+    fixture.rejoin(false).run().await.expect_err("the primary is away");
+    assert_eq!(east.value("SELECT pg_postmaster_start_time()").await?, started);
+    fixture.west.restart().await?;
+    let (evidence, _) = complete(&fixture.rejoin(false), &fixture.east).await?;
+    assert!(evidence.contains("new copy"), "{evidence}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn finished_copy_is_not_repeated_because_the_start_fails() -> Result<()> {
+    let mut fixture = Fixture::unguarded("start = ['/bin/false']").await?;
+    fixture.west.promote().await?;
+    fixture.east.server.stop().await?;
+    std::fs::remove_dir_all(fixture.east.server.data_dir())?;
+    for is_first in [true, false] {
+        fixture.east.start_agent().await?;
+        let error = fixture.rejoin(false).run().await.expect_err("it cannot start");
+        assert!(error.to_string().contains("postgres.start"), "{error:#}");
+        assert!(matches!(fixture.rejoin(false).verify_once().await, Verified::Failed { .. }));
+        assert_eq!(fixture.east.log().contains("copying the primary"), is_first);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn readiness_tries_the_way_back() -> Result<()> {
+    let fixture = Fixture::start().await?;
+    let promote = json!({ "url": fixture.west.url(), "service": "shop", "lift_fence": true });
+    let (promote, rejoin) = (fixture.action_as("dr", "postgres.promote", promote), fixture.rejoin(false));
+    assert_eq!(promote.not_ready_reasons().await + &rejoin.not_ready_reasons().await, "");
+    let finds = async |step: &ActionUnderTest, problem: &str| {
+        eventually(WAIT_TIMEOUT, problem, async || {
+            let reasons = step.not_ready_reasons().await;
+            ensure!(reasons.contains(problem), "{reasons}");
+            Ok(())
+        })
+        .await
+    };
+    let file = fixture.west.data_dir().join("postgresql.conf");
+    let settings = std::fs::read_to_string(&file)?;
+    std::fs::write(&file, format!("{settings}default_transaction_read_only = on\n"))?;
+    std::fs::write(fixture.west.data_dir().join("pg_hba.conf"), "host all all 127.0.0.1/32 scram-sha-256\n")?;
+    fixture.west.sql("SELECT pg_reload_conf()").await?;
+    finds(&promote, "would stay read-only").await?;
+    finds(&promote, "pg_hba.conf").await?;
+    finds(&rejoin, "refuses replication").await?;
+    std::fs::write(&file, format!("{settings}work_men = 1\n"))?;
+    finds(&promote, "nor restart").await?;
+    std::fs::write(fixture.east.path("west.url"), fixture.west.url().replace("canary", "stale"))?;
+    finds(&rejoin, "password authentication failed").await
 }

@@ -7,6 +7,7 @@ use futures::future::try_join_all;
 
 use super::wal::format_lsn;
 use crate::postgres::client::{Session, connect};
+use crate::postgres::replication::held::HeldPrimary;
 use crate::postgres::replication::timeline::WAL_PAGE_BYTES;
 use crate::sdk::clients::Failure;
 use crate::sdk::config::SecretText;
@@ -73,10 +74,18 @@ pub(super) async fn check_not_behind(
     peers: &BTreeMap<String, SecretText>,
     deadline: Instant,
 ) -> Result<(), Failure> {
-    let fetch = |url| async move { WalEnd::fetch(&connect(url, None, deadline).await?, deadline).await };
+    let fetch = |url| async move {
+        let peer = connect(url, None, deadline).await?;
+        Ok::<_, Failure>((WalEnd::fetch(&peer, deadline).await?, HeldPrimary::fetch(&peer, deadline).await?))
+    };
     let ends = try_join_all(peers.values().map(fetch)).await?;
     let own = WalEnd::fetch(session, deadline).await?;
-    for (region, end) in peers.keys().zip(ends) {
+    for (region, (end, held)) in peers.keys().zip(ends) {
+        if held.is_some() && end.timeline == own.timeline {
+            return Err(Failure::refused(format!(
+                "it stays read-only, because {region} was also a primary on this timeline"
+            )));
+        }
         if let Some(objection) = end.objection(&own) {
             return Err(Failure::refused(format!("it stays read-only, because {region} {objection}")));
         }

@@ -1,22 +1,29 @@
 //! The agent's side: one PostgreSQL server, and the operations on it.
 
+mod checks;
 mod lineage;
 mod monitor;
 mod peers;
+mod progress;
 mod rejoin;
 mod server;
 mod settings;
+mod slots;
 mod state;
 mod stranded;
+mod synchronous;
 pub(crate) mod wal;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use self::monitor::Monitor;
-use self::server::Server;
-use self::state::StateFile;
-use super::protocol::{FenceState, Operation, Rejection, Response, ServerState, Status};
+use self::server::{Fenced, QUERY_TIMEOUT, Server};
+use self::state::{DaemonMode, StateFile};
+use self::synchronous::Release;
+use super::protocol::{Checks, FenceState, Operation, Rejection, Response, ServerState, Status};
+use crate::sdk::clients::Failure;
 use crate::sdk::sync::lock;
 
 pub use settings::{AgentSettings, SettingsError};
@@ -32,6 +39,8 @@ pub struct Node {
     /// Held for each change to the server, including a whole job.
     changes: Arc<tokio::sync::Mutex<()>>,
     last_heartbeat: Mutex<Instant>,
+    is_restarting: AtomicBool,
+    last_acting_daemon: Mutex<Instant>,
 }
 
 impl Node {
@@ -42,7 +51,16 @@ impl Node {
     pub fn open(settings: AgentSettings) -> Result<Arc<Self>, StateError> {
         let state = StateFile::open(&settings.data_directory)?;
         let last_heartbeat = Mutex::new(Instant::now());
-        Ok(Arc::new(Self { server: Server::new(settings), state, changes: Arc::default(), last_heartbeat }))
+        let server = Server::new(settings);
+        server.release_wal();
+        Ok(Arc::new(Self {
+            server,
+            is_restarting: AtomicBool::new(false),
+            last_acting_daemon: Mutex::new(Instant::now()),
+            state,
+            changes: Arc::default(),
+            last_heartbeat,
+        }))
     }
 
     /// Records that a daemon in another failure domain has reached the agent.
@@ -50,14 +68,47 @@ impl Node {
         *lock(&self.last_heartbeat) = Instant::now();
     }
 
+    /// Records a request from a daemon that may promote another server for `service`.
+    pub fn record_acting_daemon(&self, daemon: &str, service: &str) {
+        *lock(&self.last_acting_daemon) = Instant::now();
+        self.record_mode(daemon, service, DaemonMode::Acting);
+    }
+
+    /// Records a heartbeat of a daemon that is in mode `alert-only` for `service`.
+    pub fn record_watching_daemon(&self, daemon: &str, service: &str) {
+        self.record_mode(daemon, service, DaemonMode::AlertOnly);
+    }
+
+    fn record_mode(&self, daemon: &str, service: &str, mode: DaemonMode) {
+        self.state.update(|state| {
+            state.daemon_modes.insert(format!("{daemon} {service}"), mode);
+        });
+    }
+
     /// Returns the highest epoch that the agent or its server has seen.
     pub fn epoch(&self) -> u64 {
         self.state.get().epoch.max(self.server.stored_epoch())
     }
 
+    /// True while a fenced server is being restarted in recovery.
+    pub fn is_restarting(&self) -> bool {
+        self.is_restarting.load(Ordering::SeqCst)
+    }
+
+    /// Tries what a rejoin needs, without changing anything.
+    pub async fn checks(&self) -> Checks {
+        checks::run(&self.server).await
+    }
+
     /// Watches the server for as long as the future is polled.
     pub async fn watch(&self) {
-        let mut monitor = Monitor::new(&self.server, &self.state, &self.last_heartbeat);
+        self.watch_with(None).await;
+    }
+
+    /// Like [`Self::watch`]. Commits stop waiting for a synchronous standby that is gone for `asynchronous_after`.
+    pub async fn watch_with(&self, asynchronous_after: Option<Duration>) {
+        let release = Release::new(asynchronous_after, &self.last_acting_daemon);
+        let mut monitor = Monitor::new(&self.server, &self.state, &self.last_heartbeat, release);
         loop {
             if let Ok(_changing) = self.changes.try_lock() {
                 monitor.check().await;
@@ -96,7 +147,15 @@ impl Node {
         let changing = Arc::clone(&self.changes).lock_owned().await;
         match operation {
             Operation::Heartbeat | Operation::Status => Ok(()),
-            Operation::Fence { epoch } => self.fence(self.admit(epoch)?).await,
+            Operation::Fence { epoch } => {
+                let fenced = self.fence(self.admit(epoch)?).await?;
+                self.is_restarting.store(fenced != Fenced::Fully, Ordering::SeqCst);
+                tokio::spawn(async move {
+                    self.restart_fenced(fenced).await;
+                    drop(changing);
+                });
+                Ok(())
+            }
             Operation::Unfence { epoch } => self.unfence(self.admit(epoch)?).await,
             Operation::Rejoin { epoch, run, source, discard } => {
                 let Some(url) = self.server.settings.peers.get(&source).cloned() else {
@@ -125,20 +184,37 @@ impl Node {
         Ok(epoch)
     }
 
-    async fn fence(&self, epoch: u64) -> Result<(), Rejection> {
+    async fn fence(&self, epoch: u64) -> Result<Fenced, Rejection> {
         self.state.update(|state| state.fence = Some(FenceState::Superseded));
-        self.server.fence(epoch).await.map_err(|failure| Rejection::Failed(failure.reason))?;
-        self.state.update(|state| state.fence = Some(FenceState::Confirmed));
+        let fenced = self.server.fence(epoch).await.map_err(|failure| Rejection::Failed(failure.reason))?;
+        self.state.update(|state| {
+            state.fence = Some(FenceState::Confirmed);
+            state.was_writable |= fenced == Fenced::BySql;
+        });
         tracing::info!(epoch, "the server is fenced");
-        Ok(())
+        Ok(fenced)
+    }
+
+    async fn restart_fenced(&self, fenced: Fenced) {
+        let restarted = match fenced {
+            Fenced::Fully => Ok(()),
+            Fenced::BySql => self.server.complete_fence().await,
+            Fenced::ByStop => self.server.start_held().await,
+        };
+        if let Err(failure) = restarted {
+            tracing::error!("cannot restart the fenced server in recovery: {failure}");
+        }
+        self.is_restarting.store(false, Ordering::SeqCst);
     }
 
     async fn unfence(&self, epoch: u64) -> Result<(), Rejection> {
         let lift = async {
-            if self.server.observe(&mut None).await == ServerState::Stopped {
-                self.server.start().await?;
+            self.server.unfence(epoch).await?;
+            // A server that was held before its fence stays held: it may have come back from an older disk.
+            if self.state.get().was_writable && self.server.observe(&mut None).await == ServerState::Held {
+                self.server.query("SELECT pg_promote(true, 10)", QUERY_TIMEOUT * 11).await?;
             }
-            self.server.lift_read_only(epoch).await
+            Ok::<(), Failure>(())
         };
         lift.await.map_err(|failure| Rejection::Failed(failure.reason))?;
         self.state.update(|state| state.fence = None);

@@ -7,19 +7,22 @@ use std::time::{Duration, Instant};
 use super::lineage::check_not_behind;
 use super::peers::{Peers, Role};
 use super::server::{QUERY_TIMEOUT, Server};
-use super::state::{State, StateFile};
+use super::state::{DaemonMode, State, StateFile};
+use super::synchronous::{self, Release};
 use crate::postgres::agent::protocol::{FenceState, ServerState};
 use crate::postgres::client::Session;
-use crate::postgres::quote::quote_literal;
+use crate::postgres::replication::synchronous::StandbyNames;
+
 use crate::sdk::clients::Failure;
 use crate::sdk::sync::lock;
 
-/// Selects the number of streaming standbys, and whether commits wait for none.
-const STANDBY_QUERY: &str = "SELECT (SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming' \
-    AND application_name <> 'pg_basebackup')::text, (current_setting('synchronous_standby_names') = '')::text";
-
 /// A standby that leaves while a heartbeat is this recent was not lost together with the daemon.
 const FRESH_HEARTBEAT: Duration = Duration::from_millis(250);
+
+/// A daemon that starts says `alert-only` until it has read its mode, so that counts only after this long.
+const DISARM_DELAY: Duration = Duration::from_secs(3);
+/// Interval at which a standby asks its primary whether commits wait for it.
+const LEARN_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Checks the local server periodically.
 pub(super) struct Monitor<'a> {
@@ -33,12 +36,21 @@ pub(super) struct Monitor<'a> {
     last_streaming: Option<Instant>,
     /// The most standbys that have streamed at once since the last heartbeat.
     standbys: usize,
+    /// The last time that a daemon was not known to be in mode `alert-only`.
+    last_armed: Instant,
+    last_learned: Option<Instant>,
+    release: Release<'a>,
     /// The last message that was logged, so that it is not repeated.
     last_message: String,
 }
 
 impl<'a> Monitor<'a> {
-    pub(super) fn new(server: &'a Server, state: &'a StateFile, last_heartbeat: &'a Mutex<Instant>) -> Self {
+    pub(super) fn new(
+        server: &'a Server,
+        state: &'a StateFile,
+        last_heartbeat: &'a Mutex<Instant>,
+        release: Release<'a>,
+    ) -> Self {
         let (last_peer_contact, last_message) = (Instant::now(), String::new());
         Self {
             server,
@@ -48,6 +60,9 @@ impl<'a> Monitor<'a> {
             last_peer_contact,
             last_streaming: None,
             standbys: 0,
+            last_armed: Instant::now(),
+            last_learned: None,
+            release,
             last_message,
         }
     }
@@ -63,9 +78,16 @@ impl<'a> Monitor<'a> {
                 self.resume_if_confirmed(session, &observed).await
             }
             (ServerState::Held, Some(session)) => self.resume_if_confirmed(session, &observed).await,
-            (ServerState::Standby { .. }, _) => {
-                self.last_streaming = None;
+            (ServerState::Standby { source }, session) => {
+                (self.last_streaming, self.last_armed) = (None, Instant::now());
                 self.state.update(|state| state.fence = None);
+                if let (Some(source), Some(session)) = (source, session)
+                    && self.last_learned.is_none_or(|at| at.elapsed() > LEARN_INTERVAL)
+                {
+                    // Readiness reports a peer that cannot be asked.
+                    let _unknown = synchronous::learn(self.server, self.state, session, source).await;
+                    self.last_learned = Some(Instant::now());
+                }
                 Ok(())
             }
             // The server may only be too busy to answer, and still commit.
@@ -88,32 +110,34 @@ impl<'a> Monitor<'a> {
     }
 
     /// Writes the start guard once a standby streams. Until then no other server could take over, and the guard would
-    /// only turn a restart into an outage.
+    /// only turn a restart into an outage. The same holds while no daemon may promote one.
     async fn arm(&mut self, session: &Session) -> Result<(), Failure> {
         let deadline = Instant::now() + QUERY_TIMEOUT;
-        let row: Vec<String> = session.query_row(STANDBY_QUERY, deadline).await?.into_iter().flatten().collect();
-        let [standbys, is_asynchronous] = row.as_slice() else { return Ok(()) };
-        let standbys: usize = standbys.parse().unwrap_or_default();
+        let names = StandbyNames::fetch(session, deadline).await?;
+        let standbys = names.streaming.len();
         let is_watched = lock(self.last_heartbeat).elapsed() < FRESH_HEARTBEAT;
         self.standbys = if is_watched { standbys } else { self.standbys.max(standbys) };
-        if standbys == 0 {
+        let mode = self.state.get().daemon_modes.into_values().max();
+        if mode != Some(DaemonMode::AlertOnly) {
+            self.last_armed = Instant::now();
+        } else if self.last_armed.elapsed() > DISARM_DELAY && self.server.is_guarded() {
+            self.server.remove_signal()?;
+            self.last_streaming = None;
+            tracing::info!("no daemon may change this primary, which from now on restarts as usual");
+        }
+        self.release.check(session, &names).await?;
+        if standbys == 0 || !(mode == Some(DaemonMode::Acting) || self.server.is_guarded()) {
             return Ok(());
         }
         self.last_streaming = Some(Instant::now());
         if !self.server.data_dir.has_standby_signal() {
-            // After a restart it must not stream from the server that it once followed.
+            // The restart after the crash of a backend does not read the settings again.
             session.query("ALTER SYSTEM SET primary_conninfo = ''", deadline).await?;
+            session.query("SELECT pg_reload_conf()", deadline).await?;
             self.server.guard()?;
             tracing::info!("a standby streams from this primary, which from now on restarts read-only");
         }
-        if let Some(names) = self.server.settings.synchronous_standby_names.as_ref().filter(|names| !names.is_empty())
-            && is_asynchronous == "true"
-        {
-            let sql = format!("ALTER SYSTEM SET synchronous_standby_names = {}", quote_literal(names));
-            session.query(&sql, deadline).await?;
-            session.query("SELECT pg_reload_conf()", deadline).await?;
-        }
-        Ok(())
+        synchronous::restore(self.server, self.state, session, &names).await
     }
 
     fn last_contact(&self) -> Instant {
@@ -144,11 +168,14 @@ impl<'a> Monitor<'a> {
         };
         tracing::warn!("fencing the server: the daemon and a standby are out of reach");
         self.state.update(|state| state.fence = Some(fence));
-        self.server.fence(self.epoch()).await?;
-        if !self.server.is_running() {
-            // It restarts read-only, and resumes like any other former primary.
-            self.last_streaming = None;
-            self.server.start().await?;
+        if session.is_none() {
+            self.server.stop(Duration::ZERO).await?;
+        }
+        // It resumes like any other primary that has restarted.
+        self.server.restart_held().await?;
+        self.last_streaming = None;
+        if fence == FenceState::Superseded {
+            self.server.mark_fenced().await?;
         }
         Ok(())
     }
@@ -166,6 +193,10 @@ impl<'a> Monitor<'a> {
             Peers::TakenOver => {
                 tracing::warn!("another region has taken over: this server stays read-only until it is rejoined");
                 self.state.update(|state| state.fence = Some(FenceState::Superseded));
+                // The daemon may have promoted the server while the peers were asked.
+                if self.server.observe(&mut None).await == ServerState::Held {
+                    self.server.mark_fenced().await?;
+                }
                 return Ok(());
             }
             Peers::SomeBehind(_) => {

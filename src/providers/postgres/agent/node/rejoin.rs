@@ -1,27 +1,32 @@
 //! The job that makes the local server a standby: stop it, save what only it has, rewind or copy it, and start it.
 //!
-//! Until the copy of the stranded writes is on disk, no data is changed. A job that follows an interrupted one makes a
-//! new copy, since a partly rewound directory cannot be trusted.
+//! Until the copy of the stranded writes is on disk, no data is changed. A job that follows an interrupted rewind makes
+//! a new copy, since a partly rewound directory cannot be trusted. A finished rewind or copy is not repeated.
 
 use std::fs;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use super::peers::Role;
-use super::server::{Server, action_context, to_failure};
+use super::server::{AUTO_CONF, Server, action_context, to_failure};
 use super::state::StateFile;
-use super::stranded::{self, Surplus, remove_tree};
+use super::stranded::{self, Surplus};
 use super::wal::{self, ControlData, Span};
-use crate::postgres::agent::protocol::{FenceState, JobState, ServerState};
+use super::{checks, progress, slots};
+use crate::postgres::agent::protocol::{FenceState, JobState, NOTE_SEPARATOR, ServerState};
 use crate::postgres::client::connect;
+use crate::postgres::client::programs::Target;
 use crate::postgres::data_settings::{OnDiverged, PostgresFollow};
 use crate::postgres::follow::Follow;
 use crate::postgres::follow::config_backup::ConfigBackup;
-use crate::postgres::follow::data_dir::{DirState, io_failure};
+use crate::postgres::follow::data_dir::{DirState, io_failure, run_blocking};
+use crate::postgres::follow::disks;
 use crate::postgres::quote::quote_literal;
+use crate::postgres::replication::held::OWN_TIMELINES;
 use crate::postgres::replication::timeline::history_query;
 use crate::sdk::action::phases::READ_TIMEOUT;
 use crate::sdk::action::stranded::StrandedWrites;
-use crate::sdk::clients::{Failure, FailureKind};
+use crate::sdk::clients::Failure;
 use crate::sdk::config::SecretText;
 use crate::sdk::traits::ActionContext;
 
@@ -30,17 +35,17 @@ const JOB_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time after which a standby that neither streams nor replays is given up.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-const AUTO_CONF: &str = "postgresql.auto.conf";
-
-/// Settings for the duration of the job. The shutdown checkpoint must not recycle the WAL that is counted and rewound,
-/// and a start by someone else must not take writes.
-const JOB_SETTINGS: &str = "\nwal_keep_size = '1TB'\ndefault_transaction_read_only = on\n";
+/// Time that a running standby gets to resume by itself. It retries every 5 s by default.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The primary to follow.
 struct Source {
     system_identifier: String,
     spans: Vec<Span>,
     timeline: u32,
+    position: u64,
+    /// See [`OWN_TIMELINES`].
+    own_timelines: Vec<u32>,
     /// The name of its oldest WAL file, without the timeline.
     oldest_segment: String,
     /// The slot that the local server is set to use, if the primary has it. Left unused, it would retain WAL for ever.
@@ -63,7 +68,11 @@ impl Source {
         let slot = format!(
             "SELECT slot_name FROM pg_replication_slots WHERE slot_name = {slot} AND wal_status IS DISTINCT FROM 'lost'"
         );
+        let own_timelines =
+            session.query_value(&format!("SELECT concat(current_setting('{OWN_TIMELINES}', true))"), deadline).await?;
         Ok(Self {
+            own_timelines: own_timelines.split(' ').filter_map(|number| number.parse().ok()).collect(),
+            position: session.query_count("SELECT (pg_current_wal_lsn() - '0/0')::text", deadline).await?,
             slot: session.query(&slot, deadline).await?.first.into_iter().flatten().flatten().next(),
             system_identifier: session.system_identifier(deadline).await?,
             spans: wal::spans(timeline, &session.query_value(&history_query(timeline), deadline).await?),
@@ -82,6 +91,13 @@ enum Method {
     Copy,
 }
 
+/// The result of one [`Method`].
+enum Attempt {
+    Streams,
+    /// The data cannot follow the primary.
+    Unusable(Failure),
+}
+
 struct Rejoin<'a> {
     server: &'a Server,
     state: &'a StateFile,
@@ -97,13 +113,16 @@ pub(super) async fn run(server: &Server, state: &StateFile, url: &SecretText, di
     let ended = match result {
         Ok(evidence) => {
             tracing::info!("the server is a standby: {evidence}");
-            state.update(|state| (state.fence, state.is_dirty) = (None, false));
+            state.update(|state| {
+                (state.fence, state.is_dirty, state.is_new_copy) = (None, false, false);
+                state.slots.clear();
+            });
             JobState::Done { evidence }
         }
         Err(failure) => {
             tracing::error!("the rejoin failed: {failure}");
-            let is_transient = matches!(failure.kind, FailureKind::Again | FailureKind::Unknown);
-            JobState::Failed { reason: failure.reason, is_transient }
+            // The daemon decides whether to try again, and when.
+            JobState::Failed { reason: failure.reason, is_transient: false }
         }
     };
     state.update(|state| state.set_job_state(ended));
@@ -115,29 +134,117 @@ impl Rejoin<'_> {
         self.state.update(|state| state.set_job_state(JobState::Running { activity: activity.to_owned() }));
     }
 
+    /// Reports `activity` with the bytes that `work` has written below `path`.
+    async fn with_progress<T>(&self, activity: &str, path: PathBuf, work: impl Future<Output = T>) -> T {
+        self.report(activity);
+        progress::track(self.state, activity, path, work).await
+    }
+
     async fn run(&self) -> Result<String, Failure> {
-        let source = Source::fetch(self.url, self.server).await?;
-        let method = match self.server.data_dir.state() {
-            Ok(DirState::Present { .. }) => None,
-            // `Follow` completes the swap.
-            Ok(DirState::Swapping { .. }) => Some(Method::Rewind),
-            Err(_) if self.is_empty() => Some(Method::Copy),
-            Err(failure) => return Err(failure),
-        };
-        let result = match method {
-            Some(method) => self.follow(method, &source).await,
-            None => {
-                self.check_identity(&source).await?;
-                async { self.follow(self.stop_and_save(&source).await?, &source).await }.await
-            }
-        };
-        if result.is_err() && self.server.file(AUTO_CONF).exists() {
+        let was_standby = matches!(self.server.observe(&mut None).await, ServerState::Standby { .. });
+        // An interrupted job may have left the settings of the source, or none.
+        self.restore_settings().await?;
+        let result = self.rejoin(was_standby).await;
+        if result.is_err() && !self.server.is_running() {
             // Leave a server that starts read-only, with its own settings.
+            self.restore_settings().await?;
             self.server.guard()?;
-            let (backup, owner) = (ConfigBackup::new(self.server.data_dir.path()), self.server.owner()?);
-            backup.restore(&self.context, owner).await.map_err(to_failure)?;
+            if was_standby
+                && !self.state.get().is_dirty
+                && let Err(failure) = self.server.start_held().await
+            {
+                tracing::error!("the standby stays stopped: {failure}");
+            }
         }
         result
+    }
+
+    async fn restore_settings(&self) -> Result<(), Failure> {
+        if !self.server.file(AUTO_CONF).exists() {
+            return Ok(());
+        }
+        ConfigBackup::new(self.server.data_dir.path())
+            .restore(&self.context, self.server.owner()?)
+            .await
+            .map_err(to_failure)
+    }
+
+    async fn rejoin(&self, is_standby: bool) -> Result<String, Failure> {
+        let position = self.standby_position().await.filter(|_| is_standby);
+        // Read after the standby, so that one that follows cannot be ahead.
+        let source = Source::fetch(self.url, self.server).await?;
+        checks::try_replication(self.server, self.url).await?;
+        let method = match self.server.data_dir.state() {
+            Ok(DirState::Present { .. }) => {
+                self.check_identity(&source).await?;
+                if is_standby && self.resumes_by_itself(&source).await? {
+                    return Ok("it has resumed by itself".to_owned());
+                }
+                self.stop_and_save(&source, position).await?
+            }
+            Ok(DirState::Swapping { .. }) => Method::Copy,
+            Err(_) if self.is_empty() => Method::Copy,
+            Err(failure) => return Err(failure),
+        };
+        let method = self.follow(method, &source).await?;
+        self.finish(method, &source).await
+    }
+
+    /// Returns the end of the WAL that a running standby has.
+    async fn standby_position(&self) -> Option<u64> {
+        let sql = "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0'";
+        self.server.query(sql, READ_TIMEOUT).await.ok()??.parse().ok()
+    }
+
+    /// True if a standby that has lost its stream finds it again, which may be by way of the archive.
+    async fn resumes_by_itself(&self, source: &Source) -> Result<bool, Failure> {
+        let is_detached = self.server.observe(&mut None).await == ServerState::Standby { source: None };
+        let sql = "SELECT max(left(name, 8)) FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}$'";
+        let is_on_timeline = self.server.query(sql, READ_TIMEOUT).await? == Some(format!("{:08X}", source.timeline));
+        if is_detached && is_on_timeline && self.wait_for_streaming(source, RESUME_TIMEOUT).await.is_err() {
+            return Ok(false);
+        }
+        let ServerState::Standby { source: Some(peer) } = self.server.observe(&mut None).await else {
+            return Ok(false);
+        };
+        Ok(is_on_timeline && self.server.settings.peers.get(&peer) == Some(self.url))
+    }
+
+    /// Tidies up once the standby streams, and returns the evidence.
+    async fn finish(&self, method: Method, source: &Source) -> Result<String, Failure> {
+        let follow = Follow::new(self.follow_params(source));
+        follow.fix_settings(&self.context, &Target::read(self.url)?).await.map_err(to_failure)?;
+        self.remove_replaced().await?;
+        let state = self.state.get();
+        slots::renew(self.server, &state.slots).await?;
+        if source.slot.is_none() && slots::attach(self.server, self.url).await? {
+            self.wait_for_streaming(source, STALL_TIMEOUT).await?;
+        }
+        let mut sentences = vec![describe(method)];
+        if let Some(copies) = state.job.and_then(|job| job.stranded?.saved_to) {
+            let pg_ctl = self.server.settings.bin_directory.join("pg_ctl");
+            let copy = copies.split(", ").next().unwrap_or_default();
+            sentences.push(format!(
+                "To read the copy on port 5433, run as its owner: `{} start -D {copy}`",
+                pg_ctl.display()
+            ));
+        }
+        let lost = slots::missing_logical(&state.slots, self.url).await?;
+        if !lost.is_empty() {
+            sentences.push(format!("Lost replication slots: {}", lost.join(", ")));
+        }
+        Ok(sentences.join(NOTE_SEPARATOR))
+    }
+
+    /// Removes the data directory that a job has put aside. What only it had is saved.
+    async fn remove_replaced(&self) -> Result<(), Failure> {
+        if self.state.get().owns_replaced {
+            let path = self.server.data_dir.old_path();
+            run_blocking(move || disks::remove_replaced(&path).map_err(|error| io_failure("remove", &path, &error)))
+                .await?;
+            self.state.update(|state| state.owns_replaced = false);
+        }
+        Ok(())
     }
 
     fn is_empty(&self) -> bool {
@@ -172,33 +279,39 @@ impl Rejoin<'_> {
     }
 
     /// Stops the server and saves its stranded writes. Returns the method that its state calls for.
-    async fn stop_and_save(&self, source: &Source) -> Result<Method, Failure> {
+    async fn stop_and_save(&self, source: &Source, standby_position: Option<u64>) -> Result<Method, Failure> {
         let server = self.server;
         self.report("stopping the server");
         self.state.update(|state| state.fence = Some(FenceState::Superseded));
         server.guard()?;
-        if source.slot.is_none() {
-            server.append(AUTO_CONF, "\nprimary_slot_name = ''\n")?;
+        if server.is_guarded() {
+            server.mark_fenced().await?;
         }
-        ConfigBackup::new(server.data_dir.path()).save(&self.context).await.map_err(to_failure)?;
-        server.append(AUTO_CONF, JOB_SETTINGS)?;
-        if server.is_running() {
-            server.run_tool("pg_ctl", &["reload", "-D"], READ_TIMEOUT).await?;
-        }
-        server.stop(STOP_TIMEOUT).await?;
+        server.keep_wal().await?;
+        let stopped = server.stop(STOP_TIMEOUT).await;
+        server.release_wal();
+        stopped?;
         self.state.update(|state| state.fence = Some(FenceState::Confirmed));
 
         let control =
             self.control_data().await?.filter(|control| control.system_identifier == source.system_identifier);
         let (surplus, method) = match &control {
-            Some(control) => self.compare(control, source).await,
+            Some(control) => self.compare(control, source, standby_position).await,
             None => (Surplus::Unknown, Method::Copy),
         };
+        if self.state.get().slots.is_empty() && method != Method::Repoint {
+            self.state.update(|state| state.slots = slots::read(server));
+        }
         self.save(surplus, format!("{control:?} {surplus:?}")).await?;
         Ok(if self.state.get().is_dirty { Method::Copy } else { method })
     }
 
-    async fn compare(&self, control: &ControlData, source: &Source) -> (Surplus, Method) {
+    async fn compare(
+        &self,
+        control: &ControlData,
+        source: &Source,
+        standby_position: Option<u64>,
+    ) -> (Surplus, Method) {
         let history = fs::read_to_string(self.server.file(&format!("pg_wal/{:08X}.history", control.timeline)));
         let own = wal::spans(control.timeline, &history.unwrap_or_default());
         let is_standby = !self.server.is_guarded();
@@ -207,8 +320,12 @@ impl Rejoin<'_> {
         else {
             return (Surplus::Unknown, Method::Copy);
         };
+        let is_twin = !is_standby && source.own_timelines.contains(&control.timeline);
+        if is_twin || (spans.is_empty() && standby_position.unwrap_or(control.redo) > source.position) {
+            return (Surplus::Unknown, Method::Copy);
+        }
         let surplus = stranded::measure(self.server, control, &spans).await;
-        let resumes_at = spans.first().map(|span| span.start);
+        let resumes_at = spans.first().map(|span| span.start).or(standby_position);
         let method = match surplus {
             _ if resumes_at.is_some_and(|position| control.segment_name(position) < source.oldest_segment) => {
                 Method::Copy
@@ -231,10 +348,14 @@ impl Rejoin<'_> {
             Surplus::Unknown => None,
         };
         let mut saved_to = None;
-        if count != Some(0) {
-            self.report("saving a copy of the data directory");
-            match stranded::save(self.server).await {
+        // The changes that a logical slot has not delivered can be decoded only from this data.
+        let has_lost_slots =
+            state.saved_version.is_none() && !slots::missing_logical(&state.slots, self.url).await?.is_empty();
+        if count != Some(0) || has_lost_slots {
+            let path = stranded::partial_path(self.server);
+            match self.with_progress("saving a copy of the data directory", path, stranded::save(self.server)).await {
                 Ok(path) => saved_to = Some(path.display().to_string()),
+                Err(failure) if count == Some(0) => tracing::warn!("the logical slots are not saved: {failure}"),
                 Err(failure) if self.discard => tracing::warn!("discarding the stranded writes: {failure}"),
                 Err(failure) => {
                     let count = count.map_or_else(|| "some".to_owned(), |count| count.to_string());
@@ -267,54 +388,103 @@ impl Rejoin<'_> {
     }
 
     /// Turns the stopped server into a standby that streams. If `method` does not get there, makes a new copy.
-    async fn follow(&self, method: Method, source: &Source) -> Result<String, Failure> {
+    async fn follow(&self, method: Method, source: &Source) -> Result<Method, Failure> {
         self.check_before_overwrite(source).await?;
-        self.state.update(|state| state.is_dirty = true);
-        let failure = match self.apply(method, source).await {
-            Err(failure) if method != Method::Copy => failure,
-            result => return result,
+        let failure = match self.attempt(method, source).await? {
+            Attempt::Streams => return Ok(method),
+            Attempt::Unusable(failure) if self.state.get().is_new_copy => return Err(failure),
+            Attempt::Unusable(failure) => failure,
         };
         // Do not replace the data because the primary is away.
         let source = self.check_before_overwrite(source).await?;
+        checks::try_replication(self.server, self.url).await?;
         tracing::warn!("falling back to a new copy: {failure}");
         self.server.stop(STOP_TIMEOUT).await?;
-        self.apply(Method::Copy, &source).await
+        match self.attempt(Method::Copy, &source).await? {
+            Attempt::Streams => Ok(Method::Copy),
+            Attempt::Unusable(failure) => Err(failure),
+        }
     }
 
-    async fn apply(&self, method: Method, source: &Source) -> Result<String, Failure> {
+    /// Changes the data and starts the server. An error is one that a new copy would not cure.
+    async fn attempt(&self, method: Method, source: &Source) -> Result<Attempt, Failure> {
         let (server, follow) = (self.server, Follow::new(self.follow_params(source)));
-        let replaced = server.data_dir.old_path();
-        // One that exists already may be the last copy that `postgres.follow` left.
-        let is_ours = !replaced.exists() || matches!(server.data_dir.state(), Ok(DirState::Swapping { .. }));
-        let work = async {
-            match method {
-                Method::Repoint => {
-                    self.report("pointing the standby to the primary");
-                    let url = self.url.read().map_err(|error| Failure::refused(error.to_string()))?;
-                    let quoted = url.trim().replace('\\', "\\\\").replace('\'', "''");
-                    server.append(AUTO_CONF, &format!("primary_conninfo = '{quoted}'\n"))?;
-                }
-                Method::Rewind if server.data_dir.has_standby_signal() => {
-                    self.report("rewinding the data directory");
-                    let signal = server.file("standby.signal");
-                    fs::remove_file(&signal).map_err(|error| io_failure("remove", &signal, &error))?;
-                }
-                Method::Rewind => {}
-                Method::Copy => {
-                    self.report("copying the primary");
-                    follow.copy_source(&self.context, server.owner()?).await.map_err(to_failure)?;
+        let (target, owner) = (Target::read(self.url)?, server.owner()?);
+        match method {
+            Method::Repoint => self.report("pointing the standby to the primary"),
+            Method::Rewind if follow.has_twin_timeline(&self.context, owner).await? => {
+                return Ok(Attempt::Unusable(Failure::refused("both servers have a timeline of the same number")));
+            }
+            Method::Rewind => {
+                self.state.update(|state| state.is_dirty = true);
+                server.mark_fenced().await?;
+                server.remove_signal()?;
+                let (path, rewind) =
+                    (server.data_dir.path().to_owned(), follow.try_rewind(&self.context, &target, owner));
+                if let Some(reason) =
+                    self.with_progress("rewinding the data directory", path, rewind).await.map_err(to_failure)?
+                {
+                    server.guard()?;
+                    return Ok(Attempt::Unusable(Failure::refused(reason)));
                 }
             }
-            follow.rejoin(&self.context).await.map_err(to_failure)
-        };
-        let result = work.await;
-        let was_replaced = is_ours && replaced.exists() && server.file("PG_VERSION").exists();
-        if was_replaced {
-            remove_tree(replaced).await?;
+            Method::Copy if matches!(server.data_dir.state(), Ok(DirState::Swapping { .. })) => {
+                follow.swap(&self.context).await.map_err(to_failure)?;
+            }
+            Method::Copy => {
+                self.remove_replaced().await?;
+                // One that still exists may be the last copy that `postgres.follow` left.
+                self.state.update(|state| state.owns_replaced = !server.data_dir.old_path().exists());
+                let copy = follow.replace_data(&self.context, &target, owner);
+                self.with_progress("copying the primary", server.data_dir.new_path(), copy)
+                    .await
+                    .map_err(to_failure)?;
+            }
         }
-        result?;
-        self.wait_for_streaming(source).await?;
-        Ok(describe(if was_replaced { Method::Copy } else { method }))
+        self.state.update(|state| {
+            state.is_dirty = false;
+            state.is_new_copy |= method == Method::Copy;
+        });
+        self.restore_settings().await?;
+        server.configure("primary_conninfo", &self.conninfo()?)?;
+        server.configure("primary_slot_name", source.slot.as_deref().unwrap_or_default())?;
+        server.configure(OWN_TIMELINES, "")?;
+        self.start(source).await
+    }
+
+    /// Returns the primary's address. The standby keeps its name, by which commits may wait for it.
+    fn conninfo(&self) -> Result<String, Failure> {
+        let url = self.url.read().map_err(|error| Failure::refused(error.to_string()))?;
+        let url = url.trim();
+        Ok(match self.state.get().standby_name.filter(|_| !url.contains("application_name=")) {
+            Some(name) => {
+                let name = percent_encoding::utf8_percent_encode(&name, percent_encoding::NON_ALPHANUMERIC);
+                format!("{url}{}application_name={name}", if url.contains('?') { '&' } else { '?' })
+            }
+            None => url.to_owned(),
+        })
+    }
+
+    async fn start(&self, source: &Source) -> Result<Attempt, Failure> {
+        if !self.server.data_dir.has_standby_signal() {
+            return Err(Failure::refused("it has no standby.signal, and would start as a primary"));
+        }
+        // The server writes this file when it has accepted its settings, and before it reads its data.
+        let launched_at = || fs::metadata(self.server.file("postmaster.opts")).and_then(|file| file.modified()).ok();
+        let before = launched_at();
+        let path = self.server.data_dir.path().to_owned();
+        Ok(match self.with_progress("starting the server", path, self.server.start()).await {
+            Err(failure) if launched_at() == before => {
+                return Err(Failure::refused(format!(
+                    "the server cannot be started; check `postgres.start` of the agent and the server's settings: {failure}"
+                )));
+            }
+            Err(failure) if !self.server.is_running() => Attempt::Unusable(failure),
+            _ => self
+                .wait_for_streaming(source, STALL_TIMEOUT)
+                .await
+                .map_or_else(Attempt::Unusable, |()| Attempt::Streams),
+        })
     }
 
     fn follow_params(&self, source: &Source) -> PostgresFollow {
@@ -333,24 +503,29 @@ impl Rejoin<'_> {
     }
 
     /// Waits until the standby streams the primary's timeline, for as long as its replay advances.
-    async fn wait_for_streaming(&self, source: &Source) -> Result<(), Failure> {
+    async fn wait_for_streaming(&self, source: &Source, patience: Duration) -> Result<(), Failure> {
         self.report("waiting for the standby to stream");
         let sql = format!(
-            "SELECT CASE WHEN EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming' AND received_tli >= {}) \
+            "SELECT CASE WHEN EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming' AND received_tli >= {} \
+             AND latest_end_lsn IS NOT NULL) \
              THEN 'streaming' ELSE pg_last_wal_replay_lsn()::text END",
             source.timeline
         );
-        let (mut position, mut advanced_at) = (String::new(), Instant::now());
-        while advanced_at.elapsed() < STALL_TIMEOUT {
-            let deadline = Instant::now() + READ_TIMEOUT;
-            match async { connect(&self.server.settings.url, None, deadline).await?.query_value(&sql, deadline).await }
-                .await
-            {
-                Ok(progress) if progress == "streaming" => return Ok(()),
-                Ok(progress) if progress != position => (position, advanced_at) = (progress, Instant::now()),
-                _ => {}
+        let (mut position, mut advanced_at, mut was_streaming) = (String::new(), Instant::now(), false);
+        while advanced_at.elapsed() < patience {
+            let progress = self.server.query(&sql, READ_TIMEOUT).await.ok().flatten();
+            let is_streaming = progress.as_deref() == Some("streaming");
+            // A receiver also shows as streaming for the moment before the primary refuses it.
+            if is_streaming && was_streaming {
+                return Ok(());
             }
-            tokio::time::sleep(Duration::from_millis(100)).await;
+            was_streaming = is_streaming;
+            if let Some(progress) = progress.filter(|progress| !is_streaming && *progress != position) {
+                let activity = format!("waiting for the standby to stream; it has replayed up to {progress}");
+                self.state.update(|state| state.set_job_state(JobState::Running { activity }));
+                (position, advanced_at) = (progress, Instant::now());
+            }
+            tokio::time::sleep(Duration::from_millis(200)).await;
         }
         Err(Failure::retryable("the standby does not stream from the primary; see the PostgreSQL log"))
     }

@@ -22,13 +22,18 @@ use crate::postgres::client::programs::{ProcessOutput, Program, Target};
 use crate::postgres::client::{Session, connect};
 use crate::postgres::fence::Fence;
 use crate::postgres::follow::data_dir::{DataDir, ServerProcess, io_failure};
+use crate::postgres::follow::disks::remove_tree;
 use crate::postgres::follow::start_program;
+use crate::postgres::replication::held::GUARD_TEXT;
 use crate::postgres::settings::PostgresFence;
 use crate::sdk::clients::Failure;
+use crate::sdk::host::private_file;
 use crate::sdk::traits::{ActionContext, ActionError, Authority, Denied, TryAction};
 use kernel::model::{Applied, Epoch, Verified};
 
-const GUARD_TEXT: &str = "Written by failoverd agent: this primary restarts read-only until its role is confirmed.\n";
+pub(super) const AUTO_CONF: &str = "postgresql.auto.conf";
+/// Keeps a checkpoint from recycling the WAL that a rejoin counts and rewinds. The odd value identifies the line.
+const KEEP_WAL: &str = "wal_keep_size = '1048575MB'\n";
 
 /// Timeout of a query to the local server.
 pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -53,6 +58,17 @@ pub(super) fn action_context(epoch: u64, timeout: Duration) -> ActionContext {
 
 pub(super) fn to_failure(error: ActionError) -> Failure {
     error.into_failure().unwrap_or_else(|denied| Failure::refused(denied.to_string()))
+}
+
+/// How a server was made to refuse writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fenced {
+    /// It was stopped or in recovery already.
+    Fully,
+    /// It still runs as a primary.
+    BySql,
+    /// It was running, and is stopped.
+    ByStop,
 }
 
 /// The local server.
@@ -103,15 +119,16 @@ impl Server {
 
     async fn query_state(&self, session: &Session, deadline: Instant) -> Result<ServerState, Failure> {
         let sql = "SELECT pg_is_in_recovery()::text, current_setting('default_transaction_read_only'), \
-                   coalesce(sender_host, ''), coalesce(sender_port::text, '') \
+                   coalesce(sender_host, ''), coalesce(sender_port::text, ''), \
+                   (current_setting('primary_conninfo') = '')::text \
                    FROM (SELECT) always LEFT JOIN pg_stat_wal_receiver ON status = 'streaming'";
         let row: Vec<String> = session.query_row(sql, deadline).await?.into_iter().flatten().collect();
-        let [in_recovery, read_only, host, port] = row.as_slice() else {
+        let [in_recovery, read_only, host, port, has_no_source] = row.as_slice() else {
             return Err(Failure::unknown("postgres: the server's state is incomplete"));
         };
         Ok(if in_recovery != "true" {
             ServerState::Primary { read_only: read_only == "on" }
-        } else if self.is_guarded() {
+        } else if self.is_guarded() && has_no_source == "true" {
             ServerState::Held
         } else {
             let is_source = |url| Target::read(url).is_ok_and(|target| target.is_at(host, port));
@@ -130,7 +147,106 @@ impl Server {
         if !self.file("PG_VERSION").exists() || self.data_dir.has_standby_signal() {
             return Ok(());
         }
+        // After a restart it must not stream from the server that it once followed.
+        self.configure("primary_conninfo", "")?;
         self.append("standby.signal", GUARD_TEXT)
+    }
+
+    pub(super) fn remove_signal(&self) -> Result<(), Failure> {
+        let signal = self.file("standby.signal");
+        remove_tree(&signal).map_err(|error| io_failure("remove", &signal, &error))
+    }
+
+    /// Writes a setting as `ALTER SYSTEM` does, whether or not the server runs.
+    pub(super) fn configure(&self, name: &str, value: &str) -> Result<(), Failure> {
+        let quoted = value.replace('\\', "\\\\").replace('\'', "''").replace('\n', " ");
+        self.edit_settings(|text| {
+            let others = text.lines().filter(|line| line.split([' ', '=']).next() != Some(name));
+            others.flat_map(|line| [line, "\n"]).collect::<String>() + &format!("{name} = '{quoted}'\n")
+        })
+    }
+
+    fn edit_settings(&self, edit: impl FnOnce(&str) -> String) -> Result<(), Failure> {
+        let path = self.file(AUTO_CONF);
+        if !path.exists() {
+            self.append(AUTO_CONF, "")?;
+        }
+        let text = fs::read_to_string(&path).map_err(|error| io_failure("read", &path, &error))?;
+        let edited = edit(&text);
+        if edited == text {
+            return Ok(());
+        }
+        private_file::replace(&path, edited.as_bytes()).map_err(|error| io_failure("write", &path, &error))
+    }
+
+    async fn reload(&self) -> Result<(), Failure> {
+        if self.is_running() {
+            self.run_tool("pg_ctl", &["reload", "-D"], FENCE_TIMEOUT).await?;
+        }
+        Ok(())
+    }
+
+    /// Turns the hold of a server that is stopped or in recovery into a fence, which the daemon can tell apart.
+    pub(super) async fn mark_fenced(&self) -> Result<(), Failure> {
+        if self.file("PG_VERSION").exists() {
+            self.configure("default_transaction_read_only", "on")?;
+        }
+        self.reload().await
+    }
+
+    /// Keeps all WAL until [`Self::release_wal`].
+    pub(super) async fn keep_wal(&self) -> Result<(), Failure> {
+        self.edit_settings(|text| format!("{}\n{KEEP_WAL}", text.trim_end()))?;
+        self.reload().await
+    }
+
+    pub(super) fn release_wal(&self) {
+        if self.file(AUTO_CONF).exists()
+            && let Err(failure) = self.edit_settings(|text| text.replace(KEEP_WAL, ""))
+        {
+            tracing::error!("wal_keep_size stays raised: {failure}");
+        }
+    }
+
+    pub(super) async fn query(&self, sql: &str, timeout: Duration) -> Result<Option<String>, Failure> {
+        let deadline = Instant::now() + timeout;
+        let result = connect(&self.settings.url, None, deadline).await?.query(sql, deadline).await?;
+        Ok(result.first.into_iter().flatten().flatten().next())
+    }
+
+    /// Restarts a primary in recovery, where no client can write. It still serves reads and its WAL.
+    pub(super) async fn restart_held(&self) -> Result<(), Failure> {
+        // A full disk must not keep the server running.
+        let _best_effort = self.keep_wal().await;
+        let stopped = self.stop(FENCE_TIMEOUT).await;
+        self.release_wal();
+        stopped.and(self.guard())?;
+        self.start_held().await
+    }
+
+    /// Starts a former primary. Its fence can be lifted only if it runs, so a `start` command that fails is not the end.
+    pub(super) async fn start_held(&self) -> Result<(), Failure> {
+        match self.start().await {
+            Err(failure) if !self.settings.start.is_empty() && !self.is_running() => {
+                tracing::warn!("starting the server with pg_ctl, because `postgres.start` has failed: {failure}");
+                self.start_with(&[]).await
+            }
+            result => result,
+        }
+    }
+
+    /// Completes a fence by SQL with a restart in recovery.
+    pub(super) async fn complete_fence(&self) -> Result<(), Failure> {
+        // The shutdown gets little time, because it also waits for standbys that may be gone.
+        if self.keep_wal().await.is_ok() {
+            let _best_effort = self.query("CHECKPOINT", START_TIMEOUT / 2).await;
+        }
+        if self.observe(&mut None).await == (ServerState::Primary { read_only: false }) {
+            // A promotion has lifted the fence meanwhile.
+            self.release_wal();
+            return self.reload().await;
+        }
+        self.restart_held().await
     }
 
     /// Appends to a file in the data directory, and syncs it to disk.
@@ -148,7 +264,7 @@ impl Server {
 
     /// Returns the highest epoch that an action has stored on the server.
     pub(super) fn stored_epoch(&self) -> u64 {
-        let settings = fs::read_to_string(self.file("postgresql.auto.conf")).unwrap_or_default();
+        let settings = fs::read_to_string(self.file(AUTO_CONF)).unwrap_or_default();
         let epoch = |line: &str| line.strip_prefix("failoverd.epoch_")?.split([' ', '=']).next()?.parse().ok();
         settings.lines().filter_map(epoch).max().unwrap_or_default()
     }
@@ -184,10 +300,14 @@ impl Server {
     }
 
     pub(super) async fn start(&self) -> Result<(), Failure> {
+        self.start_with(&self.settings.start).await
+    }
+
+    async fn start_with(&self, command: &[String]) -> Result<(), Failure> {
         let settings = &self.settings;
         let pg_ctl = settings.bin_directory.join("pg_ctl");
         let directories = (self.data_dir.path(), settings.config_directory.as_deref());
-        let program = start_program(&settings.start, pg_ctl, directories, self.owner()?, START_TIMEOUT);
+        let program = start_program(command, pg_ctl, directories, self.owner()?, START_TIMEOUT);
         let process = program.output(Instant::now() + START_TIMEOUT * 2, None).await?;
         if process.well { Ok(()) } else { Err(Failure::unknown(process.describe())) }
     }
@@ -213,24 +333,44 @@ impl Server {
 
     fn sql_fence(&self) -> Fence {
         let url = self.settings.url.clone();
-        Fence::new(PostgresFence { url, system_identifier: None, ca_file: None, allow_standby: false, agent: None })
+        Fence::new(PostgresFence { url, system_identifier: None, ca_file: None, allow_standby: true, agent: None })
     }
 
     /// Makes the server refuse writes, now and after a restart. One that cannot be fenced by SQL is stopped.
-    pub(super) async fn fence(&self, epoch: u64) -> Result<(), Failure> {
+    pub(super) async fn fence(&self, epoch: u64) -> Result<Fenced, Failure> {
         let state = self.observe(&mut None).await;
         // A full disk must not keep the running server from being fenced.
         let guarded = if matches!(state, ServerState::Standby { .. }) { Ok(()) } else { self.guard() };
-        let problem = match state {
-            ServerState::Primary { .. } => self.fence_by_sql(epoch).await.err().map(|failure| failure.reason),
-            ServerState::Unresponsive { reason } => Some(reason),
-            _ => None,
+        let fenced = match state {
+            ServerState::Primary { .. } => {
+                let Err(failure) = self.fence_by_sql(epoch).await else { return guarded.map(|()| Fenced::BySql) };
+                tracing::warn!("stopping the server, because it cannot be made read-only: {failure}");
+                let _best_effort = self.keep_wal().await;
+                let stopped = self.stop(FENCE_TIMEOUT).await;
+                self.release_wal();
+                stopped.map(|()| Fenced::ByStop)?
+            }
+            ServerState::Unresponsive { reason } => {
+                tracing::warn!("stopping the server, because it does not answer: {reason}");
+                self.stop(Duration::ZERO).await?;
+                Fenced::ByStop
+            }
+            ServerState::Stopped | ServerState::Held | ServerState::Standby { .. } => Fenced::Fully,
         };
-        if let Some(problem) = problem {
-            tracing::warn!("stopping the server, because it cannot be made read-only: {problem}");
-            self.stop(Duration::ZERO).await?;
+        guarded?;
+        if self.is_guarded() {
+            self.configure(&format!("failoverd.epoch_{epoch}"), "agent")?;
+            self.mark_fenced().await?;
         }
-        guarded
+        Ok(fenced)
+    }
+
+    /// Undoes a fence.
+    pub(super) async fn unfence(&self, epoch: u64) -> Result<(), Failure> {
+        if !self.is_running() {
+            self.start_held().await?;
+        }
+        self.lift_read_only(epoch).await
     }
 
     async fn fence_by_sql(&self, epoch: u64) -> Result<(), Failure> {

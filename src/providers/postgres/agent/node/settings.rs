@@ -52,6 +52,26 @@ pub struct SettingsError {
 }
 
 impl AgentSettings {
+    /// Checks that the directories hold a server. The agent itself also runs without one, to copy a peer.
+    ///
+    /// # Errors
+    /// Returns the first invalid key.
+    pub fn check_installation(&self) -> Result<(), SettingsError> {
+        let config_directory = self.config_directory.as_ref().unwrap_or(&self.data_directory);
+        for (key, file) in [
+            ("data_directory", self.data_directory.join("PG_VERSION")),
+            ("config_directory", config_directory.join("postgresql.conf")),
+        ] {
+            if let Err(error) = std::fs::File::open(&file) {
+                return Err(SettingsError {
+                    key: key.to_owned(),
+                    reason: format!("cannot read {}: {error}", file.display()),
+                });
+            }
+        }
+        Ok(())
+    }
+
     /// Checks the values, the secrets and the programs.
     ///
     /// # Errors

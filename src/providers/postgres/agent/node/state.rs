@@ -1,5 +1,6 @@
 //! The state that survives a restart of the agent, in a file next to the data directory.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::{fs, io};
@@ -23,12 +24,40 @@ pub struct StateError {
 pub(super) struct State {
     /// The highest epoch of any request.
     pub(super) epoch: u64,
+    /// The last known mode of each daemon for each service. One that is cut off may still act.
+    pub(super) daemon_modes: BTreeMap<String, DaemonMode>,
     pub(super) fence: Option<FenceState>,
+    /// True if the server ran as a primary until the daemon fenced it.
+    pub(super) was_writable: bool,
     pub(super) job: Option<Job>,
     /// Identifies the content of the data directory that the job has saved.
     pub(super) saved_version: Option<String>,
     /// True if a job has begun to change the data directory and has not finished.
     pub(super) is_dirty: bool,
+    /// True if the data is a new copy that has not streamed yet. Another copy would fail in the same way.
+    pub(super) is_new_copy: bool,
+    /// True if a job, and not `postgres.follow`, has put a data directory aside.
+    pub(super) owns_replaced: bool,
+    /// The slots that the server had before the job.
+    pub(super) slots: Vec<Slot>,
+    /// The `application_name` under which the server last streamed.
+    pub(super) standby_name: Option<String>,
+    /// `synchronous_standby_names` of the primary that waited for this server, until this one waits in its turn.
+    pub(super) inherited_names: Option<String>,
+}
+
+/// Whether a daemon may promote another server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum DaemonMode {
+    AlertOnly,
+    Acting,
+}
+
+/// A replication slot.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Slot {
+    Physical(String),
+    Logical(String),
 }
 
 impl State {
@@ -47,6 +76,9 @@ impl State {
     /// Forgets what held for the server before it took writes again.
     pub(super) fn reset_for_primary(&mut self) {
         (self.fence, self.is_dirty, self.saved_version) = (None, false, None);
+        self.is_new_copy = false;
+        self.slots.clear();
+        self.was_writable = false;
         if let Some(job) = &mut self.job {
             job.stranded = None;
         }

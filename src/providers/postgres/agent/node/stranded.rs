@@ -10,6 +10,7 @@ use std::{fs, io};
 use super::server::Server;
 use super::wal::{ControlData, Span, count_commits, format_lsn};
 use crate::postgres::follow::data_dir::{io_failure, run_blocking};
+use crate::postgres::follow::disks;
 use crate::sdk::clients::Failure;
 
 const SCAN_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -63,22 +64,79 @@ async fn measure_span(server: &Server, control: &ControlData, span: &Span) -> Su
     }
 }
 
+fn directory(server: &Server) -> PathBuf {
+    server.settings.save_to.clone().unwrap_or_else(|| server.data_dir.path().with_added_extension("failoverd-stranded"))
+}
+
+/// Returns the path of a copy in progress.
+pub(super) fn partial_path(server: &Server) -> PathBuf {
+    directory(server).join("partial")
+}
+
+/// Returns the settings of a copy. With the server's own, it would use the live data directory, write to the archive,
+/// and run subscriptions and scheduled jobs.
+async fn copy_settings(server: &Server) -> String {
+    let mut settings = "port = 5433\nlisten_addresses = ''\ndefault_transaction_read_only = on\nautovacuum = off\n\
+        max_worker_processes = 0\nwal_level = logical\n"
+        .to_owned();
+    for name in [
+        "max_prepared_transactions",
+        "max_locks_per_transaction",
+        "max_replication_slots",
+        "track_commit_timestamp",
+        "shared_preload_libraries",
+    ] {
+        if let Some(value) = server.setting(name).await {
+            settings.push_str(&format!("{name} = '{}'\n", value.replace('\'', "''")));
+        }
+    }
+    settings
+}
+
+/// Makes a copy start by itself, so that its rows can be read.
+fn detach(copy: &Path, settings: &str, (user, group): (u32, u32)) -> io::Result<()> {
+    for name in ["standby.signal", "postmaster.pid", "postmaster.opts"] {
+        disks::remove_tree(&copy.join(name))?;
+    }
+    let access = "local all all peer\nhost all all 127.0.0.1/32 md5\n";
+    for (name, text) in
+        [("postgresql.conf", settings), ("postgresql.auto.conf", ""), ("pg_hba.conf", access), ("pg_ident.conf", "")]
+    {
+        let path = copy.join(name);
+        if path.exists() {
+            fs::rename(&path, path.with_added_extension("original"))?;
+        }
+        fs::write(&path, text)?;
+        std::os::unix::fs::chown(&path, Some(user), Some(group))?;
+    }
+    // PostgreSQL expects links there.
+    for oid in disks::names(&copy.join("pg_tblspc"))? {
+        let (link, name) = (copy.join("pg_tblspc").join(&oid), format!("tablespace-{}", oid.display()));
+        fs::rename(&link, copy.join(&name))?;
+        std::os::unix::fs::symlink(format!("../{name}"), link)?;
+    }
+    Ok(())
+}
+
 /// Copies the data directory with its WAL and tablespaces, and returns the path of the copy.
 pub(super) async fn save(server: &Server) -> Result<PathBuf, Failure> {
     let source = server.data_dir.path();
-    let directory =
-        server.settings.save_to.clone().unwrap_or_else(|| source.with_added_extension("failoverd-stranded"));
-    create_directory(&directory, server.owner()?).map_err(|error| io_failure("create", &directory, &error))?;
+    let directory = directory(server);
+    let owner = server.owner()?;
+    create_directory(&directory, owner).map_err(|error| io_failure("create", &directory, &error))?;
     let target = directory.join(jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ").to_string());
-    let partial = directory.join("partial");
+    let partial = partial_path(server);
     remove_tree(partial.clone()).await?;
     let copy = async {
-        let options = ["--archive", "--dereference", "--reflink=auto", "--no-target-directory"].map(OsString::from);
-        run(server, "/bin/cp", options.into_iter().chain([source.into(), partial.clone().into()]).collect()).await?;
-        // The copy is to be started by itself, to read the stranded rows.
-        for name in ["standby.signal", "postmaster.pid"] {
-            let _absent = fs::remove_file(partial.join(name));
+        copy_entries(server, source, &partial, &["pg_wal", "pg_tblspc"]).await?;
+        copy_entries(server, &source.join("pg_wal"), &partial.join("pg_wal"), &[]).await?;
+        let (from, to) = (source.join("pg_tblspc"), partial.join("pg_tblspc"));
+        let tablespaces = create_directory(&to, owner).and_then(|()| disks::names(&from));
+        for oid in tablespaces.map_err(|error| io_failure("copy", &from, &error))? {
+            copy_entries(server, &from.join(&oid), &to.join(&oid), &[]).await?;
         }
+        detach(&partial, &copy_settings(server).await, owner)
+            .map_err(|error| io_failure("configure", &partial, &error))?;
         fs::rename(&partial, &target).map_err(|error| io_failure("rename", &partial, &error))?;
         run(server, "/bin/sync", vec!["--file-system".into(), target.clone().into()]).await
     };
@@ -86,6 +144,24 @@ pub(super) async fn save(server: &Server) -> Result<PathBuf, Failure> {
         Ok(()) => Ok(target),
         Err(failure) => remove_tree(partial).await.and(Err(failure)),
     }
+}
+
+/// Copies the content of a directory. It may be a mount point, and hold parts of an earlier copy of the primary.
+async fn copy_entries(server: &Server, from: &Path, to: &Path, except: &[&str]) -> Result<(), Failure> {
+    let names = create_directory(to, server.owner()?).and_then(|()| disks::names(from));
+    let mut names = names.map_err(|error| io_failure("copy", from, &error))?;
+    names.retain(|name| {
+        name != "lost+found"
+            && !name.as_encoded_bytes().starts_with(b"failoverd-")
+            && !except.iter().any(|other| name == other)
+    });
+    for batch in names.chunks(1000) {
+        let mut arguments = ["--archive", "--dereference", "--reflink=auto"].map(OsString::from).to_vec();
+        arguments.extend(batch.iter().map(|name| from.join(name).into()));
+        arguments.push(to.into());
+        run(server, "/bin/cp", arguments).await?;
+    }
+    Ok(())
 }
 
 async fn run(server: &Server, program: &str, arguments: Vec<OsString>) -> Result<(), Failure> {
@@ -102,10 +178,6 @@ fn create_directory(path: &Path, (user, group): (u32, u32)) -> io::Result<()> {
 }
 
 /// Removes a directory with its content, if it exists.
-pub(super) async fn remove_tree(path: PathBuf) -> Result<(), Failure> {
-    run_blocking(move || match fs::remove_dir_all(&path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(io_failure("remove", &path, &error)),
-        _ => Ok(()),
-    })
-    .await
+async fn remove_tree(path: PathBuf) -> Result<(), Failure> {
+    run_blocking(move || disks::remove_tree(&path).map_err(|error| io_failure("remove", &path, &error))).await
 }

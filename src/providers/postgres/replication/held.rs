@@ -1,0 +1,80 @@
+//! Recognizes a primary that its agent keeps in recovery, as a fence or after a restart.
+
+use std::time::Instant;
+
+use crate::postgres::client::Session;
+use crate::postgres::quote::quote_literal;
+use crate::sdk::clients::{Failure, FailureKind};
+use kernel::model::{Facts, Role};
+
+/// The content of the agent's `standby.signal`. That of a real standby is empty.
+pub(crate) const GUARD_TEXT: &str =
+    "Written by failoverd agent: this primary restarts read-only until its role is confirmed.\n";
+
+/// The setting that lists the timelines which a server began when it left such a recovery. An abandoned target may have
+/// begun one with the same number at the same position, and their history files would be equal.
+pub(crate) const OWN_TIMELINES: &str = "failoverd.own_timelines";
+
+/// A primary that is in recovery and follows no server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct HeldPrimary {
+    pub(crate) timeline: u32,
+    /// The end of its WAL.
+    pub(crate) position: u64,
+    /// False if it has only restarted.
+    pub(crate) is_fenced: bool,
+    has_standby: bool,
+}
+
+impl HeldPrimary {
+    /// Returns the query for [`Self::parse`]. It selects no row on any other server.
+    pub(crate) fn query() -> String {
+        format!(
+            "SELECT concat_ws(' ', greatest(min_recovery_end_timeline, timeline_id), pg_last_wal_replay_lsn() - '0/0', \
+             current_setting('default_transaction_read_only'), \
+             EXISTS (SELECT FROM pg_stat_replication WHERE state = 'streaming')) \
+             FROM pg_control_recovery(), pg_control_checkpoint() \
+             WHERE pg_is_in_recovery() AND current_setting('primary_conninfo') = '' \
+             AND pg_read_binary_file('standby.signal', 0, 1000, true) = {}::bytea",
+            quote_literal(GUARD_TEXT)
+        )
+    }
+
+    pub(crate) fn parse(value: &str) -> Option<Self> {
+        let mut words = value.split(' ');
+        Some(Self {
+            timeline: words.next()?.parse().ok()?,
+            position: words.next()?.parse().ok()?,
+            is_fenced: words.next()? == "on",
+            has_standby: words.next()? == "t",
+        })
+    }
+
+    /// Returns `None` for any other server, and to a role that may not read files.
+    pub(crate) async fn fetch(session: &Session, deadline: Instant) -> Result<Option<Self>, Failure> {
+        match session.query(&Self::query(), deadline).await {
+            Ok(result) => Ok(result.first.into_iter().flatten().flatten().find_map(|value| Self::parse(&value))),
+            Err(failure) if failure.kind == FailureKind::Denied => Ok(None),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Restates the facts that the server has reported as a standby.
+    pub(crate) fn facts(self, as_standby: Facts) -> Facts {
+        let mut facts = Facts {
+            role: Some(Role::Primary),
+            read_only: Some(true),
+            streaming: Some(self.has_standby),
+            offset: Some(self.position),
+            history: Some(format!("{:x}", self.timeline)),
+            transaction: as_standby.transaction,
+            last_commit: as_standby.last_commit,
+            limits: as_standby.limits,
+            ..Facts::default()
+        };
+        if !self.is_fenced {
+            facts.set_flag(Facts::HELD);
+        }
+        facts
+    }
+}
