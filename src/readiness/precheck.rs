@@ -30,7 +30,8 @@ impl PlannedRun {
                 (settings.scenario(scenario)?.failback.as_ref()?, Arguments::new(), RunKind::Graceful)
             }
             Command::Failover { scenario, .. } => {
-                let scenario = settings.scenario(scenario).filter(|scenario| !is_in_outage(engine, now, scenario))?;
+                let scenario =
+                    engine.unhurried_failover(scenario).filter(|scenario| !is_in_outage(engine, now, scenario))?;
                 let plan = settings.plan(scenario.plan.as_ref()?).filter(|plan| has_fence(plan))?;
                 (&plan.name, Arguments::new(), RunKind::Ungraceful)
             }

@@ -94,8 +94,8 @@ fn notify_flapping(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, s
             notices.is_flapping = true;
             let until = now.wall_of(until);
             let subject = format!(
-                "{} {}: {probe} is flapping; nothing is done until it is steady ({until} at the earliest) or has \
-                 been down for {threshold} in all, and it does not page again before that",
+                "{} {}: {probe} is flapping; nothing moves by itself until it is steady ({until} at the earliest) or has \
+                 been down for {threshold} in all",
                 scenario.severity,
                 scenario.name,
                 until = format_dated(until),

@@ -4,15 +4,15 @@ use std::borrow::Cow;
 
 use crate::decide::approval::authorization::current_authorization;
 use crate::decide::approval::prompt::no_quorum_reason;
-use crate::decide::approval::request::is_asked_in_auto;
-use crate::decide::approval::request::request_approval;
+use crate::decide::approval::request::{is_asked_in_auto, request_approval};
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
 use crate::decide::guards::correlate::explain_choice;
-use crate::decide::guards::evaluate::{first_blocking_stage, startup_grace_guard};
+use crate::decide::guards::evaluate::{all_guards, first_blocking_stage, startup_grace_guard};
 use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::lacks_only_application;
 use crate::decide::outlook::predict_outlook;
+use crate::decide::placement::choices::{describe_choices, describe_stay};
 use crate::decide::policy::{effective_mode, time_to_decide};
 use crate::decide::roles::fault::unproven_benefit;
 use crate::journal::queries::has_approval_request;
@@ -92,14 +92,40 @@ fn awaits_response(inputs: Inputs<'_>, index: ScenarioIndex, incident: &Incident
         && !is_asked_in_auto(inputs.ledger, &inputs.settings.scenarios[index], &incident.id)
 }
 
-/// Returns the command with which an operator can end a hold.
-fn remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &HoldReason) -> Option<String> {
-    match reason {
+/// Returns the sentences that end the page about a hold, with the commands that lead out of it.
+fn ways_out(cx: GuardContext<'_>, id: &IncidentId, reason: &HoldReason) -> String {
+    let GuardContext { inputs, now, scenario, .. } = cx;
+    let remedy = match reason {
         HoldReason::StandbyUnhealthy { .. } if lacks_only_application(cx) => {
             Some(format!("To fail over all the same: `failoverd approve {id}`"))
         }
+        // A maintenance window is recorded as a pause.
+        HoldReason::Paused { .. } if inputs.ledger.paused.is_none() => None,
+        // A conflict names its own commands, and any other doubt refuses them all.
+        HoldReason::StateInDoubt { .. } => return String::new(),
         _ => reason.remedy(id),
-    }
+    };
+    let text = match remedy {
+        Some(remedy) => {
+            match describe_stay(inputs, now, &scenario.service).filter(|_| inputs.ledger.paused.is_none()) {
+                Some(stay) => format!(". {remedy}. {stay}"),
+                None => format!(". {remedy}"),
+            }
+        }
+        None if scenario.regions.is_some() => describe_choices(inputs, now, &scenario.service),
+        None if admit(inputs, now, Request::new(Occasion::Command, scenario)).is_ok() => {
+            format!(". To fail over all the same: `failoverd failover {}`", scenario.name)
+        }
+        None => String::new(),
+    };
+    if text.is_empty() { format!(". To see what must change: `failoverd explain {}`", scenario.name) } else { text }
+}
+
+/// True if an approval would start the run, because nothing but restraints hold it.
+fn is_only_restrained(cx: GuardContext<'_>, index: ScenarioIndex) -> bool {
+    let mut holds = all_guards(cx, index).into_iter().filter_map(|guard| guard.hold_reason);
+    effective_mode(cx.inputs.settings, cx.inputs.ledger, cx.scenario) != Mode::AlertOnly
+        && holds.all(|reason| reason.restraint_end().is_some())
 }
 
 /// Decides on an incident and records the decision if it is new. Returns `None` if it cannot be recorded; the
@@ -134,19 +160,28 @@ pub(crate) fn announce(
 ) -> Option<Trigger> {
     match decision {
         Decision::Hold(reason) => {
+            let (inputs, incident) = (cx.inputs(), &cx.journal.ledger().incidents[id]);
+            if let Some(end) = reason.restraint_end()
+                && is_only_restrained(GuardContext { inputs, now, scenario, incident: Some(incident) }, index)
+            {
+                let remaining = time_to_decide(inputs, now, scenario, incident);
+                let deadline = if remaining.is_zero() { end } else { now.wall + remaining };
+                // The request takes the place of the page about the hold.
+                cx.notifier.scenario_mut(index).reasons.insert(Cow::Borrowed(reason.name()));
+                request_approval(cx, now, index, scenario, id, deadline);
+                return None;
+            }
             let is_new = !cx.notifier.scenario(index).reasons.contains(reason.name());
             if reason.pages() && is_new && needs_operator(cx.inputs(), now, index, scenario, id, reason) {
                 let acts = effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::AlertOnly;
                 let guard_cx = GuardContext { inputs: cx.inputs(), now, scenario, incident: None };
-                let remedy = if acts { remedy(guard_cx, id, reason) } else { None };
+                let remedy = if acts { ways_out(guard_cx, id, reason) } else { String::new() };
                 let subject = || {
-                    let remedy = remedy.map(|remedy| format!(". {remedy}"));
                     format!(
-                        "{} {}: the failover is {}: {reason}{}",
+                        "{} {}: the failover is {}: {reason}{remedy}",
                         scenario.severity,
                         scenario.name,
                         reason.label(),
-                        remedy.unwrap_or_default()
                     )
                 };
                 notify_once(cx, now, index, id, (reason.name(), NoticeKind::Holding), subject);

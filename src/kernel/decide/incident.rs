@@ -11,6 +11,7 @@ use crate::decide::outlook::incident_objectives;
 use crate::decide::replication::evidence::record_replication;
 use crate::decide::replication::loss::record_loss;
 use crate::decide::replication::two_primaries::notify_two_primaries;
+use crate::decide::roles::all_active::is_reopened;
 use crate::journal::changes::StateChange;
 use crate::journal::events::Change;
 use crate::journal::queries::{has_active_run, shares_event};
@@ -107,7 +108,8 @@ fn open_incident(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, sce
     };
     if cx.commit(now, entry) {
         let incident = cx.journal.ledger().open_incident(&scenario.name).cloned();
-        let moved_note = incident.as_ref().and_then(|incident| incident.left_by.as_ref()).map(|run| {
+        let left_by = incident.as_ref().and_then(|incident| incident.left_by.as_ref());
+        let moved_note = left_by.filter(|_| !is_reopened(cx.inputs(), scenario)).map(|run| {
             let service = &scenario.service;
             format!("; {service} was failed over by {run} and not brought back, so this is not an outage of it")
         });

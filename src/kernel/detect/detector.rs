@@ -17,8 +17,9 @@ use crate::detect::replication::setback::Setback;
 use crate::detect::settings_ref::SettingsRef;
 use crate::detect::sparse::{Empty, Sparse};
 use crate::detect::voting::last_up::LastUpByDomain;
-use crate::model::Epoch;
-use crate::model::{Cause, CauseKind, Facts, Follower, Health, Lag, MonoTime, Observation, ProbeName, Role, Vote};
+use crate::model::{
+    Cause, CauseKind, Epoch, Facts, Follower, Health, Lag, MonoTime, Observation, ProbeName, Role, Vote,
+};
 
 /// Maximum number of lag samples: twenty minutes at a 2 s interval.
 const MAX_LAG_SAMPLES: usize = 600;
@@ -269,7 +270,8 @@ impl Detector {
     /// Returns the facts whose change calls for an evaluation.
     fn replication_state(&self) -> impl PartialEq + use<> {
         let streaming = self.facts.as_ref().and_then(|facts| facts.streaming);
-        let role = (self.role(), self.is_fenced(), self.is_writable_replica());
+        let flags = [Facts::HELD, Facts::REPLICATION_BROKEN].map(|flag| self.has_flag(flag));
+        let role = (self.role(), self.is_fenced(), self.is_writable_replica(), flags);
         let marks = (self.epoch(), self.other_daemon().is_some(), self.setback.as_deref().copied());
         (role, streaming.filter(|_| self.role() == Some(Role::Replica)), marks)
     }
@@ -282,6 +284,11 @@ impl Detector {
     /// Returns another daemon whose mark the target last reported.
     pub(crate) fn other_daemon(&self) -> Option<&str> {
         self.facts.as_ref()?.other_daemons().next()
+    }
+
+    /// True if the target last reported this flag.
+    pub(crate) fn has_flag(&self, flag: &str) -> bool {
+        self.facts.as_ref().is_some_and(|facts| facts.has_flag(flag))
     }
 
     pub(crate) fn is_writable_replica(&self) -> bool {

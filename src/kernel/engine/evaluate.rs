@@ -26,6 +26,7 @@ use crate::run::budgets::check_budgets;
 use crate::run::drills::schedule::run_scheduled_drills;
 use crate::run::drive::{drive, resume_drill};
 use crate::run::pace::set_paces;
+use crate::run::roles::give_way::give_way_to_drain;
 use crate::run::roles::schedule::run_scheduled_switchovers;
 use crate::run::roles::supervise::supervise;
 use crate::run::start::start_run;
@@ -151,6 +152,7 @@ impl Engine {
             }
             if leg.is_none() {
                 adopt_scenario_epoch(&mut self.decide_context(), now, scenario);
+                give_way_to_drain(&mut self.run_context(), now, index);
             }
             // 4. Record what cannot be observed later: replication, loss, extent, two primaries.
             if let Some(old) = record_evidence(&mut self.decide_context(), now, index, scenario)

@@ -49,6 +49,19 @@ pub(crate) struct ServiceRoles {
     /// The incident whose approval request was made in mode `auto`. That request lapses with its reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) asked_in_auto: Option<IncidentId>,
+    /// The move that fenced the active region and was then given up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) fenced_by: Option<RunId>,
+    /// The number of attempts to lift a fence or a hold since the active region last took writes.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) lifts: u32,
+    /// The recent times at which a standby was found in need of a rebuild.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) rebuilds: Vec<WallTime>,
+}
+
+fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
 
 impl ServiceRoles {
@@ -67,6 +80,9 @@ impl ServiceRoles {
             fuller_copies: BTreeSet::new(),
             shared_move: None,
             asked_in_auto: None,
+            fenced_by: None,
+            lifts: 0,
+            rebuilds: Vec::new(),
         }
     }
 }

@@ -74,7 +74,8 @@ fn has_failed(run: &RunLedger) -> bool {
 
 /// True while an approval request is unanswered, even if the decision is on hold. A manual failover also answers it.
 fn needs_approval(settings: &Settings, ledger: &Ledger, incident: &Incident) -> bool {
-    let is_unanswered = has_approval_request(settings, ledger, incident) && incident.answered.is_none();
+    let is_asked = has_approval_request(settings, ledger, incident) || incident.is_asked_despite_restraint();
+    let is_unanswered = is_asked && incident.answered.is_none();
     let required = settings.scenario(&incident.scenario).map_or(1, |scenario| scenario.approvals as usize);
     let is_partial = incident.run.is_none() && (1..required).contains(&incident.approvals.len());
     (is_unanswered || is_partial || matches!(incident.decision, Some(Decision::AskApproval { .. })))

@@ -54,7 +54,7 @@ fn up_to_promotion(plan: &Plan) -> BTreeSet<StepName> {
 }
 
 /// Returns the steps that scale something, and that no promotion waits for.
-fn scales_beside_promotion(plan: &Plan) -> BTreeSet<StepName> {
+pub(crate) fn scales_beside_promotion(plan: &Plan) -> BTreeSet<StepName> {
     let early = up_to_promotion(plan);
     let scales = plan.steps.iter().filter(|step| effect(step) == Some(EffectKind::Scale) && !step.terms.post_recovery);
     scales.map(|step| step.name.clone()).filter(|name| !early.contains(name)).collect()

@@ -3,6 +3,7 @@
 pub(crate) mod application;
 pub(crate) mod correlation;
 mod detection_time;
+pub(crate) mod edit;
 mod failover_target;
 pub(crate) mod moves;
 pub(crate) mod recovery_schedule;

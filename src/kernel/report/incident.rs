@@ -356,7 +356,8 @@ fn approvals(records: &[&ChainedRecord]) -> Vec<Approval> {
             Entry::ApprovalAsked { plan_hash, epoch, until, without_quorum, .. } => {
                 let mut details = describe_outlook(outlook.as_ref());
                 if let Some(reason) = without_quorum {
-                    details.push(format!("there is no quorum: {reason}"));
+                    let is_limit = reason.starts_with(crate::journal::state::incident::OVERRULING);
+                    details.push(if is_limit { reason.clone() } else { format!("there is no quorum: {reason}") });
                 }
                 entries.push(Approval {
                     at: record.at,

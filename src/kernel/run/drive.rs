@@ -155,7 +155,9 @@ fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: Ste
         ActivityState::Ready { before } if driver.precheck.is_open() => {
             let (before, gate) = (before.clone(), driver.gates.get(index.0).copied().flatten());
             let result = match gate {
-                _ if is_standby_run(cx.inputs(), run) => pass_evidence_gate(cx, now, driver, index),
+                _ if is_standby_run(cx.inputs(), run) || run.trigger.is_lifting_fence() => {
+                    pass_evidence_gate(cx, now, driver, index)
+                }
                 Some(gate) => pass_gate(cx, now, driver, index, gate),
                 None => GateResult::Open,
             };

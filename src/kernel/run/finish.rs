@@ -1,6 +1,7 @@
 //! Ends a run and reports its result.
 
 use crate::decide::new_side::new_side_incident;
+use crate::decide::placement::choices::describe_alternatives;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::{Applied, EffectKind, Entry, Importance, NoticeKind, Now, RunResult};
 use crate::notify::context::Emitter;
@@ -27,7 +28,8 @@ pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result
         }
         RunResult::Aborted => {
             let by = run.aborting.as_ref().map_or("", |(by, _)| by.as_str());
-            format!("run {} aborted: {by}{}", run.id, format_not_undone(run))
+            let alternatives = describe_alternatives(cx.inputs(), now, run);
+            format!("run {} aborted: {by}{}{alternatives}", run.id, format_not_undone(run))
         }
     };
     let is_routine = result == RunResult::Done && run.trigger.is_automatic_failback();

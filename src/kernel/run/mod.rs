@@ -1,5 +1,6 @@
 //! Executes plans as runs and drills.
 
+pub(crate) mod abandon;
 pub(crate) mod budgets;
 pub(crate) mod context;
 pub mod drills;

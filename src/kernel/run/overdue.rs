@@ -1,12 +1,13 @@
-//! Pages when a slow step puts the RTO at risk, and when the RTO is missed.
+//! Pages when a slow step puts the RTO at risk, when the RTO is missed, and when a reprotect makes no progress.
 
 use std::time::Duration;
 
+use crate::decide::placement::choices::{describe_alternatives, stuck_run};
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
 use crate::model::time_format::format_span;
-use crate::model::{Importance, MonoTime, NoticeKind, Now, Trigger, Work};
+use crate::model::{Importance, MonoTime, NoticeKind, Now, Trigger, Verified, Work};
 use crate::notify::context::Emitter;
 use crate::plan::critical_path;
 use crate::run::context::RunContext;
@@ -15,13 +16,19 @@ use crate::run::state::driver::Driver;
 
 /// A step overruns at twice its estimate, but no sooner than this long after its estimate.
 const MIN_OVERRUN: Duration = Duration::from_secs(10);
+/// The time for which a step of a reprotect may report nothing new, unless its estimate is longer.
+const MAX_SILENCE: Duration = Duration::from_mins(10);
+/// The time for which its provider may report it as stalled.
+const MAX_STALL: Duration = Duration::from_secs(30);
 
 /// Pages at most once per run for an RTO at risk, and once for a missed RTO.
 pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) {
     driver.overdue.wake = None;
     let Some(run) = cx.journal.ledger().runs.get(&driver.run) else { return };
-    let is_recovery =
-        !matches!(run.trigger, Trigger::Drill { .. } | Trigger::TwoPrimaries { .. } | Trigger::Reprotect { .. });
+    if run.is_reprotect() {
+        return check_progress(cx, now, driver);
+    }
+    let is_recovery = !matches!(run.trigger, Trigger::Drill { .. } | Trigger::TwoPrimaries { .. });
     let is_outage = !run.is_planned() || run.has_begun_move();
     if !is_recovery || !is_outage || run.ended.is_some() || run.aborting.is_some() || run.is_recovered() {
         return;
@@ -58,7 +65,35 @@ pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driv
         }
         _ => return,
     };
+    let stuck = stuck_run(cx.inputs(), now, &run.service);
+    let subject = subject + &stuck.map(|run| describe_alternatives(cx.inputs(), now, run)).unwrap_or_default();
     driver.overdue.has_warned |= warn_at.is_some_and(|at| at <= now.mono);
+    cx.notify_run(now, NoticeKind::RunOverdue, Importance::Page, &id, subject);
+}
+
+/// Pages once for a reprotect that makes no progress. Its steps may take a day, so their timeouts come too late.
+fn check_progress(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) {
+    let run = cx.journal.run(&driver.run);
+    if driver.overdue.has_warned || run.ended.is_some() || run.aborting.is_some() || cx.is_suspended(&run.id) {
+        return;
+    }
+    let due_at = |index: StepIndex| {
+        let (step, activity) = (&run.plan.steps[index], &driver.steps[index]);
+        let is_running = step.work.action().is_some()
+            && matches!(run.steps[index].state, StepState::Pending | StepState::Intended | StepState::Applied(_));
+        let is_stalled = activity.last_error.as_deref().is_some_and(Verified::is_stalled);
+        let patience = if is_stalled { MAX_STALL } else { step.estimate.get().max(MAX_SILENCE) };
+        Some((activity.progressed.or(activity.started).filter(|_| is_running)? + patience, index))
+    };
+    let Some((due, index)) = run.step_indexes().filter_map(due_at).min() else { return };
+    if now.mono < due {
+        driver.overdue.wake = Some(due);
+        return;
+    }
+    let (id, step) = (run.id.clone(), describe_step(now, run, driver, index));
+    let subject =
+        format!("the reprotect of {} makes no progress{step}. To stop it: `failoverd abort {id}`", run.service);
+    driver.overdue.has_warned = true;
     cx.notify_run(now, NoticeKind::RunOverdue, Importance::Page, &id, subject);
 }
 

@@ -2,6 +2,7 @@
 
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
 use crate::decide::placement::control::take_control;
+use crate::decide::roles::all_active::open_healthy_regions;
 use crate::decide::roles::fault::lossless_plan;
 use crate::decide::roles::shared::lead_of;
 use crate::decide::roles::stored::{Leg, is_standby_run};
@@ -20,6 +21,7 @@ use crate::run::state::activity::Activity;
 use crate::run::state::driver::Driver;
 use crate::run::state::precheck::Precheck;
 use crate::run::steps::call::abandon_calls;
+use crate::run::steps::end::ways_out_of_stop;
 
 /// A run to be started, with its parameters filled in.
 pub(crate) struct NewRun<'a> {
@@ -53,7 +55,10 @@ pub(crate) fn bind_plan(settings: &Settings, name: Option<&PlanName>, arguments:
 
 /// Starts a run.
 pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, new: NewRun<'_>) -> Option<RunId> {
-    let NewRun { scenario, incident, trigger, plan, kind } = new;
+    let NewRun { scenario, incident, trigger, mut plan, kind } = new;
+    if admitted.leads() {
+        open_healthy_regions(cx.inputs(), now, scenario, &mut plan);
+    }
     let leg = Leg::named(cx.settings, cx.inputs(), &scenario.name);
     if admitted.takes_control() && leg.is_some_and(|leg| !take_control(&mut cx.decide_context(), now, leg)) {
         return None;
@@ -107,6 +112,7 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
     let subject = format!("{} {}: run {run} started, {trigger}{note}", scenario.severity, scenario.name);
     let is_routine = started.is_planned_switchover()
         || trigger.is_automatic_failback()
+        || trigger.is_lifting_fence()
         || is_standby_run(cx.inputs(), started)
         || lead_of(cx.journal.ledger(), started).is_some();
     cx.notify_run(
@@ -131,19 +137,19 @@ pub(crate) fn recover_runs(cx: &mut RunContext<'_>, now: Now, reason: &str) {
 fn recover_run(cx: &mut RunContext<'_>, now: Now, run: &RunId) {
     let run = cx.journal.run(run);
     let needs_precheck = !run.has_changes() && !run.trigger.is_manual();
-    let stopped = run.steps.iter().zip(&run.plan.steps).find_map(|(step, definition)| match &step.state {
-        StepState::Parked { reason } => {
-            Some(format!("it is stopped at step {}: {}", definition.name, without_output(reason)))
-        }
-        _ => None,
-    });
     let id = run.id.clone();
+    add_driver(cx, now, &id, needs_precheck);
+    let run = cx.journal.run(&id);
+    let stopped = run.step_indexes().find_map(|index| {
+        let StepState::Parked { reason } = &run.steps[index].state else { return None };
+        let ways_out = ways_out_of_stop(cx.inputs(), now, run, cx.runs.drivers.last()?, index);
+        Some(format!("it is stopped at step {}: {}{ways_out}", run.plan.steps[index].name, without_output(reason)))
+    });
     // A run that continues needs no operator, and a daemon in a restart loop must not page each time.
     let (kind, importance, subject) = match stopped {
         Some(stopped) => (NoticeKind::RunParked, Importance::Page, format!("run {id} after a restart: {stopped}")),
         None => (NoticeKind::RunStarted, Importance::Info, format!("run {id} continues after a restart")),
     };
-    add_driver(cx, now, &id, needs_precheck);
     // A `wait` continues from where the former leader was.
     let activities = cx.runs.drivers.last_mut().into_iter().flat_map(|driver| &mut driver.steps);
     for (activity, step) in activities.zip(&cx.journal.run(&id).plan.steps) {

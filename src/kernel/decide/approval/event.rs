@@ -7,6 +7,7 @@ use sha2::{Digest, Sha256};
 use crate::decide::approval::authorization::{current_authorization, valid_approvals};
 use crate::decide::approval::forecast::forecast;
 use crate::decide::context::Inputs;
+use crate::decide::guards::limits::restraint;
 use crate::decide::guards::target::data_loss_hold;
 use crate::decide::policy::{effective_mode, time_to_decide};
 use crate::decide::roles::fault::unproven_benefit;
@@ -57,7 +58,9 @@ impl Candidate<'_> {
             )
         );
         self.state == ApprovalState::Open
-            && (waits_for_response || !valid_approvals(inputs, now, self.scenario, self.incident).is_empty())
+            && (waits_for_response
+                || self.incident.is_asked_despite_restraint()
+                || !valid_approvals(inputs, now, self.scenario, self.incident).is_empty())
     }
 }
 
@@ -77,8 +80,10 @@ pub(crate) fn candidate<'a>(inputs: Inputs<'a>, now: Now, incident: &'a Incident
         return None;
     }
     let loss = unaccepted_loss(inputs, now, scenario, None);
-    let is_asked =
-        mode == Mode::Approve || decider.state(index).lacks_quorum || has_approval_request(settings, ledger, incident);
+    let is_asked = mode == Mode::Approve
+        || decider.state(index).lacks_quorum
+        || has_approval_request(settings, ledger, incident)
+        || restraint(inputs, now, index).is_some();
     let is_approved = || {
         current_authorization(inputs, now, scenario, incident).is_some_and(|authorization| {
             let allowed = authorization.allow_data_loss.map(|allowed| (allowed, authorization.loss_shown));
@@ -158,7 +163,8 @@ fn build_request(
                 && candidate.state == ApprovalState::Open
                 && candidate.loss == RequestedLoss::Within
                 && !inputs.decider.state(candidate.index).lacks_quorum
-                && unproven_benefit(inputs, now, candidate.index).is_none(),
+                && unproven_benefit(inputs, now, candidate.index).is_none()
+                && restraint(inputs, now, candidate.index).is_none(),
             blocked: blocking_reason(incident),
         });
     }
@@ -196,6 +202,7 @@ pub(crate) fn blocking_reason(incident: &Incident) -> Option<String> {
         Decision::Hold(
             NoAnswer | NoQuorum { .. } | LagAboveRpo { .. } | LagUnknown { .. } | Denied { .. } | ServiceStuck { .. },
         ) => None,
+        Decision::Hold(reason) if reason.restraint_end().is_some() => None,
         Decision::Hold(reason) => reason.pages().then(|| reason.to_string()),
         Decision::Alert | Decision::AskApproval { .. } | Decision::Act => None,
     }

@@ -2,6 +2,7 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::decider::Decider;
+use crate::decide::guards::limits::restraint;
 use crate::decide::policy::{decide_by, plan_duration};
 use crate::decide::roles::fault::{lossless_plan, unproven_benefit};
 use crate::detect::monitor::Monitor;
@@ -63,6 +64,7 @@ pub(crate) fn format_approval_request(
     let notes = [
         no_quorum.map(|reason| format!(" No quorum: {reason}.")),
         doubt.map(|reason| format!(" A move may not help: {reason}.")),
+        describe_restraint(inputs, now, index),
     ];
     let notes: String = notes.into_iter().flatten().collect();
     let target =
@@ -84,6 +86,11 @@ pub(crate) fn format_approval_request(
         "{severity} {name}{down} since {since}.{notes} {action}? {answer} by {deadline}: failoverd approve {}. No answer: {otherwise}.",
         incident.id
     )
+}
+
+/// Returns the sentence that names the limit which an approval would overrule.
+pub(crate) fn describe_restraint(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Option<String> {
+    restraint(inputs, now, index).map(|reason| format!(" An approval overrules: {reason}."))
 }
 
 fn cost_of_waiting(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, outage_start: WallTime) -> String {

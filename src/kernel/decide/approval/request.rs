@@ -6,14 +6,17 @@ use std::time::Duration;
 use crate::decide::approval::authorization::{APPROVAL_TTL, valid_approvals};
 use crate::decide::approval::event::{Candidate, event_requests};
 use crate::decide::approval::pending::{DueRequest, Occasion};
-use crate::decide::approval::prompt::{describe_stakes, format_approval_request, no_quorum_reason, plan_name};
+use crate::decide::approval::prompt::{
+    describe_restraint, describe_stakes, format_approval_request, no_quorum_reason, plan_name,
+};
 use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::guards::limits::restraint;
 use crate::decide::policy::{effective_mode, time_to_decide};
 use crate::decide::roles::stored::Leg;
 use crate::journal::changes::StateChange;
 use crate::journal::events::Change;
 use crate::journal::queries::has_approval_request;
-use crate::journal::state::incident::Incident;
+use crate::journal::state::incident::{Incident, OVERRULING};
 use crate::journal::state::ledger::Ledger;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{
@@ -78,6 +81,9 @@ pub(crate) fn request_approval(
     let is_first = !has_approval_request(cx.settings, cx.journal.ledger(), incident);
     let is_auto = effective_mode(cx.settings, cx.journal.ledger(), scenario) == Mode::Auto;
     let was_lapsing = is_asked_in_auto(cx.journal.ledger(), scenario, id);
+    // Like a request for want of a quorum, one that only a restraint has caused ends with its reason.
+    let restraint = restraint(cx.inputs(), now, index).filter(|_| is_auto && is_first);
+    let without_quorum = without_quorum.or(restraint.map(|reason| format!("{OVERRULING}{reason}")));
     let lapses = is_auto && without_quorum.is_none() && (is_first || was_lapsing);
     if lapses != was_lapsing
         && let Some(leg) = Leg::at(cx.settings, index)
@@ -182,7 +188,9 @@ fn send_event_request(cx: &mut DecideContext<'_>, now: Now, due: &DueRequest, re
         no_quorum_reason(cx.monitor, cx.decider, now, index, &cx.settings.scenarios[index])
     });
     let no_quorum = no_quorum.map(|reason| format!(" No quorum: {reason}.")).unwrap_or_default();
-    let subject = format_request(request, severity, now.wall) + &no_quorum;
+    let mut indexes = request.services.iter().filter_map(|entry| cx.decider.scenario_index(&entry.scenario));
+    let restraint = indexes.find_map(|index| describe_restraint(cx.inputs(), now, index)).unwrap_or_default();
+    let subject = format_request(request, severity, now.wall) + &no_quorum + &restraint;
     let change = Change::Asked { incident: incident.id.clone(), severity: incident.severity.clone() };
     let entry = StateChange::of_event(incident.event_id(), change).to_entry(cx.settings.name.as_str());
     if cx.commit(now, entry) {

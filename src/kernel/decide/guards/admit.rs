@@ -8,6 +8,7 @@ use crate::decide::guards::shared::{Initiator, shared_database_hold};
 use crate::decide::guards::target::{StandbyApplication, data_loss_hold, target_guards_with};
 use crate::decide::new_side::is_dormant;
 use crate::decide::placement::control::{can_adopt, is_other_daemon_alive, unknown_epoch};
+use crate::decide::placement::own_fence::is_target_cut_off;
 use crate::decide::policy::effective_mode;
 use crate::decide::roles::stored::Leg;
 use crate::event::{Refusal, RefusalCode, refuse};
@@ -33,6 +34,10 @@ pub(crate) enum Occasion {
     FenceReturned,
     Reprotect,
     AutomaticReprotect,
+    /// The daemon lifts its own fence or hold from the active region.
+    LiftFence,
+    /// An operator makes the active region the primary again.
+    Reinstate,
     Drill,
 }
 
@@ -80,6 +85,8 @@ impl Occasion {
             Self::FenceReturned       => &[Auto, Idle, Ours,  Window],
             Self::Reprotect           => &[Acts, Idle, Alone],
             Self::AutomaticReprotect  => &[Acts, Idle, Ours,  Window, Cluster],
+            Self::LiftFence           => &[Acts, Idle, Ours,  Window, Cluster],
+            Self::Reinstate           => &[Acts, Idle, Alone],
             Self::Drill               => &[Acts, Idle,                Cluster, Target, Loss],
         }
     }
@@ -156,7 +163,11 @@ pub(crate) fn admit(inputs: Inputs<'_>, now: Now, request: Request<'_>) -> Resul
             Check::Target | Check::Loss if is_dormant(inputs.ledger, scenario) => None,
             Check::Target => {
                 let guards = target_guards_with(cx, occasion != Occasion::Drill, request.application);
-                guards.into_iter().filter(|guard| guard.name != GuardName::DataLoss).find_map(|guard| guard.hold_reason)
+                // The promotion lifts a fence that hides the target from its probe.
+                let is_cut_off =
+                    occasion == Occasion::Command && leg.is_some_and(|leg| is_target_cut_off(inputs, now, leg));
+                let applies = |name| name == GuardName::Unless || (name == GuardName::Standby && !is_cut_off);
+                guards.into_iter().filter(|guard| applies(guard.name)).find_map(|guard| guard.hold_reason)
             }
             Check::Loss => {
                 let allowed = request.allowed_loss.map(|loss| (loss, inputs.monitor.loss_shown(scenario, now.mono)));

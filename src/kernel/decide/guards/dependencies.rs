@@ -79,6 +79,9 @@ fn scenario_recovery_state(inputs: Inputs<'_>, scenario: &ScenarioSettings, now:
     match &incident.decision {
         // Another scenario of the service acts, or pages with the reason that it does not.
         Some(Decision::Hold(HoldReason::ExplainedBy { .. })) => DependencyState::Recovered,
+        _ if incident.is_asked_despite_restraint() && incident.answered.is_none() => {
+            DependencyState::Recovering("it waits for an approval".to_owned())
+        }
         Some(Decision::Hold(reason)) if reason.pages() || *reason == HoldReason::NoPlan => {
             DependencyState::Stuck(reason.to_string())
         }

@@ -4,7 +4,7 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::correlate::correlation_guards;
 use crate::decide::guards::dependencies::dependency_guard;
 use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
-use crate::decide::guards::limits::limit_guards;
+use crate::decide::guards::limits::{flapping_guard, limit_guards, unless_approved};
 use crate::decide::guards::target::target_guards;
 use crate::decide::maintenance::blocking_window;
 use crate::decide::placement::conflict::describe_conflict;
@@ -12,6 +12,7 @@ use crate::decide::placement::control::control;
 use crate::decide::placement::next_move::Conflict;
 use crate::decide::placement::state::Control;
 use crate::decide::replication::replica_veto::replica_veto;
+use crate::decide::roles::all_active::is_reopened;
 use crate::decide::roles::fault::{settled_at, standby_recovered_at};
 use crate::decide::roles::stored::Leg;
 use crate::detect::monitor::Monitor;
@@ -32,12 +33,14 @@ const STAGES: [GuardStage; 12] = [
     |cx, _| vec![already_run_guard(cx)],
     |cx, _| maintenance_guard(cx).into_iter().collect(),
     |cx, index| vec![condition_guard(cx, index), startup_grace_guard(cx.inputs.monitor, cx.now)],
-    |cx, index| vec![flapping_guard(cx, index), confirmation_guard(cx, index)],
+    |cx, index| vec![unless_approved(cx, flapping_guard(cx, index)), confirmation_guard(cx, index)],
     |cx, _| control_guard(cx).into_iter().collect(),
     |cx, _| vec![Guard::new(GuardName::Replicas, replica_veto(cx.inputs.monitor, cx.now, cx.scenario))],
     correlation_guards,
     |cx, index| target_guards(cx, cx.inputs.decider.state(index).lacks_quorum),
-    |cx, _| std::iter::once(dependency_guard(cx)).chain(limit_guards(cx)).collect(),
+    |cx, _| {
+        std::iter::once(dependency_guard(cx)).chain(limit_guards(cx).map(|guard| unless_approved(cx, guard))).collect()
+    },
     |cx, _| vec![denial_guard(cx)],
     |cx, _| standalone_guard(cx).into_iter().collect(),
 ];
@@ -109,6 +112,7 @@ fn already_run_guard(cx: GuardContext<'_>) -> Guard {
         .and_then(|incident| settings.scenario(&incident.scenario))
         .is_some_and(|scenario| scenario.failback.is_some());
     let moved_away = incident.filter(|_| has_failback).and_then(|incident| incident.left_by.clone());
+    let moved_away = moved_away.filter(|_| !is_reopened(cx.inputs, cx.scenario));
     let reversed = || ledger.targets.reversed_by(settings.plan(cx.scenario.plan.as_ref()?)?).cloned();
     let moved_away = moved_away.or_else(|| if ledger.targets.is_empty() { None } else { reversed() });
     let moved_away = moved_away.map(|run| HoldReason::AlreadyRun { run, left: true });
@@ -163,14 +167,9 @@ pub(crate) fn control_guard(cx: GuardContext<'_>) -> Option<Guard> {
         Control::UnknownEpoch => Conflict::UnknownEpoch,
         Control::OtherDaemon => Conflict::OtherDaemon,
     };
-    let what = describe_conflict(cx.inputs, Leg::named(cx.inputs.settings, cx.inputs, &cx.scenario.name)?, conflict);
+    let what =
+        describe_conflict(cx.inputs, cx.now, Leg::named(cx.inputs.settings, cx.inputs, &cx.scenario.name)?, conflict);
     Some(Guard::new(GuardName::Placement, Some(HoldReason::StateInDoubt { what })))
-}
-
-fn flapping_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Guard {
-    let is_outage = cx.inputs.decider.state(index).downtime.is_confirmed();
-    let (hold_reason, until) = cx.inputs.monitor.flap_hold(cx.now, cx.scenario).filter(|_| !is_outage).unzip();
-    Guard { name: GuardName::Flapping, hold_reason, until }
 }
 
 fn denial_guard(cx: GuardContext<'_>) -> Guard {

@@ -5,13 +5,18 @@
 //! event, so services that failed together count once. A service that fails over a second time starts a new event.
 //!
 //! Only moves away from an outage count. A plan that repairs in place is limited by its own runs.
+//!
+//! The cool-down, the failover limit and flap damping are *restraints*: they hold only automatic moves, and an approval
+//! passes them.
 
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use crate::decide::approval::authorization::current_authorization;
 use crate::decide::context::Inputs;
 use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
 use crate::journal::state::ledger::Ledger;
+use crate::model::indexes::ScenarioIndex;
 use crate::model::{HoldReason, MonoTime, Now, Plan, ScenarioSettings, ServiceName, Settings, WallTime};
 use crate::plan::moves::moves;
 
@@ -46,6 +51,27 @@ pub(crate) fn limit_guards(cx: GuardContext<'_>) -> [Guard; 3] {
         }),
         Guard::new(GuardName::FailoversAtOnce, concurrency_hold(inputs.settings, inputs.ledger)),
     ]
+}
+
+pub(crate) fn flapping_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Guard {
+    let is_outage = cx.inputs.decider.state(index).downtime.is_confirmed();
+    let (hold_reason, until) = cx.inputs.monitor.flap_hold(cx.now, cx.scenario).filter(|_| !is_outage).unzip();
+    Guard { name: GuardName::Flapping, hold_reason, until }
+}
+
+/// Lets a restraint pass if the incident is approved.
+pub(crate) fn unless_approved(cx: GuardContext<'_>, guard: Guard) -> Guard {
+    let is_restraint = guard.hold_reason.as_ref().and_then(HoldReason::restraint_end).is_some();
+    let is_approved = |incident| current_authorization(cx.inputs, cx.now, cx.scenario, incident).is_some();
+    if is_restraint && cx.incident.is_some_and(is_approved) { Guard::new(guard.name, None) } else { guard }
+}
+
+/// Returns the restraint that keeps the scenario's open incident from a run without an approval.
+pub(crate) fn restraint(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Option<HoldReason> {
+    let scenario = &inputs.settings.scenarios[index];
+    let cx = GuardContext { inputs, now, scenario, incident: Some(inputs.ledger.open_incident(&scenario.name)?) };
+    let guards = limit_guards(cx).into_iter().chain([flapping_guard(cx, index)]);
+    guards.filter_map(|guard| guard.hold_reason).find(|reason| reason.restraint_end().is_some())
 }
 
 fn end_of_cool_down(settings: &Settings, now: MonoTime, since_end: Duration) -> MonoTime {

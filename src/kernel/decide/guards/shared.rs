@@ -32,7 +32,8 @@ fn hold_for(cx: GuardContext<'_>, leg: Leg<'_>, service: &ServiceName, initiator
     if legs.is_empty() {
         return None;
     }
-    if let Some(run) = legs.iter().find_map(|other| other.active_move(inputs.ledger)) {
+    let reinstatement = inputs.ledger.active_run_of(service).filter(|run| run.is_reinstatement());
+    if let Some(run) = legs.iter().find_map(|other| other.active_move(inputs.ledger)).or(reinstatement) {
         return Some(HoldReason::RunActive { run: run.id.clone() });
     }
     let incident = legs.iter().find_map(|other| inputs.ledger.open_incident(&other.scenario.name));

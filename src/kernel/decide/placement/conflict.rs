@@ -1,19 +1,17 @@
 //! Describes a conflict for the operator, with a command and a cost for each choice.
 
 use crate::decide::context::Inputs;
+use crate::decide::placement::choices::{describe_stay, primary_command};
 use crate::decide::placement::control::{other_daemon, unknown_epoch};
 use crate::decide::placement::next_move::Conflict;
-use crate::decide::roles::stored::Leg;
+use crate::decide::roles::observed::Observed;
+use crate::decide::roles::source::check_source;
+use crate::decide::roles::stored::{Leg, active_legs};
+use crate::model::Now;
 
-pub(crate) fn describe_conflict(inputs: Inputs<'_>, leg: Leg<'_>, conflict: Conflict) -> String {
+pub(crate) fn describe_conflict(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, conflict: Conflict) -> String {
     let (service, from, to) = (leg.service(), &leg.pair.from, &leg.pair.to);
-    let leave = format!(
-        "To run in {to}, without the writes that only {from} has: `failoverd failover {} --allow-data-loss 1h`",
-        leg.scenario.name
-    );
-    let choices = |option: &str| {
-        format!("{leave}. To stay in {from}, without those that only {to} has: `failoverd reprotect {service}{option}`")
-    };
+    let choices = |option: &str| describe_both_ways(inputs, now, leg, option);
     match conflict {
         Conflict::OtherDaemon => format!(
             "another daemon, {}, manages the same database with a state of its own, so this one changes nothing. Stop \
@@ -28,24 +26,24 @@ pub(crate) fn describe_conflict(inputs: Inputs<'_>, leg: Leg<'_>, conflict: Conf
         ),
         Conflict::UnknownEpoch => format!(
             "a target holds epoch {}, so the state is older than the servers. Nothing is changed until every database \
-             answers, one takes writes, and the traffic agrees. {}",
+             answers, one takes writes, and the traffic agrees{}",
             unknown_epoch(inputs.ledger, service).unwrap_or_default(),
             choices("")
         ),
         Conflict::ActiveLostData => format!(
             "the database in {from} is empty, older or another one: {to} has data that it lacks, and is not \
-             overwritten. {}",
+             overwritten{}",
             choices(" --discard")
         ),
         Conflict::ActiveIsStandby => {
-            format!("the database in the active region {from} is a standby and accepts no writes. {leave}")
+            format!("the database in the active region {from} is a standby and accepts no writes{}", choices(""))
         }
         Conflict::ActiveIsFenced => {
-            format!("the database in the active region {from} is fenced and accepts no writes. {leave}")
+            format!("the database in the active region {from} is fenced and accepts no writes{}", choices(""))
         }
         Conflict::TwoWritable => format!(
             "the database in {to} accepts writes, but the active region is {from}. Nothing proves which one serves, so \
-             neither is fenced. {}",
+             neither is fenced{}",
             choices("")
         ),
         Conflict::WritableStandby => format!(
@@ -53,13 +51,30 @@ pub(crate) fn describe_conflict(inputs: Inputs<'_>, leg: Leg<'_>, conflict: Conf
              {from}. Make it read-only, or run `failoverd reprotect {service}`"
         ),
         Conflict::TrafficAtStandby => {
-            format!(
-                "traffic goes to {to}, but the active region is {from}. Move the traffic back, or complete the move"
-            )
+            format!("traffic goes to {to}, but the active region is {from}{}", choices(""))
         }
         Conflict::TrafficUnknown => format!(
             "{to} is not made a standby, because its traffic probes do not show that clients go to {from}. If they do, \
              run `failoverd reprotect {service}`"
         ),
     }
+}
+
+/// Returns the sentences on leaving the active region and on staying. They name no amount, because a conflict is
+/// announced again whenever its text changes.
+fn describe_both_ways(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, reprotect_option: &str) -> String {
+    let (service, from) = (leg.service(), &leg.pair.from);
+    let mut text = String::new();
+    let mut legs = std::iter::once(leg).chain(active_legs(inputs.settings, inputs, service));
+    if let Some(to) = legs.find(|leg| Observed::new(inputs, now, *leg).target().answers()).map(|leg| &leg.pair.to) {
+        let command = primary_command(service, to, Some("1h"));
+        text += &format!(". To run in {to}, without the writes that only {from} has: {command}");
+    }
+    if check_source(inputs, now, leg).is_ok() && Observed::new(inputs, now, leg).target().answers() {
+        let command = format!("`failoverd reprotect {service}{reprotect_option}`");
+        text += &format!(". To stay in {from}, without those that only {} has: {command}", leg.pair.to);
+    } else if let Some(stay) = describe_stay(inputs, now, service) {
+        text += &format!(". {stay}");
+    }
+    text
 }

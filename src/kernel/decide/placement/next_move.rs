@@ -1,7 +1,7 @@
 //! The table of moves. It reads nothing but the placement, and is asked again whenever a fact changes.
 
 use crate::decide::placement::state::{
-    Clients, Control, Database, Lineage, Placement, Progress, ServiceHealth, Side, Task, Traffic,
+    Clients, Control, Database, FenceOwner, Lineage, Placement, Progress, ServiceHealth, Side, Task, Traffic,
 };
 
 /// What to do about one region other than the active one.
@@ -23,6 +23,10 @@ pub(crate) enum Move {
     FenceOldSide,
     /// End the move there. The region is then fenced, saved and rejoined.
     GiveUp,
+    /// End the move there, because it cannot finish and another region can serve. The next move follows from the rest.
+    Supersede,
+    /// Make the active region writable again.
+    LiftFence,
     /// Record it as the active region.
     Adopt,
     /// Keep the active region, and accept the epochs of the targets.
@@ -51,6 +55,10 @@ pub(crate) fn next_moves(placement: &Placement) -> Vec<Move> {
         (Control::OtherDaemon, _) => Move::Page(Conflict::OtherDaemon),
         (Control::UnknownEpoch, _) => with_old_journal(placement, *side),
         (Control::Ours, Task::Accompany) => Move::Accompany,
+        (Control::Ours, Task::MoveHere(Progress::Replaceable)) => Move::Supersede,
+        (Control::Ours, Task::MoveHere(Progress::TargetLost | Progress::Stuck)) if is_intact(placement) => {
+            Move::Supersede
+        }
         (Control::Ours, Task::MoveHere(progress)) => during_move(placement, *side, progress),
         (Control::Ours, Task::None | Task::Rejoin) => at_rest(placement, *side),
     };
@@ -77,6 +85,7 @@ fn at_rest(placement: &Placement, side: Side) -> Move {
         (Writable,                Writable,        Behind,              AtActive) => Move::Fence,
         (Writable,                WritableStandby, Follows | Superseded, AtActive) => Move::Fence,
         _ if placement.is_moving() => Move::Wait,
+        _ if may_lift_fence(placement) => Move::LiftFence,
 
         // Somebody has moved the service.
         (Unknown,                 Writable,        Newer,               _) if !is_outage => Move::Wait,
@@ -156,6 +165,27 @@ fn with_old_journal(placement: &Placement, side: Side) -> Move {
         }
         _ => Move::Page(Conflict::UnknownEpoch),
     }
+}
+
+/// True if the active region has all the data and the clients, and serves or would serve without this daemon's fence.
+fn is_intact(placement: &Placement) -> bool {
+    let active = placement.active;
+    let can_serve = match active.database {
+        Database::Fenced => active.fence == FenceOwner::Daemon,
+        database => database.can_serve() && active.health == ServiceHealth::Serving,
+    };
+    can_serve
+        && placement.others.iter().all(|side| {
+            side.lineage != Lineage::Fuller
+                && matches!(placement.clients(*side), Clients::AtActive | Clients::Unobserved)
+        })
+}
+
+/// True if nobody takes writes, and only this daemon keeps the active region from it.
+fn may_lift_fence(placement: &Placement) -> bool {
+    placement.active.database == Database::Fenced
+        && is_intact(placement)
+        && !placement.others.iter().any(|side| side.database.takes_writes())
 }
 
 /// True unless several regions look as if the service had been moved there.

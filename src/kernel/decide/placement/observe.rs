@@ -3,7 +3,10 @@
 use crate::decide::context::Inputs;
 use crate::decide::placement::control::control;
 use crate::decide::placement::lineage::lineage;
-use crate::decide::placement::state::{ActiveSide, Lineage, Placement, Progress, ServiceHealth, Side, Task, Traffic};
+use crate::decide::placement::own_fence::{fence_owner, is_source_cut_off};
+use crate::decide::placement::state::{
+    ActiveSide, Database, FenceOwner, Lineage, Placement, Progress, ServiceHealth, Side, Task, Traffic,
+};
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::shared::{awaited_move, is_keeper};
 use crate::decide::roles::stored::Leg;
@@ -21,8 +24,13 @@ pub(crate) fn observe_placement(
 ) -> Option<Placement> {
     let first = *legs.first()?;
     let observed = Observed::new(inputs, now, first);
+    let database = match observed.source() {
+        Database::Down if is_source_cut_off(inputs, now, legs) => Database::Fenced,
+        observed => observed,
+    };
     let mut active = ActiveSide {
-        database: observed.source(),
+        database,
+        fence: if database == Database::Fenced { fence_owner(inputs, now, legs) } else { FenceOwner::Operator },
         traffic: observed.traffic(&first.pair.from),
         health: service_health(inputs, now, legs),
     };

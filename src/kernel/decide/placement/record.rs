@@ -28,7 +28,7 @@ enum Finding<'a> {
     Confirmed,
 }
 
-fn find<'a>(inputs: Inputs<'_>, moves: &[(Leg<'a>, Move)], reported: Option<&String>) -> Option<Finding<'a>> {
+fn find<'a>(inputs: Inputs<'_>, now: Now, moves: &[(Leg<'a>, Move)], reported: Option<&String>) -> Option<Finding<'a>> {
     let mut conflicts = Vec::new();
     for &(leg, next) in moves {
         let is_adoptable = || unknown_epoch(inputs.ledger, leg.service()).is_none_or(|epoch| can_adopt(inputs, epoch));
@@ -36,12 +36,16 @@ fn find<'a>(inputs: Inputs<'_>, moves: &[(Leg<'a>, Move)], reported: Option<&Str
             Move::Adopt | Move::AdoptEpochs if !is_adoptable() => conflicts.push((Conflict::UnknownEpoch, leg)),
             Move::Adopt => return Some(Finding::Moved(leg)),
             Move::AdoptEpochs => return Some(Finding::Confirmed),
+            // A run waits for the same probes, and its command would be refused meanwhile.
+            Move::Page(Conflict::TrafficUnknown) if inputs.ledger.active_run_of(leg.service()).is_some() => {}
             Move::Page(conflict) => conflicts.push((conflict, leg)),
+            // If this lasts, the run is not admitted or has failed.
+            Move::LiftFence => conflicts.push((Conflict::ActiveIsFenced, leg)),
             _ => {}
         }
     }
     if let Some((conflict, leg)) = conflicts.into_iter().min_by_key(|(conflict, _)| *conflict) {
-        let text = describe_conflict(inputs, leg, conflict);
+        let text = describe_conflict(inputs, now, leg, conflict);
         return (reported != Some(&text)).then_some(Finding::Conflict(text));
     }
     let is_in_order = moves.iter().all(|(_, next)| matches!(next, Move::Stay | Move::Rejoin));
@@ -52,7 +56,7 @@ fn find<'a>(inputs: Inputs<'_>, moves: &[(Leg<'a>, Move)], reported: Option<&Str
 pub(crate) fn record_findings(cx: &mut DecideContext<'_>, now: Now, moves: &[(Leg<'_>, Move)]) {
     let Some(&(first, _)) = moves.first() else { return };
     let reported = cx.journal.ledger().roles.get(first.service()).and_then(|roles| roles.conflict.as_ref());
-    let Some(finding) = find(cx.inputs(), moves, reported) else {
+    let Some(finding) = find(cx.inputs(), now, moves, reported) else {
         cx.decider.scenarios[first.index].differs_since = None;
         return;
     };

@@ -25,6 +25,16 @@ pub(crate) struct ActiveSide {
     pub(crate) database: Database,
     pub(crate) traffic: Traffic,
     pub(crate) health: ServiceHealth,
+    /// It matters only while the database is fenced.
+    pub(crate) fence: FenceOwner,
+}
+
+/// Who may lift the fence of the active region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FenceOwner {
+    /// It is this daemon's own fence or hold, and the server has not gone backwards.
+    Daemon,
+    Operator,
 }
 
 /// A region other than the active one.
@@ -131,6 +141,12 @@ pub(crate) enum Progress {
     Overtaken,
     /// Traffic has been sent to the target.
     Routed,
+    /// A step has stopped for good, and no client has reached the target.
+    Stuck,
+    /// The target is lost, and no client has reached it.
+    TargetLost,
+    /// It cannot finish, and a new failover could: to another region, or with another attempt at the fence.
+    Replaceable,
 }
 
 /// Where clients go, as far as it concerns the active region and one other.

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::next_move::{Conflict, Move, next_moves};
-use super::state::{ActiveSide, Control, Database, Lineage, Placement, Progress, ServiceHealth, Side, Task, Traffic};
+use super::state::{
+    ActiveSide, Control, Database, FenceOwner, Lineage, Placement, Progress, ServiceHealth, Side, Task, Traffic,
+};
 
 const DATABASES: [Database; 8] = [
     Database::Writable,
@@ -18,7 +20,7 @@ const DATABASES: [Database; 8] = [
 const TRAFFIC: [Traffic; 4] = [Traffic::Here, Traffic::Elsewhere, Traffic::Unknown, Traffic::Unobserved];
 const LINEAGES: [Lineage; 6] =
     [Lineage::Follows, Lineage::Superseded, Lineage::Behind, Lineage::Newer, Lineage::Fuller, Lineage::Unknown];
-const TASKS: [Task; 8] = [
+const TASKS: [Task; 11] = [
     Task::None,
     Task::Rejoin,
     Task::Accompany,
@@ -27,6 +29,9 @@ const TASKS: [Task; 8] = [
     Task::MoveHere(Progress::PromotedAsPlanned),
     Task::MoveHere(Progress::Overtaken),
     Task::MoveHere(Progress::Routed),
+    Task::MoveHere(Progress::Stuck),
+    Task::MoveHere(Progress::TargetLost),
+    Task::MoveHere(Progress::Replaceable),
 ];
 
 fn active_sides() -> Vec<ActiveSide> {
@@ -34,7 +39,10 @@ fn active_sides() -> Vec<ActiveSide> {
     for database in DATABASES {
         for traffic in TRAFFIC {
             let healths = [ServiceHealth::Serving, ServiceHealth::Recovering, ServiceHealth::Failed];
-            sides.extend(healths.map(|health| ActiveSide { database, traffic, health }));
+            sides.extend(healths.map(|health| ActiveSide { database, traffic, health, fence: FenceOwner::Operator }));
+            if database == Database::Fenced {
+                sides.push(ActiveSide { database, traffic, health: ServiceHealth::Failed, fence: FenceOwner::Daemon });
+            }
         }
     }
     sides
@@ -78,6 +86,26 @@ fn has_evidence(placement: &Placement, side: Side, next: Move) -> bool {
             is_ours && side.database == Database::Writable && (is_left || !may_serve)
         }
         Move::GiveUp => is_ours && has_no_clients && is_traffic_observed && active.database == Database::Writable,
+        Move::Supersede => {
+            let can_return = has_no_clients
+                && side.lineage != Lineage::Fuller
+                && (active.database.can_serve() || active.fence == FenceOwner::Daemon);
+            is_ours
+                && match side.task {
+                    Task::MoveHere(Progress::Stuck | Progress::TargetLost) => can_return,
+                    task => task == Task::MoveHere(Progress::Replaceable),
+                }
+        }
+        Move::LiftFence => {
+            let is_rival = |other: &Side| {
+                other.database.takes_writes() || other.lineage == Lineage::Fuller || other.traffic == Traffic::Here
+            };
+            is_ours
+                && has_no_clients
+                && active.fence == FenceOwner::Daemon
+                && !placement.is_moving()
+                && !placement.others.iter().any(is_rival)
+        }
         Move::Adopt if is_ours => {
             let is_contested = active.database.takes_writes() || !active.database.answers();
             side.database.can_serve() && (side.traffic == Traffic::Here || !is_contested)
@@ -119,8 +147,8 @@ fn every_move_between_two_regions_has_its_evidence() {
             }
         }
     }
-    // Ten moves, and a page for each of the nine conflicts.
-    assert_eq!(reached.len(), 19, "{reached:?}");
+    // Twelve moves, and a page for each of the nine conflicts.
+    assert_eq!(reached.len(), 21, "{reached:?}");
 }
 
 #[test]
@@ -153,7 +181,12 @@ fn two_writable_sides_are_resolved_only_if_traffic_and_lineage_agree() {
         (Here, Here, Lineage::Superseded, page),
         (Unobserved, Unobserved, Lineage::Behind, page),
     ] {
-        let active = ActiveSide { database: Database::Writable, traffic: at_active, health: ServiceHealth::Serving };
+        let active = ActiveSide {
+            database: Database::Writable,
+            traffic: at_active,
+            health: ServiceHealth::Serving,
+            fence: FenceOwner::Operator,
+        };
         let side = Side { database: Database::Writable, traffic, lineage, task: Task::Rejoin };
         let placement = Placement { control: Control::Ours, active, others: vec![side] };
         assert_eq!(next_moves(&placement), [expected], "{placement:?}");

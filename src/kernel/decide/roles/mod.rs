@@ -1,5 +1,6 @@
 //! The roles of the regions of a service: the stored ones, the observed ones, and the choice of a target.
 
+pub(crate) mod all_active;
 pub(crate) mod edited;
 pub(crate) mod fault;
 pub(crate) mod observed;

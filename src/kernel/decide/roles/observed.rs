@@ -162,7 +162,7 @@ impl<'a> Observed<'a> {
     }
 }
 
-fn streams_from(source: &Detector, standby: &Detector) -> bool {
+pub(crate) fn streams_from(source: &Detector, standby: &Detector) -> bool {
     // A provider's API has no log positions. There, only the primary's list of replicas shows that it was replaced.
     let has_no_replica = source.facts.as_ref().is_some_and(|facts| {
         facts.role == Some(Role::Primary) && facts.streaming == Some(false) && facts.offset.is_none()

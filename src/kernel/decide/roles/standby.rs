@@ -1,23 +1,32 @@
 //! Tracks a region from its loss until it is a standby again.
 
+use std::time::Duration;
+
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::lineage::is_fuller_copy;
 use crate::decide::placement::state::Database;
 use crate::decide::policy::effective_mode;
 use crate::decide::replication::loss::record_loss_of;
-use crate::decide::roles::observed::{Observed, is_empty};
-use crate::decide::roles::stored::{Leg, store_pending};
+use crate::decide::roles::observed::{Observed, is_empty, streams_from};
+use crate::decide::roles::stored::{Leg, store_pending, wake_at};
 use crate::detect::detector::Detector;
+use crate::detect::replication::lineage::check_lineage;
 use crate::journal::roles::{Consent, PendingReason, PendingRegion};
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
-use crate::model::{Condition, Health, Mode, Now, Role, RunResult, Truth};
+use crate::model::sabotage::{Harm, is_caused};
+use crate::model::{Condition, Facts, Health, Mode, Now, Role, RunResult, Truth};
 use crate::report::view::StandbyState;
 
 /// Maximum number of reprotect runs that start by themselves after one return.
 pub(crate) const MAX_ATTEMPTS: u32 = 5;
 /// Number of reprotect runs that start although the database is down, because a fence or a rebuild may take it down.
 const ATTEMPTS_WHILE_DOWN: u32 = 2;
+/// The time that a standby gets to restart or to resume replication by itself.
+pub(crate) const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum number of standbys of a service that are rebuilt without a command within [`REBUILD_WINDOW`].
+const MAX_REBUILDS: usize = 3;
+const REBUILD_WINDOW: Duration = Duration::from_hours(24);
 
 /// Updates the stored state of the leg's `to` from its observations.
 pub(crate) fn track_standby(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>) {
@@ -27,8 +36,51 @@ pub(crate) fn track_standby(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>) 
         return;
     }
     measure_stranded_writes(cx, now, leg);
+    track_broken_replication(cx, now, leg);
     let pending = next_state(cx.inputs(), now, leg);
     nothing_depends_on(store_pending(cx, now, leg, pending));
+}
+
+/// Asks for the rebuild of a standby that has failed to replicate for a while. The wait doubles with each recent
+/// rebuild, because a copy loads the primary.
+fn track_broken_replication(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>) {
+    let observed = Observed::new(cx.inputs(), now, leg);
+    if leg.pending(cx.journal.ledger()).is_some() || !may_rebuild(observed) {
+        return;
+    }
+    let mut rebuilds = leg.roles(cx.journal.ledger()).rebuilds;
+    rebuilds.retain(|at| now.wall.since(*at) < REBUILD_WINDOW);
+    let broken = observed.pairs().filter(|(_, target)| target.has_flag(Facts::REPLICATION_BROKEN));
+    let since = broken.map(|(source, target)| target.streamed_at.unwrap_or(target.since()).max(source.since())).min();
+    let due = since.unwrap_or(now.mono) + RESUME_TIMEOUT * (1 << rebuilds.len().min(MAX_REBUILDS));
+    if now.mono < due {
+        return wake_at(cx, leg, due);
+    }
+    let mut pending = PendingRegion::default();
+    if rebuilds.len() < MAX_REBUILDS {
+        rebuilds.push(now.wall);
+    } else {
+        pending.consent = Consent::Refused;
+    }
+    leg.update_roles(cx, now, |roles| {
+        roles.rebuilds = rebuilds;
+        roles.pending.insert(leg.pair.to.clone(), pending);
+    });
+}
+
+/// True if a standby fails to replicate although nobody has stopped it, and its primary has all that it has.
+fn may_rebuild(observed: Observed<'_>) -> bool {
+    let offset = |server: &Detector| server.facts.as_ref()?.offset;
+    let is_dispensable = |(source, target): (&Detector, &Detector)| {
+        let is_prefix =
+            offset(target).is_some() && offset(target) <= offset(source) && check_lineage(source, target).is_ok();
+        let has_nothing_more = is_prefix || is_empty(target) || is_caused(Harm::SetbackIgnored);
+        streams_from(source, target) || (target.has_flag(Facts::REPLICATION_BROKEN) && has_nothing_more)
+    };
+    observed.targets().any(|target| target.has_flag(Facts::REPLICATION_BROKEN))
+        && (observed.source(), observed.target()) == (Database::Writable, Database::Standby)
+        && !observed.target_follows()
+        && observed.pairs().all(is_dispensable)
 }
 
 fn next_state(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Option<PendingRegion> {
@@ -36,6 +88,14 @@ fn next_state(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Option<PendingRegio
     let mut pending = leg.pending(inputs.ledger).cloned().or_else(|| is_lost(observed).then(PendingRegion::default))?;
     let is_busy = leg.active_run(inputs.ledger).is_some() || inputs.ledger.active_run_of(&leg.fence_lane()).is_some();
     if pending.reason == PendingReason::Lost && !pending.is_stale && !is_busy && may_be_promoted_by_hand(observed) {
+        return None;
+    }
+    let is_plain_standby = pending.reason == PendingReason::Lost
+        && !pending.is_stale
+        && !pending.needs_run
+        && (observed.source(), observed.target()) == (Database::Writable, Database::Standby);
+    if is_plain_standby && !is_busy && !may_rebuild(observed) {
+        // It follows again, or only an operator may overwrite it.
         return None;
     }
     match observed.target() {

@@ -59,7 +59,7 @@ impl<'a> Leg<'a> {
 
     /// Returns the run that moves the service along this leg, until `to` is the active region.
     pub(crate) fn active_move(self, ledger: &Ledger) -> Option<&RunLedger> {
-        self.active_run(ledger).filter(|run| !run.is_reprotect() && !run.has_moved_roles)
+        self.active_run(ledger).filter(|run| !run.is_reprotect() && !run.is_reinstatement() && !run.has_moved_roles)
     }
 
     /// Returns the legs of the same direction of the services that share a database with this one.
@@ -176,6 +176,14 @@ pub(crate) fn store_pending(
     roles.pending.remove(&leg.pair.to);
     roles.pending.extend(pending.map(|pending| (leg.pair.to.clone(), pending)));
     store_roles(cx, now, leg.service(), roles)
+}
+
+/// Records that the leg's `to` was promoted in vain. It is fenced, saved and rejoined, and never adopted.
+#[must_use]
+pub(crate) fn store_abandoned(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>) -> bool {
+    let earlier = leg.pending(cx.journal.ledger()).cloned().unwrap_or_default();
+    let pending = PendingRegion { reason: PendingReason::Abandoned, is_stale: true, needs_run: true, ..earlier };
+    store_pending(cx, now, leg, Some(pending))
 }
 
 /// Returns the roles after the service has moved along `leg`, by a run or else by hand.

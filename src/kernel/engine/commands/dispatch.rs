@@ -207,7 +207,7 @@ impl Engine {
         self.evaluate_within_command(now);
         let incident = self.journal.ledger().incidents[id].clone();
         let missing = describe_missing_approvals(self.inputs(), now, &scenario, &incident);
-        let run = incident.run.filter(|_| approved);
+        let run = incident.run.filter(|run| approved && self.journal.ledger().is_active(run));
         let text = match (&run, approved, incident.decision) {
             (Some(run), ..) => format!("approved: run {run} started"),
             (None, true, _) if missing.is_some() => format!("approved: {} to approve", missing.unwrap_or_default()),

@@ -123,7 +123,7 @@ pub(crate) fn fail_back_when_due(
     let (Some(delay), Some(plan)) = (scenario.failback_after, &scenario.failback) else { return false };
     let ledger = cx.journal.ledger();
     // One attempt for each failover: a region that fails under load would otherwise get traffic again and again.
-    let last_attempt = ledger.index.outcomes.for_plan(plan).rev().find(|(_, outcome)| outcome.drill.is_none());
+    let last_attempt = ledger.index.outcomes.for_plan(plan).rev().find(|(_, outcome)| outcome.counts);
     let failover = ledger.last_failover(&scenario.name);
     let is_pending = failover.is_some_and(|failover| last_attempt.is_none_or(|(run, _)| *run < failover.id));
     let state = cx.decider.state_mut(index);
@@ -142,6 +142,7 @@ pub(crate) fn fail_back_when_due(
     let loses_nothing = check_divergence(cx.monitor, now, scenario, false).is_ok()
         && check_failback_loss(cx.inputs(), now, (scenario, &reversed), &plan, None).is_ok();
     if loses_nothing {
+        cx.decider.state_mut(index).cleared_since = None;
         let trigger = Trigger::Failback { by: Trigger::POLICY.to_owned(), discards: Vec::new(), allow_data_loss: None };
         start_plan(
             cx,

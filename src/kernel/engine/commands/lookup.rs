@@ -101,8 +101,10 @@ pub(crate) fn require_plan<'a>(settings: &'a Settings, name: &PlanName) -> Resul
 }
 
 pub(crate) fn require_scenario(settings: &Settings, name: &ScenarioName) -> Result<ScenarioSettings, Refusal> {
-    settings.scenario(name).cloned().ok_or_else(|| {
-        let scenario_names: Vec<&str> = settings.scenarios.iter().map(|scenario| scenario.name.as_str()).collect();
-        refuse(RefusalCode::NotFound, format!("there is no scenario {name}; there are: {}", scenario_names.join(", ")))
-    })
+    settings.scenario(name).cloned().ok_or_else(|| no_such_scenario(settings, name))
+}
+
+pub(crate) fn no_such_scenario(settings: &Settings, name: &ScenarioName) -> Refusal {
+    let scenario_names: Vec<&str> = settings.scenarios.iter().map(|scenario| scenario.name.as_str()).collect();
+    refuse(RefusalCode::NotFound, format!("there is no scenario {name}; there are: {}", scenario_names.join(", ")))
 }

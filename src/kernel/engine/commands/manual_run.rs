@@ -8,9 +8,11 @@ use crate::decide::roles::target::take_over_incident;
 use crate::engine::cluster::standalone::standalone_incident;
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
 use crate::engine::commands::failback::start_failback;
-use crate::engine::commands::lookup::{require_open_for_scenario, require_plan, require_scenario};
-use crate::engine::commands::roles::lookup::refuse_last_fence;
-use crate::engine::commands::roles::lookup::{refuse_reprotect_plan, require_active};
+use crate::engine::commands::lookup::{require_open_for_scenario, require_plan};
+use crate::engine::commands::roles::lookup::{
+    FailoverTarget, is_in_trouble, refuse_last_fence, refuse_reprotect_plan, require_active, require_failover_target,
+};
+use crate::engine::commands::roles::primary::{reinstate, replace_run, run_to_replace};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
 use crate::model::{
@@ -31,14 +33,17 @@ pub(crate) fn fail_over(
     by: Authorized<'_>,
     command: &Command,
 ) -> Result<Answer, Refusal> {
-    let Command::Failover { scenario: name, .. } = command else {
+    let Command::Failover { scenario: name, allow_data_loss } = command else {
         return Err(refuse(RefusalCode::Internal, "no failover"));
     };
-    let scenario = require_scenario(cx.settings, name)?;
+    let scenario = match require_failover_target(cx.settings, cx.inputs(), name)? {
+        FailoverTarget::Scenario(scenario) => scenario,
+        FailoverTarget::ActiveRegion(leg) => return reinstate(cx, now, by, leg, *allow_data_loss, command),
+    };
     let plan = scenario.plan.as_ref().and_then(|plan| cx.settings.plan(plan));
     let plan = plan.ok_or_else(|| refuse(RefusalCode::Guard, format!("scenario {name} names no plan")))?;
     let plan = plan.bind(&Arguments::new()).map_err(|reason| refuse(RefusalCode::Guard, reason))?;
-    start_manual_run(cx, now, by, &scenario, plan, command)
+    start_manual_run(cx, now, by, scenario, plan, command)
 }
 
 /// Runs a plan with parameters. If it moves a scenario's service, it must pass the guards of `failover` or
@@ -116,9 +121,18 @@ fn start_manual_run(
         }
         _ => cx.journal.ledger().open_incident(&scenario.name).cloned(),
     };
+    let leg =
+        Leg::named(cx.settings, cx.inputs(), &scenario.name).filter(|_| matches!(command, Command::Failover { .. }));
+    let replaced = leg.map(|leg| run_to_replace(cx.inputs(), now, leg, allow_data_loss)).transpose()?.flatten();
+    let is_outage = incident.is_some() || leg.is_some_and(|leg| is_in_trouble(cx.inputs(), leg));
     // In an outage, the operator may know better than the standby's health check.
-    let application = if incident.is_some() { StandbyApplication::Waived } else { StandbyApplication::Required };
-    let request = Request { application, allowed_loss: allow_data_loss, ..Request::new(Occasion::Command, scenario) };
+    let application = if is_outage { StandbyApplication::Waived } else { StandbyApplication::Required };
+    let request = Request {
+        application,
+        despite: replaced.as_ref(),
+        allowed_loss: allow_data_loss,
+        ..Request::new(Occasion::Command, scenario)
+    };
     let admitted = admit(cx.inputs(), now, request).map_err(|reason| match reason {
         NotAdmitted::Hold(HoldReason::LagAboveRpo { .. } | HoldReason::LagUnknown { .. }) => {
             refuse(RefusalCode::Guard, format!("{reason} (--allow-data-loss DURATION accepts it)"))
@@ -130,6 +144,9 @@ fn start_manual_run(
         Ok(approvers) => approvers.into_names(),
         Err(pending) => return Ok(pending),
     };
+    if let Some((run, leg)) = replaced.zip(leg) {
+        replace_run(cx, now, &run, &by, &leg.pair.to)?;
+    }
     let incident = incident.or_else(|| {
         // The operator may have chosen another target than the open incident's.
         let leg = Leg::at(cx.settings, cx.decider.scenario_index(&scenario.name)?)?;

@@ -1,6 +1,7 @@
 //! The commands that pause, resume and abort runs.
 
 use crate::decide::drills::record_drill_verdict;
+use crate::decide::placement::choices::stuck_run;
 use crate::decide::roles::stored::{Leg, is_standby_run, store_pending};
 use crate::engine::commands::lookup::require_active_run;
 use crate::event::permissions::Authorized;
@@ -9,6 +10,7 @@ use crate::journal::roles::PendingRegion;
 use crate::journal::writer::require_recorded;
 use crate::model::{DrillVerdict, Entry, Now, RunId, StepName};
 use crate::notify::context::Emitter;
+use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::roles::switchover::cancel_requests;
 use crate::run::state::activity::ActivityState;
@@ -106,7 +108,8 @@ pub(crate) fn abort(
     if is_standby_run(cx.inputs(), run) {
         return stop_reprotecting(cx, now, by, id);
     }
-    if !run.stops.is_empty() && run.past_no_return() {
+    let is_stuck = !run.stops.is_empty() || (!run.has_routed() && stuck_run(cx.inputs(), now, &run.service).is_some());
+    if run.is_reinstatement() || (is_stuck && run.past_no_return()) {
         return abandon_run(cx, now, by, id);
     }
     // This includes a point of no return that was only observed, as after a manual promotion.
@@ -165,14 +168,23 @@ fn stop_reprotecting(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, id: 
     Ok(Answer::for_run(format!("aborting run {id}: nothing is undone, so the region stays fenced"), id))
 }
 
-/// Ends a stopped run that is past its point of no return, without undoing anything.
+/// Ends a run that cannot be undone.
 fn abandon_run(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, run: RunId) -> Result<Answer, Refusal> {
-    cx.commit_or_refuse(now, Entry::RunAborting { run: run.clone(), by: by.to_string(), compensate: false })?;
-    let text = format!(
-        "run {run} is abandoned: it is past its point of no return, so nothing is undone. If it has promoted a \
-         server, fence that one or make it a replica of the primary"
-    );
-    Ok(Answer::for_run(text, run))
+    if !abandon(cx, now, &run, by.to_string()) {
+        return Err(refuse(RefusalCode::NotNow, format!("run {run} is sending its last change: wait for the outcome")));
+    }
+    let abandoned = cx.journal.run(&run);
+    let next = match Leg::named(cx.settings, cx.inputs(), &abandoned.scenario) {
+        _ if abandoned.is_reinstatement() => "Nothing is undone".to_owned(),
+        Some(Leg { pair, .. }) => format!(
+            "If {} answers and has the traffic, its fence is lifted, and {} is fenced, saved and rejoined",
+            pair.from, pair.to
+        ),
+        None => "It is past its point of no return, so nothing is undone. If it has promoted a server, fence that one \
+                 or make it a replica of the primary"
+            .to_owned(),
+    };
+    Ok(Answer::for_run(format!("run {run} is abandoned. {next}"), run))
 }
 
 /// Aborts a drill at an operator's request. A drill changes only substitutes, so it has no point of no return.

@@ -7,6 +7,7 @@ use crate::decide::decision::decide;
 use crate::decide::guards::correlate::explain_choice;
 use crate::decide::guards::evaluate::all_guards;
 use crate::decide::guards::guard::{GuardContext, GuardName};
+use crate::decide::guards::limits::restraint;
 use crate::decide::guards::local_failover::reporters;
 use crate::decide::new_side::evaluate_condition;
 use crate::decide::policy::{decide_by, effective_mode, plan_duration};
@@ -37,7 +38,8 @@ pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) 
         fails_over_to: target_region.filter(|target_region| region.as_ref() != Some(target_region)),
         acts_unanswered: scenario.on_no_answer == OnNoAnswer::Failover
             && !inputs.decider.state(index).lacks_quorum
-            && unproven_benefit(inputs, now, index).is_none(),
+            && unproven_benefit(inputs, now, index).is_none()
+            && restraint(inputs, now, index).is_none(),
         fails_back: scenario.failback_after.is_some(),
         region,
         after: service.map(|service| service.after.clone()).unwrap_or_default(),

@@ -189,6 +189,12 @@ impl Incident {
         run.and_then(RunLedger::service_restored_at).into_iter().chain(self.recovered_by_other).chain(self.closed).min()
     }
 
+    /// True if the cool-down, the failover limit or flap damping holds it, and approvers have been asked.
+    pub(crate) fn is_asked_despite_restraint(&self) -> bool {
+        self.asked.is_some()
+            && matches!(&self.decision, Some(Decision::Hold(reason)) if reason.restraint_end().is_some())
+    }
+
     /// Creates an incident from its opening record.
     pub(crate) fn open(at: WallTime, entry: &Entry) -> Result<Self, RecordError> {
         let Entry::IncidentOpened {
@@ -282,8 +288,7 @@ impl Incident {
                 // A response to an earlier request does not apply to this one.
                 self.answered = None;
                 self.approvals.clear();
-                let reason =
-                    without_quorum.as_ref().map(|reason| format!(", without a quorum: {reason}")).unwrap_or_default();
+                let reason = without_quorum.as_deref().map(describe_request_reason).unwrap_or_default();
                 format!(
                     "approval requested for plan {} until {until}{reason}",
                     plan_hash.short(),
@@ -408,4 +413,13 @@ mod tests {
         assert_eq!(lines[RETAINED_LINES], TRUNCATION_MARKER);
         assert_eq!((lines[RETAINED_LINES + 1], lines[MAX_TIMELINE_LINES]), ("line 1750", "line 1999"));
     }
+}
+
+/// The start of a request's reason if a limit has caused it. It is stored where the lack of a quorum is, so that the
+/// request ends with its reason in every release.
+pub(crate) const OVERRULING: &str = "to overrule: ";
+
+/// Formats the stored reason of an approval request as the rest of a sentence.
+pub(crate) fn describe_request_reason(reason: &str) -> String {
+    if reason.starts_with(OVERRULING) { format!(", {reason}") } else { format!(", without a quorum: {reason}") }
 }

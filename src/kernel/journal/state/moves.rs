@@ -7,12 +7,37 @@ use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{
-    Applied, Decision, EffectKind, Entry, HoldReason, IncidentId, Objectives, Plan, ProbeName, RunId, RunKind,
-    RunResult, ScenarioName, ServiceName, StepEnd, Trigger, WallTime,
+    Applied, Decision, EffectKind, Entry, HoldReason, IncidentId, Objectives, Plan, PlanName, ProbeName, RunId,
+    RunKind, RunResult, ScenarioName, ServiceName, StepEnd, Trigger, WallTime, Work,
 };
 use crate::plan::moves::{effect, includes_moves, is_move, moves};
 
+/// The start of the abort's cause in a superseded run, and the end of the plan's name in a reinstatement. Both are stored
+/// in fields that every release reads.
+const SUPERSEDED: &str = "superseded, because ";
+const REINSTATEMENT: &str = "@reinstate";
+
 impl RunLedger {
+    /// Returns the cause to record for the abort of a run that the facts have overtaken.
+    pub(crate) fn superseded_because(reason: &str) -> String {
+        format!("{SUPERSEDED}{reason}")
+    }
+
+    /// True for such a run. It leaves the outage to the next move.
+    pub(crate) fn is_superseded(&self) -> bool {
+        self.aborting.as_ref().is_some_and(|(by, _)| by.starts_with(SUPERSEDED))
+    }
+
+    /// Returns the name of the reinstatement that is derived from a failover plan.
+    pub(crate) fn reinstatement_name(failover: &PlanName) -> PlanName {
+        PlanName::new(format!("{failover}{REINSTATEMENT}"))
+    }
+
+    /// True for a run that makes the active region of its service the primary again.
+    pub(crate) fn is_reinstatement(&self) -> bool {
+        self.plan.name.as_str().ends_with(REINSTATEMENT)
+    }
+
     pub(crate) fn is_failback(&self) -> bool {
         matches!(self.trigger, Trigger::Failback { .. })
     }
@@ -36,13 +61,18 @@ impl RunLedger {
         self.is_outage_switchover() && self.is_aborted_by_failure()
     }
 
-    /// True if this run counts as the one run of its incident. Drills, runs that change an old primary, runs that a
-    /// precheck ended before any change, and switchovers that gave way to the failover do not count. A run that an
+    /// True if this run counts as the one run of its incident. Drills, runs that change an old primary or lift a fence,
+    /// runs that a precheck ended before any change, and runs that gave way to another move do not count. A run that an
     /// operator aborted counts, so that it does not restart automatically.
     pub fn counts(&self) -> bool {
         let ended_by_precheck = self.aborting.as_ref().is_some_and(|(_, compensate)| !*compensate);
         let fences = matches!(self.trigger, Trigger::TwoPrimaries { .. } | Trigger::Reprotect { .. });
-        !self.is_drill() && !fences && (self.has_changes() || !ended_by_precheck) && !self.is_given_up_switchover()
+        let gave_way = self.is_given_up_switchover() || self.is_superseded();
+        !self.is_drill()
+            && !fences
+            && !self.is_reinstatement()
+            && (self.has_changes() || !ended_by_precheck)
+            && !gave_way
     }
 
     pub(crate) fn is_reprotect(&self) -> bool {
@@ -93,6 +123,22 @@ impl RunLedger {
         let drains = crate::plan::moves::steps_before(&self.plan, EffectKind::Promote);
         self.steps_with(EffectKind::Route).filter(|step| !drains.contains(&self.plan.steps[*step].name)).any(|step| {
             self.is_done(step) || matches!(self.steps[step].state, StepState::Applied(Applied::Accepted { .. }))
+        })
+    }
+
+    /// True if a step that follows a promotion may have sent clients or workers to the promoted server.
+    pub(crate) fn has_acted_after_promotion(&self) -> bool {
+        let may_have_acted = |index: &StepIndex| match &self.plan.steps[*index].work {
+            Work::Action(spec) => {
+                matches!(spec.effect, EffectKind::Route | EffectKind::Scale | EffectKind::Call)
+                    && (self.steps[*index].attempts > 0 || self.is_done(*index))
+            }
+            Work::Task { .. } => self.is_step_ready(*index),
+            _ => false,
+        };
+        self.step_indexes().filter(may_have_acted).any(|index| {
+            let before = crate::plan::ancestors(&self.plan, &self.plan.steps[index].name);
+            self.promotions().any(|promotion| before.contains(&self.plan.steps[promotion].name))
         })
     }
 

@@ -257,6 +257,14 @@ impl HoldReason {
         }
     }
 
+    /// Returns the end of a hold that restrains only automatic moves, and `None` for any other.
+    pub(crate) fn restraint_end(&self) -> Option<WallTime> {
+        match self {
+            Self::CoolDown { until } | Self::FailoverLimit { until } | Self::Flapping { until, .. } => Some(*until),
+            _ => None,
+        }
+    }
+
     /// Returns the command with which an operator can end this hold, or `None` if there is none.
     pub fn remedy(&self, incident: &IncidentId) -> Option<String> {
         let approve = format!("failoverd approve {incident}");
@@ -268,7 +276,11 @@ impl HoldReason {
             Self::LagUnknown { .. } => {
                 format!("To accept a loss of unknown size: `{approve} --allow-data-loss 1h`")
             }
-            Self::NoAnswer => format!("To fail over now: `{approve}`"),
+            Self::NoAnswer
+            | Self::NoQuorum { .. }
+            | Self::CoolDown { .. }
+            | Self::FailoverLimit { .. }
+            | Self::Flapping { .. } => format!("To fail over now: `{approve}`"),
             Self::Denied { .. } => format!("To fail over after all: `{approve}`"),
             Self::Paused { .. } => "To end the pause: `failoverd resume`".to_owned(),
             _ => return None,

@@ -101,6 +101,17 @@ impl<'de> Deserialize<'de> for Trigger {
 impl Trigger {
     /// The requester of an automatic failback.
     pub(crate) const POLICY: &str = "the policy";
+    /// The requester of a run with which the daemon lifts its own fence.
+    const FENCE_LIFTER: &str = "failoverd, to lift its fence";
+
+    /// Returns the trigger of that run. It is a manual one, which every release reads.
+    pub(crate) fn lifting_fence() -> Self {
+        Self::Manual { by: Self::FENCE_LIFTER.to_owned(), allow_data_loss: None }
+    }
+
+    pub(crate) fn is_lifting_fence(&self) -> bool {
+        matches!(self, Self::Manual { by, .. } if by == Self::FENCE_LIFTER)
+    }
 
     /// True for a failback that the scenario's `failback_after` started.
     pub(crate) fn is_automatic_failback(&self) -> bool {
@@ -137,6 +148,7 @@ impl fmt::Display for Trigger {
             }
             Self::Approved { by, .. } => write!(f, "approved by {by}"),
             Self::NoAnswer => f.write_str("no answer in time"),
+            Self::Manual { .. } if self.is_lifting_fence() => f.write_str("automatic, to lift a fence or a hold"),
             Self::Manual { by, .. } => write!(f, "by hand: {by}"),
             Self::Failback { by, .. } if by == Self::POLICY => f.write_str("automatic failback"),
             Self::Failback { by, .. } => write!(f, "failback by hand: {by}"),

@@ -7,8 +7,10 @@ use crate::decide::context::Inputs;
 use crate::decide::failback::failback_scenario;
 use crate::decide::guards::evaluate::control_guard;
 use crate::decide::guards::guard::GuardContext;
+use crate::decide::placement::own_fence::is_target_cut_off;
 use crate::decide::policy::effective_mode;
 use crate::decide::roles::shared::lead_of;
+use crate::decide::roles::stored::Leg;
 use crate::detect::detector::Detector;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
@@ -60,14 +62,16 @@ pub(crate) struct RunGuards<'a> {
 }
 
 impl<'a> RunGuards<'a> {
-    /// Returns `None` for a run that no scenario guards: a drill, a fence, a reprotect, or a plan without a scenario.
+    /// Returns `None` for a run that no scenario guards: one that moves no service, or a plan without a scenario.
     pub(crate) fn new(
         inputs: Inputs<'a>,
         now: Now,
         run: &'a RunLedger,
         (step, gate): (StepIndex, Gate),
     ) -> Option<Self> {
-        if matches!(run.trigger, Trigger::Drill { .. } | Trigger::TwoPrimaries { .. } | Trigger::Reprotect { .. }) {
+        if matches!(run.trigger, Trigger::Drill { .. } | Trigger::TwoPrimaries { .. } | Trigger::Reprotect { .. })
+            || run.is_reinstatement()
+        {
             return None;
         }
         let scenario = inputs.decider.scenario(&run.scenario)?;
@@ -226,7 +230,7 @@ impl<'a> RunGuards<'a> {
             Gate::BeforeFence | Gate::BeforePromotion | Gate::BeforeTraffic => true,
             Gate::AfterPromotion | Gate::BeforeCall => false,
         };
-        if !applies || is_broken(Sabotage::GuardsEndAtFirstChange) {
+        if !applies || self.will_lift_fence() || is_broken(Sabotage::GuardsEndAtFirstChange) {
             return None;
         }
         let needs_proof = context == CheckContext::Stopped(StopReason::TargetDown);
@@ -246,6 +250,13 @@ impl<'a> RunGuards<'a> {
             "moves the service to a side that does not serve",
             "nothing more moves; the run continues automatically when the target is up",
         ))
+    }
+
+    /// True if the target is down only because of a fence that this run's promotion lifts.
+    fn will_lift_fence(&self) -> bool {
+        let leg = Leg::named(self.inputs.settings, self.inputs, &self.run.scenario);
+        leg.is_some_and(|leg| is_target_cut_off(self.inputs, self.now, leg))
+            && !self.run.promotions().all(|step| self.run.is_done(step))
     }
 
     /// True if the condition is the health of the target's application, and only the plan's own check waits for it now:

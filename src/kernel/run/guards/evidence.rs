@@ -1,10 +1,11 @@
-//! Checks the evidence for a fence or a reprotect again, immediately before each of its changes (S19).
+//! Checks the evidence for a fence, its lifting or a reprotect again, immediately before each of its changes (S19).
 
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::conflict::describe_conflict;
 use crate::decide::placement::next_move::{Conflict, Move};
+use crate::decide::placement::state::Traffic;
 use crate::decide::policy::effective_mode;
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::source::{check_overwrite, discards};
@@ -97,12 +98,20 @@ fn check_evidence(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &RunLedger) -
         return Err("the mode is alert-only".to_owned());
     }
     let moves = plan_moves(inputs, now, &active_legs(inputs.settings, inputs, leg.service()));
+    if run.trigger.is_lifting_fence() {
+        let is_writable = |active: &Leg<'_>| {
+            let observed = Observed::new(inputs, now, *active);
+            observed.source().can_serve() && observed.traffic(&active.pair.to) != Traffic::Here
+        };
+        let is_called_for = moves.iter().all(|(active, next)| *next == Move::LiftFence || is_writable(active));
+        return is_called_for.then_some(()).ok_or_else(|| format!("{} may no longer be the primary", leg.pair.to));
+    }
     let is_by_operator = matches!(&run.trigger, Trigger::Reprotect { by } if by != DAEMON_ACTOR);
     let leaves_region =
         |(active, next): &(Leg<'_>, Move)| *next == Move::FenceOldSide && active.pair.from == leg.pair.to;
     match moves.iter().find(|(active, _)| active.index == leg.index).map(|(_, next)| *next) {
         Some(Move::Page(conflict @ (Conflict::OtherDaemon | Conflict::UnknownEpoch))) => {
-            Err(describe_conflict(inputs, leg, conflict))
+            Err(describe_conflict(inputs, now, leg, conflict))
         }
         // The operator's word takes the place of the lineage.
         Some(_) if is_by_operator => {
@@ -112,7 +121,7 @@ fn check_evidence(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &RunLedger) -
             check_overwrite(inputs, now, leg, false).map_err(|why| why.to_string())
         }
         Some(Move::Fence | Move::Rejoin) => Ok(()),
-        Some(Move::Page(conflict)) => Err(describe_conflict(inputs, leg, conflict)),
+        Some(Move::Page(conflict)) => Err(describe_conflict(inputs, now, leg, conflict)),
         None if !run.is_reprotect() && moves.iter().any(leaves_region) => Ok(()),
         _ => Err(format!("nothing shows that {} serves in place of {}", leg.pair.from, leg.pair.to)),
     }

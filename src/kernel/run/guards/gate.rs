@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use crate::decide::placement::choices::{describe_alternatives, is_target_exposed};
+use crate::decide::roles::stored::Leg;
 use crate::event::Effect;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
@@ -136,12 +138,20 @@ fn stop_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepI
     let run = driver.run.clone();
     let step = cx.journal.run(&run).plan.steps[index].name.clone();
     let Objection { stop, problem, cost_to_continue, cost_to_stay, .. } = objection;
+    let leg = Leg::named(cx.settings, cx.inputs(), &cx.journal.run(&run).scenario);
+    let cost_to_stay = match leg.filter(|leg| is_target_exposed(cx.inputs(), now, *leg)) {
+        Some(leg) if stop.reason == StopReason::TargetDown => {
+            &format!("gives up {}, and whatever was written there", leg.pair.to)
+        }
+        _ => cost_to_stay,
+    };
     let reason = format!(
         "{problem}. Continue (`failoverd step approve {step} --run {run}`): {cost_to_continue}. Stay (`failoverd \
          abort {run}`): {cost_to_stay}"
     );
     driver.steps[index].state = ActivityState::Idle;
-    let subject = format!("run {run} is stopped at step {step} and needs you: {reason}");
+    let alternatives = describe_alternatives(cx.inputs(), now, cx.journal.run(&run));
+    let subject = format!("run {run} is stopped at step {step} and needs you: {reason}{alternatives}");
     if cx.commit(now, Entry::StepParked { run: run.clone(), step, reason, guard: Some(*stop), recheck: None }) {
         cx.notify_run(now, NoticeKind::RunParked, Importance::Page, &run, subject);
     }

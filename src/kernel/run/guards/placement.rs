@@ -11,6 +11,7 @@ use crate::journal::state::run::RunLedger;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Gate, Now, StopReason, Trigger};
 use crate::run::guards::evaluate::{CheckContext, RunGuards};
+use crate::run::guards::obstacle::obstacle;
 
 /// Returns each of a service's active legs with the next move for its `to`.
 pub(crate) fn plan_moves<'a>(inputs: Inputs<'_>, now: Now, legs: &[Leg<'a>]) -> Vec<(Leg<'a>, Move)> {
@@ -19,6 +20,13 @@ pub(crate) fn plan_moves<'a>(inputs: Inputs<'_>, now: Now, legs: &[Leg<'a>]) -> 
 }
 
 fn progress(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &RunLedger) -> Progress {
+    match (obstacle(inputs, now, leg, run), progress_beside_old_primary(inputs, now, leg, run)) {
+        (Some(Progress::Stuck), Progress::Overtaken) => Progress::Overtaken,
+        (obstacle, progress) => obstacle.unwrap_or(progress),
+    }
+}
+
+fn progress_beside_old_primary(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &RunLedger) -> Progress {
     let Some(promotion) = run.promotions().find(|step| run.may_have_changed(*step)) else { return Progress::Undecided };
     let is_led = lead_of(inputs.ledger, run)
         .is_some_and(|lead| inputs.decider.shared_databases().covers(&lead.service, &run.service));

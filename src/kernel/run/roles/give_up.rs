@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::target_guards;
 use crate::decide::placement::state::Database;
-use crate::decide::policy::time_to_decide;
+use crate::decide::policy::{effective_mode, time_to_decide};
 use crate::decide::roles::fault::MIN_SWITCHOVER_TIME;
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::shared::lead_of;
@@ -13,8 +13,9 @@ use crate::decide::roles::stored::Leg;
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
-use crate::model::{EffectKind, Entry, Health, Now, Trigger};
+use crate::model::{EffectKind, Entry, Health, Mode, Now, Trigger, Truth};
 use crate::notify::context::Emitter;
+use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 
 /// Minimum time that a fence gets although its server has stopped answering, which may be the fence's own effect.
@@ -55,6 +56,31 @@ pub(crate) fn give_up_promoted_target(cx: &mut RunContext<'_>, now: Now, leg: Le
         "{from} serves again, still has the traffic, and has more new writes than may be lost; {to} is given up"
     );
     nothing_depends_on(cx.commit(now, Entry::RunAborting { run: run.id.clone(), by, compensate: false }));
+}
+
+/// Ends the leg's move because it cannot finish. It does not count, so the next move starts at once.
+pub(crate) fn supersede(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
+    let Some(run) = leg.active_move(cx.journal.ledger()).filter(|run| !cx.is_suspended(&run.id)) else { return };
+    if effective_mode(cx.settings, cx.journal.ledger(), leg.scenario) == Mode::AlertOnly {
+        return;
+    }
+    let (observed, from, to) = (Observed::new(cx.inputs(), now, leg), &leg.pair.from, &leg.pair.to);
+    let is_lost = observed.target() == Database::Down;
+    let is_back = observed.source().can_serve() && cx.monitor.truth(&leg.scenario.when, now.mono) == Truth::False;
+    let reason = match (is_lost, is_back) {
+        (true, _) => format!("its target {to} is lost"),
+        (false, true) => format!("{from} serves again"),
+        (false, false) => format!("the move to {to} cannot finish"),
+    };
+    let (id, by) = (run.id.clone(), RunLedger::superseded_because(&reason));
+    // Undoing a step in a lost region takes minutes, which only a service that serves can afford. A switchover
+    // undoes its fence first.
+    let will_serve = is_back || (run.is_planned() && observed.source().answers());
+    if will_serve && !run.past_no_return() && !run.may_have_promoted() {
+        nothing_depends_on(cx.commit(now, Entry::RunAborting { run: id, by, compensate: true }));
+    } else {
+        nothing_depends_on(abandon(cx, now, &id, by));
+    }
 }
 
 fn is_open(run: &RunLedger, step: StepIndex) -> bool {

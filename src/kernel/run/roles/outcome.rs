@@ -1,16 +1,21 @@
 //! Records what a run did to the roles of its service, and reports the end of a fence, a reprotect or a switchover.
 
 use crate::decide::context::Inputs;
+use crate::decide::placement::own_fence::{has_fenced_source, is_source_cut_off};
 use crate::decide::placement::state::Database;
+use crate::decide::policy::time_to_decide;
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::standby::{MAX_ATTEMPTS, may_reprotect};
-use crate::decide::roles::stored::{Leg, is_standby_run, roles_after_move, store_pending, store_roles};
+use crate::decide::roles::stored::{
+    Leg, active_legs, is_standby_run, roles_after_move, store_abandoned, store_pending, store_roles,
+};
+use crate::decide::roles::target::open_incident;
 use crate::event::Effect;
 use crate::journal::changes::RoleChange;
-use crate::journal::roles::{PendingReason, PendingRegion};
+use crate::journal::roles::PendingRegion;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
-use crate::model::{Importance, Now, RunId, RunResult, Settings, StepEnd};
+use crate::model::{EffectKind, Importance, Now, RunId, RunResult, Settings, StepEnd, Truth};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 
@@ -18,6 +23,8 @@ use crate::run::context::RunContext;
 const STRANDED_OUTPUT: &str = "stranded";
 /// The step output that says where those writes were saved.
 const SAVED_TO_OUTPUT: &str = "saved_to";
+/// The step output with a further sentence about them, such as the command that opens the saved copy.
+const NOTE_OUTPUT: &str = "note";
 /// The step output that says what a reprotect has left for an operator, such as a server to remove.
 const FOLLOW_UP_OUTPUT: &str = "follow_up";
 
@@ -47,17 +54,11 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
     let probes = leg.scenario.replication.iter().flat_map(|pair| pair.primary.iter().chain([&pair.standby]));
     cx.effects.extend(probes.cloned().map(Effect::ProbeNow));
     let ledger = cx.journal.ledger();
-    let has_source = matches!(Observed::new(cx.inputs(), now, leg).source(), Database::Writable | Database::Fenced);
-    if result == RunResult::Aborted && run.may_have_promoted() && has_source && leg.is_active(ledger) {
-        // The move was given up, so the promoted server must not be adopted as a move by hand.
-        let pending = PendingRegion {
-            reason: PendingReason::Abandoned,
-            is_stale: true,
-            needs_run: true,
-            ..leg.pending(ledger).cloned().unwrap_or_default()
-        };
-        nothing_depends_on(store_pending(&mut cx.decide_context(), now, leg, Some(pending)));
-        return;
+    if run.is_reinstatement() {
+        return await_application(cx, now, leg, result);
+    }
+    if result == RunResult::Aborted && leg.is_active(ledger) && !is_standby_run(cx.inputs(), run) {
+        return record_given_up_move(cx, now, leg, id);
     }
     let Some(pending) = leg.pending(ledger).filter(|_| run.is_reprotect()).cloned() else { return };
     let incident = pending.failover.as_ref().and_then(|failover| ledger.runs.get(failover)?.incident.clone());
@@ -82,6 +83,39 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
             leg,
             Some(PendingRegion { needs_run: false, ..pending }),
         ));
+    }
+}
+
+/// Records what a move that did not finish has left in both regions.
+fn record_given_up_move(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, id: &RunId) {
+    let (inputs, run) = (cx.inputs(), cx.journal.run(id));
+    let has_source = matches!(Observed::new(inputs, now, leg).source(), Database::Writable | Database::Fenced)
+        || is_source_cut_off(inputs, now, &[leg]);
+    let has_fenced = has_fenced_source(inputs, now, leg, run);
+    let has_grown = run.steps_with(EffectKind::Scale).any(|step| run.may_have_changed(step));
+    let is_recorded = if run.may_have_promoted() {
+        // Without a source or another move, an operator may be about to finish this one by hand.
+        (has_source || run.is_superseded()) && store_abandoned(&mut cx.decide_context(), now, leg)
+    } else if run.is_superseded() && has_grown {
+        let pending = PendingRegion { needs_run: true, ..leg.pending(inputs.ledger).cloned().unwrap_or_default() };
+        store_pending(&mut cx.decide_context(), now, leg, Some(pending))
+    } else {
+        true
+    };
+    if is_recorded && has_fenced {
+        leg.update_roles(&mut cx.decide_context(), now, |roles| roles.fenced_by = Some(id.clone()));
+    }
+}
+
+/// Gives the application `confirm_for` to find its database writable again, as far as the RTO allows.
+fn await_application(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, result: RunResult) {
+    let legs = active_legs(cx.settings, cx.inputs(), leg.service());
+    let Some((owner, incident)) = open_incident(cx.inputs(), &legs).filter(|_| result == RunResult::Done) else {
+        return;
+    };
+    let wait = owner.scenario.confirm_for.get().min(time_to_decide(cx.inputs(), now, owner.scenario, incident));
+    for leg in legs {
+        cx.decider.state_mut(leg.index).not_before = Some(now.mono + wait);
     }
 }
 
@@ -113,12 +147,16 @@ impl SavedWrites {
             let output = |name: &str| outputs.get(name).filter(|value| !value.is_empty());
             let count = output(STRANDED_OUTPUT).filter(|count| count.split_whitespace().next() != Some("0"));
             has_writes |= count.is_some();
-            sentences.push(match (count, output(SAVED_TO_OUTPUT)) {
+            let sentence = match (count, output(SAVED_TO_OUTPUT)) {
                 (Some(count), Some(place)) => format!("Writes that only {to} had: {count}, saved to {place}"),
                 (Some(count), None) => format!("Writes that only {to} had: {count}, not saved"),
                 (None, Some(place)) => format!("The former data of {to} is saved to {place}"),
                 (None, None) if output(STRANDED_OUTPUT).is_some() => format!("Writes that only {to} had: none"),
                 (None, None) => continue,
+            };
+            sentences.push(match output(NOTE_OUTPUT) {
+                Some(note) => format!("{sentence}. {}", note.trim_end_matches('.')),
+                None => sentence,
             });
         }
         // A step that gathers others repeats their outputs.
@@ -127,8 +165,12 @@ impl SavedWrites {
     }
 }
 
-/// Returns the notice for the end of a fence, a reprotect or a switchover; `None` for any other run.
+/// Returns the notice for the end of a fence, a reprotect, a reinstatement or a switchover; `None` for any other run.
 pub(crate) fn describe_end(inputs: Inputs<'_>, run: &RunLedger, result: RunResult) -> Option<(Importance, String)> {
+    if run.is_reinstatement() && result == RunResult::Done {
+        let region = &leg_of(inputs.settings, inputs, run)?.pair.to;
+        return Some((Importance::Info, format!("{} takes writes in {region} again (run {})", run.service, run.id)));
+    }
     let leg =
         leg_of(inputs.settings, inputs, run).filter(|_| run.is_planned_switchover() || is_standby_run(inputs, run))?;
     let (id, service, from, to) = (&run.id, leg.service(), &leg.pair.from, &leg.pair.to);
@@ -148,7 +190,8 @@ pub(crate) fn describe_end(inputs: Inputs<'_>, run: &RunLedger, result: RunResul
         ),
         (RunResult::Aborted, _, true) => (Importance::Info, format!("{service}: {to} is not a standby yet: {reason}")),
         (RunResult::Done, ..)
-            if leg.pending(inputs.ledger).is_some_and(|pending| !may_reprotect(inputs, leg, pending)) =>
+            if leg.pending(inputs.ledger).is_some_and(|pending| !may_reprotect(inputs, leg, pending))
+                && inputs.decider.state(leg.index).truth == Truth::False =>
         {
             (
                 Importance::Info,

@@ -9,13 +9,14 @@ use crate::decide::placement::state::Database;
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::shared::is_keeper;
 use crate::decide::roles::source::check_source;
-use crate::decide::roles::standby::{has_returned, is_reachable, may_reprotect};
+use crate::decide::roles::standby::{RESUME_TIMEOUT, has_returned, is_reachable, may_reprotect};
 use crate::decide::roles::stored::{Leg, last_run_end, store_pending, wake_at};
 use crate::journal::roles::{DAEMON_ACTOR, PendingReason, PendingRegion};
 use crate::journal::state::run::StepState;
 use crate::journal::writer::nothing_depends_on;
-use crate::model::Epoch;
-use crate::model::{Arguments, EffectKind, Entry, MonoTime, Now, Plan, RunId, RunKind, ScenarioSettings, Trigger};
+use crate::model::{
+    Arguments, EffectKind, Entry, Epoch, MonoTime, Now, Plan, RunId, RunKind, ScenarioSettings, Trigger,
+};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::start::{NewRun, bind_plan, start_plan};
@@ -24,8 +25,6 @@ use crate::run::start::{NewRun, bind_plan, start_plan};
 const MAX_FENCES: u32 = 10;
 /// The wait before the second fence or reprotect. It doubles with each further one.
 const FIRST_BACKOFF: Duration = Duration::from_secs(5);
-/// The time that a standby gets to restart or to resume replication by itself.
-const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Carries out [`Move::Fence`] or [`Move::Rejoin`] for the leg's `to`: it starts the fence or the reprotect that is due.
 pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, next: Move) {

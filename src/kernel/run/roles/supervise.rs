@@ -7,22 +7,20 @@ use crate::decide::guards::local_failover::request_reports;
 use crate::decide::placement::control::{forget_removed, track_control};
 use crate::decide::placement::lineage::{report_replaced_database, track_fuller_copy};
 use crate::decide::placement::next_move::Move;
+use crate::decide::placement::own_fence::forget_lifted_fence;
 use crate::decide::placement::record::record_findings;
 use crate::decide::placement::state::Traffic;
-use crate::decide::roles::fault::is_application_failure;
 use crate::decide::roles::observed::Observed;
-use crate::decide::roles::shared::lead_of;
 use crate::decide::roles::standby::track_standby;
 use crate::decide::roles::stored::{Leg, active_legs, placement, wake_at};
 use crate::decide::roles::target::reconsider_target;
-use crate::journal::roles::DAEMON_ACTOR;
-use crate::journal::state::run::StepState;
-use crate::journal::writer::nothing_depends_on;
-use crate::model::{Entry, Now, StepEnd, Truth};
-use crate::notify::context::Emitter;
+use crate::journal::state::run::RunLedger;
+use crate::model::Now;
 use crate::run::context::RunContext;
 use crate::run::guards::placement::plan_moves;
-use crate::run::roles::give_up::{give_up_promoted_target, give_up_switchover};
+use crate::run::roles::give_up::{give_up_promoted_target, give_up_switchover, supersede};
+use crate::run::roles::give_way::give_way_to_failover;
+use crate::run::roles::reinstate::lift_fence;
 use crate::run::roles::reprotect::{fence_old_side, restore_standby};
 use crate::run::roles::switchover::start_requested;
 use crate::run::shared_move::accompany::{accompany, enlist_by_identity};
@@ -47,7 +45,9 @@ pub(crate) fn supervise(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) -> bool
         track_evidence(&mut cx.decide_context(), now, &legs);
     }
     let moves = plan_moves(cx.inputs(), now, &legs);
-    if is_first {
+    let run = cx.journal.ledger().active_run_of(leg.service());
+    let is_stopped = run.is_some_and(RunLedger::is_parked);
+    if is_first && !run.is_some_and(RunLedger::is_reinstatement) {
         record_findings(&mut cx.decide_context(), now, &moves);
         if !leg.is_active(cx.journal.ledger()) {
             return false;
@@ -71,6 +71,7 @@ pub(crate) fn supervise(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) -> bool
     }
     let roles = cx.journal.ledger().roles.get(leg.service());
     legs.len() > 1
+        || is_stopped
         || cx.decider.state(leg.index).wake.is_some()
         || roles.is_some_and(|roles| !roles.pending.is_empty() || roles.request.is_some())
         || placement(cx.settings, leg.service()).is_some_and(|placement| !placement.traffic_probes.is_empty())
@@ -79,6 +80,7 @@ pub(crate) fn supervise(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) -> bool
 /// Records what the probes show now and may not show later. The placement is built from that.
 fn track_evidence(cx: &mut DecideContext<'_>, now: Now, legs: &[Leg<'_>]) {
     forget_removed(cx, now, legs);
+    forget_lifted_fence(cx, now, legs);
     for &leg in legs {
         track_control(cx, now, leg);
         track_fuller_copy(cx, now, leg);
@@ -93,54 +95,11 @@ fn make_move(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, next: Move) {
         Move::Fence | Move::Rejoin => restore_standby(cx, now, leg, next),
         Move::FenceOldSide => fence_old_side(cx, now, leg),
         Move::GiveUp => give_up_promoted_target(cx, now, leg),
+        Move::Supersede => supersede(cx, now, leg),
+        Move::LiftFence => lift_fence(cx, now, leg),
         Move::Accompany => accompany(cx, now, leg),
         Move::Adopt => enlist_by_identity(cx, now, leg),
         // The incident decides on a failover, and the others change only the journal.
         Move::FailOver | Move::AdoptEpochs | Move::Page(_) | Move::Stay | Move::Wait => {}
-    }
-}
-
-/// Ends the service's run if the active region is lost and the run would only delay the failover.
-fn give_way_to_failover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
-    let state = cx.decider.state(leg.index);
-    let Some(met_since) = state.met_since.filter(|_| state.truth == Truth::True) else { return };
-    let Some(run) = cx.journal.ledger().active_run_of(leg.service()).filter(|run| run.aborting.is_none()) else {
-        return;
-    };
-    if lead_of(cx.journal.ledger(), run).is_some() {
-        return;
-    }
-    let (id, by) = (run.id.clone(), format!("the active region {} is down", leg.pair.from));
-    if run.is_planned_switchover() && !run.has_begun_move() && !run.past_no_return() && !run.is_recovered() {
-        // If only the application has failed, a switchover is the better move.
-        let incident = cx.journal.ledger().open_incident(&leg.scenario.name);
-        if incident.is_some_and(|incident| is_application_failure(cx.inputs(), now, leg, incident)) {
-            return;
-        }
-        nothing_depends_on(cx.commit(now, Entry::RunAborting { run: id, by, compensate: true }));
-        return;
-    }
-    if !run.is_reprotect() && !run.has_moved_roles {
-        return;
-    }
-    let confirmed = met_since + leg.scenario.confirm_for.get();
-    if now.mono < confirmed {
-        return wake_at(&mut cx.decide_context(), leg, confirmed);
-    }
-    if run.is_reprotect() {
-        nothing_depends_on(cx.commit(now, Entry::RunAborting { run: id, by, compensate: false }));
-        return;
-    }
-    // The move that brought the service here cannot be aborted, so its post-recovery steps are skipped.
-    let skippable = run.step_indexes().filter(|index| {
-        let is_idle =
-            matches!(run.steps[*index].state, StepState::Pending | StepState::Applied(_) | StepState::Parked { .. });
-        is_idle && !run.is_follow_up_task(*index)
-    });
-    for step in skippable.map(|index| run.plan.steps[index].name.clone()).collect::<Vec<_>>() {
-        let end = StepEnd::Skipped { by: format!("{DAEMON_ACTOR}: {by}") };
-        if !cx.commit(now, Entry::StepEnded { run: id.clone(), step, end, took: Duration::ZERO }) {
-            return;
-        }
     }
 }

@@ -6,8 +6,9 @@ use crate::decide::roles::shared::lead_of;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
-use crate::model::{Entry, Gate, GuardStop, Now, RunId, StepEnd, StopReason};
+use crate::model::{Entry, Now, RunId, StepEnd};
 use crate::notify::context::Emitter;
+use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::state::driver::Driver;
 use crate::run::steps::end::end_step;
@@ -82,17 +83,18 @@ pub(crate) fn abort_together(cx: &mut RunContext<'_>, now: Now, id: &RunId) -> b
     let is_open = |step: &StepIndex| !affected.steps[*step].is_finished();
     let Some(step) = affected.step_indexes().filter(is_open).last() else { return false };
     let reason = format!("run {} of {}, which shares the database, was aborted", cause.id, cause.service);
-    let by = if cause.is_aborted_by_failure() { affected.failure_actor(step, &reason) } else { reason.clone() };
-    let compensate = !affected.past_no_return() && (affected.has_changes() || cause.counts());
+    let by = if cause.is_superseded() {
+        RunLedger::superseded_because(&reason)
+    } else if cause.is_aborted_by_failure() {
+        affected.failure_actor(step, &reason)
+    } else {
+        reason
+    };
+    let is_urgent = cause.is_superseded() && matches!(cause.aborting, Some((_, false)));
     let run = affected.id.clone();
-    if affected.past_no_return() && affected.stops.is_empty() {
-        // Past its point of no return, only a run that a guard has stopped can be given up.
-        let can_stop = matches!(affected.steps[step].state, StepState::Pending | StepState::Applied(_));
-        let guard = Some(GuardStop { gate: Gate::BeforeTraffic, reason: StopReason::StrandedWrites, loss: None });
-        let step = affected.plan.steps[step].name.clone();
-        if !can_stop || !cx.commit(now, Entry::StepParked { run: run.clone(), step, reason, guard, recheck: None }) {
-            return false;
-        }
+    if !affected.past_no_return() && !is_urgent && (affected.has_changes() || cause.counts()) {
+        cx.commit(now, Entry::RunAborting { run, by, compensate: true })
+    } else {
+        abandon(cx, now, &run, by)
     }
-    cx.commit(now, Entry::RunAborting { run, by, compensate })
 }

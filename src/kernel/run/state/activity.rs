@@ -31,6 +31,9 @@ pub(crate) struct Activity {
     /// The step's last error, or what its verification still waits for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) last_error: Option<String>,
+    /// The time at which its verification last reported something new.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) progressed: Option<MonoTime>,
     /// True if the step timed out once and resumed automatically.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_resumed: bool,
@@ -98,6 +101,7 @@ impl Activity {
             state: ActivityState::Idle,
             gate: None,
             last_error: None,
+            progressed: None,
             has_resumed: false,
         }
     }

@@ -1,18 +1,19 @@
 //! Ends a step, fails it, or stops it for an operator.
 
+use crate::decide::context::Inputs;
 use crate::decide::drills::record_drill_verdict;
+use crate::decide::placement::choices::describe_alternatives;
 use crate::decide::placement::control::record_epoch;
 use crate::decide::roles::stored::is_standby_run;
 use crate::event::Effect;
 use crate::journal::roles::DAEMON_ACTOR;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
-use crate::model::Epoch;
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
 use crate::model::time_format::format_span;
 use crate::model::{
-    Applied, DrillVerdict, Entry, Importance, NoticeKind, Now, OnError, Outputs, Phase, RunId, StepEnd, WallTime,
+    Applied, DrillVerdict, Entry, Epoch, Importance, NoticeKind, Now, OnError, Outputs, Phase, RunId, StepEnd, WallTime,
 };
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -100,6 +101,7 @@ fn fail_or_stop(
         end_step(cx, now, driver, index, StepEnd::Failed { reason });
     } else if step.on_error == OnError::Compensate
         && !is_standby_run(cx.inputs(), run)
+        && !run.is_reinstatement()
         && !run.past_no_return()
         && !driver.observed_past_no_return(run)
     {
@@ -148,18 +150,17 @@ fn stop_and_page(
     }
     let step = cx.journal.run(&driver.run).plan.steps[index].name.clone();
     driver.steps[index].state = ActivityState::Idle;
+    // An action does not know its service.
+    let reason = reason.replace("reprotect SERVICE", &format!("reprotect {}", cx.journal.run(&driver.run).service));
     let entry =
         Entry::StepParked { run: driver.run.clone(), step: step.clone(), reason: reason.clone(), guard: None, recheck };
     if cx.commit(now, entry) {
         let id = driver.run.clone();
         let run = cx.journal.run(&id);
-        let abort = if run.past_no_return() || driver.observed_past_no_return(run) { "" } else { ", or abort" };
         let reason = without_output(&reason);
         let resume_hint = if recheck.is_some() { "; it continues automatically if that clears" } else { "" };
-        let subject = format!(
-            "run {id} is stopped at step {step} and needs you: {reason} (failoverd step retry {step} --run {id}, or \
-             step skip{abort}){resume_hint}"
-        );
+        let ways_out = ways_out_of_stop(cx.inputs(), now, run, driver, index);
+        let subject = format!("run {id} is stopped at step {step} and needs you: {reason}{resume_hint}{ways_out}");
         // An API that serves reads but throttles changes would otherwise page at every timeout.
         let is_repeat = recheck.is_some() && driver.steps[index].has_resumed;
         let importance = if is_repeat { Importance::Info } else { Importance::Page };
@@ -167,8 +168,27 @@ fn stop_and_page(
     }
 }
 
+/// Returns the commands that end a page about a stopped step. The reason of a guard's stop names its own two.
+pub(crate) fn ways_out_of_stop(
+    inputs: Inputs<'_>,
+    now: Now,
+    run: &RunLedger,
+    driver: &Driver,
+    index: StepIndex,
+) -> String {
+    let (id, step, alternatives) = (&run.id, &run.plan.steps[index].name, describe_alternatives(inputs, now, run));
+    if run.guard_stop(index).is_some() {
+        return alternatives;
+    }
+    let is_final = run.past_no_return() || driver.observed_past_no_return(run);
+    let abort = if is_final { String::new() } else { format!(", or `failoverd abort {id}`") };
+    format!(
+        ". Run `failoverd step retry {step} --run {id}`, or `failoverd step skip {step} --run {id}`{abort}{alternatives}"
+    )
+}
+
 /// Aborts a run that must not wait for an operator at a failed step: a switchover, which is undone while that is
-/// possible, or a fence, which is started again. Returns `false` for any other run.
+/// possible, or a fence or its lifting, which is started again. Returns `false` for any other run.
 pub(crate) fn cancel_instead_of_stop(
     cx: &mut RunContext<'_>,
     now: Now,
@@ -178,7 +198,8 @@ pub(crate) fn cancel_instead_of_stop(
 ) -> bool {
     let run = cx.journal.run(&driver.run);
     let is_reversible = !run.past_no_return() && !driver.observed_past_no_return(run) && !run.is_recovered();
-    let is_fence = is_standby_run(cx.inputs(), run) && !run.is_reprotect();
+    let is_lifting = run.trigger.is_lifting_fence() && !run.promotions().all(|step| run.is_done(step));
+    let is_fence = is_lifting || (is_standby_run(cx.inputs(), run) && !run.is_reprotect());
     let is_cancelled = is_reversible && ((run.is_switchover() && !run.may_have_promoted()) || is_fence);
     is_cancelled && abort_at(cx, now, driver, index, reason)
 }

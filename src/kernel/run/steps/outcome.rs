@@ -45,7 +45,12 @@ pub(crate) fn on_step_outcome(
 ) {
     let ActivityState::Calling { phase, .. } = driver.steps[index].state else { return };
     if let CallOutcome::Progress { evidence } = outcome {
-        driver.steps[index].last_error = Some(evidence);
+        let activity = &mut driver.steps[index];
+        let is_still_stalled = |last: &String| Verified::is_stalled(last) && Verified::is_stalled(&evidence);
+        if !activity.last_error.as_ref().is_some_and(|last| *last == evidence || is_still_stalled(last)) {
+            activity.progressed = Some(now.mono);
+        }
+        activity.last_error = Some(evidence);
         return;
     }
     driver.steps[index].state = ActivityState::Idle;

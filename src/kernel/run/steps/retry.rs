@@ -29,7 +29,11 @@ pub(crate) fn is_optional(step: &Step) -> bool {
 /// limit.
 pub(crate) fn is_out_of_attempts(run: &RunLedger, index: StepIndex, is_unobservable: bool) -> bool {
     let (step, ledger) = (&run.plan.steps[index], &run.steps[index]);
-    let is_bounded = step.retry.is_unlimited() && (is_unobservable || is_optional(step));
+    // A rejoin that was accepted and then lost may have copied the whole database.
+    let is_expensive = run.is_reprotect()
+        && effect(step) != Some(EffectKind::Fence)
+        && matches!(ledger.state, StepState::Applied(Applied::Accepted { .. }));
+    let is_bounded = step.retry.is_unlimited() && (is_unobservable || is_optional(step) || is_expensive);
     ledger.attempts - ledger.forgiven >= if is_bounded { Retry::FALLBACK_ATTEMPTS } else { step.retry.attempts }
 }
 

@@ -32,7 +32,7 @@ fn pages(harness: &Harness) -> Vec<String> {
 }
 
 #[test]
-fn flapping_primary_pages_once_and_starts_no_run() {
+fn flapping_primary_pages_once_asks_once_and_starts_no_run() {
     let mut harness = Harness::settled(damping_settings());
     for _ in 0..2 {
         flap(&mut harness, 6, 6);
@@ -48,8 +48,10 @@ fn flapping_primary_pages_once_and_starts_no_run() {
         harness.run_for(8);
     }
     assert!(harness.runs().is_empty());
-    let sent_pages = pages(&harness);
-    assert!(sent_pages.len() == 1 && sent_pages[0].contains("is flapping"), "{sent_pages:#?}");
+    let mut sent_pages = pages(&harness);
+    sent_pages.retain(|page| !page.contains("Reminder"));
+    assert!(sent_pages.len() == 2 && sent_pages[0].contains("is flapping"), "{sent_pages:#?}");
+    assert!(sent_pages[1].contains("failoverd approve"), "{sent_pages:#?}");
     assert_eq!(harness.engine.incidents().len(), 2, "each relapse belongs to the second incident");
     let view = harness.engine.status(harness.now);
     assert!(view.probes[0].flapping_until.is_some() && view.probes[3].flapping_until.is_none());

@@ -1,6 +1,7 @@
 //! Engine tests in virtual time: one explicit case for each promise, hold reason and run transition.
 mod active_region;
 mod alerts;
+mod all_active;
 mod approval;
 mod commands;
 mod compaction;

@@ -100,7 +100,7 @@ fn timed_out_step_resumes_when_target_recovers() {
         for restarts in [false, true] {
             let mut harness = run_with_failing_step("route", phase, &reply, 900);
             assert!(harness.is_stopped("route"), "{:?}", harness.step_state("route"));
-            assert!(pages(&harness, NoticeKind::RunParked)[0].ends_with("it continues automatically if that clears"));
+            assert!(pages(&harness, NoticeKind::RunParked)[0].contains("it continues automatically if that clears"));
             if restarts {
                 harness.restart(harness.durable.len());
             }

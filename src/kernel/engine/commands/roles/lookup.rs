@@ -5,10 +5,11 @@ use crate::decide::new_side::is_dormant;
 use crate::decide::placement::state::Traffic;
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::stored::{Leg, active_legs};
+use crate::decide::roles::target::open_incident;
+use crate::engine::commands::lookup::no_such_scenario;
 use crate::event::{Refusal, RefusalCode, refuse};
-use crate::model::Now;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{PlanName, RegionName, ScenarioSettings, ServiceName, Settings};
+use crate::model::{Now, PlanName, RegionName, ScenarioName, ScenarioSettings, ServiceName, Settings};
 
 /// Returns the legs that leave the service's active region. There is at least one.
 pub(crate) fn require_legs<'a>(
@@ -35,6 +36,38 @@ pub(crate) fn require_leg_to<'a>(legs: &[Leg<'a>], region: &RegionName) -> Resul
         let message = format!("{service} has no region {region}; its standby regions are: {}", standbys.join(", "));
         refuse(RefusalCode::NotFound, message)
     })
+}
+
+/// What the argument of `failoverd failover` names.
+pub(crate) enum FailoverTarget<'a> {
+    Scenario(&'a ScenarioSettings),
+    /// The region that this leg leaves.
+    ActiveRegion(Leg<'a>),
+}
+
+/// Looks up a scenario by its name, or a region by `SERVICE@REGION`.
+pub(crate) fn require_failover_target<'a>(
+    settings: &'a Settings,
+    inputs: Inputs<'_>,
+    name: &ScenarioName,
+) -> Result<FailoverTarget<'a>, Refusal> {
+    if let Some(scenario) = settings.scenario(name) {
+        return Ok(FailoverTarget::Scenario(scenario));
+    }
+    let (service, region) = name.as_str().split_once('@').ok_or_else(|| no_such_scenario(settings, name))?;
+    let legs = require_legs(settings, inputs, &service.into())?;
+    match legs.first().filter(|leg| leg.pair.from.as_str() == region) {
+        Some(first) => Ok(FailoverTarget::ActiveRegion(*first)),
+        None => Ok(FailoverTarget::Scenario(require_leg_to(&legs, &region.into())?.scenario)),
+    }
+}
+
+/// True if the leg's service has a conflict, a run, or an incident with any target.
+pub(crate) fn is_in_trouble(inputs: Inputs<'_>, leg: Leg<'_>) -> bool {
+    let service = leg.service();
+    inputs.ledger.roles.get(service).is_some_and(|roles| roles.conflict.is_some())
+        || inputs.ledger.active_run_of(service).is_some()
+        || open_incident(inputs, &active_legs(inputs.settings, inputs, service)).is_some()
 }
 
 /// Refuses a scenario that would move its service out of a region in which it does not run.

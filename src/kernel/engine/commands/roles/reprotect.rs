@@ -72,7 +72,9 @@ fn regions_in_need<'a>(inputs: Inputs<'_>, now: Now, legs: &[Leg<'a>]) -> Result
     for &leg in legs {
         match standby_state(inputs, now, leg) {
             StandbyState::Ready if leg.pending(inputs.ledger).is_none_or(|pending| !pending.needs_run) => {}
-            state @ (StandbyState::Down | StandbyState::Unknown) => absent = Some((leg, state)),
+            state @ (StandbyState::Down | StandbyState::Unknown) if !is_rising(inputs, now, leg) => {
+                absent = Some((leg, state))
+            }
             _ => needy.push(leg),
         }
     }
@@ -85,6 +87,12 @@ fn regions_in_need<'a>(inputs: Inputs<'_>, now: Now, legs: &[Leg<'a>]) -> Result
         }
         None => Ok(needy),
     }
+}
+
+/// True if a former primary in the leg's `to` has answered its last probe, which may not count as up yet.
+fn is_rising(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
+    leg.pending(inputs.ledger).is_some_and(|pending| pending.is_stale)
+        && Observed::new(inputs, now, leg).targets().all(|target| target.is_responding())
 }
 
 /// Returns the service's reprotect run if it waits for an operator. The command replaces it.

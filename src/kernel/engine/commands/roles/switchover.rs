@@ -28,7 +28,7 @@ pub(crate) fn switch_over(
             if let Some(to) = to.as_ref().filter(|to| legs.iter().any(|leg| leg.pair.from == **to)) {
                 return Ok(Answer::new(format!("{service} already runs in {to}")));
             }
-            let switchover = choose(cx.inputs(), now, &legs, to.as_ref())?;
+            let switchover = choose_switchover(cx.inputs(), now, &legs, to.as_ref())?;
             let leg = switchover.leg;
             let change = plan_change(cx.decider, cx.runs, leg.scenario, &switchover.plan);
             let by = match collect_approval(cx, now, by, &change, command)? {
@@ -72,12 +72,7 @@ fn not_recorded() -> Refusal {
 }
 
 /// Returns the leg to `to`, or else to the best region that is ready.
-pub(crate) fn choose_leg<'a>(
-    inputs: Inputs<'_>,
-    now: Now,
-    legs: &[Leg<'a>],
-    to: Option<&RegionName>,
-) -> Result<Leg<'a>, Refusal> {
+fn choose_leg<'a>(inputs: Inputs<'_>, now: Now, legs: &[Leg<'a>], to: Option<&RegionName>) -> Result<Leg<'a>, Refusal> {
     if let Some(to) = to {
         return require_leg_to(legs, to);
     }
@@ -88,7 +83,7 @@ pub(crate) fn choose_leg<'a>(
 }
 
 /// Returns the chosen leg and its plan, if the service can move along it.
-fn choose<'a>(
+pub(crate) fn choose_switchover<'a>(
     inputs: Inputs<'_>,
     now: Now,
     legs: &[Leg<'a>],
@@ -119,7 +114,7 @@ fn choose_for_region<'a>(
             if let Some(other) = except.iter().find(|other| shared.is_same_group(other, &service.name)) {
                 obstacles.push(format!("{} cannot move without {other}, which shares its database", service.name));
             }
-            match choose(inputs, now, &legs, to) {
+            match choose_switchover(inputs, now, &legs, to) {
                 Ok(chosen) => moves.push(chosen),
                 Err(refusal) => obstacles.push(refusal.message),
             }

@@ -41,7 +41,8 @@ impl Checker {
         self.check_grace(now, run, incident.as_ref(), &settings)?;
         self.check_trigger(now, trigger, incident.as_ref(), *epoch, plan_hash, &settings, daemon_mode)?;
         self.check_loss(now, run, trigger, &settings, truth)?;
-        self.check_limits(now, run, &settings)
+        // The limits restrain only the moves that nobody has approved.
+        if matches!(trigger, Trigger::Approved { .. }) { Ok(()) } else { self.check_limits(now, run, &settings) }
     }
 
     /// Checks that no narrow plan starts while another scenario explains more failures, or explains the same ones more

@@ -12,7 +12,7 @@ use super::{evacuate, switchover};
 pub(super) const SHOP: usize = 0;
 pub(super) const A: usize = 0;
 pub(super) const B: usize = 1;
-const C: usize = 2;
+pub(super) const C: usize = 2;
 
 fn three_regions() -> Setup {
     Setup { regions: 3, ..Setup::default() }

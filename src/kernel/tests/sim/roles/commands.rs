@@ -67,7 +67,7 @@ fn service_commands(sim: &Simulation, rng: &mut Rng) -> Vec<Command> {
         },
         execute(&format!("{service}-{purpose}-{from}-to-{to}")),
         Command::Failover {
-            scenario: scenario.clone(),
+            scenario: if rng.chance(500) { scenario.clone() } else { format!("{service}@{to}").as_str().into() },
             allow_data_loss: rng.chance(300).then_some(HumanDuration::secs(3_600)),
         },
         Command::Failback { scenario, discard: false },
@@ -139,6 +139,36 @@ fn play_until(moment: u64) -> Simulation {
         sim.tick();
     }
     sim
+}
+
+/// Returns the commands that a message recommends, apart from those that only show something.
+pub fn recommended_commands(message: &str) -> Vec<Command> {
+    let parse = |text: &str| {
+        let line = text.split(['`', ')', ',']).next()?.split(". ").next()?;
+        let (line, loss) =
+            line.split_once(" --allow-data-loss ").map_or((line, None), |(line, loss)| (line, Some(loss)));
+        let allow_data_loss = loss.map(|loss| loss.parse().expect("a duration"));
+        Some(match line.split(' ').collect::<Vec<_>>()[..] {
+            ["failover", scenario] => Command::Failover { scenario: scenario.into(), allow_data_loss },
+            ["approve", incident] => {
+                Command::Approve { incident: incident.into(), plan_hash: None, epoch: None, allow_data_loss }
+            }
+            ["abort", run] => Command::Abort { run: Some(run.into()), all: false },
+            ["reprotect", service, ref options @ ..] => {
+                Command::Reprotect { service: service.into(), region: None, discard: options == ["--discard"] }
+            }
+            ["step", "retry", step, "--run", run] => {
+                Command::StepRetry { run: Some(run.into()), all: false, step: step.into() }
+            }
+            ["step", "skip", step, "--run", run] => Command::StepSkip { run: Some(run.into()), step: step.into() },
+            ["step", "approve", step, "--run", run] => {
+                Command::StepApprove { run: Some(run.into()), step: step.into() }
+            }
+            ["runs" | "explain" | "plan", _] => return None,
+            _ => panic!("unknown command in: {message}"),
+        })
+    };
+    message.split("failoverd ").skip(1).filter_map(parse).collect()
 }
 
 #[test]

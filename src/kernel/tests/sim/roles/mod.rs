@@ -8,11 +8,13 @@ mod cases;
 mod commands;
 mod harm;
 mod managed;
+mod pairs;
 mod referee;
 mod second_faults;
 mod setup;
 mod simulation;
 mod surprises;
+mod ways_out;
 mod world;
 
 use failoverd_kernel::Command;

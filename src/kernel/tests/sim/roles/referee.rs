@@ -80,11 +80,15 @@ fn is_move(run: &RunLedger) -> bool {
     run.plan.steps.iter().any(|step| step.name.as_str() == "route")
 }
 
+fn is_lifting_fence(trigger: &Trigger) -> bool {
+    matches!(trigger, Trigger::Manual { by, .. } if by == "failoverd, to lift its fence")
+}
+
 fn is_automatic(trigger: &Trigger) -> bool {
     match trigger {
         Trigger::Automatic | Trigger::TwoPrimaries { .. } => true,
         Trigger::Reprotect { by } => by == "failoverd",
-        _ => false,
+        _ => is_lifting_fence(trigger),
     }
 }
 
@@ -299,6 +303,17 @@ impl Referee {
         let describe = || format!("{} loses {} writes", run.id, world.only_in(service, source, region).len());
         if self.overruled.contains(&run.id) {
             Ok(())
+        } else if is_lifting_fence(&run.trigger) {
+            let is_fuller = |other: usize| {
+                self.fuller_copies.contains(&(service, other)) && world.server(service, other).source == Some(region)
+            };
+            let is_rival = |other: usize| {
+                other != region
+                    && (is_fuller(other)
+                        || (world.serves(service, other)
+                            && (scene.setup.has_traffic_probes || world.reaches(scene.daemon, other))))
+            };
+            ensure(!(0..scene.setup.regions).any(is_rival), "L6", || format!("{} lifts a fence beside a rival", run.id))
         } else if run.kind == RunKind::Graceful {
             // A source that restarts lifts its fence, which no probe can see at once.
             let has_lost_fence = !world.server(service, source).is_fenced;

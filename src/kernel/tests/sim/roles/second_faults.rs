@@ -88,7 +88,7 @@ fn operator_fails_over_although_state_and_region_are_lost_together() {
     sim.world.is_up[A] = false;
     sim.restore_state(&[]);
     sim.run_for(30);
-    assert!(sim.runs_of("") == 0 && sim.pages("failoverd failover shop-a-to-b") > 0, "{}", sim.trace());
+    assert!(sim.runs_of("") == 0 && sim.pages("failoverd failover shop@b") > 0, "{}", sim.trace());
     sim.command(fail_over_to_b()).expect("started");
     sim.expect(20, |sim| sim.world.serves(SHOP, B));
 }

@@ -28,6 +28,7 @@ enum Fault {
     RestoreState,
     LoseState,
     RestoreDisk,
+    RestartHeld,
     WritableStandby,
     SecondDaemon,
     Rename,
@@ -47,7 +48,8 @@ const ORDINARY: [Fault; 7] = [
 ];
 
 /// Each seed adds three of these. With all at once, the daemon would soon stand down for good and prove nothing.
-const SURPRISES: [Fault; 12] = [
+const SURPRISES: [Fault; 13] = [
+    Fault::RestartHeld,
     Fault::CutOffDaemon,
     Fault::CutOffRegion,
     Fault::CutOffRegionAndTrafficApi,
@@ -158,6 +160,7 @@ impl History {
                 sim.world.restore_disk(service, region);
                 sim.referee.record_surprise(sim.time);
             }
+            Fault::RestartHeld => sim.world.restart_held(region),
             Fault::WritableStandby if is_standby => sim.world.server_mut(service, region).accepts_writes = true,
             Fault::SecondDaemon if sim.has_second_daemon() => sim.stop_second_daemon(),
             Fault::SecondDaemon => sim.start_second_daemon(),

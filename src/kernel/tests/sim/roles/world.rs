@@ -46,8 +46,12 @@ pub struct Server {
     /// The number of writes that were saved when it last became a standby.
     saved: usize,
     is_large: bool,
-    /// True if it receives nothing from its source.
+    /// True if a person has stopped its replication.
     pub is_cut_off: bool,
+    /// True if its source no longer has the log that it needs.
+    pub is_too_far_behind: bool,
+    /// True if it is fenced only because it has restarted.
+    is_held: bool,
     /// True for a standby that is not read-only.
     pub accepts_writes: bool,
     /// The highest epoch under which it was changed. Standbys replicate it.
@@ -207,7 +211,7 @@ impl World {
                 && servers[source].history == server.history
                 && continues_log
         };
-        self.is_up[region] && !server.is_cut_off && server.source.is_some_and(is_connected)
+        self.is_up[region] && !server.is_cut_off && !server.is_too_far_behind && server.source.is_some_and(is_connected)
     }
 
     /// Replicates the earlier writes, then lets the client make one.
@@ -257,6 +261,14 @@ impl World {
         self.services.iter_mut().for_each(|service| service.servers[region].is_fenced = false);
     }
 
+    /// Like [`Self::restart`], but its primaries refuse writes until their role is confirmed.
+    pub fn restart_held(&mut self, region: usize) {
+        self.is_up[region] = true;
+        for server in self.services.iter_mut().map(|service| &mut service.servers[region]) {
+            (server.is_fenced, server.is_held) = (server.source.is_none(), server.source.is_none());
+        }
+    }
+
     /// Makes a server a primary without data, as after a restart without storage.
     pub fn wipe(&mut self, service: usize, region: usize) {
         self.histories += 1;
@@ -269,7 +281,7 @@ impl World {
         if server.source.take().is_some() {
             (server.history, server.promoted_at) = (self.histories, Some(server.log.len()));
         }
-        (server.is_fenced, server.accepts_writes) = (false, false);
+        (server.is_fenced, server.is_held, server.accepts_writes) = (false, false, false);
     }
 
     /// Returns the writes that `region` has and `other` lacks.
@@ -312,6 +324,12 @@ impl World {
         } else if self.provider.is_none() {
             let server = self.server_mut(service, region);
             facts.set_epoch(server.epoch);
+            if server.is_fenced && server.is_held {
+                facts.set_flag(Facts::HELD);
+            }
+            if facts.streaming == Some(false) && !server.is_cut_off {
+                facts.set_flag(Facts::REPLICATION_BROKEN);
+            }
             server.marks[daemon as usize] = Some(now);
             if server.marks[1 - daemon as usize].is_some_and(|at| now < at + MARK_TTL_MS) {
                 facts.add_other_daemon("other");

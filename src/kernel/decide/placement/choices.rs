@@ -1,0 +1,156 @@
+//! The regions that an operator can make the primary of a service, and what each choice costs. The command and the
+//! pages that recommend it read the same functions.
+
+use crate::decide::context::Inputs;
+use crate::decide::guards::guard::GuardContext;
+use crate::decide::guards::target::{StandbyApplication, target_guards_with};
+use crate::decide::placement::lineage::is_fuller_copy;
+use crate::decide::placement::own_fence::{is_source_cut_off, is_target_cut_off};
+use crate::decide::placement::state::{Database, Traffic};
+use crate::decide::policy::effective_mode;
+use crate::decide::roles::observed::Observed;
+use crate::decide::roles::stored::{Leg, active_legs};
+use crate::detect::detector::Detector;
+use crate::journal::state::run::RunLedger;
+use crate::model::time_format::{format_allowance, format_span};
+use crate::model::{HoldReason, Mode, Now, RegionName, Role, ServiceName, Truth};
+
+/// Returns the service's run if it waits for an operator or for a target that is down. A command may replace it.
+pub(crate) fn stuck_run<'a>(inputs: Inputs<'a>, now: Now, service: &ServiceName) -> Option<&'a RunLedger> {
+    let run = inputs.ledger.active_run_of(service).filter(|run| run.aborting.is_none() && !run.has_moved_roles)?;
+    let leg = Leg::named(inputs.settings, inputs, &run.scenario)?;
+    (run.is_parked() || Observed::new(inputs, now, leg).target() == Database::Down).then_some(run)
+}
+
+/// True if the move along this leg has promoted its target, and clients or workers may have written there.
+pub(crate) fn is_target_exposed(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
+    if !leg.active_move(inputs.ledger).is_some_and(RunLedger::may_have_promoted) {
+        return false;
+    }
+    leg.sharing(inputs.settings, inputs).chain([leg]).any(|leg| {
+        // Without a traffic probe, clients may find the new primary themselves.
+        matches!(Observed::new(inputs, now, leg).traffic(&leg.pair.to), Traffic::Here | Traffic::Unobserved)
+            || leg.active_move(inputs.ledger).is_some_and(RunLedger::has_acted_after_promotion)
+    })
+}
+
+/// Returns the leg to a region that may have writes which are lost if the service stays in its active region.
+pub(crate) fn rival_of_active<'a>(inputs: Inputs<'_>, now: Now, legs: &[Leg<'a>]) -> Option<Leg<'a>> {
+    legs.iter().copied().find(|leg| {
+        let observed = Observed::new(inputs, now, *leg);
+        let is_given_up = leg.pending(inputs.ledger).is_some_and(|pending| pending.is_stale)
+            && observed.traffic(&leg.pair.to) != Traffic::Here;
+        match leg.active_move(inputs.ledger) {
+            _ if is_fuller_copy(inputs, *leg) => true,
+            Some(run) if run.may_have_promoted() => is_target_exposed(inputs, now, *leg),
+            _ => !is_given_up && observed.targets().any(|target| target.role() != Some(Role::Replica)),
+        }
+    })
+}
+
+/// What it would take for the active region to be the primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stay {
+    /// It takes writes, and nothing contests that.
+    Unneeded,
+    /// It does not answer.
+    Impossible,
+    Possible,
+}
+
+pub(crate) fn check_stay(inputs: Inputs<'_>, now: Now, legs: &[Leg<'_>]) -> Stay {
+    let Some(&first) = legs.first() else { return Stay::Impossible };
+    let observed = Observed::new(inputs, now, first);
+    let answers = match observed.source() {
+        Database::Absent => inputs.monitor.truth(&first.scenario.when, now.mono) == Truth::False,
+        _ => observed.sources().all(Detector::is_responding),
+    };
+    if !answers {
+        return if is_source_cut_off(inputs, now, legs) { Stay::Possible } else { Stay::Impossible };
+    }
+    let refuses_writes = observed.sources().any(|source| source.is_fenced() || source.role() == Some(Role::Replica));
+    let is_contested = legs.iter().any(|leg| {
+        let observed = Observed::new(inputs, now, *leg);
+        leg.active_move(inputs.ledger).is_some()
+            || observed.target() == Database::Writable
+            || observed.traffic(&leg.pair.to) == Traffic::Here
+    });
+    if refuses_writes || is_contested { Stay::Possible } else { Stay::Unneeded }
+}
+
+/// Returns the command that makes a region the primary.
+pub(crate) fn primary_command(service: &ServiceName, region: &RegionName, allowance: Option<&str>) -> String {
+    let option = allowance.map(|loss| format!(" --allow-data-loss {loss}")).unwrap_or_default();
+    format!("`failoverd failover {service}@{region}{option}`")
+}
+
+/// Describes the choice of the active region, if there is one to make.
+pub(crate) fn describe_stay(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> Option<String> {
+    let legs = active_legs(inputs.settings, inputs, service);
+    let active = &legs.first()?.pair.from;
+    if check_stay(inputs, now, &legs) != Stay::Possible {
+        return None;
+    }
+    Some(match rival_of_active(inputs, now, &legs) {
+        Some(rival) => {
+            let command = primary_command(service, active, Some("1h"));
+            format!("To stay in {active}, without the writes that only {} has: {command}", rival.pair.to)
+        }
+        None => format!("To stay in {active}, which loses nothing: {}", primary_command(service, active, None)),
+    })
+}
+
+/// Describes the choice of the leg's `to`, unless the command would be refused.
+pub(crate) fn describe_move(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Option<String> {
+    let (service, from, to) = (leg.service(), &leg.pair.from, &leg.pair.to);
+    if leg.active_move(inputs.ledger).is_some() {
+        return None;
+    }
+    let cx = GuardContext { inputs, now, scenario: leg.scenario, incident: None };
+    let mut holds =
+        target_guards_with(cx, true, StandbyApplication::Waived).into_iter().filter_map(|guard| guard.hold_reason);
+    let is_cut_off = is_target_cut_off(inputs, now, leg);
+    let hold = holds.find(|hold| !(is_cut_off && matches!(hold, HoldReason::StandbyUnhealthy { .. })));
+    let legs = active_legs(inputs.settings, inputs, service);
+    let exposed = legs.iter().find(|other| is_target_exposed(inputs, now, **other));
+    let (cost, allowance) = match (hold, exposed) {
+        (None | Some(HoldReason::LagAboveRpo { .. } | HoldReason::LagUnknown { .. }), Some(exposed)) => {
+            (format!("without the writes that only {from} or {} has", exposed.pair.to), Some("1h".to_owned()))
+        }
+        (None, None) => ("within the RPO".to_owned(), None),
+        // The loss grows for as long as the source takes writes.
+        (Some(HoldReason::LagAboveRpo { predicted, .. }), None)
+            if Observed::new(inputs, now, leg).source() != Database::Writable =>
+        {
+            (format!("without {} of writes", format_span(predicted.get())), Some(format_allowance(predicted.get())))
+        }
+        (Some(HoldReason::LagAboveRpo { .. } | HoldReason::LagUnknown { .. }), None) => {
+            (format!("without the writes that only {from} has"), Some("1h".to_owned()))
+        }
+        (Some(_), _) => return None,
+    };
+    Some(format!("To run in {to}, {cost}: {}", primary_command(service, to, allowance.as_deref())))
+}
+
+/// Returns a sentence for each region that can be chosen, each after a full stop, to end a page with.
+pub(crate) fn describe_choices(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> String {
+    let legs = active_legs(inputs.settings, inputs, service);
+    let only_alerts = |leg: &Leg<'_>| effective_mode(inputs.settings, inputs.ledger, leg.scenario) == Mode::AlertOnly;
+    if inputs.ledger.paused.is_some() || legs.iter().any(only_alerts) {
+        return String::new();
+    }
+    let moves = legs.iter().filter_map(|leg| describe_move(inputs, now, *leg));
+    describe_stay(inputs, now, service).into_iter().chain(moves).flat_map(|choice| [". ".to_owned(), choice]).collect()
+}
+
+/// Like [`describe_choices`], for a page about a run. It is empty unless the run has left its service without a primary.
+pub(crate) fn describe_alternatives(inputs: Inputs<'_>, now: Now, run: &RunLedger) -> String {
+    let is_outage = run.has_begun_move() || inputs.ledger.open_incident(&run.scenario).is_some();
+    // What follows a switchover that has undone itself is decided anew, and has its own pages.
+    let is_undone = run.is_planned_switchover() && run.is_aborted_by_failure();
+    if run.is_reinstatement() || (run.counts() && !run.is_recovered() && is_outage && !is_undone) {
+        describe_choices(inputs, now, &run.service)
+    } else {
+        String::new()
+    }
+}

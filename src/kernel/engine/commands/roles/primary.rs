@@ -1,0 +1,140 @@
+//! `failoverd failover SERVICE@REGION`: an operator's word on which region is the primary.
+
+use crate::decide::context::Inputs;
+use crate::decide::guards::admit::{Occasion, Request, admit};
+use crate::decide::placement::choices::{
+    Stay, check_stay, describe_choices, is_target_exposed, primary_command, rival_of_active, stuck_run,
+};
+use crate::decide::placement::own_fence::fencing_move;
+use crate::decide::placement::state::Traffic;
+use crate::decide::roles::observed::Observed;
+use crate::decide::roles::stored::{Leg, active_legs, store_abandoned};
+use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
+use crate::event::permissions::Authorized;
+use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
+use crate::journal::state::run::RunLedger;
+use crate::journal::writer::require_recorded;
+use crate::model::{HumanDuration, Now, RegionName, Role, RunId, Trigger};
+use crate::run::abandon::abandon;
+use crate::run::context::RunContext;
+use crate::run::drive::drive;
+use crate::run::roles::reinstate::Reinstatement;
+
+/// Makes the active region the primary again: it gives up a stuck move, lifts the fence, and takes the traffic back.
+pub(crate) fn reinstate(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    first: Leg<'_>,
+    allowed_loss: Option<HumanDuration>,
+    command: &Command,
+) -> Result<Answer, Refusal> {
+    let (inputs, service, region) = (cx.inputs(), first.service(), &first.pair.from);
+    let legs = active_legs(cx.settings, inputs, service);
+    match check_stay(inputs, now, &legs) {
+        Stay::Possible => {}
+        Stay::Unneeded => return Ok(Answer::new(format!("{region} is the primary of {service} already"))),
+        Stay::Impossible => {
+            let choices = describe_choices(inputs, now, service);
+            return Err(refuse(RefusalCode::Guard, format!("{service} does not answer in {region}{choices}")));
+        }
+    }
+    let stuck = stuck_run(inputs, now, service).map(|run| run.id.clone());
+    let running = inputs.ledger.active_run_of(service).filter(|run| run.is_reinstatement() && run.aborting.is_none());
+    if let (Some(run), None) = (running, &stuck) {
+        return Ok(Answer::for_run(format!("run {} is making {region} the primary already", run.id), run.id.clone()));
+    }
+    let request = Request { despite: stuck.as_ref(), ..Request::new(Occasion::Reinstate, first.scenario) };
+    let admitted = admit(inputs, now, request)?;
+    let rival = rival_of_active(inputs, now, &legs);
+    require_accepted_loss(rival, region, allowed_loss)?;
+    let run = choose_run(inputs, now, &legs).ok_or_else(|| {
+        refuse(RefusalCode::Guard, format!("no scenario of {service} has a plan that promotes {region}; add one"))
+    })?;
+    let change = plan_change(cx.decider, cx.runs, first.scenario, &run.plan);
+    let by = match collect_approval(cx, now, by, &change, command)? {
+        Ok(approvers) => approvers.into_names(),
+        Err(pending) => return Ok(pending),
+    };
+    if let Some(stuck) = stuck {
+        replace_run(cx, now, &stuck, &by, region)?;
+    }
+    for &leg in &legs {
+        if was_primary(cx.inputs(), now, leg) {
+            for leg in leg.moving_along(cx.settings, cx.inputs()).into_iter().chain([leg]) {
+                require_recorded(store_abandoned(&mut cx.decide_context(), now, leg))?;
+            }
+        }
+    }
+    let trigger = Trigger::Manual { by, allow_data_loss: allowed_loss.map(HumanDuration::get) };
+    let run = run.start(cx, now, admitted, trigger);
+    let run = run.ok_or_else(|| refuse(RefusalCode::State, "the journal cannot be written; see `failoverd status`"))?;
+    let cost = match rival {
+        Some(rival) => format!("without the writes that only {} has", rival.pair.to),
+        None => "which loses nothing".to_owned(),
+    };
+    Ok(Answer::for_run(format!("run {run} started: {service} stays in {region}, {cost}"), run))
+}
+
+/// True if a database in the leg's `to` was a primary at its last answer.
+fn was_primary(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
+    Observed::new(inputs, now, leg).targets().any(|target| target.role() == Some(Role::Primary))
+}
+
+/// Returns the run that takes the service back from wherever it has begun to move.
+fn choose_run(inputs: Inputs<'_>, now: Now, legs: &[Leg<'_>]) -> Option<Reinstatement> {
+    let has_begun = |leg: &Leg<'_>| {
+        let observed = Observed::new(inputs, now, *leg);
+        leg.active_move(inputs.ledger).is_some()
+            || observed.traffic(&leg.pair.to) == Traffic::Here
+            || observed.target().takes_writes()
+    };
+    match legs.iter().copied().find(has_begun).or_else(|| fencing_move(inputs, now, legs).map(|(leg, _)| leg)) {
+        Some(leg) => Reinstatement::back_from(inputs, now, leg),
+        None => Reinstatement::of_databases(inputs, now, *legs.first()?),
+    }
+}
+
+/// Refuses to leave the writes of the rival's `to` behind, unless the operator has accepted a loss.
+fn require_accepted_loss(
+    rival: Option<Leg<'_>>,
+    chosen: &RegionName,
+    allowed_loss: Option<HumanDuration>,
+) -> Result<(), Refusal> {
+    let (Some(rival), None) = (rival, allowed_loss) else { return Ok(()) };
+    let (other, command) = (&rival.pair.to, primary_command(rival.service(), chosen, Some("1h")));
+    let message = format!("{other} may have writes that {chosen} lacks. To accept a loss of unknown size: {command}");
+    Err(refuse(RefusalCode::Guard, message))
+}
+
+/// Returns the stuck run that a failover along this leg replaces. One that moves the same way is continued instead.
+pub(crate) fn run_to_replace(
+    inputs: Inputs<'_>,
+    now: Now,
+    leg: Leg<'_>,
+    allowed_loss: Option<HumanDuration>,
+) -> Result<Option<RunId>, Refusal> {
+    let stuck = stuck_run(inputs, now, leg.service()).filter(|_| leg.active_move(inputs.ledger).is_none());
+    let Some(stuck) = stuck else { return Ok(None) };
+    let mut legs = active_legs(inputs.settings, inputs, leg.service()).into_iter();
+    require_accepted_loss(legs.find(|other| is_target_exposed(inputs, now, *other)), &leg.pair.to, allowed_loss)?;
+    Ok(Some(stuck.id.clone()))
+}
+
+/// Ends a stuck run, so that the one for the chosen region can start.
+pub(crate) fn replace_run(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    run: &RunId,
+    by: &str,
+    chosen: &RegionName,
+) -> Result<(), Refusal> {
+    if abandon(cx, now, run, RunLedger::superseded_because(&format!("{by} has chosen {chosen}"))) {
+        drive(cx, now);
+    }
+    if cx.journal.ledger().is_active(run) {
+        let message = format!("run {run} waits for the outcome of a call; repeat the command in 30 seconds");
+        return Err(refuse(RefusalCode::NotNow, message));
+    }
+    Ok(())
+}

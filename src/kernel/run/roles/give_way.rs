@@ -1,0 +1,108 @@
+//! Ends a run that would only delay the recovery of its service.
+
+use std::time::Duration;
+
+use crate::decide::context::Inputs;
+use crate::decide::placement::own_fence::is_source_cut_off;
+use crate::decide::placement::state::Database;
+use crate::decide::policy::plan_duration;
+use crate::decide::roles::all_active::is_drain;
+use crate::decide::roles::fault::is_application_failure;
+use crate::decide::roles::observed::Observed;
+use crate::decide::roles::shared::lead_of;
+use crate::decide::roles::stored::{Leg, active_legs, wake_at};
+use crate::journal::roles::DAEMON_ACTOR;
+use crate::journal::state::run::{RunLedger, StepState};
+use crate::journal::writer::nothing_depends_on;
+use crate::model::indexes::ScenarioIndex;
+use crate::model::{Entry, Now, RunId, StepEnd, Truth};
+use crate::notify::context::Emitter;
+use crate::run::context::RunContext;
+
+/// Minimum time that the daemon gets to lift a fence before a failover may take its place.
+const MIN_LIFT_TIME: Duration = Duration::from_secs(30);
+
+/// Ends the service's run if the active region is lost and the run would only delay the failover.
+pub(crate) fn give_way_to_failover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
+    let state = cx.decider.state(leg.index);
+    let Some(met_since) = state.met_since.filter(|_| state.truth == Truth::True) else { return };
+    let Some(run) = cx.journal.ledger().active_run_of(leg.service()).filter(|run| run.aborting.is_none()) else {
+        return;
+    };
+    if lead_of(cx.journal.ledger(), run).is_some() {
+        return;
+    }
+    let (id, by) = (run.id.clone(), format!("the active region {} is down", leg.pair.from));
+    if run.is_planned_switchover() && !run.has_begun_move() && !run.past_no_return() && !run.is_recovered() {
+        // If only the application has failed, a switchover is the better move.
+        let incident = cx.journal.ledger().open_incident(&leg.scenario.name);
+        if incident.is_some_and(|incident| is_application_failure(cx.inputs(), now, leg, incident)) {
+            return;
+        }
+        nothing_depends_on(cx.commit(now, Entry::RunAborting { run: id, by, compensate: true }));
+        return;
+    }
+    if !run.is_reprotect() && !run.has_moved_roles && !is_futile_reinstatement(cx.inputs(), now, leg, run) {
+        return;
+    }
+    let confirmed = met_since + leg.scenario.confirm_for.get();
+    if now.mono < confirmed {
+        return wake_at(&mut cx.decide_context(), leg, confirmed);
+    }
+    clear_the_way(cx, now, &id, by);
+}
+
+/// True for a reinstatement whose region is lost, or for one of the daemon's own that is overdue while a standby waits.
+fn is_futile_reinstatement(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &RunLedger) -> bool {
+    if !run.is_reinstatement() {
+        return false;
+    }
+    let (observed, legs) = (Observed::new(inputs, now, leg), active_legs(inputs.settings, inputs, leg.service()));
+    let allowed = plan_duration(inputs.ledger, &run.plan).saturating_mul(2).max(MIN_LIFT_TIME);
+    let is_overdue = run.trigger.is_lifting_fence() && inputs.times.since_start(&run.id, now.mono) > Some(allowed);
+    (observed.source() == Database::Down && !is_source_cut_off(inputs, now, &legs))
+        || (is_overdue && observed.target() == Database::Standby)
+}
+
+/// Ends a reprotect, a reinstatement, or the rest of the move that brought the service to its active region.
+pub(crate) fn clear_the_way(cx: &mut RunContext<'_>, now: Now, id: &RunId, by: String) {
+    let run = cx.journal.run(id);
+    if run.aborting.is_none() && (run.is_reprotect() || run.is_reinstatement()) {
+        return nothing_depends_on(cx.commit(now, Entry::RunAborting { run: id.clone(), by, compensate: false }));
+    }
+    if !run.has_moved_roles {
+        return;
+    }
+    // That move cannot be aborted, so its post-recovery steps are skipped.
+    let skippable = run.step_indexes().filter(|index| {
+        let is_idle =
+            matches!(run.steps[*index].state, StepState::Pending | StepState::Applied(_) | StepState::Parked { .. });
+        is_idle && !run.is_follow_up_task(*index)
+    });
+    for step in skippable.map(|index| run.plan.steps[index].name.clone()).collect::<Vec<_>>() {
+        let end = StepEnd::Skipped { by: format!("{DAEMON_ACTOR}: {by}") };
+        if !cx.commit(now, Entry::StepEnded { run: id.clone(), step, end, took: Duration::ZERO }) {
+            return;
+        }
+    }
+}
+
+/// Ends the gradual return of one region when another must be drained. The return starts again later.
+pub(crate) fn give_way_to_drain(cx: &mut RunContext<'_>, now: Now, index: ScenarioIndex) {
+    let scenario = &cx.settings.scenarios[index];
+    let Some(met_since) = cx.decider.state(index).met_since.filter(|_| is_drain(scenario)) else { return };
+    let ledger = cx.journal.ledger();
+    let Some(run) = ledger.active_run_of(&scenario.service) else { return };
+    let is_other_return = run.trigger.is_automatic_failback() && run.scenario != scenario.name;
+    let is_drained = ledger.last_failover(&scenario.name).is_some();
+    if !is_other_return || is_drained || run.aborting.is_some() || run.past_no_return() {
+        return;
+    }
+    let confirmed = met_since + scenario.confirm_for.get();
+    if now.mono < confirmed {
+        cx.decider.state_mut(index).wake = Some(confirmed);
+        return;
+    }
+    let by = RunLedger::superseded_because(&scenario.when.to_string());
+    nothing_depends_on(cx.commit(now, Entry::RunAborting { run: run.id.clone(), by, compensate: false }));
+}

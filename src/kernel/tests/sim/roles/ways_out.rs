@@ -1,0 +1,240 @@
+//! Fixed sequences in which a second fault leaves a way to a writable service, and those in which it must not be taken.
+
+use failoverd_kernel::Command;
+use failoverd_kernel::model::{HumanDuration, Mode, OnNoAnswer};
+
+use super::cases::{A, B, C, SHOP};
+use super::commands::recommended_commands;
+use super::setup::{Setup, Standby};
+use super::simulation::Simulation;
+use super::switchover;
+
+impl Simulation {
+    /// Waits for a notice that contains `text`, and carries out the first command after it.
+    #[track_caller]
+    fn follow_advice(&mut self, text: &str) {
+        self.expect(60, |sim| sim.has_notice(text));
+        let advice = self.notices.iter().rev().find_map(|notice| Some(notice.subject.split_once(text)?.1));
+        let command = recommended_commands(advice.expect("a notice")).remove(0);
+        let result = self.command(command);
+        assert!(result.is_ok(), "{result:?}\n{}", self.trace());
+    }
+}
+
+/// Returns a switchover whose target was lost just after its promotion.
+fn switchover_without_target(setup: Setup) -> Simulation {
+    let mut sim = Simulation::new(setup);
+    sim.reload(|settings| settings.services.iter_mut().for_each(|service| service.after.clear()));
+    sim.command(switchover(SHOP, B)).expect("started");
+    sim.expect(10, |sim| sim.world.is_writable(SHOP, B));
+    sim.world.is_up[B] = false;
+    sim
+}
+
+#[test]
+fn third_region_takes_over_without_a_cool_down_and_the_abandoned_target_rejoins() {
+    let mut sim = Simulation::new(Setup { regions: 3, standby: Standby::Running, ..Setup::default() });
+    sim.reload(|settings| (settings.cool_down, settings.failover_limit) = (HumanDuration::secs(3_600), 1));
+    sim.world.is_up[A] = false;
+    sim.expect(20, |sim| sim.world.is_writable(SHOP, B));
+    sim.world.is_up[B] = false;
+    sim.expect(30, |sim| sim.world.serves(SHOP, C));
+    sim.world.restart(B);
+    sim.expect(5, |sim| !sim.world.is_writable(SHOP, B));
+    sim.world.restart(A);
+    sim.reload(|_| {});
+    sim.expect_protected(C);
+    assert_eq!((sim.missing_writes(SHOP), sim.ledger().incidents.values().count()), (0, 1));
+}
+
+#[test]
+fn fence_is_lifted_whenever_the_daemon_crashes() {
+    for ticks in (0..70).step_by(3) {
+        let mut sim = switchover_without_target(Setup::default());
+        (0..ticks).for_each(|_| sim.tick());
+        sim.crash();
+        sim.expect(40, |sim| sim.world.serves(SHOP, A));
+        sim.world.restart(B);
+        sim.expect_protected(A);
+        assert_eq!(sim.missing_writes(SHOP), 0);
+    }
+}
+
+#[test]
+fn services_of_a_shared_database_return_together() {
+    let mut sim = switchover_without_target(Setup { services: 2, shares_database: true, ..Setup::default() });
+    sim.expect(40, |sim| sim.world.serves(SHOP, A) && sim.world.serves(1, A));
+    sim.world.restart(B);
+    sim.expect_protected(A);
+    sim.world.restart_held(A);
+    sim.expect_protected(A);
+    assert_eq!(sim.runs_of("reinstate"), 2);
+}
+
+#[test]
+fn target_that_clients_may_have_found_is_given_up_only_by_an_operator() {
+    for advice in [Some("To stay in a, without the writes that only b has"), Some("To run in c"), None] {
+        let mut sim = switchover_without_target(Setup { regions: 3, has_traffic_probes: false, ..Setup::default() });
+        sim.run_for(90);
+        assert!(!sim.is_serving(), "{}", sim.trace());
+        for scenario in ["shop@a", "shop@c"] {
+            let result = sim.command(Command::Failover { scenario: scenario.into(), allow_data_loss: None });
+            assert!(result.is_err_and(|refusal| refusal.message.contains("b may have writes")));
+        }
+        if let Some(advice) = advice {
+            sim.follow_advice(advice);
+        } else {
+            sim.command(Command::Abort { run: None, all: false }).expect("abandoned");
+        }
+        sim.expect(20, Simulation::is_serving);
+        sim.world.restart(B);
+        sim.expect(90, Simulation::is_protected);
+    }
+}
+
+#[test]
+fn hold_ends_while_the_standby_is_away_and_pages_nobody() {
+    for mode in [Mode::Auto, Mode::Approve] {
+        let mut sim = Simulation::new(Setup { mode, ..Setup::default() });
+        sim.world.is_up[B] = false;
+        for _ in 0..5 {
+            sim.run_for(10);
+            sim.world.restart_held(A);
+            sim.expect(3, Simulation::is_serving);
+        }
+        assert_eq!(sim.pages("run "), 0, "{}", sim.trace());
+    }
+}
+
+#[test]
+fn hold_stays_without_evidence() {
+    let faults: [fn(&mut Simulation); 4] = [
+        |sim| sim.world.restore_disk(SHOP, A),
+        |sim| sim.world.hanging = Some("route"),
+        |sim| sim.world.services[SHOP].traffic = B,
+        |sim| {
+            sim.world.promote(SHOP, B);
+            sim.run_for(2);
+            sim.world.is_up[B] = false;
+        },
+    ];
+    for fault in faults {
+        let mut sim = Simulation::new(Setup { mode: Mode::Approve, traffic_interval_secs: 5, ..Setup::default() });
+        fault(&mut sim);
+        sim.world.restart_held(A);
+        assert!(!sim.run_until(60, |sim| sim.world.is_writable(SHOP, A)), "{}", sim.trace());
+    }
+}
+
+#[test]
+fn hold_stays_if_neither_state_nor_probe_knows_the_other_region() {
+    let mut sim = Simulation::new(Setup { has_traffic_probes: false, ..Setup::default() });
+    sim.world.is_up[B] = false;
+    sim.world.restart_held(A);
+    sim.restore_state(&[]);
+    assert!(!sim.run_until(40, Simulation::is_serving), "{}", sim.trace());
+    sim.follow_advice("To stay in a, without the writes that only b has");
+    sim.expect(5, Simulation::is_serving);
+}
+
+#[test]
+fn operators_fence_is_lifted_only_on_command() {
+    let mut sim = switchover_without_target(Setup::default());
+    sim.expect(40, Simulation::is_serving);
+    sim.run_for(10);
+    sim.world.server_mut(SHOP, A).is_fenced = true;
+    sim.notices.clear();
+    assert!(!sim.run_until(40, Simulation::is_serving));
+    sim.follow_advice("To stay in a, which loses nothing");
+    sim.expect(5, Simulation::is_serving);
+}
+
+#[test]
+fn hold_that_cannot_be_lifted_is_tried_three_times() {
+    let mut sim = Simulation::new(Setup::default());
+    (sim.world.is_up[B], sim.world.refused) = (false, Some("promote"));
+    sim.world.restart_held(A);
+    sim.run_for(120);
+    assert_eq!(sim.runs_of("reinstate"), 3);
+    sim.world.refused = None;
+    sim.follow_advice("To stay in a");
+    sim.expect(5, Simulation::is_serving);
+}
+
+#[test]
+fn operator_takes_back_traffic_that_was_sent_to_a_standby() {
+    let mut sim = Simulation::new(Setup::default());
+    sim.world.services[SHOP].traffic = B;
+    sim.follow_advice("To stay in a");
+    sim.expect_protected(A);
+}
+
+#[test]
+fn failover_is_undone_when_the_primary_returns_before_the_promotion() {
+    let mut sim = Simulation::new(Setup { standby: Standby::Running, ..Setup::default() });
+    (sim.world.is_up[A], sim.world.hanging) = (false, Some("promote"));
+    sim.run_for(12);
+    sim.world.restart(A);
+    sim.expect_protected(A);
+    assert!(sim.has_notice("superseded, because a serves again"), "{}", sim.trace());
+}
+
+#[test]
+fn cool_down_asks_in_every_mode_and_silence_does_not_overrule_it() {
+    for mode in [Mode::Auto, Mode::Approve] {
+        let mut sim = Simulation::new(Setup::default());
+        sim.world.is_up[A] = false;
+        sim.run_for(20);
+        sim.world.restart(A);
+        sim.expect_protected(B);
+        sim.reload(|settings| {
+            (settings.mode, settings.cool_down) = (mode, HumanDuration::secs(3_600));
+            for scenario in &mut settings.scenarios {
+                (scenario.on_no_answer, scenario.rto) = (OnNoAnswer::Failover, HumanDuration::secs(60));
+            }
+        });
+        sim.world.is_up[B] = false;
+        assert!(!sim.run_until(90, Simulation::is_serving));
+        assert_eq!((sim.pages("No answer: nothing is done"), sim.status().requests.len()), (1, 1), "{}", sim.trace());
+        sim.follow_advice("An approval overrules: cool-down");
+        sim.expect(20, Simulation::is_serving);
+    }
+}
+
+#[test]
+fn broken_standby_is_rebuilt_three_times_a_day_and_ever_later() {
+    let mut sim = Simulation::new(Setup::default());
+    for (rebuilds, wait) in [(1, 30), (2, 60), (3, 120)] {
+        sim.world.server_mut(SHOP, B).is_too_far_behind = true;
+        assert!(!sim.run_until(wait - 3, |sim| sim.runs_of("reprotect") == rebuilds));
+        sim.expect_protected(A);
+    }
+    sim.world.server_mut(SHOP, B).is_too_far_behind = true;
+    sim.run_for(300);
+    assert_eq!(sim.runs_of("reprotect"), 3);
+}
+
+#[test]
+fn standby_that_a_person_stopped_is_not_rebuilt_even_after_a_restart() {
+    let mut sim = Simulation::new(Setup::default());
+    (sim.world.is_up[B], sim.world.server_mut(SHOP, B).is_cut_off) = (false, true);
+    sim.run_for(10);
+    sim.world.restart(B);
+    sim.run_for(120);
+    assert_eq!(sim.runs_of(""), 0);
+}
+
+#[test]
+fn reprotect_without_progress_pages_once() {
+    let mut sim = Simulation::new(Setup::default());
+    sim.reload(|settings| {
+        let steps = settings.plans.iter_mut().flat_map(|plan| &mut plan.steps);
+        steps.for_each(|step| step.timeout = HumanDuration::secs(86_400));
+    });
+    sim.world.hanging = Some("follow");
+    sim.command(switchover(SHOP, B)).expect("started");
+    assert!(!sim.run_until(590, |sim| sim.pages("") > 0));
+    sim.run_for(60);
+    assert_eq!(sim.pages("makes no progress"), 1);
+    sim.follow_advice("To stop it");
+}
