@@ -14,6 +14,7 @@ mod listing;
 mod map;
 mod moves;
 mod operators;
+mod primary;
 mod runs;
 mod target;
 #[cfg(test)]
@@ -125,6 +126,7 @@ pub(super) fn build(
     live.cards = Vec::from([
         Card { kind: "people", title: "Who has it", lines: operators::people(cx) },
         Card { kind: "guards", title: "Why it does not act", lines: operators::blocked(cx) },
+        Card { kind: "choice", title: "Choose the primary", lines: primary::lines(cx) },
         Card { kind: "tasks", title: "To do", lines: operators::to_do(cx) },
         Card { kind: "exposed", title: "Unprotected", lines: operators::unprotected(cx) },
         Card { kind: "moves", title: "Switchover and reprotect", lines: moves::lines(cx) },

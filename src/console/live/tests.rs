@@ -327,3 +327,18 @@ fn link_is_bound_to_event_plan_and_deadline() {
     let foreign = by_link(stopped(3), &link("INC-20260729-001", "abc", from_now(1)));
     assert!(labels(&foreign).is_empty() && foreign.gantt.is_none() && foreign.timeline.is_empty());
 }
+
+#[test]
+fn service_in_conflict_has_a_button_for_each_region_that_answers() {
+    let labels = |state, role| -> Vec<String> {
+        let mut status = declared(state);
+        status.placements[0].conflict = Some("the database in the active region is fenced".into());
+        view_at("/services/shop", status, role, None).buttons().map(|button| button.label.clone()).collect()
+    };
+    assert_eq!(
+        labels(StandbyState::Ready, Role::Approver),
+        ["Make us-east-1 the primary", "Make us-west-2 the primary"]
+    );
+    assert_eq!(labels(StandbyState::Down, Role::Approver), ["Make us-east-1 the primary"]);
+    assert!(labels(StandbyState::Ready, Role::Operator).is_empty());
+}

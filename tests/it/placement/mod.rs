@@ -138,3 +138,18 @@ async fn failover_moves_all_services_of_a_database() -> Result<()> {
     assert_eq!([regions.role_changes(EAST).await?, regions.role_changes(WEST).await?], [1, 1]);
     Ok(())
 }
+
+#[tokio::test]
+async fn operator_says_which_of_two_primaries_stays() -> Result<()> {
+    let (regions, mut daemon) = start_protected(&["shop"]).await?;
+    daemon.stop().await?;
+    regions.redis[WEST].call::<()>(&["REPLICAOF", "NO", "ONE"]).await?;
+    daemon.set_switch(WEST, true)?;
+    daemon.resume()?;
+    daemon.wait_for_page("two primaries").await?;
+
+    let refusal = daemon.run(&["failover", "shop@east", "--yes"]).await.expect_err("it may lose writes");
+    assert!(refusal.to_string().contains("west may have writes that east lacks"), "{refusal}");
+    daemon.run(&["failover", "shop@east", "--allow-data-loss", "1h", "--yes"]).await?;
+    daemon.wait_until_protected(&regions, EAST).await
+}

@@ -14,7 +14,7 @@ use kernel::model::{HumanDuration, ScenarioName};
 /// `failoverd failover`.
 #[derive(Clone, Debug, Args)]
 pub struct FailoverArgs {
-    /// Scenario whose plan is run
+    /// Scenario whose plan is run, or SERVICE@REGION to make that region the primary
     #[arg(required_unless_present = "region", conflicts_with = "region")]
     pub scenario: Option<String>,
     /// Fail over a whole region
@@ -71,13 +71,26 @@ pub(crate) async fn failover(context: &Context, args: &FailoverArgs) -> Result<(
     if let Some(reason) = view.describe_dormant(&name) {
         return Err(Failure::new(Exit::Refused, "guard", reason));
     }
-    let scenario = view.scenarios.iter().find(|scenario| scenario.name == name).ok_or_else(|| {
-        not_found("scenario", scenario_name, view.scenarios.iter().map(|scenario| scenario.name.as_str()))
-    })?;
-    print_stderr(&format_impact(scenario, args.allow_data_loss, now(), &context.style));
+    let choice =
+        scenario_name.split_once('@').and_then(|(service, region)| Some((view.placement(&service.into())?, region)));
+    let question = if let Some((placement, region)) = choice {
+        let cost = match args.allow_data_loss {
+            Some(loss) => format!(
+                "You give up the writes that only another region has: up to {loss}, or any amount if it is unknown."
+            ),
+            None => "It is refused if it could lose more than the RPO allows.".to_owned(),
+        };
+        format!("{} is active in {}. {cost} Make {region} its primary now?", placement.service, placement.active)
+    } else {
+        let scenario = view.scenarios.iter().find(|scenario| scenario.name == name).ok_or_else(|| {
+            not_found("scenario", scenario_name, view.scenarios.iter().map(|scenario| scenario.name.as_str()))
+        })?;
+        print_stderr(&format_impact(scenario, args.allow_data_loss, now(), &context.style));
+        format!("Fail over {name} now?")
+    };
     print_stderr(&format_voters(&view.vantages));
     if !args.yes {
-        confirm(&format!("Fail over {name} now?"))?;
+        confirm(&sanitize(&question))?;
     }
     lead_without_cluster(context, args).await?;
     let command = Command::Failover { scenario: name, allow_data_loss: args.allow_data_loss };
