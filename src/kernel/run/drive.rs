@@ -129,7 +129,7 @@ fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: Ste
         driver.steps[index].gate = None;
     }
     let activity = &driver.steps[index];
-    // `resume` extends the deadlines of waiting steps by the length of the pause.
+    // `resume` restarts the timeouts of waiting steps.
     let is_expired =
         !paused && activity.gate.is_none() && activity.deadline.is_some_and(|deadline| now.mono >= deadline);
     match &activity.state {

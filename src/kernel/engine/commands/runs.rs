@@ -7,7 +7,9 @@ use crate::engine::commands::lookup::require_active_run;
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Refusal, RefusalCode, refuse};
 use crate::journal::roles::PendingRegion;
+use crate::journal::state::run::RunLedger;
 use crate::journal::writer::require_recorded;
+use crate::model::indexes::StepIndex;
 use crate::model::{DrillVerdict, Entry, Now, RunId, StepName};
 use crate::notify::context::Emitter;
 use crate::run::abandon::abandon;
@@ -15,6 +17,7 @@ use crate::run::context::RunContext;
 use crate::run::roles::switchover::cancel_requests;
 use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
+use crate::run::steps::retry::time_limit;
 
 pub(crate) fn pause(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>) -> Result<Answer, Refusal> {
     if let Some(operator) = &cx.journal.ledger().paused {
@@ -45,7 +48,9 @@ pub(crate) fn resume(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>) -> R
         return Ok(Answer::new("not paused"));
     }
     cx.commit_or_refuse(now, Entry::Resumed { by: by.to_string() })?;
-    cx.runs.drivers_mut().iter_mut().for_each(|driver| restart_timeouts(now, driver));
+    for driver in cx.runs.drivers_mut() {
+        restart_timeouts(now, cx.journal.run(&driver.run), driver);
+    }
     Ok(Answer::new("resumed"))
 }
 
@@ -56,13 +61,13 @@ pub(crate) fn resume_run(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, 
     }
     cx.commit_or_refuse(now, Entry::RunResumed { run: run.clone(), by: by.to_string() })?;
     if let Some(driver) = cx.runs.driver_mut(&run) {
-        restart_timeouts(now, driver);
+        restart_timeouts(now, cx.journal.run(&run), driver);
     }
     Ok(Answer::for_run(format!("run {run} continues"), run))
 }
 
 /// Restarts the timeouts of waiting steps, because a pause does not count against them.
-fn restart_timeouts(now: Now, driver: &mut Driver) {
+fn restart_timeouts(now: Now, run: &RunLedger, driver: &mut Driver) {
     let is_waiting = |state: &ActivityState| {
         matches!(
             state,
@@ -73,9 +78,11 @@ fn restart_timeouts(now: Now, driver: &mut Driver) {
                 | ActivityState::Holding { .. }
         )
     };
-    for activity in driver.steps.iter_mut().filter(|activity| is_waiting(&activity.state)) {
-        let timeout = activity.deadline.zip(activity.started).map(|(end, start)| end.since(start));
-        activity.deadline = timeout.map(|timeout| now.mono + timeout);
+    for (index, _) in StepIndex::enumerate(&run.plan.steps) {
+        let activity = &mut driver.steps[index];
+        if is_waiting(&activity.state) && activity.deadline.is_some() {
+            activity.deadline = Some(now.mono + time_limit(run, index));
+        }
     }
 }
 
