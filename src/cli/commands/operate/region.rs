@@ -150,7 +150,8 @@ pub(crate) async fn drill_region(context: &Context, args: &DrillArgs) -> Result<
     let evidence = context.client.evidence().await?;
     let mut plans: Vec<_> =
         region_scenarios(&view, &args.of)?.into_iter().filter_map(|entry| entry.plan.clone()).collect();
-    plans.dedup();
+    let mut seen = BTreeSet::new();
+    plans.retain(|plan| seen.insert(plan.clone()));
     let with_drill: BTreeSet<_> = evidence.drills.iter().map(|drill| &drill.plan).collect();
     plans.retain(|plan| with_drill.contains(plan));
     if plans.is_empty() {
