@@ -48,11 +48,36 @@ CREATE VIEW log AS
 pub struct HistoryError {
     path: String,
     reason: String,
+    kind: ErrorKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ErrorKind {
+    /// The file is corrupt, or is not a history.
+    Damaged,
+    /// Another program holds a lock on it.
+    Locked,
+    Other,
 }
 
 impl HistoryError {
     fn new(path: &Path, reason: impl Into<String>) -> Self {
-        Self { path: path.display().to_string(), reason: reason.into() }
+        Self { path: path.display().to_string(), reason: reason.into(), kind: ErrorKind::Other }
+    }
+
+    fn from_sqlite(path: &Path, error: &rusqlite::Error) -> Self {
+        use rusqlite::ErrorCode::{DatabaseBusy, DatabaseCorrupt, DatabaseLocked, NotADatabase};
+        let kind = match error.sqlite_error_code() {
+            Some(DatabaseCorrupt | NotADatabase) => ErrorKind::Damaged,
+            Some(DatabaseBusy | DatabaseLocked) => ErrorKind::Locked,
+            _ => ErrorKind::Other,
+        };
+        Self { kind, ..Self::new(path, describe(error)) }
+    }
+
+    /// True if the operation can succeed once another program has released the file.
+    pub(crate) fn is_locked(&self) -> bool {
+        self.kind == ErrorKind::Locked
     }
 }
 
@@ -79,7 +104,7 @@ impl HistoryFile {
     /// Returns [`HistoryError`] if no usable file exists and none can be created.
     pub fn open(path: &Path, retention: Duration, max_bytes: u64) -> Result<Self, HistoryError> {
         let opened = open_connection(path).or_else(|error| {
-            if !path.exists() {
+            if error.kind != ErrorKind::Damaged {
                 return Err(error);
             }
             tracing::warn!(%error, "the history cannot be used: it is moved aside, and a new one is started");
@@ -89,7 +114,7 @@ impl HistoryFile {
             }
             open_connection(path)
         });
-        let to_error = |error: rusqlite::Error| HistoryError::new(path, describe(&error));
+        let to_error = |error: rusqlite::Error| HistoryError::from_sqlite(path, &error);
         let connection = opened?;
         let id_offset =
             connection.query_row("SELECT coalesce(max(id), 0) FROM stretch", [], |row| row.get(0)).map_err(to_error)?;
@@ -102,7 +127,7 @@ impl HistoryFile {
     /// Returns [`HistoryError`] on failure, in which case nothing from this batch is stored.
     pub fn store(&mut self, runs: &[SampleRun], now: WallTime) -> Result<(), HistoryError> {
         let path = self.path.clone();
-        let to_error = |error: rusqlite::Error| HistoryError::new(&path, describe(&error));
+        let to_error = |error: rusqlite::Error| HistoryError::from_sqlite(&path, &error);
         if let Ok(stats) = rustix::fs::statvfs(path.parent().unwrap_or(Path::new("/")))
             && stats.f_bavail.saturating_mul(stats.f_frsize) < JOURNAL_RESERVE_BYTES
         {
@@ -169,7 +194,7 @@ pub fn read_history(path: &Path, from: Option<i64>, to: Option<i64>) -> Result<V
             "there is no such file; it is kept by a daemon that runs with this state, unless history.keep is 0s";
         return Err(HistoryError::new(path, reason));
     }
-    let to_error = |error: rusqlite::Error| HistoryError::new(path, describe(&error));
+    let to_error = |error: rusqlite::Error| HistoryError::from_sqlite(path, &error);
     let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let connection = Connection::open_with_flags(path, flags).map_err(to_error)?;
     connection.busy_timeout(BUSY_TIMEOUT).map_err(to_error)?;
@@ -204,7 +229,7 @@ pub fn read_history(path: &Path, from: Option<i64>, to: Option<i64>) -> Result<V
 }
 
 fn open_connection(path: &Path) -> Result<Connection, HistoryError> {
-    let to_error = |error: rusqlite::Error| HistoryError::new(path, describe(&error));
+    let to_error = |error: rusqlite::Error| HistoryError::from_sqlite(path, &error);
     let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
     match created {
         Ok(_) => {}
@@ -230,8 +255,11 @@ fn check_application_id(connection: &Connection, path: &Path) -> Result<(), Hist
     let application_id: rusqlite::Result<i32> = connection.pragma_query_value(None, "application_id", |row| row.get(0));
     match application_id {
         Ok(APPLICATION_ID) => Ok(()),
-        Ok(_) => Err(HistoryError::new(path, "this is not a history of failoverd")),
-        Err(error) => Err(HistoryError::new(path, describe(&error))),
+        Ok(_) => Err(HistoryError {
+            kind: ErrorKind::Damaged,
+            ..HistoryError::new(path, "this is not a history of failoverd")
+        }),
+        Err(error) => Err(HistoryError::from_sqlite(path, &error)),
     }
 }
 

@@ -22,6 +22,9 @@ const MAX_QUEUED_BATCHES: usize = 2;
 /// Maximum number of buffered sample runs. The oldest are dropped first.
 const MAX_BUFFERED_RUNS: usize = 100_000;
 
+/// The pause between two attempts on a locked file.
+const LOCK_RETRY_DELAY: Duration = Duration::from_secs(1);
+
 struct Batch {
     runs: Vec<SampleRun>,
     at: WallTime,
@@ -123,7 +126,28 @@ fn write_loop(
     batches: &Receiver<Batch>,
     metrics: &Metrics,
 ) -> Result<(), HistoryError> {
-    let mut file = HistoryFile::open(path, retention, max_bytes)?;
-    metrics.set_history_recording(true);
-    batches.iter().try_for_each(|Batch { runs, at }| file.store(&runs, at))
+    let mut file = retry_while_locked(metrics, || HistoryFile::open(path, retention, max_bytes))?;
+    batches.iter().try_for_each(|Batch { runs, at }| retry_while_locked(metrics, || file.store(&runs, at)))
+}
+
+/// Waits out another program's lock, such as a backup's. The recorder buffers the results meanwhile.
+fn retry_while_locked<T>(
+    metrics: &Metrics,
+    mut operation: impl FnMut() -> Result<T, HistoryError>,
+) -> Result<T, HistoryError> {
+    let mut is_reported = false;
+    loop {
+        let result = operation();
+        metrics.set_history_recording(result.is_ok());
+        match result {
+            Err(error) if error.is_locked() => {
+                if !is_reported {
+                    tracing::warn!(%error, "the history is written once the lock is released");
+                    is_reported = true;
+                }
+                std::thread::sleep(LOCK_RETRY_DELAY);
+            }
+            result => return result,
+        }
+    }
 }
