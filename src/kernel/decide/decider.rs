@@ -36,8 +36,8 @@ pub(crate) struct Decider {
     /// The scenarios that require more approvals than they configure, because another scenario that changes the same
     /// resource does.
     raised_approvals: HashMap<ScenarioName, u32>,
-    /// The manual command that waits for another approver.
-    pending_command: Option<PendingCommand>,
+    /// The manual commands that wait for another approver, oldest first.
+    pending_commands: Vec<PendingCommand>,
     /// The approval requests to send, by event and severity. Empty between evaluations.
     pub(super) due_requests: BTreeMap<(IncidentId, Severity), DueRequest>,
     /// The scenarios with `from` and `to` of each service.
@@ -58,7 +58,7 @@ impl Decider {
             severity_ranks: rank_severities(&settings),
             orphans: Vec::new(),
             raised_approvals: HashMap::new(),
-            pending_command: None,
+            pending_commands: Vec::new(),
             due_requests: BTreeMap::new(),
             legs: index_legs(&settings),
             shared_databases: SharedDatabases::default(),
@@ -86,7 +86,7 @@ impl Decider {
     /// Discards the decision state and retains the observed state, because this member no longer leads.
     pub(crate) fn forget_decisions(&mut self) {
         self.scenarios.iter_mut().for_each(ScenarioState::forget_decisions);
-        self.pending_command = None;
+        self.pending_commands.clear();
         self.due_requests.clear();
     }
 
@@ -95,9 +95,9 @@ impl Decider {
         &mut self,
         states: Vec<ScenarioState>,
         orphans: Vec<IncidentId>,
-        pending: Option<PendingCommand>,
+        pending: Vec<PendingCommand>,
     ) {
-        (self.scenarios, self.orphans, self.pending_command) = (states, orphans, pending);
+        (self.scenarios, self.orphans, self.pending_commands) = (states, orphans, pending);
     }
 
     pub(crate) fn scenario_index(&self, scenario: &ScenarioName) -> Option<ScenarioIndex> {
@@ -174,16 +174,12 @@ impl Decider {
         self.raised_approvals = raised;
     }
 
-    pub(crate) fn pending_command(&self) -> Option<&PendingCommand> {
-        self.pending_command.as_ref()
+    pub(crate) fn pending_commands(&self) -> &[PendingCommand] {
+        &self.pending_commands
     }
 
-    pub(crate) fn take_pending_command(&mut self) -> Option<PendingCommand> {
-        self.pending_command.take()
-    }
-
-    pub(crate) fn set_pending_command(&mut self, pending: PendingCommand) {
-        self.pending_command = Some(pending);
+    pub(crate) fn pending_commands_mut(&mut self) -> &mut Vec<PendingCommand> {
+        &mut self.pending_commands
     }
 
     pub(crate) fn orphans(&self) -> &[IncidentId] {

@@ -79,6 +79,8 @@ struct VolatileState {
     reminders: Reminders,
     #[serde(rename = "wanted")]
     pending_approval: Option<PendingCommand>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    more_pending_approvals: Vec<PendingCommand>,
     #[serde(rename = "telling")]
     notification_schedule: NotificationSchedule,
     #[serde(rename = "drill_clock")]
@@ -240,7 +242,8 @@ impl Engine {
             doubt: self.status.doubt().map(str::to_owned),
             shutting_down: self.status.is_shutting_down(),
             reminders: self.notifier.reminders().clone(),
-            pending_approval: decider.pending_command().cloned(),
+            pending_approval: decider.pending_commands().first().cloned(),
+            more_pending_approvals: decider.pending_commands().iter().skip(1).cloned().collect(),
             notification_schedule: self.notifier.schedule().clone(),
             drill_schedule: runs.drill_schedule,
             budgets: runs.budgets,
@@ -276,7 +279,8 @@ impl Engine {
         engine.status.set_membership(checkpoint.membership);
         let Some(saved) = checkpoint.volatile else { return Ok(engine) };
         let (states, notices) = saved.scenarios.into_iter().map(ScenarioSnapshot::into_parts).unzip();
-        engine.decider.restore(states, saved.orphans, saved.pending_approval);
+        let pending = saved.pending_approval.into_iter().chain(saved.more_pending_approvals).collect();
+        engine.decider.restore(states, saved.orphans, pending);
         engine.notifier.restore(notices, saved.reminders, saved.notification_schedule);
         let monitor = &mut engine.monitor;
         let VolatileState { detectors, peers, last_ballots, started, tilt_until, .. } = saved;

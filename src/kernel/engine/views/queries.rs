@@ -239,8 +239,8 @@ impl Engine {
     /// True if a command waits for another approver.
     pub fn awaits_second_approver(&self, now: Now) -> bool {
         self.decider
-            .pending_command()
-            .into_iter()
+            .pending_commands()
+            .iter()
             .flat_map(|pending| &pending.by)
             .any(|(_, at)| now.mono.since(*at) <= APPROVAL_TTL)
     }

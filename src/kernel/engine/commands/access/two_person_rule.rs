@@ -65,12 +65,14 @@ pub(crate) fn collect_approval(
     let epoch = ledger.epoch.next();
     let scenario = change.plan.as_ref().map(|(scenario, _)| *scenario);
     let plan_hash = change.plan.as_ref().map_or_else(|| PlanHash::from(""), |(_, hash)| hash.clone());
-    let mut pending = cx
-        .decider
-        .take_pending_command()
+    let waiting = cx.decider.pending_commands_mut();
+    waiting.retain(|pending| pending.by.iter().any(|(_, at)| now.mono.since(*at) <= APPROVAL_TTL));
+    let position = waiting.iter().position(|pending| pending.command == *command);
+    let mut pending = position
+        .map(|position| waiting.remove(position))
         .filter(|existing| {
             let is_next = scenario.is_none_or(|scenario| ledger.is_epoch_current(&scenario.service, existing.epoch));
-            existing.command == *command && existing.plan_hash == plan_hash && is_next
+            existing.plan_hash == plan_hash && is_next
         })
         .unwrap_or_else(|| PendingCommand { command: command.clone(), plan_hash, epoch, by: Vec::new() });
     pending.by.retain(|(_, at)| now.mono.since(*at) <= APPROVAL_TTL);
@@ -92,7 +94,7 @@ pub(crate) fn collect_approval(
         format_missing_approvers(missing),
         to_command_line(command)
     );
-    cx.decider.set_pending_command(pending);
+    waiting.push(pending);
     let incident = scenario.and_then(|scenario| cx.journal.ledger().open_incident(&scenario.name)).cloned();
     let prefix = scenario.map_or_else(String::new, |scenario| format!("{} {}: ", scenario.severity, scenario.name));
     let subject = format!("{prefix}{}, by hand: {text}", change.description);
