@@ -11,6 +11,7 @@ pub(crate) mod cluster;
 pub(crate) mod commands;
 mod dependencies;
 pub(crate) mod evaluate;
+mod hanging_commits;
 pub(crate) mod observe;
 mod probe_down;
 pub mod recording;

@@ -6,6 +6,7 @@ use crate::detect::detector::Change;
 use crate::detect::voting::quorum::PeerVote;
 use crate::detect::window::Sample;
 use crate::engine::Engine;
+use crate::engine::hanging_commits::track_hanging_commits;
 use crate::event::{Effect, ReceivedVote};
 use crate::model::{
     FailureDomain, Health, HumanDuration, Importance, MonoTime, NoticeKind, Now, Observation, ProbeName, VantageId,
@@ -31,6 +32,7 @@ impl Engine {
         let sample = Sample::from_observation(&observation);
         let changed = self.apply_observation(index, started, observation);
         self.monitor.record_arrival(index, now.mono);
+        track_hanging_commits(&mut self.decide_context(), now, index);
         self.feed_windows(now, index, started, sample) || changed
     }
 

@@ -19,6 +19,8 @@ pub(crate) struct Notifier {
     /// The regions in which more than one service is monitored.
     pub(super) shared_regions: BTreeSet<RegionName>,
     pub(crate) maintenance: Maintenance,
+    /// The primaries that cannot commit, by probe.
+    pub(crate) hanging_commits: BTreeMap<ProbeName, HangingCommits>,
     /// The scenarios whose incident spans several bursts that together are still shorter than `confirm_for`.
     pub(super) brief_outages: BTreeSet<ScenarioIndex>,
 }
@@ -31,6 +33,7 @@ impl Notifier {
             schedule: NotificationSchedule::default(),
             shared_regions: shared_regions(settings),
             maintenance: Maintenance::default(),
+            hanging_commits: BTreeMap::new(),
             brief_outages: BTreeSet::new(),
         }
     }
@@ -41,6 +44,7 @@ impl Notifier {
         self.schedule = NotificationSchedule::default();
         self.shared_regions = shared_regions(new);
         self.maintenance.invalidate();
+        self.hanging_commits.retain(|probe, _| new.probe(probe).is_some());
         self.brief_outages.clear();
     }
 
@@ -156,6 +160,15 @@ pub(crate) struct ProbeDown {
     pub(crate) due: MonoTime,
     /// The importance with which they were reported.
     pub(crate) reported: Option<Importance>,
+}
+
+/// A period in which a primary's commits wait for a standby.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct HangingCommits {
+    pub(crate) since: MonoTime,
+    /// The time of the last result that showed it.
+    pub(crate) seen: MonoTime,
+    pub(crate) is_reported: bool,
 }
 
 /// Maps per-scenario state to new settings. A scenario keeps its state if its condition is unchanged.

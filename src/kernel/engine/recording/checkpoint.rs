@@ -19,7 +19,7 @@ use crate::journal::cluster::status::JournalFormat;
 use crate::journal::state::ledger::IllegalRecord;
 use crate::journal::times::MonotonicTimes;
 use crate::model::{IncidentId, Membership, MonoTime, Now, ProbeName, Record, Settings, Truth, VantageId};
-use crate::notify::notifier::{NotificationSchedule, ProbeDown, Reminders, ScenarioNotices};
+use crate::notify::notifier::{HangingCommits, NotificationSchedule, ProbeDown, Reminders, ScenarioNotices};
 use crate::run::runs::RunsSnapshot;
 use crate::run::state::budgets::Budgets;
 use crate::run::state::drill_schedule::DrillScheduler;
@@ -77,6 +77,8 @@ struct VolatileState {
     shutting_down: bool,
     #[serde(with = "crate::model::serde_helpers::pairs")]
     reminders: Reminders,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    hanging_commits: BTreeMap<ProbeName, HangingCommits>,
     #[serde(rename = "wanted")]
     pending_approval: Option<PendingCommand>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -242,6 +244,7 @@ impl Engine {
             doubt: self.status.doubt().map(str::to_owned),
             shutting_down: self.status.is_shutting_down(),
             reminders: self.notifier.reminders().clone(),
+            hanging_commits: self.notifier.hanging_commits.clone(),
             pending_approval: decider.pending_commands().first().cloned(),
             more_pending_approvals: decider.pending_commands().iter().skip(1).cloned().collect(),
             notification_schedule: self.notifier.schedule().clone(),
@@ -282,6 +285,7 @@ impl Engine {
         let pending = saved.pending_approval.into_iter().chain(saved.more_pending_approvals).collect();
         engine.decider.restore(states, saved.orphans, pending);
         engine.notifier.restore(notices, saved.reminders, saved.notification_schedule);
+        engine.notifier.hanging_commits = saved.hanging_commits;
         let monitor = &mut engine.monitor;
         let VolatileState { detectors, peers, last_ballots, started, tilt_until, .. } = saved;
         monitor.restore(MonitorState { detectors, peers, last_ballots, started, tilt_until });

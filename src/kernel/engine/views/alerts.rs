@@ -24,6 +24,7 @@ pub(crate) fn open_alerts(inputs: Inputs<'_>, now: Now) -> BTreeSet<AlertKey> {
             );
         }
     }
+    open.extend(inputs.notifier.hanging_commits.keys().map(AlertKey::of_hanging_commits));
     let storms: BTreeSet<AlertCause> = open.iter().map(|key| key.cause).filter(|cause| cause.can_storm()).collect();
     open.extend(storms.into_iter().map(AlertKey::many));
     open.extend(daemon_causes(inputs, now).map(AlertKey::from));

@@ -161,6 +161,10 @@ impl AlertKey {
         Self::new(AlertCause::Duty, format_args!("{incident}/{duty}"))
     }
 
+    pub(crate) fn of_hanging_commits(probe: impl fmt::Display) -> Self {
+        Self::new(AlertCause::ProbeDown, format_args!("{probe}/commits"))
+    }
+
     /// The key of a command that waits for another approver.
     pub(crate) fn of_pending_command() -> Self {
         Self::new(AlertCause::Question, "by-hand")

@@ -1,0 +1,74 @@
+//! Pages for a primary that answers its probe, but whose commits wait for a synchronous standby.
+//!
+//! That is an outage, but no failover can end it: the standby is what is missing.
+
+use std::time::Duration;
+
+use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::maintenance::blocking_window;
+use crate::decide::new_side::is_dormant;
+use crate::model::{Alert, AlertKey, Importance, NoticeKind, Now, ProbeName, ScenarioSettings};
+use crate::notify::context::Emitter;
+use crate::notify::notifier::HangingCommits;
+
+/// A commit that has waited longer than this hangs.
+const MAX_COMMIT_WAIT: Duration = Duration::from_secs(3);
+/// The time for which commits must hang before the page, so that a standby may restart.
+const PAGE_AFTER: Duration = Duration::from_secs(10);
+/// The time without a hanging commit that ends the outage. Clients that give up and try again leave gaps.
+const CLEAR_AFTER: Duration = Duration::from_secs(10);
+
+/// Follows a probe's newest result, and reports the start and the end of such an outage.
+pub(super) fn track_hanging_commits(cx: &mut DecideContext<'_>, now: Now, index: usize) {
+    let (detector, probe) = (cx.monitor.detector_at(index), &cx.settings.probes[index].name);
+    let facts = detector.facts.as_ref().filter(|_| detector.has_current_facts(now.mono));
+    let waited = facts.and_then(|facts| facts.commits_hang).filter(|waited| *waited > MAX_COMMIT_WAIT);
+    let known = cx.notifier.hanging_commits.get(probe).copied();
+    if waited.is_some() && !detector.is_fenced() {
+        let mut hanging = known.unwrap_or(HangingCommits { since: now.mono, seen: now.mono, is_reported: false });
+        hanging.seen = now.mono;
+        if !hanging.is_reported && now.mono.since(hanging.since) >= PAGE_AFTER {
+            hanging.is_reported = page(cx, now, probe);
+        }
+        cx.notifier.hanging_commits.insert(probe.clone(), hanging);
+    } else if let Some(hanging) = known {
+        // Waiting clients may use up the connections, so a probe without an answer does not show the end.
+        let is_over = now.mono.since(hanging.seen) >= CLEAR_AFTER
+            && (facts.is_some() || affected_scenario(cx.inputs(), probe).is_none());
+        if is_over {
+            cx.notifier.hanging_commits.remove(probe);
+        }
+        if is_over && hanging.is_reported && !cx.status.is_follower() {
+            let subject = format!("commits no longer hang on {probe}");
+            let notice = cx.notice(now, NoticeKind::ProbeDown, Importance::Info, None, subject);
+            cx.effects.notify(notice.with_alert(Alert::resolved(AlertKey::of_hanging_commits(probe))));
+        }
+    }
+}
+
+/// Returns the most severe scenario whose service writes to the probe's database now.
+fn affected_scenario<'a>(inputs: Inputs<'a>, probe: &ProbeName) -> Option<&'a ScenarioSettings> {
+    inputs.settings.scenarios.iter().find(|scenario| {
+        let is_watched = scenario.replication.iter().any(|pair| pair.primary.as_ref() == Some(probe))
+            || scenario.when.down_probes().contains(probe);
+        is_watched && !is_dormant(inputs.ledger, scenario) && blocking_window(inputs, scenario).is_none()
+    })
+}
+
+/// Returns true if the page was sent.
+fn page(cx: &mut DecideContext<'_>, now: Now, probe: &ProbeName) -> bool {
+    if cx.status.is_follower() || cx.notifier.maintenance.of_probe(probe).is_some() {
+        return false;
+    }
+    let Some(ScenarioSettings { name, severity, service, .. }) = affected_scenario(cx.inputs(), probe).cloned() else {
+        return false;
+    };
+    let subject = format!(
+        "{severity} {service} cannot write: commits on {probe} wait for a synchronous standby. Bring the standby \
+         back, or turn synchronous replication off on the primary"
+    );
+    let notice = cx.notice(now, NoticeKind::ProbeDown, Importance::Page, None, subject);
+    let alert = Alert::firing(AlertKey::of_hanging_commits(probe));
+    cx.effects.notify(notice.with_alert(alert).about_scenario(&name, &severity));
+    true
+}
