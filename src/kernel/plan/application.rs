@@ -40,6 +40,16 @@ pub(crate) fn required_application<'a>(
     is_health.then_some(&subject.probe)
 }
 
+/// True if nothing runs in the scenario's target until its plan grows it. No probe can tell such a standby from a lost
+/// region.
+pub fn is_pilot_light(settings: &Settings, scenario: &ScenarioSettings) -> bool {
+    let mut steps = scenario.plan.iter().filter_map(|plan| settings.plan(plan)).flat_map(|plan| &plan.steps);
+    scenario.replication.is_empty()
+        && scenario.regions.as_ref().is_some_and(|pair| pair.reprotect_when.is_none())
+        && scenario.requires.iter().all(|required| required_application(settings, scenario, required).is_none())
+        && steps.any(|step| is_growth(settings, scenario, &step.name))
+}
+
 /// True if the scenario's plan has a step of this name that adds capacity for its check of the application.
 pub(crate) fn is_growth(settings: &Settings, scenario: &ScenarioSettings, step: &StepName) -> bool {
     let Some(plan) = scenario.plan.as_ref().and_then(|plan| settings.plan(plan)) else { return false };

@@ -43,6 +43,14 @@ pub fn home_region(settings: &Settings, scenario: &ScenarioSettings) -> Option<R
     configured.or_else(|| only_region(settings, &scenario.when.down_probes()))
 }
 
+/// Returns the region that a scenario's plan takes the service out of. `None` if it repairs the service where it is, or
+/// if the probes do not show the regions.
+pub fn left_region(settings: &Settings, scenario: &ScenarioSettings) -> Option<RegionName> {
+    let home = home_region(settings, scenario)?;
+    let leaves = scenario.failback_after.is_some() || target_region(settings, scenario)? != home;
+    leaves.then_some(home)
+}
+
 /// Returns the regions with more than one monitored service. Those services may fail together.
 pub fn shared_regions(settings: &Settings) -> BTreeSet<RegionName> {
     let mut services: BTreeMap<RegionName, BTreeSet<&ServiceName>> = BTreeMap::new();

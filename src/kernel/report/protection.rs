@@ -1,13 +1,13 @@
 //! Tracks whether each service could be failed over now, and announces changes (L4).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::model::{
     Alert, AlertCause, AlertKey, AlertStatus, Importance, MonoTime, Notice, NoticeKind, Now, Readiness, ServiceName,
     text,
 };
-use crate::report::view::{PlanReadinessView, StatusView, UnreadyPlan};
+use crate::report::view::{PlanReadinessView, ScenarioView, StatusView, UnreadyPlan};
 
 pub use crate::report::view::protection::{Protection, Reason, Unprotected};
 
@@ -48,6 +48,7 @@ impl StatusView {
                     .mark_unprotected(*reason, || format!("plan {} {problem}: {}", plan.plan, plan.verdict.reason()));
             }
         }
+        mark_dependents(&mut self.protection, &self.scenarios);
         for request in &mut self.requests {
             let unready = request.services.iter().filter_map(|entry| {
                 let reason = failed.get(&entry.plan)?.0.verdict.reason().to_owned();
@@ -56,6 +57,33 @@ impl StatusView {
             request.not_ready = unready.collect();
         }
         Self { readiness, ..self }
+    }
+}
+
+/// Marks the services that would wait for an unprotected one, because both would be lost with the same region.
+/// `protections` is sorted by service.
+pub(crate) fn mark_dependents(protections: &mut [Protection], scenarios: &[ScenarioView]) {
+    if scenarios.iter().all(|scenario| scenario.after.is_empty()) {
+        return;
+    }
+    let position = |service: &ServiceName| protections.binary_search_by(|entry| entry.service.cmp(service)).ok();
+    let located =
+        || scenarios.iter().filter_map(|view| Some((position(view.service.as_ref()?)?, view.region.as_ref()?, view)));
+    let homes: BTreeSet<_> = located().map(|(service, region, _)| (service, region)).collect();
+    let mut dependents: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+    for (service, region, view) in located() {
+        for needed in view.after.iter().filter_map(position).filter(|needed| homes.contains(&(*needed, region))) {
+            dependents.entry(needed).or_default().push(service);
+        }
+    }
+    let mut queue: Vec<usize> = dependents.keys().copied().collect();
+    while let Some(needed) = queue.pop() {
+        let Some(reason) = protections[needed].reason() else { continue };
+        let detail = format!("it would wait for {}, which is unprotected", protections[needed].service);
+        for dependent in dependents.remove(&needed).unwrap_or_default() {
+            protections[dependent].unprotected.get_or_insert_with(|| Unprotected { reason, detail: detail.clone() });
+            queue.push(dependent);
+        }
     }
 }
 

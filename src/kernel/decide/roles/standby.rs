@@ -16,6 +16,7 @@ use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Condition, Facts, Health, Mode, Now, Role, RunResult, Truth};
+use crate::plan::is_pilot_light;
 use crate::report::view::StandbyState;
 
 /// Maximum number of reprotect runs that start by themselves after one return.
@@ -203,6 +204,12 @@ fn is_away(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
     return_truth(inputs, now, leg) == Truth::False
 }
 
+/// True if `to` may fail its health check only because it has returned with no replicas.
+fn may_be_idle(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
+    leg.scenario.requires.iter().all(|required| inputs.monitor.truth(required, now.mono) == Truth::True)
+        && is_pilot_light(inputs.settings, leg.scenario)
+}
+
 /// True if a reprotect can reach the region: it has returned, or this daemon may have taken its database down.
 pub(crate) fn is_reachable(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, pending: &PendingRegion) -> bool {
     let was_taken_down = pending.fences + pending.attempts > 0 && pending.attempts < ATTEMPTS_WHILE_DOWN;
@@ -232,7 +239,7 @@ pub(crate) fn standby_state(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Stand
     };
     match leg.pending(inputs.ledger) {
         _ if leg.active_run(inputs.ledger).is_some_and(RunLedger::is_reprotect) => StandbyState::Reprotecting,
-        _ if !has_database && is_away(inputs, now, leg) => StandbyState::Down,
+        _ if !has_database && is_away(inputs, now, leg) && !may_be_idle(inputs, now, leg) => StandbyState::Down,
         pending if observed.target_follows() && !pending.is_some_and(is_unproven) => StandbyState::Ready,
         _ if is_fuller_copy(inputs, leg) => StandbyState::NotReplicating,
         Some(pending) if !is_reachable(inputs, now, leg, pending) => StandbyState::Down,

@@ -7,5 +7,6 @@ pub(crate) mod placements;
 pub(crate) mod probes;
 pub(crate) mod protection;
 pub(crate) mod queries;
+mod region_loss;
 pub(crate) mod runs;
 pub(crate) mod scenarios;

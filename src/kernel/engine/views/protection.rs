@@ -1,19 +1,22 @@
-//! Derives each service's protection from the guards of its scenarios.
+//! Derives each service's protection from the guards of its scenarios, and from the assumed loss of its region.
 
 use std::collections::BTreeMap;
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::guard::GuardName;
 use crate::decide::maintenance::blocking_window;
+use crate::decide::roles::observed::Observed;
 use crate::decide::roles::shared::awaited_move;
 use crate::decide::roles::standby::{describe_standby, standby_state};
 use crate::decide::roles::stored::{Leg, active_legs};
+use crate::engine::views::region_loss::RegionLoss;
 use crate::journal::state::run::RunLedger;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{Mode, Now, Role, ScenarioSettings, ServiceName, Truth};
+use crate::plan::layout::Layout;
 use crate::plan::{home_region, target_region};
 use crate::report::protection::{Protection, Reason, Unprotected};
-use crate::report::view::{ScenarioView, StandbyState};
+use crate::report::view::{ScenarioView, StandbyState, VantageView};
 
 /// The guards that would block a failover now, whatever its cause.
 const GUARDS: [(GuardName, Reason); 10] = [
@@ -29,7 +32,14 @@ const GUARDS: [(GuardName, Reason); 10] = [
     (GuardName::CoolDown, Reason::CoolDown),
 ];
 
-pub(crate) fn service_protection(inputs: Inputs<'_>, now: Now, views: &[ScenarioView]) -> Vec<Protection> {
+pub(crate) fn service_protection(
+    inputs: Inputs<'_>,
+    now: Now,
+    views: &[ScenarioView],
+    layout: &Layout,
+    vantages: &[VantageView],
+) -> Vec<Protection> {
+    let mut loss = RegionLoss::new(inputs, now, layout, vantages);
     let mut services: BTreeMap<&ServiceName, Vec<(&ScenarioSettings, &ScenarioView)>> = BTreeMap::new();
     for view in views {
         let Some(scenario) = inputs.decider.scenario(&view.name) else { continue };
@@ -48,8 +58,11 @@ pub(crate) fn service_protection(inputs: Inputs<'_>, now: Now, views: &[Scenario
         // A service with several regions needs only one of them as a target.
         let mut targets = Vec::new();
         for (scenario, view) in scenarios {
+            if let Some(Unprotected { reason, detail }) = loss.check_survivors(scenario, view) {
+                protection.mark_unprotected(reason, || detail);
+            }
             match inputs.decider.scenario_index(&scenario.name).and_then(|index| Leg::at(inputs.settings, index)) {
-                Some(leg) => targets.push(target_protection(inputs, now, leg, view)),
+                Some(leg) => targets.push(target_protection(inputs, now, leg, view, &mut loss)),
                 None => weaken(inputs, &mut protection, scenario, view),
             }
         }
@@ -63,11 +76,17 @@ pub(crate) fn service_protection(inputs: Inputs<'_>, now: Now, views: &[Scenario
 }
 
 /// Returns the reason that the service could not be failed over along this leg.
-fn target_protection(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, view: &ScenarioView) -> Option<Unprotected> {
+fn target_protection(
+    inputs: Inputs<'_>,
+    now: Now,
+    leg: Leg<'_>,
+    view: &ScenarioView,
+    loss: &mut RegionLoss<'_>,
+) -> Option<Unprotected> {
     let mut protection = Protection { service: leg.service().clone(), unprotected: None };
     weaken(inputs, &mut protection, leg.scenario, view);
     let legs = active_legs(inputs.settings, inputs, leg.service());
-    if let Some(lead) = legs.into_iter().find_map(|leg| awaited_move(inputs, leg)) {
+    if let Some(lead) = legs.iter().find_map(|leg| awaited_move(inputs, *leg)) {
         protection.mark_unprotected(Reason::RunActive, || format!("run {} moves its database", lead.id));
     }
     if let Some(conflict) = inputs.ledger.roles.get(leg.service()).and_then(|roles| roles.conflict.as_ref()) {
@@ -76,16 +95,25 @@ fn target_protection(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, view: &Scenario
     let state = standby_state(inputs, now, leg);
     let reason = match state {
         StandbyState::Ready => None,
+        StandbyState::NotReplicating if has_lost_source(inputs, now, leg) => None,
         StandbyState::NeedsReprotect => Some(Reason::NeedsReprotect),
         _ => Some(Reason::NoStandby),
     };
     reason.into_iter().for_each(|reason| protection.mark_unprotected(reason, || describe_standby(leg, state)));
-    protection.unprotected
+    protection.unprotected.or_else(|| loss.check_move(leg, &legs))
+}
+
+/// True if the standby has no primary to replicate from. The data-loss guard then says whether it may take over.
+fn has_lost_source(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
+    let observed = Observed::new(inputs, now, leg);
+    let is_failing = observed.sources().any(|source| source.first_bad().is_some())
+        || inputs.ledger.open_incident(&leg.scenario.name).is_some();
+    is_failing && !observed.source().answers() && leg.pending(inputs.ledger).is_none()
 }
 
 fn weaken(inputs: Inputs<'_>, protection: &mut Protection, scenario: &ScenarioSettings, view: &ScenarioView) {
-    // The reprotect of another region gives way to a failover.
-    let is_in_the_way = |run: &&RunLedger| !run.is_reprotect() || run.scenario == scenario.name;
+    // A reprotect can take hours. The state of its standby is the reason then, which is announced.
+    let is_in_the_way = |run: &&RunLedger| !run.is_reprotect() || (run.scenario == scenario.name && run.is_parked());
     if let Some(run) = inputs.ledger.active_run_of(&scenario.service).filter(is_in_the_way) {
         match run.is_parked() {
             true => {
@@ -96,6 +124,10 @@ fn weaken(inputs: Inputs<'_>, protection: &mut Protection, scenario: &ScenarioSe
     }
     if let Some(Unprotected { reason, detail }) = moved_away(inputs, scenario, view) {
         protection.mark_unprotected(reason, || detail);
+    }
+    let mut primaries = scenario.replication.iter().filter_map(|pair| pair.primary.as_ref());
+    if let Some(probe) = primaries.find(|probe| inputs.notifier.hanging_commits.contains_key(*probe)) {
+        protection.mark_unprotected(Reason::NoStandby, || format!("commits on {probe} wait for a synchronous standby"));
     }
     let maintenance = &inputs.notifier.maintenance;
     let watched = || scenario.when.subjects().into_iter().find_map(|subject| maintenance.of_probe(&subject.probe));

@@ -32,8 +32,10 @@ use crate::model::{
 use crate::notify::duties::open_duties;
 use crate::notify::escalation::is_escalating;
 use crate::notify::tasks::open_tasks;
+use crate::plan::layout::Layout;
 use crate::report::incident_context::IncidentContext;
 use crate::report::matrix::EvidenceView;
+use crate::report::protection::mark_dependents;
 use crate::report::scorecard::{Scorecard, scorecard};
 use crate::report::slo::service_levels;
 use crate::report::view::{EventView, IncidentView, Page, RunView, ScenarioView, StatusView};
@@ -83,14 +85,22 @@ impl Engine {
 
     /// Returns the daemon's overall status.
     pub fn status(&self, now: Now) -> StatusView {
+        self.status_in(&Layout::default(), now)
+    }
+
+    /// Like [`Self::status`], with protection that allows for the locations of members, anchors and receivers.
+    pub fn status_in(&self, layout: &Layout, now: Now) -> StatusView {
         let (runs, duties) = (self.active_runs(now), open_duties(self.journal.ledger()));
         let scenarios = ScenarioIndex::enumerate(&self.settings.scenarios);
         let scenarios = scenarios.filter(|(_, scenario)| !is_dormant(self.journal.ledger(), scenario));
         let scenarios: Vec<ScenarioView> =
             scenarios.map(|(index, _)| scenario_view(self.inputs(), now, index)).collect();
         let placements = placement_views(self.inputs(), now);
+        let vantages = vantage_views(&self.monitor, now);
+        let mut protection = service_protection(self.inputs(), now, &scenarios, layout, &vantages);
+        mark_dependents(&mut protection, &scenarios);
         StatusView {
-            protection: service_protection(self.inputs(), now, &scenarios),
+            protection,
             placements,
             targets: target_views(self.journal.ledger()),
             name: self.settings.name.to_string(),
@@ -116,7 +126,7 @@ impl Engine {
             receivers: Vec::new(),
             members: None,
             config: None,
-            vantages: vantage_views(&self.monitor, now),
+            vantages,
             probes: (0..self.monitor.detectors().len()).map(|index| probe_view(&self.monitor, now, index)).collect(),
             scenarios,
             moved: moved_services(&self.settings, self.journal.ledger()),

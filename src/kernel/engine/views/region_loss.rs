@@ -1,0 +1,99 @@
+//! Assumes that a service's active region is lost with everything in it, and asks what would decide then: the vantages
+//! that are left, the table of moves, and the gate.
+
+use std::collections::{BTreeMap, HashMap};
+
+use crate::decide::context::Inputs;
+use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
+use crate::decide::placement::conflict::describe_conflict;
+use crate::decide::placement::next_move::{Move, next_moves};
+use crate::decide::placement::observe::observe_placement;
+use crate::decide::placement::state::{Database, Progress, ServiceHealth};
+use crate::decide::roles::stored::{Leg, active_legs};
+use crate::model::indexes::ScenarioIndex;
+use crate::model::{HoldReason, Mode, Now, RegionName, ScenarioSettings, VantageId};
+use crate::plan::layout::{Layout, Shortfall};
+use crate::plan::left_region;
+use crate::report::protection::{Reason, Unprotected};
+use crate::report::view::{ScenarioView, VantageView};
+
+/// The answers for one status. Those that services have in common are computed once.
+pub(super) struct RegionLoss<'a> {
+    inputs: Inputs<'a>,
+    now: Now,
+    layout: &'a Layout,
+    silent: Vec<&'a VantageId>,
+    shortfalls: HashMap<RegionName, Vec<Shortfall>>,
+    shared_refusals: BTreeMap<ScenarioIndex, Option<Unprotected>>,
+}
+
+impl<'a> RegionLoss<'a> {
+    pub(super) fn new(inputs: Inputs<'a>, now: Now, layout: &'a Layout, vantages: &'a [VantageView]) -> Self {
+        let silent = vantages.iter().filter(|vantage| vantage.silent && !vantage.own);
+        let silent = silent.map(|vantage| &vantage.name).collect();
+        Self { inputs, now, layout, silent, shortfalls: HashMap::new(), shared_refusals: BTreeMap::new() }
+    }
+
+    /// Returns the reason that nobody could decide on the scenario.
+    pub(super) fn check_survivors(&mut self, scenario: &ScenarioSettings, view: &ScenarioView) -> Option<Unprotected> {
+        let (settings, region) = (self.inputs.settings, view.region.as_ref()?);
+        let shortfalls = self.shortfalls.entry(region.clone());
+        let shortfalls = shortfalls.or_insert_with(|| self.layout.shortfalls(settings, region.as_str(), &self.silent));
+        let needs_approver = view.mode != Mode::Auto && !view.acts_unanswered;
+        let shortfall = shortfalls.iter().find(|shortfall| match shortfall {
+            Shortfall::OneVote => !needs_approver,
+            Shortfall::Receivers => needs_approver,
+            Shortfall::Daemon | Shortfall::Store | Shortfall::Anchors | Shortfall::Votes => true,
+        })?;
+        let mut detail = format!("if {} is lost, {shortfall}", left_region(settings, scenario)?);
+        if !self.silent.is_empty() {
+            let names: Vec<&str> = self.silent.iter().map(|name| name.as_str()).collect();
+            detail = format!("{detail}; no response from {}", names.join(", "));
+        }
+        Some(Unprotected { reason: Reason::Blind, detail })
+    }
+
+    /// Returns the reason that no failover would start along `leg`, which is one of its service's active `legs`.
+    pub(super) fn check_move(&mut self, leg: Leg<'_>, legs: &[Leg<'_>]) -> Option<Unprotected> {
+        let mut placement = observe_placement(self.inputs, self.now, legs, |_, _| Progress::Undecided)?;
+        placement.active.health = ServiceHealth::Failed;
+        if placement.active.database != Database::Absent {
+            placement.active.database = Database::Down;
+        }
+        let position = legs.iter().position(|other| other.index == leg.index)?;
+        let detail = match next_moves(&placement)[position] {
+            Move::FailOver => return self.check_gate(leg),
+            Move::Page(conflict) => describe_conflict(self.inputs, leg, conflict),
+            _ => format!("the roles of {} and {} are changing", leg.pair.from, leg.pair.to),
+        };
+        Some(Unprotected { reason: Reason::RoleConflict, detail })
+    }
+
+    fn check_gate(&mut self, leg: Leg<'_>) -> Option<Unprotected> {
+        let (inputs, now) = (self.inputs, self.now);
+        let group = inputs.decider.shared_databases().group_of(leg.service());
+        if group.is_empty() {
+            return refusal(inputs, now, leg);
+        }
+        // The gate checks all other services of a shared database. Two of them thus cover all, at a linear cost.
+        let legs = group.iter().take(2).flat_map(|service| active_legs(inputs.settings, inputs, service));
+        legs.filter(|other| other.pair.to == leg.pair.to).find_map(|other| {
+            self.shared_refusals.entry(other.index).or_insert_with(|| refusal(inputs, now, other)).clone()
+        })
+    }
+}
+
+fn refusal(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Option<Unprotected> {
+    let mut request = Request::new(Occasion::Outage, leg.scenario);
+    // A reprotect gives way to a failover.
+    request.despite = inputs.ledger.active_run_of(leg.service()).filter(|run| run.is_reprotect()).map(|run| &run.id);
+    let refusal = admit(inputs, now, request).err()?;
+    let reason = match &refusal {
+        NotAdmitted::Hold(HoldReason::RunActive { .. }) => Reason::RunActive,
+        NotAdmitted::Hold(HoldReason::StateInDoubt { .. }) => Reason::StateInDoubt,
+        NotAdmitted::Hold(HoldReason::Paused { .. }) => Reason::Maintenance,
+        NotAdmitted::Hold(_) => Reason::Vetoed,
+        NotAdmitted::AlertOnly | NotAdmitted::NotAuto => Reason::AlertOnly,
+    };
+    Some(Unprotected { reason, detail: refusal.to_string() })
+}

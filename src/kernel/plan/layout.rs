@@ -1,0 +1,109 @@
+//! Where the things are that a failover needs besides its targets, and what is left of them when a region is lost.
+
+use std::collections::BTreeSet;
+
+use crate::model::{FailureDomain, OnSilentWitnesses, Settings, VantageId};
+
+/// The locations that the engine's settings lack. No decision depends on them: they only judge protection.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Layout {
+    /// The daemons that can lead. Empty without a cluster.
+    pub members: BTreeSet<VantageId>,
+    /// The servers of the cluster's etcd. One that runs beside a member has the name of that member.
+    pub stores: Vec<Site>,
+    /// The anchors, by the names of their probes.
+    pub anchors: Vec<Site>,
+    /// The receivers that reach operators.
+    pub receivers: Vec<Site>,
+}
+
+/// A named thing and its location.
+#[derive(Clone, Debug)]
+pub struct Site {
+    /// Its name.
+    pub name: String,
+    /// Its region or zone. With `None`, it is taken to outlive every region.
+    pub domain: Option<FailureDomain>,
+}
+
+impl Site {
+    /// True if it would be lost with this region or zone.
+    pub fn is_in(&self, place: &str) -> bool {
+        self.domain.as_ref().is_some_and(|domain| is_in(domain, place))
+    }
+}
+
+/// True if a failure domain is this region or zone, or a zone of this region (`us-east-1a`).
+pub fn is_in(domain: &FailureDomain, place: &str) -> bool {
+    let suffix = domain.as_str().strip_prefix(place);
+    suffix.is_some_and(|suffix| suffix.len() < 2 && suffix.bytes().all(|byte| byte.is_ascii_lowercase()))
+}
+
+/// What would be missing for a decision after the loss of a region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Shortfall {
+    /// No daemon is left.
+    #[error("no daemon would be left to act")]
+    Daemon,
+    /// No member can lead.
+    #[error("etcd would lose its majority, so no member could lead")]
+    Store,
+    /// The daemon cannot rule out that it is cut off.
+    #[error("too few anchors or witnesses would answer, so the daemon would count as isolated")]
+    Anchors,
+    /// There is no quorum.
+    #[error("too few vantages would be left for a quorum")]
+    Votes,
+    /// There is no quorum, but an approval can replace the missing vote.
+    #[error("one vote of the quorum would be missing, so only an approver could decide")]
+    OneVote,
+    /// Nobody can be paged or asked.
+    #[error("every receiver would be lost too, so nobody could be asked")]
+    Receivers,
+}
+
+impl Layout {
+    /// Returns what would be missing without `region` and the `silent` vantages, the most serious first.
+    pub fn shortfalls(&self, settings: &Settings, region: &str, silent: &[&VantageId]) -> Vec<Shortfall> {
+        let others = settings.witnesses.iter().map(|witness| (&witness.name, &witness.domain));
+        let (lost, left): (Vec<_>, Vec<_>) = others
+            .chain([(&settings.name, &settings.domain)])
+            .partition(|(name, domain)| is_in(domain, region) || silent.contains(name));
+        let mut shortfalls = Vec::new();
+        if !left.iter().any(|(name, _)| **name == settings.name || self.members.contains(*name)) {
+            shortfalls.push(Shortfall::Daemon);
+        }
+
+        let is_store_lost =
+            |store: &&Site| store.is_in(region) || silent.iter().any(|name| name.as_str() == store.name);
+        if !self.stores.is_empty() && self.stores.iter().filter(is_store_lost).count() * 2 >= self.stores.len() {
+            shortfalls.push(Shortfall::Store);
+        }
+
+        let lost_anchors = self.anchors.iter().filter(|anchor| anchor.is_in(region)).count();
+        let is_isolated = match settings.anchors.len() {
+            0 => !settings.witnesses.is_empty() && left.len() < 2,
+            anchors => anchors < settings.anchors_at_least as usize + lost_anchors,
+        };
+        if is_isolated {
+            shortfalls.push(Shortfall::Anchors);
+        }
+
+        let voting: BTreeSet<&FailureDomain> = left.iter().map(|(_, domain)| *domain).collect();
+        let may_ask = settings.on_silent_witnesses == OnSilentWitnesses::Approve
+            && !settings.anchors.is_empty()
+            && lost.iter().all(|(_, domain)| domain.as_str() == region);
+        match (settings.quorum as usize).saturating_sub(voting.len()) {
+            0 => {}
+            1 if may_ask => shortfalls.push(Shortfall::OneVote),
+            _ => shortfalls.push(Shortfall::Votes),
+        }
+
+        if !self.receivers.is_empty() && self.receivers.iter().all(|receiver| receiver.is_in(region)) {
+            shortfalls.push(Shortfall::Receivers);
+        }
+        shortfalls
+    }
+}
