@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use crate::model::{HumanDuration, PlanName, ScenarioSettings, Settings, Work};
+use crate::model::{HumanDuration, Plan, PlanName, ScenarioSettings, Settings, Step, Work};
 use crate::plan::correlation::{correlation_budget, indexed_correlation_budget};
 use crate::plan::detection_time::detection_budget;
 use crate::plan::service_index::ServiceIndex;
-use crate::plan::step_graph::{CriticalPath, critical_path};
+use crate::plan::step_graph::{CriticalPath, ancestors, critical_path, critical_path_total};
 
 /// The worst-case recovery time, by component.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub struct RecoveryBudget {
     pub plan: CriticalPath,
     /// The critical path multiplied by the policy's safety factor.
     pub plan_with_safety: Duration,
-    /// The total, to be compared with the RTO.
+    /// The time until the plan has ended. Clients may need [`resolver_time`] longer.
     pub total: Duration,
 }
 
@@ -98,4 +98,40 @@ pub fn default_estimate(work: &Work, timeout: HumanDuration) -> HumanDuration {
         Work::Action(spec) => spec.estimate,
     };
     expected.min(timeout)
+}
+
+/// The actions that move traffic by changing what a name resolves to.
+const DNS_ACTIONS: [&str; 5] =
+    ["arc.routing_control", "cloudflare.dns", "dns.update", "route53.shift", "route53.upsert_alias"];
+/// The TTL that is assumed if a step names none. New records get it by default.
+const ASSUMED_TTL: Duration = Duration::from_secs(60);
+
+/// Returns the time after the end of a plan for which resolvers may still send clients to the old address.
+pub fn resolver_time(plan: &Plan) -> Duration {
+    let remaining = |step: &Step| {
+        let ttl = record_ttl(step)?;
+        // The steps that follow the change use up some of the TTL.
+        let earlier = ancestors(plan, &step.name);
+        let changed_at = critical_path_total(plan, |other| {
+            if other.name == step.name || earlier.contains(&other.name) { other.estimate.get() } else { Duration::ZERO }
+        });
+        let ended_at = critical_path_total(plan, |other| other.estimate.get());
+        Some(changed_at.saturating_add(ttl).saturating_sub(ended_at))
+    };
+    plan.steps.iter().filter_map(remaining).max().unwrap_or_default()
+}
+
+/// Returns the [`resolver_time`] of a scenario's plan.
+pub fn resolver_time_of(settings: &Settings, scenario: &ScenarioSettings) -> Duration {
+    scenario.plan.as_ref().and_then(|plan| settings.plan(plan)).map(resolver_time).unwrap_or_default()
+}
+
+fn record_ttl(step: &Step) -> Option<Duration> {
+    let spec = step.work.action().filter(|spec| DNS_ACTIONS.contains(&spec.kind.as_str()))?;
+    // The address of a proxied record does not change.
+    if step.terms.post_recovery || *spec.parameter("proxied") == true {
+        return None;
+    }
+    let ttl = spec.parameter("ttl").as_str().and_then(|ttl| ttl.parse().ok());
+    Some(ttl.map_or(ASSUMED_TTL, HumanDuration::get))
 }

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{HumanDuration, RegionName, ScenarioName, ServiceName, Settings};
 use crate::plan::{
-    RecoveryBudget, ScheduledRecovery, home_region, recovery_budgets, schedule_recoveries, shared_regions,
+    RecoveryBudget, ScheduledRecovery, home_region, recovery_budgets, resolver_time_of, schedule_recoveries,
+    shared_regions,
 };
 
 /// The predicted recovery from the loss of a region.
@@ -54,7 +55,10 @@ pub fn region_outlooks(settings: &Settings, budgets: &[Option<RecoveryBudget>]) 
     }
     let recoveries: Vec<(Option<RegionName>, ScheduledRecovery<'_>)> = schedule_recoveries(settings, budgets)
         .into_iter()
-        .map(|recovery| (home_region(settings, recovery.scenario), recovery))
+        .map(|mut recovery| {
+            recovery.back = recovery.back.saturating_add(resolver_time_of(settings, recovery.scenario));
+            (home_region(settings, recovery.scenario), recovery)
+        })
         .collect();
     let outlook = |region: RegionName| {
         let in_region: Vec<&ScheduledRecovery<'_>> = recoveries

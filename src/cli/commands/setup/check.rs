@@ -12,7 +12,8 @@ use crate::cli::render::setup::aws_timing::aws_timing_notes;
 use crate::cli::render::setup::check::{merge_directions, objectives, render_objectives};
 use crate::cli::render::style::Tone;
 use crate::config::Loaded;
-use kernel::plan::{home_region, recovery_budgets, region_outlooks};
+use kernel::model::time_format::format_span;
+use kernel::plan::{home_region, recovery_budgets, region_outlooks, resolver_time_of};
 use providers::sdk::config::diagnostics::diagnostic::{Diagnostics, Level};
 use providers::sdk::config::diagnostics::report::file_diagnostic;
 use providers::sdk::config::{layers, text_file};
@@ -28,7 +29,8 @@ pub fn check(global: &Global, inspect: bool, explain: bool) -> Result<(), Failur
     let settings = &loaded.settings;
     let budgets = recovery_budgets(settings);
     let (objectives, regions) = (objectives(settings, &budgets), region_outlooks(settings, &budgets));
-    let notes = aws_timing_notes(&loaded, &budgets);
+    let mut notes = Vec::from_iter(resolver_note(&loaded));
+    notes.extend(aws_timing_notes(&loaded, &budgets));
     let receivers: Vec<&str> = loaded.file.notify.keys().map(String::as_str).collect();
     let explanations = if explain {
         crate::cli::render::setup::narrative::describe_scenarios(settings, &objectives, &receivers)
@@ -101,6 +103,12 @@ fn format_summary(loaded: &Loaded, style: &Style) -> String {
         count(loaded.file.notify.len(), "receiver"),
         sources.join(", "),
     )
+}
+
+fn resolver_note(loaded: &Loaded) -> Option<String> {
+    let times = loaded.settings.scenarios.iter().map(|scenario| resolver_time_of(&loaded.settings, scenario));
+    let longest = times.max().filter(|time| !time.is_zero())?;
+    Some(format!("PLAN includes up to {} in which resolvers keep the old answer.", format_span(longest)))
 }
 
 /// Points out that the only daemon runs in a region from which it would have to move a service.

@@ -10,7 +10,7 @@ use crate::cli::render::style::{Style, Tone, sanitize};
 use crate::cli::render::time::format_span;
 use kernel::model::{HumanDuration, LocalFailover, Mode, PlanName, ScenarioName, Settings, Severity, StepName};
 use kernel::plan::correlation_budgets;
-use kernel::plan::{RecoveryBudget, detection_budget, precheck_budget};
+use kernel::plan::{RecoveryBudget, detection_budget, precheck_budget, resolver_time_of};
 
 /// A scenario's worst-case recovery time, compared with its objective.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -45,7 +45,7 @@ pub struct PlannedTime {
     pub name: PlanName,
     /// The plan's longest chain of steps.
     pub critical_path: Vec<StepName>,
-    /// The duration of the critical path, from the estimates of its steps.
+    /// The duration of the critical path, from the estimates of its steps, and the time until resolvers follow.
     pub estimate: HumanDuration,
     /// The duration of the critical path, including the policy's safety factor.
     pub budget: HumanDuration,
@@ -67,12 +67,15 @@ pub fn objectives(settings: &Settings, budgets: &[Option<RecoveryBudget>]) -> Ve
         local_failover_first: scenario.local_failover_first.clone(),
         correlation: correlation.into(),
         look: precheck_budget(settings, scenario).into(),
-        plan: budget.as_ref().map(|budget| PlannedTime {
-            name: budget.plan_name.clone(),
-            critical_path: budget.plan.steps.clone(),
-            estimate: budget.plan.total.into(),
-            budget: budget.plan_with_safety.into(),
-            slack: scenario.rto.get().saturating_sub(budget.total).into(),
+        plan: budget.as_ref().map(|budget| {
+            let cached = resolver_time_of(settings, scenario);
+            PlannedTime {
+                name: budget.plan_name.clone(),
+                critical_path: budget.plan.steps.clone(),
+                estimate: budget.plan.total.saturating_add(cached).into(),
+                budget: budget.plan_with_safety.saturating_add(cached).into(),
+                slack: scenario.rto.get().saturating_sub(budget.total).saturating_sub(cached).into(),
+            }
         }),
         rto: scenario.rto,
     };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kernel::model::{HumanDuration, ScenarioSettings, Settings};
-use kernel::plan::{DelayedRecovery, RecoveryBudget, delayed_recoveries, recovery_budgets};
+use kernel::plan::{DelayedRecovery, RecoveryBudget, delayed_recoveries, recovery_budgets, resolver_time_of};
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::path::Path;
 
@@ -18,6 +18,7 @@ pub fn validate(settings: &Settings, report: &mut Report<'_>) {
         let Some(budget) = budget else { continue };
         let rto = scenario.rto.get();
         if budget.total <= rto {
+            validate_resolver_time(settings, scenario, budget.total, &at, report);
             validate_flapping_delay(settings, scenario, budget.total, &at, report);
             continue;
         }
@@ -52,6 +53,25 @@ pub fn validate(settings: &Settings, report: &mut Report<'_>) {
             ),
             "allow a longer `rto`; or shorten `confirm_for` or the `grace` of the lower layers, the probes' `interval` and `timeout`, or the `estimate` of a step that is known to be quicker; or let steps run at once",
         );
+    }
+}
+
+/// Warns if the plan ends in time, but clients may follow too late. It is no error, because the TTL may be assumed.
+fn validate_resolver_time(
+    settings: &Settings,
+    scenario: &ScenarioSettings,
+    plan_end: Duration,
+    at: &Path,
+    report: &mut Report<'_>,
+) {
+    let cached = resolver_time_of(settings, scenario);
+    if plan_end.saturating_add(cached) > scenario.rto.get() {
+        let (plan_end, cached, rto) = (HumanDuration(plan_end), HumanDuration(cached), scenario.rto);
+        let message = format!(
+            "clients may miss the RTO of {rto}: the plan ends after {plan_end}, and resolvers keep the old answer \
+             for {cached} more"
+        );
+        report.warn("rto_after_ttl", &at.key("rto"), message, "set a shorter `ttl`, or allow a longer `rto`");
     }
 }
 

@@ -9,8 +9,8 @@ use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::RunLedger;
 use crate::model::{Now, ServiceName};
-use crate::plan::critical_path_total;
 use crate::plan::recovery_schedule::{Failover, schedule};
+use crate::plan::{critical_path_total, resolver_time_of};
 use crate::report::event_summary::principal_incidents;
 
 /// A service's predicted recovery, counted from now.
@@ -28,7 +28,11 @@ pub(crate) fn forecast(inputs: Inputs<'_>, now: Now, incidents: &[&Incident]) ->
         principals.into_values().filter_map(|incident| remaining_failover(inputs, now, incident)).collect();
     let scheduled = schedule(&failovers, inputs.settings.failovers_at_once).into_iter().map(|(index, recovery)| {
         let starts_in = recovery.back.saturating_sub(failovers[index].plan);
-        (recovery.scenario.service.clone(), Forecast { wave: recovery.wave, starts_in, back_in: recovery.back })
+        let mut back_in = recovery.back;
+        if !failovers[index].plan.is_zero() {
+            back_in += resolver_time_of(inputs.settings, recovery.scenario);
+        }
+        (recovery.scenario.service.clone(), Forecast { wave: recovery.wave, starts_in, back_in })
     });
     scheduled.collect()
 }

@@ -10,6 +10,7 @@ use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{EffectKind, HumanDuration, Now, OnNoAnswer, PlanName, ScenarioSettings, WallTime, time_format};
 use crate::plan::moves::effect;
+use crate::plan::resolver_time;
 use crate::plan::{home_region, target_region};
 use crate::report::slo::error_budget;
 
@@ -25,7 +26,7 @@ pub(crate) fn describe_stakes(
 
 fn cost_of_acting(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> String {
     if let Some(plan) = inputs.decider.scenario_index(&scenario.name).and_then(|at| lossless_plan(inputs, now, at)) {
-        let duration = round_to_seconds(plan_duration(inputs.ledger, &plan));
+        let duration = round_to_seconds(plan_duration(inputs.ledger, &plan) + resolver_time(&plan));
         return format!(
             "failing over: down for about {duration} more; while the database works, this is a switchover that loses \
              no write"
@@ -33,7 +34,7 @@ fn cost_of_acting(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> 
     }
     let plan = scenario.plan.as_ref().and_then(|plan| inputs.settings.plan(plan));
     let Some(plan) = plan else { return "failing over: the scenario names no plan".to_owned() };
-    let duration = round_to_seconds(plan_duration(inputs.ledger, plan));
+    let duration = round_to_seconds(plan_duration(inputs.ledger, plan) + resolver_time(plan));
     let promotes = plan.steps.iter().any(|step| effect(step) == Some(EffectKind::Promote));
     let loss = match (inputs.monitor.current_loss(scenario, now.mono), scenario.rpo) {
         (Some(loss), Some(rpo)) => format!("loses {loss} of writes, where the RPO is {rpo}"),

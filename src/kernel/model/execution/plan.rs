@@ -273,6 +273,11 @@ impl AwsRole {
 }
 
 impl ActionSpec {
+    /// Returns one of the action's own parameters, or null if it is not set.
+    pub fn parameter(&self, name: &str) -> &serde_json::Value {
+        &self.kind.as_str().split('.').fold(&self.params, |table, key| &table[key])[name]
+    }
+
     /// Returns the syntax of the string at `pointer` in the parameters, if it has one.
     pub fn syntax_at(&self, pointer: &str) -> Option<Syntax> {
         let contains_pointer = |prefix: &String| {
