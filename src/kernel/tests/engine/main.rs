@@ -31,6 +31,7 @@ mod maintenance;
 mod operator_commands;
 mod plan_language;
 mod precheck;
+mod protection;
 mod quorum_fallback;
 mod regional_events;
 mod reload;

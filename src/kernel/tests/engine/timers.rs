@@ -97,3 +97,23 @@ fn timer_hands_over_leadership_when_probes_hang() {
         assert_eq!(gaps.last(), Some(&5000), "{gaps:?}");
     }
 }
+
+#[test]
+fn resume_never_grants_more_than_one_timeout() {
+    let mut harness = Harness::settled(settings_with(|settings| {
+        let step = &mut settings.plans[0].steps[0];
+        step.work = Work::Task { message: "Call the provider.".into(), remind: None };
+        (step.timeout, step.on_error) = (HumanDuration::secs(12), OnError::Park);
+    }));
+    let settings = harness.engine.settings().clone();
+    harness.command(crate::commands::failover(settings.scenarios[0].name.as_str())).unwrap();
+    for _ in 0..3 {
+        harness.run_for(5);
+        harness.command(failoverd_kernel::Command::Pause).unwrap();
+        harness.command(failoverd_kernel::Command::Resume).unwrap();
+    }
+    harness.run_for(11);
+    assert!(!harness.is_stopped(settings.plans[0].steps[0].name.as_str()));
+    harness.run_for(2);
+    assert!(harness.is_stopped(settings.plans[0].steps[0].name.as_str()));
+}

@@ -309,3 +309,12 @@ fn ended_session_survives_restart_until_it_would_have_expired() {
     harness.restart(usize::MAX);
     assert_eq!(harness.engine.ledger().sign_ins.signed_out.keys().collect::<Vec<_>>(), ["valid"]);
 }
+
+#[test]
+fn another_command_keeps_the_first_approval() {
+    let mut harness = Harness::settled(two_approvers(Mode::Approve));
+    let name = harness.engine.settings().scenarios[0].name.to_string();
+    harness.command_by("ann", failover(&name)).unwrap();
+    assert!(harness.command_by("eve", failover_with_loss(&name, Some(60))).unwrap().run.is_none());
+    assert!(harness.command_by("bob", failover(&name)).unwrap().run.is_some());
+}

@@ -9,6 +9,7 @@ mod commands;
 mod harm;
 mod managed;
 mod pairs;
+mod protection;
 mod referee;
 mod second_faults;
 mod setup;
@@ -64,6 +65,7 @@ fn run_seed(seed: u64) -> Outcome {
         log.push(format!("{} ms: {event}", sim.time));
         let steps = if rng.chance(400) { rng.between(1, 12) } else { rng.between(12, 120) };
         (0..steps).for_each(|_| sim.tick());
+        protection::sample(&mut sim);
     }
     sim.world.is_up.fill(true);
     sim.world.is_broken.fill(false);

@@ -102,6 +102,29 @@ impl Simulation {
         engine
     }
 
+    /// Returns a copy of the world and its daemons, without a second daemon and with a new referee.
+    pub fn fork(&self) -> Self {
+        let copy = |engine: &Engine| {
+            Engine::restore(engine.checkpoint(self.now(), "test"), &self.records).expect("its own records")
+        };
+        Self {
+            world: self.world.clone(),
+            notices: Vec::new(),
+            records: self.records.clone(),
+            violation: None,
+            engines: self.engines.iter().map(copy).collect(),
+            requested_probes: self.requested_probes.clone(),
+            calls: self.calls.clone(),
+            second: None,
+            referee: Referee::default(),
+            ..*self
+        }
+    }
+
+    pub fn settings(&self) -> &Settings {
+        self.engines[self.leader].settings()
+    }
+
     /// Crashes the leader and starts it again. In a cluster, the other member takes over.
     pub fn crash(&mut self) {
         self.lose_calls();

@@ -101,6 +101,7 @@ impl History {
                 let ticks =
                     if history.rng.chance(300) { history.rng.between(1, 12) } else { history.rng.between(12, 120) };
                 history.run(ticks);
+                super::protection::sample(&mut history.sim);
             }
             if history.sim.violation.is_some() {
                 return history;
