@@ -104,11 +104,22 @@ impl Announcer {
     /// Takes the current state, sorted by service. Returns one notice for the services that have become unprotected,
     /// with `importance`, and one for those that are protected again.
     pub fn update(&mut self, now: Now, protections: &[Protection], importance: Importance) -> Vec<Notice> {
+        self.update_each(now, protections, |_| importance)
+    }
+
+    /// Like [`Self::update`], with an importance for each service that has become unprotected.
+    pub fn update_each(
+        &mut self,
+        now: Now,
+        protections: &[Protection],
+        importance: impl Fn(&Protection) -> Importance,
+    ) -> Vec<Notice> {
         self.services.retain(|service, _| protections.binary_search_by(|entry| entry.service.cmp(service)).is_ok());
         let changed = protections.iter().filter(|protection| self.has_changed(now.mono, protection));
         let (restored, lost): (Vec<_>, Vec<_>) = changed.partition(|protection| protection.unprotected.is_none());
         let (planned, lost): (Vec<_>, Vec<_>) =
             lost.into_iter().partition(|protection| protection.reason() == Some(Reason::Maintenance));
+        let importance = lost.iter().copied().map(importance).max().unwrap_or(Importance::Info);
         let lost = notice(now, &lost, ("unprotected", Alert::firing), importance);
         let planned = notice(now, &planned, ("unprotected", Alert::firing), Importance::Info);
         lost.into_iter()

@@ -1,7 +1,7 @@
 //! A snapshot of the engine state that is not in the journal. A recording of the engine's inputs starts with one.
 
 use std::borrow::Cow;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
