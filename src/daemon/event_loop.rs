@@ -215,7 +215,9 @@ impl EventLoop {
         let status = self.driver.status().latest();
         self.reloader.probes().update_marks(self.driver.engine().settings(), status.mode);
         self.outside_heartbeat.send_if_due(&status.receivers, self.driver.metrics());
-        let changes = self.protection.update(self.driver.now(), &status.protection, self.readiness.importance());
+        let changes = self.protection.update_each(self.driver.now(), &status.protection, |protection| {
+            self.readiness.importance_of(protection, self.driver.engine().settings(), &status)
+        });
         changes.into_iter().try_for_each(|notice| self.driver.send_as_leader(notice))?;
         self.driver
             .observe_alerts(AlertCause::Protection, |key| self.protection.is_alert_open(key, &status.protection));

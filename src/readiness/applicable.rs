@@ -1,10 +1,13 @@
 //! Decides which findings apply now. A plan written for a future state is not faulted because that state does not exist
 //! yet.
 
+use std::collections::BTreeSet;
+
 use kernel::model::{
-    Aspect, EffectKind, Finding, Health, Plan, PlanName, ProbeName, Readiness, ScenarioSettings, Step, StepCheck,
-    StepReadiness,
+    ActionSpec, Aspect, DependencyKind, DependencyLocation, EffectKind, Finding, Health, Plan, PlanName, ProbeName,
+    Readiness, RegionName, ScenarioSettings, Step, StepCheck, StepReadiness,
 };
+use kernel::report::readiness::PlanDependency;
 use kernel::report::view::StatusView;
 
 use super::inputs::ReadinessConfig;
@@ -56,6 +59,37 @@ impl PlanRole {
         matches!(self, Self::Failover | Self::Manual)
     }
 
+    /// True if the plan works on something in `region` and moves nothing away. It is then not meant for the loss of that
+    /// region, and may depend on it.
+    pub(super) fn repairs_in(self, region: &RegionName, plan: &Plan, needs: &[PlanDependency]) -> bool {
+        let moves = |spec: &ActionSpec| match spec.effect {
+            EffectKind::Route => true,
+            EffectKind::Promote => !spec.in_place && !spec.makes,
+            _ => false,
+        };
+        if plan.steps.iter().filter_map(|step| step.work.action()).any(moves) {
+            return false;
+        }
+        let work_region = |need: &PlanDependency| {
+            let spec = plan.step(need.step.as_ref()?)?.work.action()?;
+            // A bucket is a source, and a scenario's request may start a failover in another system.
+            let is_work = match spec.kind.as_str().split('.').next()? {
+                "s3" => false,
+                "http" => self == Self::Manual,
+                _ => true,
+            };
+            match &need.dependency.place {
+                DependencyLocation::Region(place) if is_work && need.dependency.kind == DependencyKind::Endpoint => {
+                    Some(place.clone())
+                }
+                _ => None,
+            }
+        };
+        let regions: BTreeSet<RegionName> =
+            needs.iter().filter(|need| !need.dispensable).filter_map(work_region).collect();
+        regions.contains(region) && (self == Self::Manual || regions.len() == 1)
+    }
+
     /// Defers to the run the checks that depend on the database roles after a failover.
     pub(super) fn defer(self, plan: &Plan, steps: &mut [StepReadiness]) {
         let depends_on_roles = |step: &Step| {
@@ -75,6 +109,8 @@ impl PlanRole {
             // A missing permission is not deferred, because it will still be missing then.
             if failed().next().is_some() && failed().all(|finding| finding.aspect != Aspect::Permitted) {
                 step.looked = StepCheck::Later { why: "it is for a state that the databases are not in now".into() };
+            } else if let StepCheck::Found(findings) = &mut step.looked {
+                findings.retain(|finding| finding.verdict == Readiness::Ready || finding.aspect == Aspect::Permitted);
             }
         }
     }

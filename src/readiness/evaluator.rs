@@ -32,6 +32,7 @@ use providers::registry::actions::is_regional;
 use providers::registry::touches;
 use providers::sdk::action::autoscaler::would_change_limits;
 use providers::sdk::clients::Clients;
+use providers::sdk::readiness::database::Question;
 use providers::sdk::readiness::reachability::check_certificate_expiry;
 use providers::sdk::traits::{ActionContext, Authority, Denied, ReadyContext, ReadyLimits};
 use providers::{ActionConfig, Requirements};
@@ -101,6 +102,7 @@ impl Evaluator {
             config.scenarios_naming(&plan.name).filter(|scenario| scenario.plan.as_ref() == Some(&plan.name));
         if status.is_some_and(|status| scenarios.any(|scenario| is_in_outage(status, scenario))) {
             kernel::report::readiness::discount_outage_findings(plan, &mut steps);
+            drop_unanswered_questions(&mut steps);
         }
         let was_checked = steps.iter().any(|step| !step.looked.findings().is_empty());
         purpose.defer(plan, &mut steps);
@@ -121,6 +123,9 @@ impl Evaluator {
         };
         readiness.general.extend(status.map(|status| status_findings(config, plan, status, lags)).unwrap_or_default());
         readiness.general.extend(summary.expiring.iter().cloned());
+        if let Some(problem) = config.misrouted.get(&plan.name) {
+            readiness.general.push(Finding::not_ready("traffic", Aspect::Matches, problem));
+        }
         if is_deferred {
             readiness.general.push(Finding::ready("its steps, which are checked when it is needed", Aspect::Exists));
         }
@@ -291,7 +296,7 @@ impl Evaluator {
     /// Returns the regions whose loss the plan must survive, and the findings on its dependencies.
     async fn prove(&self, config: &ReadinessConfig, plan: &Plan, purpose: PlanRole) -> (Vec<RegionName>, Vec<Finding>) {
         let loss = config.loss_for(&plan.name);
-        let lost = match loss {
+        let mut lost = match loss {
             Some(loss) => vec![loss.region.clone()],
             None if purpose.must_survive_region() => lost_regions(plan, &config.primaries, is_regional),
             None => return (Vec::new(), Vec::new()),
@@ -299,6 +304,9 @@ impl Evaluator {
         let is_exempt = loss.is_some_and(|loss| !loss.must_spare_daemon);
         let host = if is_exempt { &DependencyLocation::Anywhere } else { &config.here };
         let needs = self.collect_dependencies(config, plan).await;
+        if loss.is_none() {
+            lost.retain(|region| !purpose.repairs_in(region, plan, &needs));
+        }
         let mut proof = prove_independence(&needs, &lost, host, &config.table.accepts);
         if is_exempt && matches!(&config.here, DependencyLocation::Region(here) if lost.contains(here)) {
             let note = "it runs in that region, so only a daemon elsewhere can act if the whole region is lost";
@@ -327,6 +335,17 @@ impl Evaluator {
             }));
         }
         needs
+    }
+}
+
+/// Drops the questions without an answer. In an outage, the primary cannot be compared with its standby.
+fn drop_unanswered_questions(steps: &mut [StepReadiness]) {
+    for step in steps {
+        if let StepCheck::Found(findings) = &mut step.looked {
+            findings.retain(|finding| {
+                Question::of(finding).is_none() || !matches!(finding.verdict, Readiness::Unknown { .. })
+            });
+        }
     }
 }
 

@@ -2,12 +2,15 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
+use std::time::Instant;
 
+use super::locations::Locator;
 use crate::config::load::Loaded;
 use crate::config::raw;
 use crate::config::raw::{ANYWHERE, RegionRole};
 use kernel::model::{Dependency, DependencyKind, DependencyLocation, Plan, PlanName, RegionName, ScenarioSettings};
-use kernel::plan::home_region;
+use kernel::plan::layout::Layout;
+use kernel::plan::{home_region, is_pilot_light};
 use providers::ProbeKind;
 use providers::notify::NotifyRoute;
 
@@ -38,6 +41,15 @@ pub struct ReadinessConfig {
     scenarios_by_plan: HashMap<PlanName, Vec<usize>>,
     /// For each plan of a service that can lose any of its regions, the region whose loss it answers.
     losses: HashMap<PlanName, Loss>,
+    /// The locations of members, etcd, anchors and receivers.
+    pub(crate) layout: Layout,
+    /// For each failover plan, the plan that would make the lost region a standby afterwards.
+    pub(crate) ways_back: HashMap<PlanName, PlanName>,
+    /// The failover plans whose target is a pilot light, each with that region.
+    pub(crate) pilot_lights: HashMap<PlanName, RegionName>,
+    /// The failover plans that would send the clients to the lost region, each with a description.
+    pub(super) misrouted: HashMap<PlanName, String>,
+    pub(crate) loaded_at: Instant,
 }
 
 /// The loss of one region, for a service that is protected in every direction.
@@ -83,7 +95,19 @@ impl ReadinessConfig {
             let must_spare_daemon = scenario.regions.as_ref().is_some_and(|pair| pair.is_initial) && !has_other_daemon;
             Some((scenario.plan.clone()?, Loss { region, must_spare_daemon }))
         };
+        let (locator, scenarios) = (Locator::new(loaded), &loaded.settings.scenarios);
+        let pilot_lights = scenarios.iter().filter(|scenario| is_pilot_light(&loaded.settings, scenario));
         Self {
+            layout: locator.layout(),
+            ways_back: ways_back(scenarios),
+            pilot_lights: pilot_lights
+                .filter_map(|scenario| Some((scenario.plan.clone()?, scenario.regions.as_ref()?.to.clone())))
+                .collect(),
+            misrouted: scenarios
+                .iter()
+                .filter_map(|scenario| scenario.plan.clone().zip(locator.misrouted_traffic(scenario)))
+                .collect(),
+            loaded_at: Instant::now(),
             losses: loaded.settings.scenarios.iter().filter_map(loss).collect(),
             scenarios_by_plan,
             table: file.readiness.clone(),
@@ -108,8 +132,19 @@ impl ReadinessConfig {
         }
     }
 
+    /// False if plans are checked only on request.
+    pub(crate) fn is_automatic(&self) -> bool {
+        !self.table.every.get().is_zero()
+    }
+
+    pub(crate) fn plan(&self, name: &PlanName) -> Option<&Plan> {
+        // Nearly all plans are sorted by name.
+        let found = self.plans.binary_search_by(|plan| plan.name.cmp(name)).ok().map(|index| &self.plans[index]);
+        found.or_else(|| self.plans.iter().find(|plan| plan.name == *name))
+    }
+
     /// Returns the scenarios that name a plan under any key.
-    pub(super) fn scenarios_naming(&self, plan: &PlanName) -> impl Iterator<Item = &ScenarioSettings> {
+    pub(crate) fn scenarios_naming(&self, plan: &PlanName) -> impl Iterator<Item = &ScenarioSettings> {
         self.scenarios_by_plan.get(plan).into_iter().flatten().filter_map(|position| self.scenarios.get(*position))
     }
 
@@ -130,6 +165,19 @@ impl ReadinessConfig {
         }
         dependency
     }
+}
+
+fn ways_back(scenarios: &[ScenarioSettings]) -> HashMap<PlanName, PlanName> {
+    let directions = || scenarios.iter().filter_map(|scenario| Some((scenario, scenario.regions.as_deref()?)));
+    let reprotects: HashMap<_, _> = directions()
+        .filter_map(|(scenario, pair)| Some(((&scenario.service, &pair.from, &pair.to), pair.reprotect.as_ref()?)))
+        .collect();
+    directions()
+        .filter_map(|(scenario, pair)| {
+            let reprotect = *reprotects.get(&(&scenario.service, &pair.to, &pair.from))?;
+            Some((scenario.plan.clone()?, reprotect.clone()))
+        })
+        .collect()
 }
 
 fn certificate_files(file: &raw::File) -> Vec<(&'static str, PathBuf)> {

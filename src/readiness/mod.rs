@@ -14,6 +14,7 @@ mod dependencies;
 mod evaluator;
 mod inputs;
 mod keys;
+pub(crate) mod locations;
 mod peer_certificates;
 mod precheck;
 pub(crate) mod receivers;

@@ -5,6 +5,7 @@ use kernel::model::{
 };
 use kernel::{Command, Engine};
 use providers::sdk::readiness::ACCEPT_AS;
+use providers::sdk::readiness::database::Question;
 
 /// A run that is checked before it starts.
 pub(crate) struct PlannedRun {
@@ -66,6 +67,10 @@ impl PlannedRun {
         match step.work.action().map(|spec| spec.effect) {
             // A standby that is weaker than its primary is still a way out.
             _ if finding.seen.contains_key(ACCEPT_AS) => true,
+            // Being unprotected afterwards never blocks a move.
+            _ if matches!(Question::of(finding), Some(Question::ServesOldPrimary | Question::RestartKeepsRole)) => true,
+            // A switchover promises to lose nothing, which takes a fence that holds.
+            _ if Question::of(finding) == Some(Question::FenceHolds) => self.kind != RunKind::Graceful,
             // A DNS record moves even if its target does not serve yet, and pods start even if they may not stay up.
             Some(EffectKind::Route | EffectKind::Scale) => finding.aspect == Aspect::Serves,
             Some(EffectKind::Promote) => self.guarded_aspects.contains(&finding.aspect),

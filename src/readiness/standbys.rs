@@ -21,8 +21,8 @@ impl Standbys {
         &self.lags
     }
 
-    /// Records the current lags. Returns true if a direction has a standby that it lacked at the last sample.
-    pub(crate) fn sample(&mut self, config: &ReadinessConfig, status: &StatusView) -> bool {
+    /// Records the current lags. Returns the directions with a standby that they lacked at the last sample.
+    pub(crate) fn sample(&mut self, config: &ReadinessConfig, status: &StatusView) -> Vec<ScenarioName> {
         let before = std::mem::take(&mut self.established);
         // Each standby, with the loss that is predicted for its scenario.
         let mut probes = BTreeMap::new();
@@ -51,7 +51,7 @@ impl Standbys {
             let lag = facts.and_then(|facts| facts.missing.or(facts.lag).or_else(|| by_position(facts)));
             self.lags.entry(name.clone()).or_default().sample(lag);
         }
-        !self.established.is_subset(&before)
+        self.established.difference(&before).cloned().collect()
     }
 }
 
@@ -93,7 +93,11 @@ mod tests {
             ("shop-b-to-a", false, false),
             ("shop-b-to-a", true, true),
         ] {
-            assert_eq!(standbys.sample(&config, &status(scenario, has_standby)), is_new, "{scenario} {has_standby}");
+            assert_eq!(
+                standbys.sample(&config, &status(scenario, has_standby)).len(),
+                usize::from(is_new),
+                "{scenario} {has_standby}"
+            );
         }
         assert_eq!(standbys.lags().keys().map(ProbeName::as_str).collect::<Vec<_>>(), ["shop-redis-a"]);
     }

@@ -323,3 +323,15 @@ fn other_user_gets_permission_error() {
     let message = run();
     assert!(message.contains("uid 65534"), "{message}");
 }
+
+#[test]
+fn locked_history_is_not_replaced() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let path = dir.path().join("history");
+    let open = || failoverd::store::HistoryFile::open(&path, std::time::Duration::MAX, 1 << 20);
+    drop(open()?);
+    let other = rusqlite::Connection::open(&path)?;
+    other.execute_batch("PRAGMA locking_mode = exclusive; BEGIN EXCLUSIVE")?;
+    assert!(open().is_err() && !dir.path().join("history.damaged").exists());
+    Ok(())
+}

@@ -10,8 +10,9 @@ use providers::notify::NotifyFrom;
 
 /// Regular checks of whether each plan could run. They change nothing.
 ///
-/// They also run 5 s after the start and after a reload, two steps at a time, but never during a run. The last ready
-/// state is kept in `STATE.readiness`, so that drift is found after a restart too.
+/// They also run 5 s after the start and after a reload, and wait up to 2 min for active runs. Whatever `every` says,
+/// unless it is `0s`, a failover plan is checked again within 6 min and after a change of its service's roles. The last
+/// ready state is kept in `STATE.readiness`, so that drift is found after a restart too.
 ///
 /// New pods are counted against resource quotas as admission counts them, except for the volume claims of a
 /// StatefulSet. The target of a DNS record must accept a connection on one of `ports`, on 443 with a valid certificate

@@ -5,6 +5,8 @@ pub(super) mod archive;
 pub(super) mod capacity;
 pub(super) mod heartbeat;
 pub(super) mod readiness;
+mod readiness_renewals;
+mod readiness_results;
 pub(super) mod receiver_addresses;
 mod receivers;
 pub(super) mod row_counts;

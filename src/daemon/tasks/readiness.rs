@@ -1,21 +1,27 @@
 //! Checks the readiness of all plans in the background: after startup, after a reload, on request and every few
-//! minutes. It never runs during a run, which needs the APIs for itself.
+//! minutes. Between these rounds it renews the results that decide protection.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
+use super::readiness_renewals::{Renewals, is_disturbed};
+use super::readiness_results::Results;
 use super::receivers::{ALERT_PREFIX, monitor_receivers, not_ready};
 use crate::daemon::clock::Clock;
 use crate::readiness::{Baseline, Evaluator, PeerCertificates, PlannedRun, ReadinessConfig, Standbys, StatusSummary};
-use kernel::model::{Alert, AlertCause, AlertKey, Importance, Notice, NoticeKind, PlanName, PlanReadiness, Readiness};
-use kernel::report::protection::Reason;
-use kernel::report::readiness::{ReadinessChange, has_unchecked_move, next_due, readiness_change};
-use kernel::report::view::{PlanReadinessView, ReadinessView, ReceiverReadiness, StatusView};
+use kernel::Engine;
+use kernel::model::{
+    Alert, AlertCause, AlertKey, Facts, Importance, Notice, NoticeKind, Now, PlanName, PlanReadiness, Readiness,
+    Settings,
+};
+use kernel::report::protection::{Protection, Reason};
+use kernel::report::readiness::{ReadinessChange, next_due, readiness_change};
+use kernel::report::view::{ReadinessView, ReceiverReadiness, StatusView};
 use providers::notify::NotifyFrom;
 use providers::sdk::clients::Clients;
 
@@ -24,6 +30,13 @@ use providers::sdk::clients::Clients;
 const INITIAL_DELAY: Duration = Duration::from_secs(5);
 /// Interval at which standby lag is sampled.
 const LAG_SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
+/// Interval at which the status is searched for results to renew.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum time that a round leaves the APIs to runs.
+const MAX_WAIT_FOR_RUNS: Duration = Duration::from_secs(120);
+/// One more plan is checked at a time for this many plans, so that the results of a large fleet stay fresh.
+const PLANS_PER_WORKER: usize = 64;
+const MAX_WORKERS: usize = 32;
 /// Maximum wait for a fresh status. The event loop publishes more often than this.
 const STATUS_WAIT: Duration = Duration::from_secs(2);
 /// Maximum time that a command waits for the precheck of its plan.
@@ -39,10 +52,8 @@ struct Shared {
     evaluator: Evaluator,
     config: watch::Sender<Arc<ReadinessConfig>>,
     check_requested: Notify,
-    view: Mutex<ReadinessView>,
+    results: Mutex<Results>,
     receivers: watch::Receiver<Vec<ReceiverReadiness>>,
-    /// For each plan, the number of consecutive rounds in which the target of a move could not be checked.
-    unchecked: Mutex<BTreeMap<PlanName, u32>>,
 }
 
 impl ReadinessMonitor {
@@ -66,9 +77,8 @@ impl ReadinessMonitor {
             evaluator,
             config,
             check_requested: Notify::new(),
-            view: Mutex::default(),
+            results: Mutex::default(),
             receivers,
-            unchecked: Mutex::default(),
         }));
         let task = ReadinessTask {
             monitor: monitor.clone(),
@@ -79,6 +89,10 @@ impl ReadinessMonitor {
             baseline_path,
             notices: notice_tx,
             clock: Clock::new(),
+            round: VecDeque::new(),
+            renewals: Renewals::default(),
+            unreported: BTreeSet::new(),
+            runs_since: None,
         };
         tokio::spawn(async move {
             tokio::select! {
@@ -97,10 +111,29 @@ impl ReadinessMonitor {
     }
 
     /// Returns the importance of a notice that a plan is not ready or a service is unprotected.
-    pub(crate) fn importance(&self) -> Importance {
+    fn importance(&self) -> Importance {
         match self.0.config.borrow().table.tell {
             NotifyFrom::Page => Importance::Page,
             _ => Importance::Info,
+        }
+    }
+
+    /// Returns the importance of the notice that a service is unprotected. A broken standby that waits for an operator
+    /// always pages, because no incident has.
+    pub(crate) fn importance_of(
+        &self,
+        protection: &Protection,
+        settings: &Settings,
+        status: &StatusView,
+    ) -> Importance {
+        let scenario = status.placement(&protection.service).and_then(|own| settings.scenario(&own.scenario));
+        let pairs = scenario.into_iter().flat_map(|scenario| &scenario.replication);
+        let mut standbys = pairs.filter_map(|pair| status.probe(&pair.standby)?.facts.as_ref());
+        let is_broken = standbys.any(|facts| facts.has_flag(Facts::REPLICATION_BROKEN));
+        if is_broken && protection.reason() == Some(Reason::NeedsReprotect) {
+            Importance::Page
+        } else {
+            self.importance()
         }
     }
 
@@ -111,7 +144,9 @@ impl ReadinessMonitor {
 
     /// Returns the latest results.
     pub(crate) fn view(&self) -> ReadinessView {
-        self.0.view.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        let results = self.results();
+        let plans = results.plans.values().map(|checked| checked.readiness.clone()).collect();
+        ReadinessView { rounds: results.rounds, evaluating: results.is_round_active, plans }
     }
 
     /// Returns the latest result for each receiver.
@@ -119,15 +154,11 @@ impl ReadinessMonitor {
         self.0.receivers.borrow().clone()
     }
 
-    /// Returns a summary of each plan's result, for the status.
-    pub(crate) fn summaries(&self) -> Vec<PlanReadinessView> {
-        let view = self.0.view.lock().unwrap_or_else(PoisonError::into_inner);
-        let unchecked = self.0.unchecked.lock().unwrap_or_else(PoisonError::into_inner);
-        let summarize = |plan: &PlanReadiness| PlanReadinessView {
-            unchecked: unchecked.get(&plan.plan).copied().unwrap_or_default(),
-            ..PlanReadinessView::from(plan)
-        };
-        view.plans.iter().map(summarize).collect()
+    /// Returns the engine's status, with all that the configuration and the results say about protection.
+    pub(crate) fn status(&self, engine: &Engine, now: Now) -> StatusView {
+        let config = Arc::clone(&self.0.config.borrow());
+        let status = engine.status_in(&config.layout, now);
+        self.results().apply_to(&config, status)
     }
 
     /// True until the plan or receiver of the alert `key` is found ready or is removed.
@@ -142,26 +173,26 @@ impl ReadinessMonitor {
         if key.is_many() && not_ready(&receivers).next().is_some() {
             return true;
         }
-        let view = self.0.view.lock().unwrap_or_else(PoisonError::into_inner);
+        let results = self.results();
         if key.is_many() {
-            return view.rounds == 0
-                || view.plans.iter().any(|plan| matches!(plan.verdict, Readiness::NotReady { .. }));
+            return results.rounds == 0
+                || results.plans.values().any(|plan| matches!(plan.summary.verdict, Readiness::NotReady { .. }));
         }
-        let is_ready =
-            view.plans.iter().any(|plan| plan.plan.as_str() == key.subject && plan.verdict == Readiness::Ready);
-        !is_ready && self.0.config.borrow().plans.iter().any(|plan| plan.name.as_str() == key.subject)
+        let plan = PlanName::from(key.subject.as_str());
+        let is_ready = results.summary(&plan).is_some_and(|last| last.verdict == Readiness::Ready);
+        !is_ready && self.0.config.borrow().plan(&plan).is_some()
     }
 
     /// Requests a check of all plans. Returns the number of the round that will reflect it.
     pub(crate) fn request_check(&self) -> u64 {
-        let view = self.0.view.lock().unwrap_or_else(PoisonError::into_inner);
+        let results = self.results();
         self.0.check_requested.notify_one();
         // A round in progress may already have checked something that was fixed since.
-        view.rounds + if view.evaluating { 2 } else { 1 }
+        results.rounds + if results.is_round_active { 2 } else { 1 }
     }
 
-    fn update_view(&self, update: impl FnOnce(&mut ReadinessView)) {
-        update(&mut self.0.view.lock().unwrap_or_else(PoisonError::into_inner));
+    fn results(&self) -> MutexGuard<'_, Results> {
+        self.0.results.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -175,6 +206,13 @@ struct ReadinessTask {
     baseline_path: PathBuf,
     notices: mpsc::Sender<Notice>,
     clock: Clock,
+    /// The plans that the current round has yet to check.
+    round: VecDeque<PlanName>,
+    renewals: Renewals,
+    /// The plans whose newest result is neither announced nor stored.
+    unreported: BTreeSet<PlanName>,
+    /// The time since which runs have been active without a break.
+    runs_since: Option<Instant>,
 }
 
 impl ReadinessTask {
@@ -185,120 +223,150 @@ impl ReadinessTask {
             Ok(Err(error)) => tracing::warn!("{error}; what drifted before this start is not known"),
             Err(_) => {}
         }
-        let mut sample_timer = tokio::time::interval(LAG_SAMPLE_INTERVAL);
-        sample_timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut due = Some(Instant::now() + INITIAL_DELAY);
-        if self.config_updates.borrow().table.every.get().is_zero() {
-            due = None;
-        }
-        for round in 0_u64.. {
-            loop {
-                let idle = Instant::now() + Duration::from_secs(3600);
-                tokio::select! {
-                    _ = sample_timer.tick() => {
-                        if self.sample_standbys() && round > 0 && due.is_some() {
-                            break;
-                        }
-                    }
-                    () = tokio::time::sleep_until(due.unwrap_or(idle).into()), if due.is_some() => break,
-                    () = self.monitor.0.check_requested.notified() => break,
-                    changed = self.config_updates.changed() => {
-                        if changed.is_err() {
-                            return;
-                        }
-                        if !self.config_updates.borrow().table.every.get().is_zero() {
-                            break;
-                        }
-                        due = None;
+        let (mut sample_timer, mut renewal_timer) = (timer(LAG_SAMPLE_INTERVAL), timer(RENEWAL_INTERVAL));
+        let mut due = Instant::now() + INITIAL_DELAY;
+        loop {
+            let (config, is_round_active) = (self.config(), self.monitor.results().is_round_active);
+            let continues_round = !self.yields_to_runs() && is_round_active;
+            let is_scheduled = config.is_automatic() && !is_round_active;
+            tokio::select! {
+                biased;
+                changed = self.config_updates.changed() => match changed {
+                    Ok(()) => self.reconfigure().await,
+                    Err(_) => return,
+                },
+                () = self.monitor.0.check_requested.notified(), if !is_round_active => self.start_round().await,
+                () = tokio::time::sleep_until(due.into()), if is_scheduled => self.start_round().await,
+                _ = sample_timer.tick() => self.sample_standbys(),
+                _ = renewal_timer.tick() => self.find_renewals(&config),
+                () = std::future::ready(()), if continues_round || !self.renewals.is_empty() => {
+                    self.check_next(&config).await;
+                    if continues_round && self.round.is_empty() {
+                        due = self.finish_round(&config);
+                        self.report(&config).await;
+                    } else if !is_round_active && self.renewals.is_empty() {
+                        self.report(&config).await;
                     }
                 }
             }
-            self.run_round().await;
-            let interval = self.config_updates.borrow().table.every.get();
-            let salt = u64::from(std::process::id()).wrapping_mul(1_000_003).wrapping_add(round);
-            let next = next_due(self.clock.now().mono, interval, salt);
-            due = (!interval.is_zero()).then(|| self.clock.instant(next));
         }
     }
 
-    /// Samples the standbys. Returns true if a service has a new one, which its last check did not see.
-    fn sample_standbys(&mut self) -> bool {
-        let status = Arc::clone(&self.status.borrow());
-        let config = Arc::clone(&self.config_updates.borrow());
-        self.standbys.sample(&config, &status)
+    fn config(&self) -> Arc<ReadinessConfig> {
+        Arc::clone(&self.config_updates.borrow())
     }
 
-    /// Checks all plans once. Starts over if a run interrupts the round.
-    async fn run_round(&mut self) {
-        loop {
-            self.wait_for_status(|status| status.run.is_none()).await;
-            // The published status may predate the change that prompted this check.
-            self.status.mark_unchanged();
-            let _fresh_or_timed_out = tokio::time::timeout(STATUS_WAIT, self.status.changed()).await;
-            let config = Arc::clone(&self.config_updates.borrow_and_update());
-            self.sample_standbys();
-            self.monitor.update_view(|view| view.evaluating = true);
-            let status = self.status.clone();
-            let results = tokio::select! {
-                results = self.evaluate_all(&config) => Some(results),
-                () = wait_for_run(status) => None,
-            };
-            self.monitor.update_view(|view| view.evaluating = false);
-            if let Some(results) = results {
-                self.apply_results(&config, results).await;
-                return;
+    fn latest_status(&self) -> Arc<StatusView> {
+        Arc::clone(&self.status.borrow())
+    }
+
+    /// True while runs have the APIs for themselves. A run that lasts must not leave the other services unchecked.
+    fn yields_to_runs(&mut self) -> bool {
+        if self.status.borrow().run.is_none() {
+            self.runs_since = None;
+            return false;
+        }
+        self.runs_since.get_or_insert_with(Instant::now).elapsed() < MAX_WAIT_FOR_RUNS
+    }
+
+    async fn reconfigure(&mut self) {
+        let config = self.config();
+        let names: BTreeSet<&PlanName> = config.plans.iter().map(|plan| &plan.name).collect();
+        self.monitor.results().plans.retain(|name, _| names.contains(name));
+        if config.is_automatic() || !self.round.is_empty() {
+            self.start_round().await;
+        }
+    }
+
+    /// Samples the standbys, and renews the results that have not seen a new one.
+    fn sample_standbys(&mut self) {
+        let (config, status) = (self.config(), self.latest_status());
+        for scenario in self.standbys.sample(&config, &status) {
+            let Some(plan) = status.scenario(&scenario).and_then(|view| view.plan.as_ref()) else { continue };
+            if config.is_automatic() && self.monitor.results().summary(plan).is_some() {
+                self.renewals.push_related(&config, plan);
             }
         }
     }
 
-    async fn evaluate_all(&self, config: &ReadinessConfig) -> Vec<PlanReadiness> {
-        let mut results = Vec::new();
-        let mut status = Arc::clone(&self.status.borrow());
-        let mut summary = StatusSummary::new(config, &status);
-        for plan in &config.plans {
-            let newest = Arc::clone(&self.status.borrow());
-            if !Arc::ptr_eq(&newest, &status) {
-                (summary, status) = (StatusSummary::new(config, &newest), newest);
-            }
-            let (at, last_good) = (self.clock.now().wall, self.baseline.good.get(&plan.name));
-            let (evaluator, status) = (&self.monitor.0.evaluator, (Some(&*status), &summary));
-            results
-                .push(evaluator.evaluate_summarized(config, plan, at, status, self.standbys.lags(), last_good).await);
-            // Thousands of plans that call nothing must not hold up this thread's other tasks.
-            tokio::task::coop::consume_budget().await;
+    fn find_renewals(&mut self, config: &ReadinessConfig) {
+        if config.is_automatic() {
+            let status = self.latest_status();
+            self.renewals.update(config, &status, &self.monitor.results());
         }
-        results
     }
 
-    async fn wait_for_status(&mut self, condition: impl Fn(&StatusView) -> bool) {
-        // If the event loop is gone, the daemon is exiting.
-        let _closed = self.status.wait_for(|status| condition(status)).await;
+    async fn start_round(&mut self) {
+        // The published status may predate the change that prompted this check.
+        self.status.mark_unchanged();
+        let _fresh_or_timed_out = tokio::time::timeout(STATUS_WAIT, self.status.changed()).await;
+        self.sample_standbys();
+        let (config, status) = (self.config(), self.latest_status());
+        let deciding: BTreeSet<&PlanName> = status.scenarios.iter().filter_map(|view| view.plan.as_ref()).collect();
+        self.round = config.plans.iter().map(|plan| plan.name.clone()).collect();
+        self.round.make_contiguous().sort_by_cached_key(|plan| !deciding.contains(plan));
+        self.monitor.results().is_round_active = true;
     }
 
-    fn count_unchecked(&self, config: &ReadinessConfig, results: &[PlanReadiness]) {
-        let mut counts = self.monitor.0.unchecked.lock().unwrap_or_else(PoisonError::into_inner);
-        let unchecked = config.plans.iter().zip(results).filter(|(plan, results)| has_unchecked_move(plan, results));
-        let next = |name: &PlanName| counts.get(name).map_or(1, |count| count.saturating_add(1));
-        *counts = unchecked.map(|(plan, _)| (plan.name.clone(), next(&plan.name))).collect();
+    /// Returns the time of the next round.
+    fn finish_round(&self, config: &ReadinessConfig) -> Instant {
+        let mut results = self.monitor.results();
+        results.rounds += 1;
+        results.is_round_active = false;
+        let salt = u64::from(std::process::id()).wrapping_mul(1_000_003).wrapping_add(results.rounds);
+        self.clock.instant(next_due(self.clock.now().mono, config.table.every.get(), salt))
     }
 
-    async fn apply_results(&mut self, config: &ReadinessConfig, results: Vec<PlanReadiness>) {
+    /// Checks the next few renewals, and as many plans of the round.
+    async fn check_next(&mut self, config: &ReadinessConfig) {
+        let workers = config.plans.len().div_ceil(PLANS_PER_WORKER).clamp(1, MAX_WORKERS);
+        let mut names: BTreeSet<PlanName> = std::iter::from_fn(|| self.renewals.pop()).take(workers).collect();
+        if !self.yields_to_runs() {
+            names.extend(std::iter::from_fn(|| self.round.pop_front()).take(workers));
+        }
+        let (status, at) = (self.latest_status(), self.clock.now().wall);
+        names.retain(|name| !is_disturbed(config, &status, name));
+        let plans: Vec<_> = names.iter().filter_map(|name| config.plan(name)).collect();
+        let (evaluator, summary) = (&self.monitor.0.evaluator, StatusSummary::new(config, &status));
+        let mut checks = Vec::new();
+        for plan in &plans {
+            let (lags, last_good) = (self.standbys.lags(), self.baseline.good.get(&plan.name));
+            checks.push(evaluator.evaluate_summarized(config, plan, at, (Some(&*status), &summary), lags, last_good));
+        }
+        let results = futures::future::join_all(checks).await;
+        let newest = self.latest_status();
+        for (plan, result) in plans.into_iter().zip(results) {
+            if !is_disturbed(config, &newest, &plan.name) {
+                self.monitor.results().insert(plan, result);
+                self.unreported.insert(plan.name.clone());
+            }
+        }
+        // Thousands of plans that call nothing must not hold up this thread's other tasks.
+        tokio::task::yield_now().await;
+    }
+
+    /// Announces the new results together, and stores them.
+    async fn report(&mut self, config: &ReadinessConfig) {
         let mut notices = Vec::new();
         let before = self.baseline.clone();
-        let names: BTreeSet<&PlanName> = results.iter().map(|plan| &plan.plan).collect();
+        let names: BTreeSet<&PlanName> = config.plans.iter().map(|plan| &plan.name).collect();
         self.baseline.good.retain(|name, _| names.contains(name));
-        let notified: BTreeSet<PlanName> = self.baseline.told.drain(..).collect();
+        let mut notified: BTreeSet<PlanName> =
+            self.baseline.told.drain(..).filter(|name| names.contains(name)).collect();
         let in_maintenance = plans_in_maintenance(&self.status.borrow());
-        for plan in &results {
-            let was_notified = notified.contains(&plan.plan);
+        for name in std::mem::take(&mut self.unreported) {
+            let Some(plan) = self.monitor.results().plans.get(&name).map(|checked| checked.readiness.clone()) else {
+                continue;
+            };
+            let was_notified = notified.remove(&name);
             let (transition, is_notified) = match readiness_change(was_notified, &plan.verdict) {
                 // It is reported after the window, if it is still not ready.
                 (Some(ReadinessChange::NotReady), _) if in_maintenance.contains(&plan.plan) => (None, false),
                 change => change,
             };
-            notices.extend(transition.map(|transition| build_notice(transition, plan, self.monitor.importance())));
+            notices.extend(transition.map(|transition| build_notice(transition, &plan, self.monitor.importance())));
             if is_notified {
-                self.baseline.told.push(plan.plan.clone());
+                notified.insert(name);
             }
             for drift in &plan.drift {
                 let step_prefix = drift.step.as_ref().map(|step| format!("{step}: ")).unwrap_or_default();
@@ -306,14 +374,10 @@ impl ReadinessTask {
                 tracing::info!(plan = %plan.plan, "drift: {step_prefix}{}: {}: {previous} is now {current}", drift.subject, drift.fact);
             }
             if plan.verdict == Readiness::Ready {
-                self.baseline.good.insert(plan.plan.clone(), PlanReadiness { drift: Vec::new(), ..plan.clone() });
+                self.baseline.good.insert(plan.plan.clone(), PlanReadiness { drift: Vec::new(), ..plan });
             }
         }
-        self.count_unchecked(config, &results);
-        self.monitor.update_view(|view| {
-            view.rounds += 1;
-            view.plans = results;
-        });
+        self.baseline.told = notified.into_iter().collect();
         // Notify before persisting, because a duplicate notice is better than a lost one.
         for notice in notices {
             let _closed = self.notices.send(notice).await;
@@ -336,11 +400,10 @@ fn plans_in_maintenance(status: &StatusView) -> BTreeSet<PlanName> {
     scenarios.filter_map(|view| view.plan.clone()).collect()
 }
 
-/// Waits until a run is active.
-async fn wait_for_run(mut status: watch::Receiver<Arc<StatusView>>) {
-    if status.wait_for(|status| status.run.is_some()).await.is_err() {
-        std::future::pending::<()>().await;
-    }
+fn timer(period: Duration) -> tokio::time::Interval {
+    let mut timer = tokio::time::interval(period);
+    timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    timer
 }
 
 fn build_notice(transition: ReadinessChange, plan: &PlanReadiness, not_ready_importance: Importance) -> Notice {

@@ -52,7 +52,7 @@ impl StatusPublisher {
             members,
             config: self.config.clone(),
             receivers: self.readiness.receivers(),
-            ..engine.status(now).with_readiness(self.readiness.summaries())
+            ..self.readiness.status(engine, now)
         }
     }
 

@@ -67,3 +67,37 @@ database.redis = {{ url = {{ east = "{}", west = "{}" }} }}
     assert_contains(&metrics, &[r#"failoverd_service_active_region{region="west",service="cart"} 1"#]);
     Ok(())
 }
+
+#[tokio::test]
+async fn change_of_roles_renews_readiness_beside_a_long_run() -> Result<()> {
+    let east = Redis::primary(RedisOptions::default()).await?;
+    let west = east.replica().await?;
+    let declaration = format!(
+        r#"
+[services.cart]
+regions = ["east", "west"]
+rto = "15m"
+rpo = "1m"
+database.redis.url = {{ east = "{}", west = "{}" }}
+[plans.long]
+rto = "2h"
+steps.pause.wait = "1h"
+"#,
+        east.url(),
+        west.url()
+    );
+    let mut shop = Shop::open(ShopOptions { extra_config: &declaration, ..ShopOptions::default() }).await?;
+    shop.set_env("FAILOVERD__READINESS__EVERY", "1h");
+    let _daemon = shop.start().await?;
+    wait_for_roles(&shop, "east", StandbyState::Ready).await?;
+    shop.run(&["readiness", "--now"]).await?;
+    shop.run_ok(&["execute", "long", "--yes"]).await?;
+    shop.run_ok(&["switchover", "cart", "--to", "west", "--yes"]).await?;
+    shop.wait_for_status("a check of cart alone", |status| {
+        let moved_at = status.placements[0].since;
+        let is_renewed = |name| status.readiness.iter().any(|own| own.plan.as_str() == name && Some(own.at) > moved_at);
+        is_renewed("cart-failover-west-to-east") && !is_renewed("failover")
+    })
+    .await
+    .map(drop)
+}

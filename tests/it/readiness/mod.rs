@@ -80,3 +80,17 @@ fn check_finding(
     ensure!(matching.verdict.name() == verdict && matching.verdict.reason().contains(expected_reason), "{matching:?}");
     Ok(())
 }
+
+#[tokio::test]
+async fn only_a_plan_that_repairs_in_place_may_depend_on_the_primary_region() -> Result<()> {
+    let clients = Arc::new(Clients::new(&Default::default()));
+    let regions = "[regions]\neast.role = 'primary'\nwest.role = 'backup'\n[readiness.places]\n'127.0.0.1' = 'east'";
+    for (step, lost) in [
+        ("step.postgres.sql = { url = 'postgresql://shop@127.0.0.1:9/shop', statement = 'SELECT 1' }", 0),
+        ("step.http.request = { url = 'http://127.0.0.1:9/fail-over', idempotent = true }", 1),
+    ] {
+        let plan = evaluate_readiness(step, regions, &clients).await?;
+        ensure!(plan.lost.len() == lost, "{plan:#?}");
+    }
+    Ok(())
+}

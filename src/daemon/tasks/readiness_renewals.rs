@@ -1,0 +1,120 @@
+//! Selects the plans to check between two rounds: those of a service whose roles have changed, and those whose result
+//! decides protection and is getting old. A change to one service thus costs the calls of that service alone.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::time::Duration;
+
+use super::readiness_results::Results;
+use crate::readiness::ReadinessConfig;
+use kernel::model::{PlanName, Readiness, ScenarioName};
+use kernel::report::view::{ScenarioView, StandbyState, StatusView};
+
+/// The age at which a result is renewed. At the default interval, a round comes first.
+const RENEW_AFTER: Duration = Duration::from_secs(340);
+/// The interval at which the API of a lost pilot light is asked.
+const PILOT_LIGHT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The state of a scenario, as far as a check depends on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Situation {
+    /// A run is changing the targets.
+    Moving,
+    Outage,
+    NoStandby,
+    /// It has a target, and its service has this many standbys that are ready.
+    Steady {
+        standbys: usize,
+    },
+}
+
+fn situation(status: &StatusView, scenario: &ScenarioView) -> Situation {
+    let blocks = |name: &str| scenario.guards.iter().any(|guard| guard.name == name && !guard.passes);
+    let placement = scenario.service.as_ref().and_then(|service| status.placement(service));
+    let count = |state| placement.iter().flat_map(|own| &own.standbys).filter(|own| own.state == state).count();
+    let standbys = count(StandbyState::Ready);
+    // One standby protects the service while another is rebuilt, which can take hours.
+    let is_beside_reprotect = standbys > 0 && count(StandbyState::Reprotecting) > 0;
+    if blocks("run_active") && !is_beside_reprotect {
+        Situation::Moving
+    } else if scenario.incident.is_some() {
+        Situation::Outage
+    } else if blocks("standby") || (placement.is_some() && standbys == 0) {
+        Situation::NoStandby
+    } else {
+        Situation::Steady { standbys }
+    }
+}
+
+/// True if a run is changing what the plan's check would read.
+pub(super) fn is_disturbed(config: &ReadinessConfig, status: &StatusView, plan: &PlanName) -> bool {
+    let is_moving = |name| status.scenario(name).is_some_and(|view| situation(status, view) == Situation::Moving);
+    status.run.is_some()
+        && (status.active_runs().iter().any(|run| run.plan == *plan)
+            || config.scenarios_naming(plan).any(|scenario| {
+                is_moving(status.placement(&scenario.service).map_or(&scenario.name, |placement| &placement.scenario))
+            }))
+}
+
+/// The plans that wait for a renewal, in order.
+#[derive(Default)]
+pub(super) struct Renewals {
+    situations: HashMap<ScenarioName, Situation>,
+    queue: VecDeque<PlanName>,
+    queued: HashSet<PlanName>,
+}
+
+impl Renewals {
+    /// Queues the plans that this status makes due.
+    pub(super) fn update(&mut self, config: &ReadinessConfig, status: &StatusView, results: &Results) {
+        let before = std::mem::take(&mut self.situations);
+        for scenario in &status.scenarios {
+            let Some(plan) = &scenario.plan else { continue };
+            let (current, last) = (situation(status, scenario), results.summary(plan));
+            self.situations.insert(scenario.name.clone(), current);
+            if current == Situation::Moving || (last.is_none() && results.rounds == 0) {
+                continue;
+            }
+            let age = last.map_or(Duration::MAX, |last| status.at.since(last.at));
+            let has_changed = before.get(&scenario.name) != Some(&current);
+            // A check just before an outage was detected has blamed the standby for it.
+            let has_failed = last.is_some_and(|last| matches!(last.verdict, Readiness::NotReady { .. }));
+            match current {
+                Situation::Steady { .. } if has_changed => self.push_related(config, plan),
+                Situation::Outage if has_changed && has_failed => self.push(plan),
+                _ if age >= RENEW_AFTER => {
+                    self.push(plan);
+                    config.ways_back.get(plan).into_iter().for_each(|reprotect| self.push(reprotect));
+                }
+                _ if age >= PILOT_LIGHT_INTERVAL && results.is_pilot_light_away(config, status, scenario) => {
+                    self.push(plan)
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Queues a failover plan, and the other plans of its direction and of the opposite one.
+    pub(super) fn push_related(&mut self, config: &ReadinessConfig, failover: &PlanName) {
+        let directions = [failover].into_iter().chain(config.ways_back.get(failover));
+        for scenario in directions.flat_map(|plan| config.scenarios_naming(plan)) {
+            let own = [&scenario.plan, &scenario.failback].into_iter().flatten();
+            own.chain(scenario.regions.iter().flat_map(|pair| pair.plans())).for_each(|plan| self.push(plan));
+        }
+    }
+
+    fn push(&mut self, plan: &PlanName) {
+        if self.queued.insert(plan.clone()) {
+            self.queue.push_back(plan.clone());
+        }
+    }
+
+    pub(super) fn pop(&mut self) -> Option<PlanName> {
+        let plan = self.queue.pop_front()?;
+        self.queued.remove(&plan);
+        Some(plan)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+}

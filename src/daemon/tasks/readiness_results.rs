@@ -1,0 +1,139 @@
+//! The newest readiness result of each plan, and what the results mean for protection.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::readiness::ReadinessConfig;
+use kernel::model::{Aspect, Finding, Plan, PlanName, PlanReadiness, Readiness, WallTime};
+use kernel::report::readiness::{combine, has_unchecked_move};
+use kernel::report::view::{PlanReadinessView, ScenarioView, StandbyState, StatusView};
+use providers::sdk::readiness::ACCEPT_AS;
+use providers::sdk::readiness::database::Question;
+
+/// A result that is older than this decides nothing.
+const MAX_AGE: Duration = Duration::from_secs(600);
+
+/// The results of this process.
+#[derive(Default)]
+pub(super) struct Results {
+    /// The number of completed rounds over all plans.
+    pub(super) rounds: u64,
+    pub(super) is_round_active: bool,
+    pub(super) plans: BTreeMap<PlanName, CheckedPlan>,
+}
+
+pub(super) struct CheckedPlan {
+    pub(super) readiness: PlanReadiness,
+    pub(super) summary: PlanReadinessView,
+    /// The verdict without the findings that do not concern the service itself.
+    deciding: Readiness,
+}
+
+impl Results {
+    pub(super) fn insert(&mut self, plan: &Plan, readiness: PlanReadiness) {
+        let mut summary = PlanReadinessView::from(&readiness);
+        if has_unchecked_move(plan, &readiness) || readiness.findings().any(|(_, finding)| is_unanswered(finding)) {
+            summary.unchecked = self.summary(&plan.name).map_or(0, |last| last.unchecked).saturating_add(1);
+        }
+        let deciding = combine(readiness.findings().filter(|(_, finding)| !is_about_consumers(finding)));
+        self.plans.insert(plan.name.clone(), CheckedPlan { readiness, summary, deciding });
+    }
+
+    pub(super) fn summary(&self, plan: &PlanName) -> Option<&PlanReadinessView> {
+        self.plans.get(plan).map(|checked| &checked.summary)
+    }
+
+    /// Adds the results to a status, with their effect on protection.
+    pub(super) fn apply_to(&self, config: &ReadinessConfig, mut status: StatusView) -> StatusView {
+        let mut deciding = Vec::new();
+        for scenario in &status.scenarios {
+            let Some(plan) = &scenario.plan else { continue };
+            if !self.is_pilot_light_away(config, &status, scenario) {
+                deciding.extend(self.deciding_result(config, &status, scenario, plan));
+                continue;
+            }
+            let reason = self.summary(plan).filter(|last| last.unchecked > 0).map(|last| last.verdict.reason());
+            deciding.push(inconclusive(
+                plan,
+                status.at,
+                reason.unwrap_or("its target has not answered since the move"),
+            ));
+            let found = status.placements.binary_search_by(|own| Some(&own.service).cmp(&scenario.service.as_ref()));
+            let Ok(index) = found else { continue };
+            for standby in &mut status.placements[index].standbys {
+                if Some(&standby.region) == config.pilot_lights.get(plan) && standby.state == StandbyState::Ready {
+                    standby.state = StandbyState::Down;
+                }
+            }
+        }
+        let readiness = self.plans.values().map(|checked| checked.summary.clone()).collect();
+        StatusView { readiness, ..status.with_readiness(deciding) }
+    }
+
+    /// True if the target is a pilot light whose API, its only sign of life, has not been seen to answer.
+    pub(super) fn is_pilot_light_away(
+        &self,
+        config: &ReadinessConfig,
+        status: &StatusView,
+        scenario: &ScenarioView,
+    ) -> bool {
+        let plan =
+            scenario.plan.as_ref().filter(|plan| config.is_automatic() && config.pilot_lights.contains_key(*plan));
+        let Some(last) = plan.and_then(|plan| self.summary(plan)) else { return false };
+        let moved_at = scenario.service.as_ref().and_then(|service| status.placement(service)?.since);
+        last.unchecked > 0 || moved_at.is_some_and(|at| last.at < at && at <= status.at)
+    }
+
+    /// Returns the result that may take the protection from a scenario's service.
+    fn deciding_result(
+        &self,
+        config: &ReadinessConfig,
+        status: &StatusView,
+        scenario: &ScenarioView,
+        plan: &PlanName,
+    ) -> Option<PlanReadinessView> {
+        let last = self.summary(plan);
+        let age = last.map_or_else(|| config.loaded_at.elapsed(), |last| status.at.since(last.at));
+        if age > MAX_AGE {
+            return config.is_automatic().then(|| inconclusive(plan, status.at, "it has no result of the last 10 min"));
+        }
+        let CheckedPlan { summary, deciding, .. } = self.plans.get(plan)?;
+        // In an outage, only the way out matters.
+        if scenario.incident.is_none()
+            && !matches!(deciding, Readiness::NotReady { .. })
+            && let Some(reason) = self.obstacle_on_way_back(config, plan)
+        {
+            return Some(PlanReadinessView { verdict: Readiness::NotReady { reason }, ..summary.clone() });
+        }
+        (*deciding != Readiness::Ready).then(|| PlanReadinessView { verdict: deciding.clone(), ..summary.clone() })
+    }
+
+    /// Returns the reason that the lost region could not become a standby after this failover.
+    fn obstacle_on_way_back(&self, config: &ReadinessConfig, failover: &PlanName) -> Option<String> {
+        let reprotect = &self.plans.get(config.ways_back.get(failover)?)?.readiness;
+        if reprotect.verdict == Readiness::Ready {
+            return None;
+        }
+        match combine(reprotect.findings().filter(|(_, finding)| finding.aspect == Aspect::Permitted)) {
+            Readiness::NotReady { reason } => Some(format!("there would be no way back: {}: {reason}", reprotect.plan)),
+            Readiness::Ready | Readiness::Unknown { .. } => None,
+        }
+    }
+}
+
+/// True for a replication slot that a move would lose. The service would be writable all the same.
+fn is_about_consumers(finding: &Finding) -> bool {
+    finding.seen.get(ACCEPT_AS).is_some_and(|name| name.ends_with("replication_slots"))
+}
+
+/// True if a standby has not said whether it could take over.
+fn is_unanswered(finding: &Finding) -> bool {
+    matches!(finding.verdict, Readiness::Unknown { .. })
+        && matches!(Question::of(finding), Some(Question::Promotable | Question::CommitsAlone | Question::Complete))
+}
+
+/// Returns an unknown result that counts at once.
+fn inconclusive(plan: &PlanName, at: WallTime, reason: &str) -> PlanReadinessView {
+    let verdict = Readiness::Unknown { reason: reason.to_owned() };
+    PlanReadinessView { plan: plan.clone(), at, verdict, findings: [0, 0, 1], later: 0, drift: 0, unchecked: u32::MAX }
+}
