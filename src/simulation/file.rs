@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use super::model::{Model, is_in};
+use super::model::Model;
 use super::parse::names::{InvalidSentence, MAX_TIME, Names};
 use super::parse::{events, expectations};
 use super::player::{DEFAULT_START, warm_up};
@@ -15,6 +15,7 @@ use crate::backtest::driver::MIN_INTERVAL;
 use crate::config::deserialize::read_table;
 use kernel::model::time_format::format_span;
 use kernel::model::{HumanDuration, ProbeName, ScenarioSettings, ServiceName, WallTime};
+use kernel::plan::layout::is_in;
 use providers::sdk::config::diagnostics::report::{Report, file_diagnostic, syntax_diagnostics};
 use providers::sdk::config::layers::{self, Layers, Location};
 use providers::sdk::config::path::Path;
@@ -238,7 +239,7 @@ fn validate(test: &Test, at: &Path, model: &Model, report: &mut Report<'_>) {
             report.error("wrong_value", &path, too_late.clone(), "raise `for`");
         }
         if let Action::Place { name, is_up: false, .. } = &given.meaning.action
-            && is_in(&model.settings.domain, name)
+            && (is_in(&model.settings.domain, name) || model.layout.stores.iter().any(|store| store.is_in(name)))
             && let Err(lost) = model.surviving_daemon(&model.settings, &test.lost_places())
         {
             let fix = format!("run the daemon elsewhere, or test `service SERVICE is down in {name}`");

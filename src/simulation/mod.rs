@@ -10,6 +10,7 @@
 mod commands;
 pub(crate) mod file;
 pub(crate) mod model;
+mod moves;
 mod parse;
 mod player;
 pub(crate) mod runner;

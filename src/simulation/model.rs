@@ -9,10 +9,12 @@ use serde::Deserialize;
 use crate::config::load::RoleSource;
 use crate::config::{Loaded, LoadedProbe};
 use crate::daemon::AddressBook;
+use crate::readiness::locations::Locator;
 use kernel::model::{
-    Drills, ExpectedState, FailureDomain, HumanDuration, Importance, ProbeName, ProbeSettings, RegionName,
-    ResourceKind, Role, ScenarioSettings, ServiceName, Settings, Touch, VantageId, WitnessSettings,
+    Drills, EffectKind, ExpectedState, FailureDomain, HumanDuration, Importance, ProbeName, ProbeSettings, RegionName,
+    ResourceKind, Role, ScenarioName, ScenarioSettings, ServiceName, Settings, Step, Touch, WitnessSettings, Work,
 };
+use kernel::plan::layout::{Layout, Shortfall, is_in};
 use kernel::plan::{home_region, with_target_scenarios};
 use providers::notify::NotifyFrom;
 use providers::sdk::action::touches;
@@ -61,8 +63,12 @@ impl ProbeTraits {
 
 /// The daemon would be lost in the outage that is to be played.
 #[derive(Debug, thiserror::Error)]
-#[error("this daemon runs in {0} and would be lost with it, and no other daemon takes over")]
-pub(super) struct DaemonLost(FailureDomain);
+pub(super) enum DaemonLost {
+    #[error("this daemon runs in {0} and would be lost with it, and no other daemon takes over")]
+    NoSuccessor(FailureDomain),
+    #[error("{}", Shortfall::Store)]
+    NoMajority,
+}
 
 /// The parts of a configuration that a simulation needs.
 pub(crate) struct Model {
@@ -73,8 +79,14 @@ pub(crate) struct Model {
     /// The importance of the notice that a service is unprotected.
     pub(super) protection_importance: Importance,
     pub(super) role_source: Option<Arc<RoleSource>>,
-    /// The other daemons that can become the leader.
-    members: BTreeSet<VantageId>,
+    pub(super) layout: Layout,
+    pub(super) has_heartbeat: bool,
+    /// The receiver that stands in for each receiver that has a fallback.
+    pub(super) fallbacks: HashMap<String, String>,
+    /// The scenarios whose plan sends the clients to the lost region, each with a description.
+    pub(super) misrouted: HashMap<ScenarioName, String>,
+    /// The same for those whose plan leaves them there.
+    pub(super) unrouted: HashMap<ScenarioName, String>,
 }
 
 impl Model {
@@ -84,6 +96,7 @@ impl Model {
         let mut all = std::mem::take(&mut settings.drills.all);
         all.iter_mut().for_each(|drill| drill.schedule = None);
         settings.drills = Drills { all, ..Drills::default() };
+        let (locator, scenarios) = (Locator::new(loaded), || loaded.settings.scenarios.iter());
         Self {
             settings,
             traits: loaded.probes.iter().map(|probe| (probe.name.clone(), ProbeTraits::new(probe))).collect(),
@@ -93,7 +106,18 @@ impl Model {
                 NotifyFrom::Page => Importance::Page,
             },
             role_source: loaded.role_source.clone(),
-            members: loaded.file.members.keys().map(|name| name.as_str().into()).collect(),
+            layout: locator.layout(),
+            has_heartbeat: loaded.file.heartbeat.is_some(),
+            fallbacks: loaded
+                .file
+                .notify
+                .iter()
+                .filter_map(|(name, own)| Some((name.clone(), own.fallback.clone()?)))
+                .collect(),
+            misrouted: scenarios()
+                .filter_map(|own| Some((own.name.clone(), locator.misrouted_traffic(own)?)))
+                .collect(),
+            unrouted: scenarios().filter_map(|own| Some((own.name.clone(), unmoved_traffic(loaded, own)?))).collect(),
         }
     }
 
@@ -104,10 +128,13 @@ impl Model {
         if !survives(&settings.domain) {
             let own = WitnessSettings { name: settings.name.clone(), domain: settings.domain.clone() };
             let mut others = settings.witnesses.iter_mut();
-            let successor = others.find(|other| self.members.contains(&other.name) && survives(&other.domain));
-            let successor = successor.ok_or_else(|| DaemonLost(own.domain.clone()))?;
+            let successor = others.find(|other| self.layout.members.contains(&other.name) && survives(&other.domain));
+            let successor = successor.ok_or_else(|| DaemonLost::NoSuccessor(own.domain.clone()))?;
             let WitnessSettings { name, domain } = std::mem::replace(successor, own);
             (settings.name, settings.domain) = (name, domain);
+        }
+        if lost.iter().any(|place| self.layout.shortfalls(&settings, place, &[]).contains(&Shortfall::Store)) {
+            return Err(DaemonLost::NoMajority);
         }
         Ok(settings)
     }
@@ -118,6 +145,7 @@ impl Model {
         let is_there = |probe: &&ProbeSettings| {
             probe.region.as_ref().is_some_and(|region| region.as_str() == place)
                 || probe.zone.as_ref().is_some_and(|zone| zone.as_str() == place)
+                || self.layout.anchors.iter().any(|anchor| anchor.name == probe.name.as_str() && anchor.is_in(place))
         };
         let probes = self.settings.probes.iter().filter(is_there);
         probes.filter(|probe| probe.window.is_none() && !is_route(probe)).map(|probe| probe.name.clone()).collect()
@@ -171,8 +199,24 @@ pub(super) fn is_initial(scenario: &ScenarioSettings) -> bool {
     scenario.watches_after.is_none() && scenario.regions.as_ref().is_none_or(|pair| pair.is_initial)
 }
 
-/// True if a failure domain is this region or zone, or a zone of this region (`us-east-1a`).
-pub(super) fn is_in(domain: &FailureDomain, place: &str) -> bool {
-    let suffix = domain.as_str().strip_prefix(place);
-    suffix.is_some_and(|suffix| suffix.len() < 2 && suffix.bytes().all(|byte| byte.is_ascii_lowercase()))
+/// Describes a failover that starts an application in the other region, and sends no client there. The clients of a
+/// bare database may find its primary by themselves.
+fn unmoved_traffic(loaded: &Loaded, scenario: &ScenarioSettings) -> Option<String> {
+    let (pair, plan) = (scenario.regions.as_ref()?, loaded.settings.plan(scenario.plan.as_ref()?)?);
+    let is_application = |step: &Step| matches!(&step.work, Work::VerifyProbe { probe, .. } if scenario.replication.iter().all(|own| own.standby != *probe));
+    let may_route = |step: &Step| match &step.work {
+        Work::Action(spec) => matches!(spec.effect, EffectKind::Route | EffectKind::Call),
+        work => matches!(work, Work::Task { .. }),
+    };
+    let name = format!("{}:traffic", scenario.service);
+    if !plan.steps.iter().any(is_application)
+        || plan.steps.iter().any(may_route)
+        || loaded.file.readiness.accepts.contains(&name)
+    {
+        return None;
+    }
+    Some(format!(
+        "without `traffic`, its clients stay in {}; if they move by themselves: readiness.accepts = [\"{name}\"]",
+        pair.from
+    ))
 }

@@ -10,8 +10,9 @@ use super::trace::{Kind, Trace};
 use super::world::World;
 use crate::backtest::driver::{CLOCK_START, Driver, Environment, Evaluation};
 use kernel::model::access::Role;
-use kernel::model::{MonoTime, Now, Settings, WallTime};
+use kernel::model::{MonoTime, Now, ProbeName, Readiness, Settings, WallTime};
 use kernel::report::protection::Announcer;
+use kernel::report::view::{PlanReadinessView, StatusView};
 use kernel::{ActionFacts, Engine, Event};
 
 /// The wall time at which a test starts by default: Wednesday, 2026-01-07 at 12:00 UTC.
@@ -35,7 +36,7 @@ pub(super) struct Mishap {
 
 /// A simulation in progress.
 pub(super) struct Player<'a> {
-    model: &'a Model,
+    pub(super) model: &'a Model,
     driver: Driver,
     world: World<'a>,
     /// The start of the script, after the warm-up.
@@ -122,6 +123,35 @@ impl<'a> Player<'a> {
         self.now().mono.since(self.origin)
     }
 
+    /// Returns the daemon's status, with what its readiness checks would find in this world.
+    pub(super) fn status(&self) -> StatusView {
+        let status = self.engine().status_in(&self.model.layout, self.now());
+        let unready = self.engine().settings().scenarios.iter().filter_map(|scenario| {
+            let lost_target = scenario.regions.as_ref().filter(|pair| self.world.lost.contains(pair.to.as_str()));
+            let reason = match lost_target {
+                Some(pair) => format!("{} is down", pair.to),
+                None => self.model.misrouted.get(&scenario.name)?.clone(),
+            };
+            let (plan, verdict) = (scenario.plan.clone()?, Readiness::NotReady { reason });
+            Some(PlanReadinessView {
+                plan,
+                at: status.at,
+                verdict,
+                findings: [0, 1, 0],
+                later: 0,
+                drift: 0,
+                unchecked: 0,
+            })
+        });
+        let unready = unready.collect();
+        status.with_readiness(unready)
+    }
+
+    /// Returns the time since the start, and the loss, of each promotion of the probe's server.
+    pub(super) fn losses(&self, probe: &ProbeName) -> Vec<(Duration, Duration)> {
+        self.world.losses(probe).iter().map(|(at, lost)| (at.since(self.origin), *lost)).collect()
+    }
+
     pub(super) fn trace(&self) -> &Trace {
         &self.world.trace
     }
@@ -171,7 +201,7 @@ impl<'a> Player<'a> {
                 }
             } else if next == self.next_announcement {
                 self.next_announcement = next + ANNOUNCE_INTERVAL;
-                let protection = self.driver.engine().status(now).protection;
+                let protection = self.status().protection;
                 for notice in self.announcer.update(now, &protection, self.model.protection_importance) {
                     self.world.notify(notice, self.driver.engine());
                 }

@@ -128,8 +128,10 @@ fn play(test: &Test, player: &mut Player<'_>, model: &Model) -> Vec<Verdict> {
         }
         let is_certain = |(expectation, state): (&Expectation, &Option<Verdict>)| match &expectation.claim {
             Claim::State(_) => state.is_some(),
-            Claim::Absent(_) => expectation.until.is_some_and(|until| until <= now),
-            Claim::Occurs(_) => check(expectation, player, model).is_met,
+            Claim::Absent(_) | Claim::Stays(_) | Claim::Loses { .. } => {
+                expectation.until.is_some_and(|until| until <= now)
+            }
+            Claim::Occurs(_) | Claim::Moves(_) => check(expectation, player, model).is_met,
             // A later event may start another run, which counts too.
             Claim::InOrder { .. } | Claim::Back { .. } => {
                 let verdict = check(expectation, player, model);

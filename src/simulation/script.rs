@@ -1,5 +1,6 @@
 //! The events and the expectations of a test, with their names resolved.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::trace::Kind;
@@ -190,7 +191,30 @@ pub(super) enum Claim {
         services: Vec<ServiceName>,
         limit: Option<Duration>,
     },
+    /// A run moves each service.
+    Moves(MovePattern),
+    /// No run begins to move any of them.
+    Stays(MovePattern),
+    /// The largest loss of a promotion is in this range for each service.
+    Loses {
+        services: Vec<ServiceName>,
+        allowed: RangeInclusive<Duration>,
+    },
     State(State),
+}
+
+/// Selects the moves of services.
+#[derive(Clone, Debug)]
+pub(super) struct MovePattern {
+    pub(super) services: Vec<ServiceName>,
+    pub(super) kind: MoveKind,
+    pub(super) to: Option<RegionName>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum MoveKind {
+    Failover,
+    Switchover,
 }
 
 #[derive(Clone, Debug)]

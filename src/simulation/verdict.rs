@@ -4,15 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::model::Model;
+use super::moves::{check_loss, moves};
 use super::player::Player;
-use super::script::{Claim, Expectation, Pattern, Scope, State};
+use super::script::{Claim, Expectation, MovePattern, Pattern, Scope, State};
 use super::trace::{Kind, TraceEntry, describe_block};
 use kernel::journal::state::incident::Incident;
 use kernel::journal::state::run::{RunLedger, StepState};
 use kernel::model::time_format::format_span;
 use kernel::model::{
-    Decision, EffectKind, Health, HoldReason, PlanName, RunId, ServiceName, StepEnd, StepName, Trigger,
+    Decision, EffectKind, Health, HoldReason, PlanName, RunId, ServiceName, StepEnd, StepName, Trigger, WallTime,
 };
+use kernel::plan::resolver_time;
 use kernel::report::protection::Protection;
 
 /// The result of checking an expectation.
@@ -62,7 +64,52 @@ pub(super) fn check(expectation: &Expectation, player: &Player<'_>, model: &Mode
             });
             summarize(verdicts.collect()).unwrap_or_else(|| without_entry(false, "no service has an outage"))
         }
+        Claim::Moves(pattern) | Claim::Stays(pattern) => {
+            let verdicts = pattern.services.iter().map(|service| check_move(expectation, pattern, service, player));
+            summarize(verdicts.collect()).unwrap_or_else(|| without_entry(false, "there is no service"))
+        }
+        Claim::Loses { services, allowed } => {
+            let verdicts = services.iter().map(|service| {
+                let result = check_loss(expectation, player, service, allowed);
+                let (Ok(actual) | Err(actual)) = &result;
+                Verdict { service: Some(service.clone()), ..without_entry(result.is_ok(), actual) }
+            });
+            summarize(verdicts.collect()).unwrap_or_else(|| without_entry(false, "there is no service"))
+        }
         Claim::State(state) => check_state(state, player, model),
+    }
+}
+
+/// An expected move must be complete. One that is not expected must not even begin.
+fn check_move(expectation: &Expectation, pattern: &MovePattern, service: &ServiceName, player: &Player<'_>) -> Verdict {
+    let verdict = |is_met, at, actual| Verdict { is_met, at, actual, service: Some(service.clone()) };
+    let is_expected = matches!(expectation.claim, Claim::Moves(_));
+    let mut actual = format!("{service} makes no such move");
+    for run in moves(player, service, pattern.kind, pattern.to.as_ref()) {
+        let at = match restored_at(run, player.model) {
+            _ if !is_expected => run.started,
+            Ok(at) => at,
+            Err(reason) => {
+                actual = reason;
+                continue;
+            }
+        };
+        let at = at.since(player.trace().origin);
+        actual = format!("at {}, plan {} moves {service}", format_span(at), run.plan.name);
+        if expectation.covers(at) {
+            return verdict(is_expected, at, actual);
+        }
+    }
+    verdict(!is_expected, expectation.until.unwrap_or(player.elapsed()), actual)
+}
+
+/// Returns the time at which a run has restored its service, or the reason that it has not.
+fn restored_at(run: &RunLedger, model: &Model) -> Result<WallTime, String> {
+    let at =
+        run.service_restored_at().filter(|_| failed_move(run).is_none()).ok_or_else(|| describe_unfinished(run))?;
+    match model.misrouted.get(&run.scenario).or(model.unrouted.get(&run.scenario)) {
+        Some(problem) => Err(problem.clone()),
+        None => Ok(at),
     }
 }
 
@@ -197,8 +244,9 @@ pub(super) fn recovery(
     };
     let mut latest = None;
     for run in runs.filter(is_recovery) {
-        let Some(back) = run.service_restored_at().filter(|_| failed_move(run).is_none()) else {
-            return Recovery::Missing(format!("{service} is not back: {}", describe_unfinished(run)));
+        let back = match restored_at(run, player.model) {
+            Ok(at) => at + resolver_time(&run.plan),
+            Err(reason) => return Recovery::Missing(format!("{service} is not back: {reason}")),
         };
         let (at, took) = (back.since(trace.origin), back.since(run.outage_start));
         let text = format!("{service} is back after {}, and its RTO is {}", format_span(took), run.rto);
@@ -276,7 +324,7 @@ fn check_state(state: &State, player: &Player<'_>, model: &Model) -> Verdict {
             vec![verdict(actual == *health, format!("{probe} is {actual}"), None)]
         }
         State::RunsIn { services, region } => {
-            let status = engine.status(player.now());
+            let status = player.status();
             let check = |service: &ServiceName| {
                 let moved = status.moved.iter().find(|moved| moved.service == *service);
                 let actual = match (status.placement(service), moved) {
@@ -291,7 +339,7 @@ fn check_state(state: &State, player: &Player<'_>, model: &Model) -> Verdict {
         }
         State::Protected { services, is_protected } => {
             let services: BTreeSet<&ServiceName> = services.iter().collect();
-            let status = engine.status(player.now());
+            let status = player.status();
             let selected = status.protection.iter().filter(|protection| services.contains(&protection.service));
             let check = |protection: &Protection| {
                 let is_met = protection.unprotected.is_none() == *is_protected;

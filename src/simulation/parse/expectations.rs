@@ -1,13 +1,14 @@
 //! Parses the sentences in `expect`.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::names::{InvalidSentence, Names, Parsed, duration, require};
-use crate::simulation::script::{Claim, Expectation, Pattern, Scope, State};
+use crate::simulation::script::{Claim, Expectation, MoveKind, MovePattern, Pattern, Scope, State};
 use crate::simulation::trace::Kind;
 use kernel::model::{Health, ServiceName};
 
-const FORMS: [&str; 18] = [
+const FORMS: [&str; 20] = [
     "plan PLAN runs",
     "RECEIVER is paged by 2m",
     "service SERVICE is back within its RTO",
@@ -26,6 +27,8 @@ const FORMS: [&str; 18] = [
     "service SERVICE runs in REGION at 10m",
     "service SERVICE is protected",
     "PROBE is down at 1m",
+    "service SERVICE fails over to REGION",
+    "service SERVICE loses at most 10s",
 ];
 
 /// The codes of the reasons for which a scenario whose condition is met does not act.
@@ -126,6 +129,11 @@ fn parse_claim(words: &[&str], names: Names<'_>, affected: &[ServiceName]) -> Pa
         ["no", "plan", "runs"] => claim(false, of_kinds(&[Kind::RunStarted])),
         ["no", "plan", "stops"] => claim(false, of_kinds(&[Kind::StepStopped])),
         ["no", "scenario", "triggers"] => claim(false, of_kinds(&[Kind::Triggered])),
+        ["nothing", "fails", "over"] | ["no", "service", "fails", "over"] => {
+            let services = names.services().into_iter().cloned().collect();
+            Some(Claim::Stays(MovePattern { services, kind: MoveKind::Failover, to: None }))
+        }
+        ["somebody" | "someone", "is", "paged"] => claim(true, of_kinds(PAGED)),
         ["nobody", "is", "paged"] => claim(false, of_kinds(PAGED)),
         ["approval", "is", "requested", rest @ ..] | ["no", "approval", "is", "requested", rest @ ..] => {
             let scope = match rest {
@@ -147,7 +155,8 @@ fn parse_claim(words: &[&str], names: Names<'_>, affected: &[ServiceName]) -> Pa
             }
         }
         ["all", "services", predicate @ ..] => {
-            let is_recovery = predicate.contains(&"back");
+            let is_recovery =
+                ["back", "fail", "lose"].iter().any(|word| predicate.contains(word)) && !predicate.contains(&"not");
             let services =
                 if is_recovery { affected.to_vec() } else { names.services().into_iter().cloned().collect() };
             if services.is_empty() {
@@ -240,11 +249,50 @@ fn parse_services(services: Vec<ServiceName>, predicate: &[&str], names: Names<'
             Claim::Back { services, limit: None }
         }
         ["is" | "are", "back", "within", time @ ..] => Claim::Back { services, limit: Some(duration(time)?) },
-        ["runs" | "run", "in", region] => Claim::State(State::RunsIn { services, region: names.region(region)? }),
+        ["is" | "are", "back"] | ["recovers"] => Claim::Back { services, limit: Some(Duration::MAX) },
+        ["loses" | "lose", amount @ ..] => {
+            return Ok(parse_loss(amount)?.map(|allowed| Claim::Loses { services, allowed }));
+        }
+        ["does" | "do", "not", "lose", "data" | "writes"] => {
+            Claim::Loses { services, allowed: Duration::ZERO..=Duration::ZERO }
+        }
+        ["does" | "do", "not", words @ ..] => return Ok(parse_move(services, words, names)?.map(Claim::Stays)),
+        [_, "over", ..] => return Ok(parse_move(services, predicate, names)?.map(Claim::Moves)),
+        ["runs" | "run" | "stays" | "stay", "in", region] => {
+            Claim::State(State::RunsIn { services, region: names.region(region)? })
+        }
         ["is" | "are", "protected"] => Claim::State(State::Protected { services, is_protected: true }),
         ["is" | "are", "unprotected"] | ["is" | "are", "not", "protected"] => {
             Claim::State(State::Protected { services, is_protected: false })
         }
+        _ => return Ok(None),
+    }))
+}
+
+fn parse_move(services: Vec<ServiceName>, words: &[&str], names: Names<'_>) -> Parsed<Option<MovePattern>> {
+    let (kind, rest) = match words {
+        ["fails" | "fail", "over", rest @ ..] => (MoveKind::Failover, rest),
+        ["switches" | "switch", "over", rest @ ..] => (MoveKind::Switchover, rest),
+        _ => return Ok(None),
+    };
+    let to = match rest {
+        [] => None,
+        ["to", region] => Some(names.region(region)?),
+        _ => return Ok(None),
+    };
+    Ok(Some(MovePattern { services, kind, to }))
+}
+
+fn parse_loss(words: &[&str]) -> Parsed<Option<RangeInclusive<Duration>>> {
+    const LEAST: Duration = Duration::from_millis(1);
+    Ok(Some(match words {
+        [amount @ .., "of", "data" | "writes"] => return parse_loss(amount),
+        ["no", "data" | "writes"] | ["nothing"] => Duration::ZERO..=Duration::ZERO,
+        ["data" | "writes"] => LEAST..=Duration::MAX,
+        ["at", "most", time @ ..] => Duration::ZERO..=duration(time)?,
+        ["less", "than", time @ ..] => Duration::ZERO..=duration(time)?.saturating_sub(LEAST),
+        ["at", "least", time @ ..] => duration(time)?..=Duration::MAX,
+        ["more", "than", time @ ..] => duration(time)?.saturating_add(LEAST)..=Duration::MAX,
         _ => return Ok(None),
     }))
 }

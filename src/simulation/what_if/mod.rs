@@ -19,10 +19,10 @@ use super::verdict::{Recovery, recovery, unhandled_incidents};
 use kernel::journal::state::run::RunLedger;
 use kernel::model::time_format::format_span;
 use kernel::model::{
-    Drills, EffectKind, Mode, ProbeName, RegionName, ScenarioSettings, ServiceName, Settings, VantageId,
+    Drills, EffectKind, Mode, ProbeName, RegionName, ScenarioSettings, ServiceName, Settings, Truth, VantageId,
 };
 
-use kernel::plan::target_region;
+use kernel::plan::{left_region, target_region};
 
 /// Maximum number of names in a sentence.
 const MAX_NAMES: usize = 3;
@@ -38,6 +38,9 @@ pub(crate) enum Loss {
     Probe,
     Dependency,
     Vantage,
+    /// The region that services have failed over to.
+    SecondRegion,
+    Daemon,
 }
 
 /// The judgement of a finding.
@@ -87,6 +90,68 @@ pub(crate) fn what_if(model: &Model) -> Vec<Case> {
         cases.push(case(Loss::Probe, probe.name.as_str(), analysis.lose_probe(&probe.name)));
     }
     cases
+}
+
+/// Plays the loss of each region that services fail over to, once they are there, and the loss of the daemon.
+pub(crate) fn further_losses(model: &Model) -> Vec<Case> {
+    let settings = without_people(&model.settings);
+    let slicer = Slicer::new(&settings);
+    let mut arrivals: BTreeMap<RegionName, BTreeSet<&ServiceName>> = BTreeMap::new();
+    for scenario in model.initial_scenarios().filter(|scenario| scenario.failback_after.is_none()) {
+        if let Some(target) = left_region(&settings, scenario).and_then(|_| target_region(&settings, scenario)) {
+            arrivals.entry(target).or_default().insert(&scenario.service);
+        }
+    }
+    let mut cases = Vec::new();
+    for (region, services) in arrivals {
+        let (two_way, one_way): (BTreeSet<_>, BTreeSet<_>) = services
+            .into_iter()
+            .partition(|service| slicer.scenarios_of(service).any(|scenario| scenario.regions.is_some()));
+        let mut findings = Vec::new();
+        if !two_way.is_empty() {
+            let moved = starting_in(slicer.slice(&two_way), &region);
+            findings = Analysis::new(model, &moved).lose_place(Loss::Region, region.as_str());
+        }
+        if !one_way.is_empty() {
+            let names = list_names(one_way.into_iter().map(ServiceName::as_str));
+            findings.push(finding(Judgement::NotCovered, format!("no scenario moves {names} from there")));
+        }
+        cases.push(Case { loss: Loss::SecondRegion, name: region.to_string(), findings });
+    }
+    cases.push(Case {
+        loss: Loss::Daemon,
+        name: settings.name.to_string(),
+        findings: lose_daemon(model, settings.clone()),
+    });
+    cases
+}
+
+/// Returns the settings of services that are active in `region`, with their other regions as standbys.
+fn starting_in(mut settings: Settings, region: &RegionName) -> Settings {
+    for pair in settings.scenarios.iter_mut().filter_map(|scenario| scenario.regions.as_mut()) {
+        pair.is_initial = pair.from == *region;
+    }
+    for placement in settings.services.iter_mut().filter_map(|service| service.placement.as_mut()) {
+        placement.regions.sort_by_key(|other| other != region);
+    }
+    settings
+}
+
+fn lose_daemon(model: &Model, mut settings: Settings) -> Vec<Finding> {
+    let (lost, stores) = (settings.name.clone(), &model.layout.stores);
+    let has_majority = stores.len() > 2 || stores.iter().all(|store| store.name != lost.as_str());
+    let successor = settings.witnesses.iter_mut().find(|other| model.layout.members.contains(&other.name));
+    let Some(successor) = successor.filter(|_| has_majority) else {
+        let alarm = if model.has_heartbeat { "its heartbeat stops" } else { "no [heartbeat] reports that" };
+        return vec![finding(Judgement::NotCovered, format!("nothing fails over until it is back, and {alarm}"))];
+    };
+    std::mem::swap(&mut successor.name, &mut settings.name);
+    std::mem::swap(&mut successor.domain, &mut settings.domain);
+    let mut findings = Analysis::new(model, &settings).lose_vantage(&lost);
+    for finding in &mut findings {
+        finding.text = format!("another member leads; {}", finding.text);
+    }
+    findings
 }
 
 /// Returns the settings of a daemon that acts by itself, and has nothing scheduled.
@@ -191,6 +256,11 @@ impl<'a> Analysis<'a> {
             probes.any(|probe| replaced.get(&probe).is_none_or(|owner| **owner == **service))
         };
         findings.extend(recoveries(&player, &down.iter().copied().filter(needs_own_plan).collect()));
+        let pages = || player.trace().entries.iter().filter(|entry| entry.kind == Kind::Paged);
+        let has_lost_receiver = self.model.layout.receivers.iter().any(|receiver| receiver.is_in(place));
+        if has_lost_receiver && !down.is_empty() && pages().all(|page| page.labels.is_empty()) {
+            findings.push(finding(Judgement::NotCovered, "nobody is paged, because the receivers are lost with it"));
+        }
         let exposed = lost_protection(&player, &protected, &down);
         if !exposed.is_empty() {
             let names = list_names(exposed.iter().map(|(service, _)| service.as_str()));
@@ -283,7 +353,14 @@ impl<'a> Analysis<'a> {
         player.run_until(expiry.min(VOTE_EXPIRY) + Duration::from_secs(5));
         let exposed = lost_protection(&player, &protected, &BTreeSet::new());
         let names = list_names(exposed.iter().map(|(service, _)| service.as_str()));
+        let is_blind = player.status().scenarios.iter().any(|scenario| {
+            scenario.truth == Truth::Unknown && scenario.service.as_ref().is_some_and(|own| protected.contains(own))
+        });
         vec![match exposed.first() {
+            Some(_) if !is_blind => finding(
+                Judgement::Covered,
+                format!("the other vantages still make a quorum, but this leaves {names} unprotected"),
+            ),
             Some((_, reason)) => finding(Judgement::NotCovered, format!("this leaves {names} unprotected: {reason}")),
             None => finding(Judgement::Covered, "the other vantages still make a quorum"),
         }]
@@ -364,7 +441,7 @@ fn recoveries(player: &Player<'_>, down: &BTreeSet<&ServiceName>) -> Vec<Finding
 }
 
 fn protected_services(player: &Player<'_>) -> BTreeSet<ServiceName> {
-    let protection = player.engine().status(player.now()).protection.into_iter();
+    let protection = player.status().protection.into_iter();
     protection.filter(|own| own.unprotected.is_none()).map(|own| own.service).collect()
 }
 
@@ -374,7 +451,7 @@ fn lost_protection(
     protected: &BTreeSet<ServiceName>,
     down: &BTreeSet<&ServiceName>,
 ) -> Vec<(ServiceName, String)> {
-    let protection = player.engine().status(player.now()).protection.into_iter();
+    let protection = player.status().protection.into_iter();
     let others = protection.filter(|own| protected.contains(&own.service) && !down.contains(&own.service));
     others.filter_map(|own| Some((own.service, own.unprotected?.detail))).collect()
 }

@@ -33,6 +33,8 @@ struct Server {
     is_stopped: bool,
     /// The standbys that its commits wait for.
     waits_for: Vec<ServerId>,
+    /// The time of each of its promotions, and the span of the writes that it lacked.
+    losses: Vec<(MonoTime, Duration)>,
 }
 
 /// All database servers.
@@ -111,6 +113,10 @@ impl Databases {
         self.servers[server].probe.as_ref()
     }
 
+    pub(super) fn losses(&self, server: ServerId) -> &[(MonoTime, Duration)] {
+        &self.servers[server].losses
+    }
+
     pub(super) fn is_down(&self, server: ServerId) -> bool {
         self.servers[server].is_down
     }
@@ -179,7 +185,9 @@ impl Databases {
     pub(super) fn promote(&mut self, server: ServerId) -> Option<ServerId> {
         let former = Some(self.serving(server)).filter(|former| *former != server);
         self.histories += 1;
+        let newest = self.servers[former.unwrap_or(server)].offset;
         let own = &mut self.servers[server];
+        own.losses.push((self.now, Duration::from_millis(newest.saturating_sub(own.offset))));
         if own.source.take().is_some() {
             (own.history, own.promoted_at) = (self.histories, Some(own.offset));
         }
@@ -194,8 +202,8 @@ impl Databases {
         if primary != server {
             let (offset, history) = (self.servers[primary].offset, self.servers[primary].history);
             let own = &mut self.servers[server];
-            let (probe, is_down) = (own.probe.take(), own.is_down);
-            *own = Server { probe, is_down, source: Some(primary), offset, history, ..Server::default() };
+            let (probe, is_down, losses) = (own.probe.take(), own.is_down, std::mem::take(&mut own.losses));
+            *own = Server { probe, losses, is_down, source: Some(primary), offset, history, ..Server::default() };
         }
     }
 

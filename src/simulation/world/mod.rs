@@ -16,7 +16,7 @@ use self::roles::Roles;
 use self::steps::Steps;
 use self::targets::Targets;
 use self::vantages::Vantage;
-use super::model::{Model, is_in};
+use super::model::Model;
 use super::script::{Action, DAEMON, ScriptEvent, TargetState, When};
 use super::trace::{Kind, Trace};
 use crate::backtest::driver::Environment;
@@ -24,6 +24,7 @@ use kernel::model::{
     CallOutcome, EffectKind, Entry, MonoTime, Notice, Now, Observation, ProbeName, Record, RegionName, RunResult,
     Settings, StepCall, VantageId, WallTime,
 };
+use kernel::plan::layout::is_in;
 use kernel::{Engine, Event};
 
 /// Maximum number of entries in a trace. A simulation ends there, so that its memory is bounded.
@@ -42,7 +43,7 @@ pub(super) struct World<'a> {
     are_roles_due: bool,
     vantages: Vec<Vantage>,
     /// The regions and zones that are lost.
-    lost: BTreeSet<String>,
+    pub(super) lost: BTreeSet<String>,
     is_isolated: bool,
     pub(super) trace: Trace,
     /// The events that wait for a step.
@@ -130,6 +131,16 @@ impl<'a> World<'a> {
         voters.map(|vantage| vantage.ballot(now)).collect()
     }
 
+    /// Returns the time and the loss of each promotion of the probe's server.
+    pub(super) fn losses(&self, probe: &ProbeName) -> &[(MonoTime, Duration)] {
+        self.databases.behind(probe).map_or(&[], |server| self.databases.losses(server))
+    }
+
+    fn is_receiver_lost(&self, name: &str) -> bool {
+        let site = self.model.layout.receivers.iter().find(|site| site.name == name);
+        site.is_some_and(|site| self.lost.iter().any(|place| site.is_in(place)))
+    }
+
     pub(super) fn is_trace_full(&self) -> bool {
         self.trace.entries.len() >= MAX_TRACE_ENTRIES
     }
@@ -214,7 +225,12 @@ impl Environment for World<'_> {
     }
 
     fn notify(&mut self, notice: Notice, engine: &Engine) {
-        let receivers = self.model.receivers.receivers_of(&notice);
+        let mut receivers = self.model.receivers.receivers_of(&notice);
+        // Receivers stand in for each other, so a notice is lost only with the last of them.
+        if receivers.iter().all(|name| self.is_receiver_lost(name)) {
+            let fallbacks = receivers.iter().filter_map(|name| self.model.fallbacks.get(name));
+            receivers = fallbacks.filter(|name| !self.is_receiver_lost(name)).cloned().collect();
+        }
         self.trace.notice(notice, receivers, engine);
     }
 

@@ -48,3 +48,86 @@ fn what_if_and_diff_need_no_secret() {
     assert!(code == 0 && out.contains("### Protection") && out.contains("rises from 1 min to 5 min"), "{out}");
     assert_eq!(run(&["diff", old, "/nonexistent/failoverd.toml"]).0, 2);
 }
+
+const SERVICE: &str = r#"
+daemon = { mode = "auto", failure_domain = "eu-north-1" }
+anchors.tcp = ["anchor.example:443"]
+notify.pager.sns.topic = "arn:aws:sns:eu-west-1:123456789012:pager"
+[services.shop]
+regions = ["us-east-1", "us-west-2"]
+rto = "10m"
+rpo = "1m"
+health = "https://api.{region}.shop.example/health"
+database.redis.url = "redis://db.{region}.shop.example"
+traffic.route53 = { zone = "Z1", name = "api.shop.example", record = "CNAME", ttl = "1m", values = ["lb.{region}.example"] }
+"#;
+
+/// Runs a command on a configuration, and returns its output on one line.
+fn output_for(config: &str, command: &[&str]) -> String {
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("failoverd.toml");
+    std::fs::write(&path, config).expect("written");
+    let (_, out, errors) = run(&[command, &["-c", path.to_str().expect("UTF-8")]].concat());
+    (out + &errors).split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// Returns whether an expectation is met.
+fn is_met(config: &str, given: &[&str], expectation: &str) -> bool {
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("a.test.toml");
+    let text = format!("[[test]]\nname = 't'\nfor = '5m'\ngiven = {given:?}\nexpect = [{expectation:?}]");
+    std::fs::write(&path, text).expect("written");
+    let out = output_for(config, &["test", path.to_str().expect("UTF-8")]);
+    assert!(out.contains("1 test passed") || out.contains("actual:"), "{out}");
+    out.contains("1 test passed")
+}
+
+#[test]
+fn test_expects_moves_and_data_loss() {
+    let (outage, planned) = (["service shop lags 20s", "region us-east-1 is down"], ["switchover shop"]);
+    for (given, met, unmet) in [
+        (&outage[..], "fails over to us-west-2", "does not fail over"),
+        (&outage, "fails over", "fails over to us-east-1"),
+        (&outage, "loses at most 21s of writes", "loses at most 10s"),
+        (&outage, "loses data", "loses no data"),
+        (&planned, "switches over", "fails over"),
+        (&planned, "loses no data", "loses data"),
+    ] {
+        assert!(is_met(SERVICE, given, &format!("service shop {met}")), "{met}");
+        assert!(!is_met(SERVICE, given, &format!("service shop {unmet}")), "{unmet}");
+    }
+}
+
+#[test]
+fn what_if_and_test_agree_on_what_is_lost_with_a_region() {
+    let (outage, back) = (["region us-east-1 is down"], "service shop is back within its RTO");
+    let swapped = r#"{ us-east-1 = ["lb.us-west-2.example"], us-west-2 = ["lb.us-east-1.example"] }"#;
+    let sound = output_for(SERVICE, &["check", "--what-if"]);
+    assert!(sound.contains("Not covered Nothing") && sound.contains("that is lost too: shop is back"), "{sound}");
+    for (old, new, expectation, finding) in [
+        ("traffic.", "# ", back, "its clients stay in us-east-1"),
+        (r#"["lb.{region}.example"]"#, swapped, back, "sends its clients to lb.us-east-1.example"),
+        (r#"ttl = "1m""#, r#"ttl = "10m""#, back, "and its RTO is"),
+        ("anchor.example", "anchor.us-east-1.example", back, "shop is not back"),
+        ("eu-west-1", "us-east-1", "pager is paged", "nobody is paged"),
+    ] {
+        let config = SERVICE.replace(old, new);
+        assert!(is_met(SERVICE, &outage, expectation) && !is_met(&config, &outage, expectation), "{new}");
+        let out = output_for(&config, &["check", "--what-if"]);
+        assert!(out.contains(finding) && !out.contains("Not covered Nothing"), "{out}");
+    }
+}
+
+#[test]
+fn daemon_and_pager_in_the_standby_region_protect_one_direction() {
+    let daemon = SERVICE.replace("eu-north-1", "us-west-2");
+    let pager = SERVICE.replace("eu-west-1", "us-west-2").replace("auto", "approve");
+    assert!(is_met(SERVICE, &["switchover shop"], "service shop is protected"));
+    for (config, advice) in [(daemon, "one daemon in a third region"), (pager, "a receiver in another region")] {
+        assert!(is_met(&config, &["1m: switchover shop"], "service shop is protected at 30s"));
+        assert!(is_met(&config, &["switchover shop"], "service shop is unprotected"));
+        let out = output_for(&config, &["check", "--no-inspect"]);
+        assert!(out.contains("If us-west-2 is lost") && out.contains(advice), "{out}");
+        assert!(output_for(&config, &["check", "--what-if"]).contains("Not covered Nothing"));
+    }
+}

@@ -202,8 +202,7 @@ impl ExampleEnv {
     pub fn command(&self, args: &[&str]) -> Failoverd {
         let binary = env!("CARGO_BIN_EXE_failoverd");
         let command = Failoverd::new(binary).args(args).arg("--config").arg(self.config());
-        // Disable readiness checks, because the tests count the calls that a plan makes.
-        command.env("FAILOVERD__READINESS__EVERY", "0s").envs(self.env.clone())
+        command.envs(self.env.clone())
     }
 
     /// Runs a subcommand to completion.

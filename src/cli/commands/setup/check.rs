@@ -1,5 +1,7 @@
 //! `failoverd check`: validates the configuration and shows the timing of each scenario.
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
 
 use crate::api::{AccessLists, Gate};
@@ -12,8 +14,10 @@ use crate::cli::render::setup::aws_timing::aws_timing_notes;
 use crate::cli::render::setup::check::{merge_directions, objectives, render_objectives};
 use crate::cli::render::style::Tone;
 use crate::config::Loaded;
+use crate::readiness::locations::Locator;
 use kernel::model::time_format::format_span;
-use kernel::plan::{home_region, recovery_budgets, region_outlooks, resolver_time_of};
+use kernel::plan::layout::Shortfall;
+use kernel::plan::{left_region, recovery_budgets, region_outlooks, resolver_time_of};
 use providers::sdk::config::diagnostics::diagnostic::{Diagnostics, Level};
 use providers::sdk::config::diagnostics::report::file_diagnostic;
 use providers::sdk::config::{layers, text_file};
@@ -31,6 +35,7 @@ pub fn check(global: &Global, inspect: bool, explain: bool) -> Result<(), Failur
     let (objectives, regions) = (objectives(settings, &budgets), region_outlooks(settings, &budgets));
     let mut notes = Vec::from_iter(resolver_note(&loaded));
     notes.extend(aws_timing_notes(&loaded, &budgets));
+    notes.extend(layout_notes(&loaded));
     let receivers: Vec<&str> = loaded.file.notify.keys().map(String::as_str).collect();
     let explanations = if explain {
         crate::cli::render::setup::narrative::describe_scenarios(settings, &objectives, &receivers)
@@ -62,7 +67,7 @@ pub fn check(global: &Global, inspect: bool, explain: bool) -> Result<(), Failur
     text.push_str(&format_summary(&loaded, &style));
     text.push_str(&render_objectives(&merge_directions(settings, &objectives), &style));
     text.extend(notes.iter().map(|note| style.paint(Tone::Dim, &style.wrap(note)) + "\n"));
-    text.extend(own_region_note(&loaded).map(|note| style.paint(Tone::Dim, &note) + "\n"));
+
     text.push_str(&render_regions(&regions, &style));
     text.extend(explanations.iter().map(|explanation| style.wrap(&format!("\n{explanation}\n"))));
     print(&text)
@@ -111,17 +116,26 @@ fn resolver_note(loaded: &Loaded) -> Option<String> {
     Some(format!("PLAN includes up to {} in which resolvers keep the old answer.", format_span(longest)))
 }
 
-/// Points out that the only daemon runs in a region from which it would have to move a service.
-fn own_region_note(loaded: &Loaded) -> Option<String> {
-    let (settings, domain) = (&loaded.settings, loaded.settings.domain.as_str());
-    let symmetric =
-        settings.scenarios.iter().filter(|scenario| scenario.regions.is_some() || scenario.failback_after.is_some());
-    let mut regions = symmetric.filter_map(|scenario| home_region(settings, scenario));
-    let region =
-        regions.find(|region| domain.starts_with(region.as_str())).filter(|_| loaded.file.members.len() < 2)?;
-    Some(format!(
-        "This daemon runs in {region}. If that whole region is lost, nothing moves a service that is active there."
-    ))
+/// Names the regions whose loss would leave nobody to act, and says where the daemon belongs.
+fn layout_notes(loaded: &Loaded) -> Vec<String> {
+    let (settings, layout) = (&loaded.settings, Locator::new(loaded).layout());
+    let regions: BTreeSet<_> =
+        settings.scenarios.iter().filter_map(|scenario| left_region(settings, scenario)).collect();
+    let (mut notes, mut remedies) = (Vec::new(), BTreeSet::new());
+    for region in &regions {
+        let Some(&shortfall) = layout.shortfalls(settings, region.as_str(), &[]).first() else { continue };
+        notes.push(format!("If {region} is lost, {shortfall}."));
+        remedies.insert(match shortfall {
+            Shortfall::Receivers => "Add a receiver in another region.",
+            Shortfall::Anchors => "Add anchors outside the regions of the services.",
+            _ => "To protect both directions, run one daemon in a third region, or three members in three regions.",
+        });
+    }
+    if regions.len() > 1 && loaded.file.daemon.failure_domain.is_none() && layout.members.is_empty() {
+        remedies.insert("Run this daemon in a third region, and name that in daemon.failure_domain.");
+    }
+    notes.extend(remedies.into_iter().map(str::to_owned));
+    notes
 }
 
 /// Returns the users and groups in `[control]` that do not exist on this host.

@@ -237,6 +237,7 @@ fn finish_draft(draft: &mut Draft, args: &InitArgs) -> String {
         "Who is notified. Until you fill in [notify], outages are only in the log and in `failoverd status`.",
         "What else has to move. Add parts to [services], or give a scenario a plan; `failoverd actions` lists the steps.",
         "What is always reachable from here. Fill in [anchors], or a broken network here looks like an outage.",
+        "Where this daemon runs. Set daemon.failure_domain; only from a third region can it protect both directions.",
     ];
     draft.open_questions.extend(open_points.map(str::to_owned));
     draft.suggest(

@@ -15,12 +15,14 @@ fn describe(case: &Case, finding: &Finding) -> String {
         Loss::Zone => format!("  - Zone {name} is lost: {text}."),
         Loss::Probe => format!("  - Only probe {name} fails: {text}."),
         Loss::Dependency => format!("  - Dependency {name} is lost: {text}."),
+        Loss::SecondRegion => format!("  - After a failover to {name}, that is lost too: {text}."),
+        Loss::Daemon => format!("  - Daemon {name} is lost: {text}."),
         Loss::Vantage => format!("  - Vantage {name} is lost: {text}."),
     }
 }
 
-/// Renders the covered losses of more than one probe, then the gaps and the needless moves.
-pub(crate) fn render_what_if(cases: &[Case], mode: Mode, style: &Style) -> String {
+/// Renders the covered losses of more than one probe, the gaps, the needless moves and the further losses.
+pub(crate) fn render_what_if(cases: &[Case], further: &[Case], mode: Mode, style: &Style) -> String {
     let mut page = Page::new(style);
     let nouns = [
         (Loss::Region, "region"),
@@ -58,6 +60,16 @@ pub(crate) fn render_what_if(cases: &[Case], mode: Mode, style: &Style) -> Strin
             );
         } else if listed.is_empty() {
             page.line(Tone::Dim, "  Nothing.");
+        }
+    }
+    page.heading("A second loss, and the loss of the daemon");
+    if further.iter().any(|case| case.loss == Loss::SecondRegion) {
+        page.line(Tone::Dim, "  The first region is a standby again by then, and the cool-down is over.");
+    }
+    for case in further {
+        case.findings.iter().take(MAX_FINDINGS).for_each(|finding| page.line(Tone::Plain, &describe(case, finding)));
+        if let more @ 1.. = case.findings.len().saturating_sub(MAX_FINDINGS) {
+            page.line(Tone::Dim, &format!("  and {more} more: `--json` lists all"));
         }
     }
     page.finish()
