@@ -216,11 +216,15 @@ impl<'a> Analysis<'a> {
     }
 
     fn lose_place(&self, loss: Loss, place: &str) -> Vec<Finding> {
+        let probes = self.model.probes_in(place);
         let settings = match self.model.surviving_daemon(self.settings, &[place]) {
             Ok(settings) => settings,
+            Err(lost) if !probes.iter().any(|probe| self.watchers.contains_key(probe)) => {
+                return vec![finding(Judgement::Covered, format!("no service is active there, but {lost}"))];
+            }
             Err(lost) => return vec![finding(Judgement::NotCovered, lost.to_string())],
         };
-        let probes = self.model.probes_in(place);
+
         let failed: BTreeSet<ProbeName> = probes.iter().cloned().collect();
         let event = at_start(Action::Place { name: place.to_owned(), probes, is_up: false });
         let (mut player, decided_by) = prepare(self.model, settings, vec![event]);
