@@ -64,7 +64,7 @@ impl PlanRole {
     pub(super) fn repairs_in(self, region: &RegionName, plan: &Plan, needs: &[PlanDependency]) -> bool {
         let moves = |spec: &ActionSpec| match spec.effect {
             EffectKind::Route => true,
-            EffectKind::Promote => !spec.in_place && !spec.makes,
+            EffectKind::Promote => !spec.in_place && !spec.makes && spec.region.as_ref() != Some(region),
             _ => false,
         };
         if plan.steps.iter().filter_map(|step| step.work.action()).any(moves) {

@@ -305,7 +305,9 @@ impl Evaluator {
         let host = if is_exempt { &DependencyLocation::Anywhere } else { &config.here };
         let needs = self.collect_dependencies(config, plan).await;
         if loss.is_none() {
-            lost.retain(|region| !purpose.repairs_in(region, plan, &needs));
+            lost.retain(|region| {
+                !purpose.repairs_in(region, plan, &needs) && !config.is_for_partial_outage(plan, region)
+            });
         }
         let mut proof = prove_independence(&needs, &lost, host, &config.table.accepts);
         if is_exempt && matches!(&config.here, DependencyLocation::Region(here) if lost.contains(here)) {

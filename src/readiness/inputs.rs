@@ -1,6 +1,6 @@
 //! The inputs of readiness checks, derived from a configuration.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::time::Instant;
 
@@ -8,7 +8,10 @@ use super::locations::Locator;
 use crate::config::load::Loaded;
 use crate::config::raw;
 use crate::config::raw::{ANYWHERE, RegionRole};
-use kernel::model::{Dependency, DependencyKind, DependencyLocation, Plan, PlanName, RegionName, ScenarioSettings};
+use kernel::model::{
+    Dependency, DependencyKind, DependencyLocation, EffectKind, Plan, PlanName, RegionName, ScenarioSettings,
+    ServiceName,
+};
 use kernel::plan::layout::Layout;
 use kernel::plan::{home_region, is_pilot_light};
 use providers::ProbeKind;
@@ -41,6 +44,8 @@ pub struct ReadinessConfig {
     scenarios_by_plan: HashMap<PlanName, Vec<usize>>,
     /// For each plan of a service that can lose any of its regions, the region whose loss it answers.
     losses: HashMap<PlanName, Loss>,
+    /// The services with a scenario that takes their traffic out of a region, each with that region.
+    evacuations: BTreeSet<(ServiceName, RegionName)>,
     /// The locations of members, etcd, anchors and receivers.
     pub(crate) layout: Layout,
     /// For each failover plan, the plan that would make the lost region a standby afterwards.
@@ -97,7 +102,12 @@ impl ReadinessConfig {
         };
         let (locator, scenarios) = (Locator::new(loaded), &loaded.settings.scenarios);
         let pilot_lights = scenarios.iter().filter(|scenario| is_pilot_light(&loaded.settings, scenario));
+        let evacuation = |scenario: &ScenarioSettings| {
+            loaded.settings.plan(scenario.plan.as_ref()?).filter(|plan| moves_traffic(plan))?;
+            Some((scenario.service.clone(), home_region(&loaded.settings, scenario)?))
+        };
         Self {
+            evacuations: scenarios.iter().filter_map(evacuation).collect(),
             layout: locator.layout(),
             ways_back: ways_back(scenarios),
             pilot_lights: pilot_lights
@@ -148,6 +158,14 @@ impl ReadinessConfig {
         self.scenarios_by_plan.get(plan).into_iter().flatten().filter_map(|position| self.scenarios.get(*position))
     }
 
+    /// True if a scenario's plan leaves the traffic in `region`, and another plan of its service answers the loss of it.
+    pub(super) fn is_for_partial_outage(&self, plan: &Plan, region: &RegionName) -> bool {
+        !moves_traffic(plan)
+            && self
+                .scenarios_naming(&plan.name)
+                .any(|scenario| self.evacuations.contains(&(scenario.service.clone(), region.clone())))
+    }
+
     /// Returns the loss that a plan answers, if its service is protected in every direction.
     pub(super) fn loss_for(&self, plan: &PlanName) -> Option<&Loss> {
         self.losses.get(plan)
@@ -165,6 +183,10 @@ impl ReadinessConfig {
         }
         dependency
     }
+}
+
+fn moves_traffic(plan: &Plan) -> bool {
+    plan.steps.iter().filter_map(|step| step.work.action()).any(|spec| spec.effect == EffectKind::Route)
 }
 
 fn ways_back(scenarios: &[ScenarioSettings]) -> HashMap<PlanName, PlanName> {
