@@ -63,7 +63,7 @@ impl<'a> RegionLoss<'a> {
         let position = legs.iter().position(|other| other.index == leg.index)?;
         let detail = match next_moves(&placement)[position] {
             Move::FailOver => return self.check_gate(leg),
-            Move::Page(conflict) => describe_conflict(self.inputs, leg, conflict),
+            Move::Page(conflict) => describe_conflict(self.inputs, self.now, leg, conflict),
             _ => format!("the roles of {} and {} are changing", leg.pair.from, leg.pair.to),
         };
         Some(Unprotected { reason: Reason::RoleConflict, detail })
