@@ -24,7 +24,8 @@ export PATH=$WORK/bin:$PATH:/usr/sbin LC_ALL=C.UTF-8 PGCONNECT_TIMEOUT=3 AWS_EC2
 unset HTTP_PROXY http_proxy ALL_PROXY all_proxy
 
 fail() {
-  tail -n 15 ./*.log >&2
+  tail -n 10 last.log agent-*.log >&2 || true
+  for side in "${!machine[@]}"; do on "$side" grep -v postgres@ "$data/failoverd-start.log" | tail -n 15 >&2 || true; done
   echo "FAILED in $WORK: $*" >&2
   exit 1
 }
@@ -185,6 +186,7 @@ daemon = { name = "dr", mode = "alert-only", failure_domain = "eu-central-1", st
 policy = { startup_grace = "2s", cool_down = "1s", failover_limit = 20, flap_damping = { enabled = false } }
 defaults.probe.interval = "600ms"
 readiness.places = { "127.0.0.1" = "anywhere" }
+readiness.accepts = ["replication_slots"]
 vantage_tls = { ca_file = "$WORK/ca.pem", certificate_file = "$WORK/dr.pem", key_file = "$WORK/dr.key" }
 anchors.tcp = ["127.0.0.1:8080"]
 notify.pager.webhook.url = "http://127.0.0.1:8080/pager"
@@ -220,19 +222,21 @@ for side in west east; do
   cli switchover shop --to "${region[$side]}" --yes --watch >switchover.log 2>&1 || fail "the switchover to $side"
   check_roles $side "after a switchover"
 done
-eventually has_synchronized_slot east
 grep -q rewound agent-east.log || fail "east was not rewound"
 grep -q 'Lost replication slots: warehouse' agent-east.log || fail "the lost slot is not named"
 
 for method in rewound 'new copy'; do
   for side in east west; do
     survivor=${other[$side]}
+    [[ $method != rewound ]] || eventually has_synchronized_slot $side
     lose $side
     eventually write "$survivor" 1
     # A write that only the lost server has.
     as_postgres $side sh -c "rm $data/standby.signal; $bin/postgres --single -D $config postgres" >>setup.log 2>&1 <<<'SET synchronous_commit = local; INSERT INTO orders VALUES (-1)'
     if [[ $method != rewound ]]; then
       for _ in {1..7}; do sql "$survivor" 'INSERT INTO orders VALUES (2); SELECT pg_switch_wal(); CHECKPOINT' >/dev/null; done
+      eventually is "$survivor" "SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'" 0
+      sql "$survivor" CHECKPOINT
     fi
     : >"agent-$side.log"
     start_agent $side

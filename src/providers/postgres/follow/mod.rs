@@ -369,6 +369,10 @@ impl Follow {
         program.environment = target.environment();
         let permit = context.acquire_permit()?;
         let process = program.execute(permit, call_deadline(context, context.remaining()), Some(target)).await?;
+        // A broken link may work again, unlike a full disk or a missing permission.
+        if !process.well && process.said.contains("could not read COPY data") {
+            return Err(Failure::retryable(process.describe()).into());
+        }
         if !process.well {
             return Err(ActionError::refused(process.describe()));
         }

@@ -11,6 +11,10 @@ use crate::sdk::traits::{ActionContext, ActionResult};
 /// Interval for polling the control file when the role may not request a checkpoint.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
+/// Selects whether the last checkpoint is on the current timeline.
+const HAS_CHECKPOINT: &str = "SELECT (timeline_id = ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int)::text \
+    FROM pg_control_checkpoint()";
+
 /// The WAL state of the new primary.
 pub(super) struct PrimaryState {
     /// The timeline, formatted as in `pg_stat_wal_receiver`.
@@ -48,6 +52,10 @@ pub(super) async fn ensure_checkpoint(
     session: &Session,
     deadline: Instant,
 ) -> ActionResult<()> {
+    // Another one could recycle WAL that the rewound server needs.
+    if session.query_value(HAS_CHECKPOINT, deadline).await? == "true" {
+        return Ok(());
+    }
     let permit = context.acquire_permit()?;
     match session.execute(permit, "CHECKPOINT", deadline).await.map_err(WriteFailure::preparatory) {
         Ok(_) => Ok(()),
@@ -60,9 +68,7 @@ pub(super) async fn ensure_checkpoint(
 
 /// Waits for a checkpoint on the current timeline.
 async fn wait_for_checkpoint(session: &Session, deadline: Instant) -> Result<(), Failure> {
-    let sql = "SELECT (timeline_id = ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int)::text \
-               FROM pg_control_checkpoint()";
-    while session.query_value(sql, deadline).await? != "true" {
+    while session.query_value(HAS_CHECKPOINT, deadline).await? != "true" {
         if Instant::now() + POLL_INTERVAL >= deadline {
             return Err(Failure::retryable(
                 "the source has had no checkpoint since it was promoted, without which nothing can be rewound; grant \

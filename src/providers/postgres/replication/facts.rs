@@ -11,6 +11,21 @@ use super::wal_senders::{WalSender, WalSenderCache};
 use crate::sdk::prober::classify::ProbeError;
 use kernel::model::{CauseKind, Facts, Follower, Lag, Role, WallTime};
 
+/// The name under which a standby streams, as an expression on `pg_stat_wal_receiver`. Its `conninfo` has the form
+/// `name=value`, without quotes. After a change of timeline it may be `primary_conninfo` as written instead.
+macro_rules! standby_name {
+    () => {
+        "CASE WHEN conninfo IS NOT NULL THEN coalesce(
+          (SELECT string_agg(CASE WHEN length(c[1]) = 3 THEN chr(('x' || right(c[1], 2))::bit(8)::int) ELSE c[1] END, '')
+           FROM regexp_matches(substring(conninfo from '[?&]application_name=([^&]*)'), '%[2-7][0-9A-Fa-f]|.', 'g') c),
+          btrim(regexp_replace(substring(conninfo from '(?:^| )application_name *= *(.*)$'), ' +[a-z_]+ *=.*$', ''), chr(39)),
+          nullif(current_setting('cluster_name'), ''), 'walreceiver') END"
+    };
+}
+
+/// Selects the name under which a standby streams.
+pub(crate) const NAME_QUERY: &str = concat!("SELECT ", standby_name!(), " FROM pg_stat_wal_receiver");
+
 /// Returns one row. Functions that fail on a primary or on a replica are wrapped in `CASE`, which evaluates only the
 /// branch that it takes.
 ///
@@ -32,12 +47,11 @@ use kernel::model::{CauseKind, Facts, Follower, Lag, Role, WallTime};
 /// - `waits_for` lists the standbys without which no commit is acknowledged: there is currently no
 ///   `potential` replacement, or the quorum needs all of them.
 /// - `completed` counts finished transactions. One that waits for a standby is not finished.
-/// - The receiver's connection string has the form `name=value`, without quotes.
 /// - `txid_current_snapshot` allocates no transaction ID and also works on a replica. PostgreSQL 12
 ///   lacks its newer name, `pg_current_snapshot`.
 /// - A replica that has replayed no transaction since it started has at least the data of its
 ///   checkpoint, so the checkpoint's time gives an upper bound on the lag.
-pub(crate) const FACTS_QUERY: &str = "
+pub(crate) const FACTS_QUERY: &str = concat!("
 WITH followers AS (SELECT pid, backend_start, application_name, state, sync_state FROM pg_stat_replication)
 SELECT r,
   CASE WHEN r THEN greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0'::pg_lsn
@@ -82,8 +96,7 @@ SELECT r,
       'limits', (SELECT json_object_agg(name, setting::bigint) FROM pg_settings WHERE name IN ('max_connections',
         'max_prepared_transactions', 'max_locks_per_transaction', 'max_wal_senders', 'max_worker_processes')),
       'history', to_hex(received_tli), 'slot', slot_name, 'source', concat_ws(':', sender_host, sender_port),
-      'name', regexp_replace(coalesce(substring(conninfo from '(?:^| )application_name=(.*)$'),
-        substring(conninfo from 'fallback_application_name=(.*)$')), ' [a-z_]+=.*$', ''),
+      'name', ", standby_name!(), ",
       'should_stream', (SELECT setting <> '' FROM pg_settings WHERE name = 'primary_conninfo')
         AND NOT pg_is_wal_replay_paused()
         AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'RecoveryApplyDelay'),
@@ -107,7 +120,7 @@ SELECT r,
         WHERE state = 'streaming' AND (sync_state = 'sync' AND spare = 0 OR sync_state = 'quorum' AND quorum <=
           (regexp_match(current_setting('synchronous_standby_names'), '^\\s*any\\s+(\\d+)', 'i'))[1]::int)))
     FROM (SELECT txid_current_snapshot() AS s) snapshot) END
-FROM (SELECT pg_is_in_recovery() AS r) recovery";
+FROM (SELECT pg_is_in_recovery() AS r) recovery");
 
 /// Reads only the role, for servers that have no WAL positions.
 pub(crate) const ROLE_QUERY: &str = "SELECT pg_is_in_recovery()";

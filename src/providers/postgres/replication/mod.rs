@@ -3,7 +3,7 @@
 pub(super) mod aurora;
 pub(crate) mod facts;
 pub(super) mod held;
-pub(super) mod questions;
+pub(crate) mod questions;
 pub(super) mod synchronous;
 pub(crate) mod timeline;
 pub(super) mod wal_senders;

@@ -62,12 +62,12 @@ async fn check_peer(server: &Server, url: &SecretText, slots: &[Slot]) -> Result
     }
     let cluster = server.query("SELECT system_identifier FROM pg_control_system()", QUERY_TIMEOUT).await.ok().flatten();
     peer.check_cluster(cluster.as_deref(), deadline).await?;
-    try_replication(server, url).await?;
+    try_replication(server, url, TIMEOUT).await?;
     slots::missing_logical(slots, url).await
 }
 
 /// Opens a replication connection as the standby would: with libpq, and as the server's user.
-pub(super) async fn try_replication(server: &Server, url: &SecretText) -> Result<(), Failure> {
+pub(super) async fn try_replication(server: &Server, url: &SecretText, timeout: Duration) -> Result<(), Failure> {
     let (target, path) = (Target::read(url)?, server.settings.bin_directory.join("psql"));
     if !path.exists() {
         return Ok(());
@@ -75,7 +75,7 @@ pub(super) async fn try_replication(server: &Server, url: &SecretText) -> Result
     let url = format!("{}{}replication=true", target.url, if target.url.contains('?') { '&' } else { '?' });
     let arguments = ["-XAtw", "-c", "IDENTIFY_SYSTEM", "-d", &url].map(Into::into).into();
     let program = Program { path, arguments, environment: target.environment(), owner: Some(server.owner()?) };
-    let process = program.output(Instant::now() + TIMEOUT, Some(&target)).await?;
+    let process = program.output(Instant::now() + timeout, Some(&target)).await?;
     if process.well {
         return Ok(());
     }

@@ -26,7 +26,7 @@ use crate::postgres::replication::held::OWN_TIMELINES;
 use crate::postgres::replication::timeline::history_query;
 use crate::sdk::action::phases::READ_TIMEOUT;
 use crate::sdk::action::stranded::StrandedWrites;
-use crate::sdk::clients::Failure;
+use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::config::SecretText;
 use crate::sdk::traits::ActionContext;
 
@@ -122,7 +122,8 @@ pub(super) async fn run(server: &Server, state: &StateFile, url: &SecretText, di
         Err(failure) => {
             tracing::error!("the rejoin failed: {failure}");
             // The daemon decides whether to try again, and when.
-            JobState::Failed { reason: failure.reason, is_transient: false }
+            let is_transient = matches!(failure.kind, FailureKind::Again | FailureKind::Unknown);
+            JobState::Failed { reason: failure.reason, is_transient }
         }
     };
     state.update(|state| state.set_job_state(ended));
@@ -142,6 +143,7 @@ impl Rejoin<'_> {
 
     async fn run(&self) -> Result<String, Failure> {
         let was_standby = matches!(self.server.observe(&mut None).await, ServerState::Standby { .. });
+        self.server.end_orphans(&stranded::partial_path(self.server)).await?;
         // An interrupted job may have left the settings of the source, or none.
         self.restore_settings().await?;
         let result = self.rejoin(was_standby).await;
@@ -173,7 +175,7 @@ impl Rejoin<'_> {
         let position = self.standby_position().await.filter(|_| is_standby);
         // Read after the standby, so that one that follows cannot be ahead.
         let source = Source::fetch(self.url, self.server).await?;
-        checks::try_replication(self.server, self.url).await?;
+        checks::try_replication(self.server, self.url, READ_TIMEOUT).await?;
         let method = match self.server.data_dir.state() {
             Ok(DirState::Present { .. }) => {
                 self.check_identity(&source).await?;
@@ -397,7 +399,7 @@ impl Rejoin<'_> {
         };
         // Do not replace the data because the primary is away.
         let source = self.check_before_overwrite(source).await?;
-        checks::try_replication(self.server, self.url).await?;
+        checks::try_replication(self.server, self.url, READ_TIMEOUT).await?;
         tracing::warn!("falling back to a new copy: {failure}");
         self.server.stop(STOP_TIMEOUT).await?;
         match self.attempt(Method::Copy, &source).await? {
@@ -513,7 +515,8 @@ impl Rejoin<'_> {
         );
         let (mut position, mut advanced_at, mut was_streaming) = (String::new(), Instant::now(), false);
         while advanced_at.elapsed() < patience {
-            let progress = self.server.query(&sql, READ_TIMEOUT).await.ok().flatten();
+            let progress =
+                self.server.query(&sql, READ_TIMEOUT).await.unwrap_or_else(|_| self.server.replayed_segment());
             let is_streaming = progress.as_deref() == Some("streaming");
             // A receiver also shows as streaming for the moment before the primary refuses it.
             if is_streaming && was_streaming {

@@ -214,6 +214,45 @@ impl Server {
         Ok(result.first.into_iter().flatten().flatten().next())
     }
 
+    /// Returns the WAL file that a standby replays, from a process title. It refuses connections until it is consistent.
+    pub(super) fn replayed_segment(&self) -> Option<String> {
+        let ServerProcess::Standby { pid } = self.data_dir.process() else { return None };
+        children(pid).into_iter().find_map(|child| {
+            let title = fs::read_to_string(format!("/proc/{child}/cmdline")).ok()?;
+            Some(title.split_once("startup recovering ")?.1.get(..24)?.to_owned())
+        })
+    }
+
+    /// Ends the programs of a job whose agent was killed. They would write into the files of the next job.
+    pub(super) async fn end_orphans(&self, partial_save: &Path) -> Result<(), Failure> {
+        let bin = &self.settings.bin_directory;
+        let programs = [
+            (bin.join("pg_basebackup"), self.data_dir.new_path()),
+            (bin.join("pg_rewind"), self.data_dir.path().to_owned()),
+            (PathBuf::from("/bin/cp"), partial_save.to_owned()),
+        ];
+        let orphan = |entry: fs::DirEntry| {
+            let command = fs::read_to_string(entry.path().join("cmdline")).ok()?;
+            let words: Vec<&Path> = command.split('\0').map(Path::new).collect();
+            let (_, target) = programs.iter().find(|(program, _)| words.first() == Some(&program.as_path()))?;
+            if !words.iter().any(|word| word.starts_with(target)) {
+                return None;
+            }
+            Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)
+        };
+        let deadline = Instant::now() + FENCE_TIMEOUT;
+        loop {
+            let Some(pid) = fs::read_dir("/proc").into_iter().flatten().flatten().find_map(orphan) else {
+                return Ok(());
+            };
+            if Instant::now() >= deadline {
+                return Err(Failure::retryable("a program of an earlier rejoin cannot be ended"));
+            }
+            let _gone = kill_process(pid, Signal::KILL);
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
     /// Restarts a primary in recovery, where no client can write. It still serves reads and its WAL.
     pub(super) async fn restart_held(&self) -> Result<(), Failure> {
         // A full disk must not keep the server running.
@@ -300,6 +339,13 @@ impl Server {
     }
 
     pub(super) async fn start(&self) -> Result<(), Failure> {
+        // PostgreSQL takes a killed server for running until its parent has reaped it.
+        let (pid_file, deadline) =
+            (fs::read_to_string(self.file("postmaster.pid")).unwrap_or_default(), Instant::now() + FENCE_TIMEOUT * 2);
+        let is_zombie = |pid| fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| stat.contains(") Z "));
+        while pid_file.lines().next().is_some_and(is_zombie) && Instant::now() < deadline {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
         self.start_with(&self.settings.start).await
     }
 
@@ -399,13 +445,17 @@ fn kill_server(postmaster: i32, data_directory: &Path) {
     if directory.is_none() || directory != fs::canonicalize(data_directory).ok() {
         return;
     }
+    for pid in std::iter::once(postmaster).chain(children(postmaster)).filter(|pid| *pid > 1).filter_map(Pid::from_raw)
+    {
+        let _gone = kill_process(pid, Signal::KILL);
+    }
+}
+
+fn children(postmaster: i32) -> Vec<i32> {
     let child = |entry: fs::DirEntry| {
         let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
         let parent: i32 = stat.rsplit_once(") ")?.1.split(' ').nth(1)?.parse().ok()?;
         entry.file_name().to_str()?.parse().ok().filter(|_| parent == postmaster)
     };
-    let children: Vec<i32> = fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(child).collect();
-    for pid in std::iter::once(postmaster).chain(children).filter(|pid| *pid > 1).filter_map(Pid::from_raw) {
-        let _gone = kill_process(pid, Signal::KILL);
-    }
+    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(child).collect()
 }

@@ -12,22 +12,21 @@ use super::state::StateFile;
 use crate::postgres::alter_system;
 use crate::postgres::client::{Session, connect};
 use crate::postgres::quote::quote_literal;
+use crate::postgres::replication::facts::NAME_QUERY;
 use crate::postgres::replication::synchronous::{FENCE_NAME, LEAVING, StandbyNames, mirrored};
 use crate::sdk::clients::Failure;
 use crate::sdk::sync::lock;
-
-/// Selects the name under which a standby streams.
-const NAME_QUERY: &str = "SELECT regexp_replace(coalesce(substring(conninfo from '(?:^| )application_name=(.*)$'), \
-    substring(conninfo from 'fallback_application_name=(.*)$')), ' [a-z_]+=.*$', '') FROM pg_stat_wal_receiver";
 
 /// Records the name of the local standby, and whether the commits of the peer `source` wait for it.
 pub(super) async fn learn(server: &Server, state: &StateFile, session: &Session, source: &str) -> Result<(), Failure> {
     let Some(url) = server.settings.peers.get(source) else { return Ok(()) };
     let deadline = Instant::now() + QUERY_TIMEOUT;
     let name = session.query_value(NAME_QUERY, deadline).await?;
+    // A primary that has only just got its standby back may not wait for it yet.
     let sql = format!(
         "SELECT CASE WHEN sync_priority > 0 THEN current_setting('synchronous_standby_names') ELSE '' END \
          FROM pg_stat_replication WHERE application_name = {} AND state = 'streaming' AND NOT pg_is_in_recovery() \
+         AND (sync_priority > 0 OR backend_start < now() - interval '10s') \
          AND current_setting('synchronous_standby_names') <> '{FENCE_NAME}'",
         quote_literal(&name)
     );
