@@ -12,6 +12,7 @@ use tokio::task::AbortHandle;
 use crate::store::crash;
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::{Applied, CallId, CallOutcome, Observed, Phase, StepCall, Verified};
+use providers::sdk::action::progress::with_progress;
 use providers::sdk::clients::{Clients, with_urgency};
 use providers::sdk::traits::{ActionContext, AnyAction, Authority};
 
@@ -136,7 +137,7 @@ async fn execute(
     call: StepCall,
     clients: Arc<Clients>,
     authority: Arc<dyn Authority>,
-    progress: impl Fn(String),
+    progress: impl Fn(String) + Send + 'static,
 ) -> CallOutcome {
     let action = match providers::registry::build(&call.spec, &clients) {
         Ok(action) => action,
@@ -159,7 +160,7 @@ async fn execute(
     let outcome = match call.phase {
         Phase::Verify => CallOutcome::Verified(verify(action.as_ref(), &context, call.estimate, progress).await),
         phase => {
-            let attempt = call_once(action.as_ref(), &context, &call);
+            let attempt = with_progress(progress, call_once(action.as_ref(), &context, &call));
             match tokio::time::timeout_at(deadline.into(), attempt).await {
                 Ok(outcome) => outcome,
                 Err(_) => {

@@ -94,9 +94,9 @@ impl Put {
         }
     }
 
-    /// Makes a replica standalone, if it is one.
+    /// Makes a replica standalone, and returns true if it was one.
     /// <https://docs.aws.amazon.com/secretsmanager/latest/apireference/API_StopReplicationToReplica.html>
-    async fn promote(&self, context: &ActionContext, deadline: Instant) -> ActionResult<()> {
+    async fn promote(&self, context: &ActionContext, deadline: Instant) -> ActionResult<bool> {
         let (is_replica, region) =
             tokio::try_join!(self.needs_promotion(deadline), self.clients.paced_aws(&self.params.region, deadline))?;
         if is_replica {
@@ -107,7 +107,38 @@ impl Put {
             let permit = context.acquire_permit()?;
             aws::write(permit, "secretsmanager StopReplicationToReplica", deadline, request.send()).await?;
         }
-        Ok(())
+        Ok(is_replica)
+    }
+
+    /// Reads the secret, and fails if Secrets Manager would not take the desired value.
+    async fn fetch_writable(&self, deadline: Instant) -> Result<SecretState, Failure> {
+        let state = self.fetch_state(deadline).await?;
+        if state.desired.len() > MAX_SECRET_BYTES {
+            return Err(Failure::refused(format!("{} would be longer than {MAX_SECRET_BYTES} bytes", self.describe())));
+        }
+        if state.desired.is_empty() {
+            return Err(Failure::refused(format!("{} would be empty", self.describe())));
+        }
+        Ok(state)
+    }
+
+    async fn write(&self, context: &ActionContext, state: SecretState, deadline: Instant) -> ActionResult<Applied> {
+        let region = self.clients.paced_aws(&self.params.region, deadline).await?;
+        let request = region
+            .api(aws_sdk_secretsmanager::Client::new)
+            .put_secret_value()
+            .secret_id(&self.params.secret)
+            .client_request_token(self.request_token(context, &state.version))
+            .secret_string(state.desired);
+        let permit = context.acquire_permit()?;
+        let response = aws::write(permit, "secretsmanager PutSecretValue", deadline, request.send()).await?;
+        Ok(Applied::Accepted {
+            evidence: format!(
+                "{} was written as version {}",
+                self.describe(),
+                response.version_id().unwrap_or("unknown")
+            ),
+        })
     }
 
     /// Returns the complete desired value. Errors name keys, never values.
@@ -184,36 +215,14 @@ impl TryAction for Put {
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
-        if self.params.promote_replica {
-            self.promote(context, deadline).await?;
+        // A value that cannot be written must not cost the secret its replication.
+        let state = self.fetch_writable(deadline).await?;
+        if !self.params.promote_replica || !self.promote(context, deadline).await? {
+            return self.write(context, state, deadline).await;
         }
-
-        let state = self.fetch_state(deadline).await?;
-        if state.desired.len() > MAX_SECRET_BYTES {
-            return Err(
-                Failure::refused(format!("{} would be longer than {MAX_SECRET_BYTES} bytes", self.describe())).into()
-            );
-        }
-        if state.desired.is_empty() {
-            return Err(Failure::refused(format!("{} would be empty", self.describe())).into());
-        }
-        let region = self.clients.paced_aws(&self.params.region, deadline).await?;
-
-        let request = region
-            .api(aws_sdk_secretsmanager::Client::new)
-            .put_secret_value()
-            .secret_id(&self.params.secret)
-            .client_request_token(self.request_token(context, &state.version))
-            .secret_string(state.desired);
-        let permit = context.acquire_permit()?;
-        let response = aws::write(permit, "secretsmanager PutSecretValue", deadline, request.send()).await?;
-        Ok(Applied::Accepted {
-            evidence: format!(
-                "{} was written as version {}",
-                self.describe(),
-                response.version_id().unwrap_or("unknown")
-            ),
-        })
+        // A version may have arrived until the replication stopped.
+        let written = async { self.write(context, self.fetch_writable(deadline).await?, deadline).await };
+        written.await.map_err(|error| error.after_change("the secret is no longer a replica"))
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

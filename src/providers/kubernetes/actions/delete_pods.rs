@@ -140,6 +140,8 @@ impl DeletePods {
 }
 
 impl TryAction for DeletePods {
+    const MAKES_SEVERAL_CHANGES: bool = true;
+
     async fn warm(&self) {
         self.cluster.warm().await;
     }

@@ -19,6 +19,7 @@ use crate::sdk::action::phases::READ_TIMEOUT;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::config::KubernetesCluster;
 use crate::sdk::failure::{WriteFailure, one_line};
+use crate::sdk::traits::partial;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
 
 /// Number of objects per page of a list request.
@@ -108,7 +109,7 @@ impl Cluster {
             let api = dynamic_api(client, kind, object_ref.namespace.as_deref());
             let permit = context.acquire_permit()?;
             if let Some(result) = permit.spend(attempt(&operation, deadline, request(api))).await {
-                return Ok(result.map_err(add_hint).map_err(WriteFailure)?);
+                return Ok(result.inspect(|_| partial::record_write()).map_err(add_hint).map_err(WriteFailure)?);
             }
         }
     }

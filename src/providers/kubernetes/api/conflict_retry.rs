@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use super::cluster::Cluster;
+use crate::sdk::traits::partial;
 use crate::sdk::traits::{Action, ActionContext, Denied, ReadyContext};
 use kernel::model::{Applied, Finding, Observed, Verified};
 
@@ -52,7 +53,7 @@ impl<A: Versioned> Action for RetryOnConflict<A> {
     }
 
     async fn apply(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
-        self.write_with_retry(context, before, false).await
+        partial::track(self.write_with_retry(context, before, false)).await
     }
 
     async fn verify(&self, context: &ActionContext) -> Verified {

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use super::phases::{WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::failure::WriteFailure;
+use crate::sdk::traits::partial;
 use crate::sdk::traits::{Action, ActionContext, AnyAction, Denied, ReadyContext};
 use kernel::model::{Applied, Aspect, Finding, Observed, Readiness, Verified};
 
@@ -207,18 +208,24 @@ impl<A: Autoscaler> Action for WithAutoscalerLimits<A> {
         let change = if before["limits_fit"] == true { Ok(None) } else { self.pending_change(context).await };
         let limits_may_be_read_later =
             change.as_ref().is_err_and(|failure| failure.kind.before_sending() == FailureKind::Again);
+        let mut has_changed_limits = false;
         let suffix = match change {
             Ok(None) => String::new(),
             Err(failure) => format!("; an autoscaler may undo it: {failure}"),
             Ok(Some((state, to))) => match self.set(context, &state, to).await? {
-                Ok(()) => format!("; the limits of {} went from {} to {to}", state.name, state.bounds),
+                Ok(()) => {
+                    has_changed_limits = true;
+                    format!("; the limits of {} went from {} to {to}", state.name, state.bounds)
+                }
                 Err(failure) if failure.kind == FailureKind::Denied && self.count <= state.bounds.max => {
                     format!("; {} may undo it: {failure}", state.name)
                 }
                 Err(failure) => return Ok(failure.into_applied()),
             },
         };
-        Ok(match self.action.apply(context, before).await? {
+        let outcome = self.action.apply(context, before).await;
+        let applied = if has_changed_limits { partial::after_write(outcome) } else { outcome? };
+        Ok(match applied {
             Applied::Accepted { evidence } => Applied::Accepted { evidence: evidence + &suffix },
             // The unreadable limits may be the reason that the count was rejected.
             Applied::Refused { reason, .. } if limits_may_be_read_later => Applied::Refused { reason, again: true },

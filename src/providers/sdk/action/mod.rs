@@ -8,7 +8,8 @@
 //!   another process after a crash.
 //! - Each call is bounded by the context's deadline and by its own timeout, so that a hung call
 //!   does not use up the step's time.
-//! - Any uncertain outcome is `Unknown`.
+//! - Any uncertain outcome is `Unknown`. An `apply` with several changes sets
+//!   [`MAKES_SEVERAL_CHANGES`](crate::sdk::traits::TryAction::MAKES_SEVERAL_CHANGES).
 
 pub mod autoscaler;
 pub mod capacity_mirror;
@@ -18,6 +19,7 @@ pub(crate) mod last_known;
 pub mod objects;
 pub mod parameters;
 pub mod phases;
+pub mod progress;
 pub mod requirements;
 pub(crate) mod serving;
 pub(crate) mod sizes;

@@ -2,6 +2,7 @@
 //! same ones, in the readiness checks of its steps.
 
 use crate::sdk::clients::Failure;
+use crate::sdk::readiness::acceptable_finding;
 use kernel::model::{Aspect, Finding};
 
 /// The fact of a finding that names the question which it answers.
@@ -74,6 +75,13 @@ pub enum Answer {
     Yes,
     /// They do not. The text names the setting and the remedy.
     No(String),
+    /// They do not, perhaps on purpose.
+    NoUnlessAccepted {
+        /// The name under which `readiness.accepts` accepts the problem.
+        name: &'static str,
+        /// The setting and the remedy.
+        problem: String,
+    },
     /// There is nothing to ask: no setting of this system changes the answer, or the step does not name the server.
     NotApplicable,
 }
@@ -102,6 +110,7 @@ pub async fn ask(database: &mut impl DatabaseCheck, subject: &str, questions: &[
         findings.push(question.mark(match database.answer(question).await {
             Ok(Answer::Yes) => Finding::ready(subject, aspect),
             Ok(Answer::No(problem)) => Finding::not_ready(subject, aspect, problem),
+            Ok(Answer::NoUnlessAccepted { name, problem }) => acceptable_finding(subject, aspect, name, problem),
             Ok(Answer::NotApplicable) => continue,
             Err(failure) => Finding::unknown(subject, aspect, failure.reason),
         }));

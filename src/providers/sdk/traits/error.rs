@@ -50,6 +50,12 @@ impl ActionError {
         }
     }
 
+    /// Leaves the step in doubt whatever the error is, because its `change` is in effect. The next attempt must not
+    /// repeat that change, or a permanent error would never fail the step.
+    pub(crate) fn after_change(self, change: &str) -> Self {
+        Self::Write(WriteFailure(Failure::unknown(format!("{change}, but: {self}"))))
+    }
+
     /// Converts the error to a plain failure. Being fenced is a permanent failure.
     ///
     /// # Errors

@@ -8,6 +8,7 @@ mod authority;
 mod error;
 mod journal;
 mod notifier;
+pub(crate) mod partial;
 mod permit;
 mod probe;
 mod try_action;

@@ -5,6 +5,7 @@ use std::marker::PhantomData;
 use futures::TryFutureExt;
 
 use super::authority::{Authority, Denied};
+use super::partial;
 use crate::sdk::failure::{Failure, WriteFailure};
 use kernel::model::Epoch;
 
@@ -80,7 +81,7 @@ impl Permit {
     where
         F: Future<Output = Result<T, Failure>>,
     {
-        write.map_err(WriteFailure)
+        write.inspect_ok(|_| partial::record_write()).map_err(WriteFailure)
     }
 
     /// Spends the permit on a write whose outcome is not a `Result<T, Failure>`. Await the result at once.

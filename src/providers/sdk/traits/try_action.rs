@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::action::{Action, ActionContext, CANNOT_BE_UNDONE, DEFAULT_VERIFY_INTERVAL, ReadyContext};
 use super::authority::Denied;
 use super::error::ActionError;
+use super::partial;
 use kernel::model::{Applied, Finding, Observed, Verified};
 
 /// The result of a phase of a [`TryAction`], or of a part of one.
@@ -17,6 +18,9 @@ pub type ActionResult<T> = Result<T, ActionError>;
 /// An [`Action`] whose phases return an [`ActionError`], which is converted to the phase's outcome. See [`Action`] for
 /// the contract of each method.
 pub trait TryAction: Send + Sync {
+    /// True if `try_apply` makes several changes. An error after the first then no longer says that nothing was changed.
+    const MAKES_SEVERAL_CHANGES: bool = false;
+
     /// See [`Action::observe`].
     fn try_observe(&self, context: &ActionContext) -> impl Future<Output = ActionResult<Observed>> + Send;
 
@@ -70,7 +74,8 @@ impl<A: TryAction> Action for A {
     }
 
     fn apply(&self, context: &ActionContext, before: &Value) -> impl Future<Output = Result<Applied, Denied>> + Send {
-        self.try_apply(context, before).map(|result| result.or_else(ActionError::into_applied))
+        let apply = self.try_apply(context, before).map(|result| result.or_else(ActionError::into_applied));
+        if A::MAKES_SEVERAL_CHANGES { partial::track(apply).left_future() } else { apply.right_future() }
     }
 
     fn verify(&self, context: &ActionContext) -> impl Future<Output = Verified> + Send {

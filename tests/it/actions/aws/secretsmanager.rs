@@ -171,6 +171,8 @@ async fn replica_is_refused_unless_the_step_promotes_it() -> Result<()> {
     ensure!(step(false).not_ready_reasons().await.contains("a replica of one in us-east-1"));
     expect_impossible(step(false).observe().await)?;
     assert_eq!(step(true).not_ready_reasons().await, "");
+    moto.inject_fault(Fault::new(FaultKind::AccessDenied).action("PutSecretValue").times(1)).await?;
+    assert!(expect_unknown(step(true).apply().await)?.contains("no longer a replica"));
     step(true).run().await?;
     assert_eq!(moto.calls_of("StopReplicationToReplica").await?.len(), 1);
     assert_eq!(step(false).not_ready_reasons().await, "");

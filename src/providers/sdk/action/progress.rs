@@ -1,0 +1,35 @@
+//! Reports how far the long work of an `apply` is. A `verify` does that with its evidence.
+
+use std::cell::RefCell;
+
+use kernel::model::Verified;
+
+tokio::task_local! {
+    static REPORTER: Reporter;
+}
+
+struct Reporter {
+    send: Box<dyn Fn(String) + Send>,
+    last: RefCell<String>,
+}
+
+/// Runs `work`, and passes each change of its progress to `send`.
+pub async fn with_progress<T>(send: impl Fn(String) + Send + 'static, work: impl Future<Output = T>) -> T {
+    REPORTER.scope(Reporter { send: Box::new(send), last: RefCell::default() }, work).await
+}
+
+/// Reports the phase of the work and the amount that is done. The text must change only with progress.
+pub(crate) fn report(evidence: &str) {
+    let _nobody_listens = REPORTER.try_with(|reporter| {
+        if reporter.last.replace(evidence.to_owned()) != evidence {
+            (reporter.send)(evidence.to_owned());
+        }
+    });
+}
+
+/// Reports work that the server keeps trying without progress, as [`Verified::stalled`] does.
+pub(crate) fn report_stalled(reason: &str, evidence: &str) {
+    if let Verified::NotYet { evidence } = Verified::stalled(reason, evidence) {
+        report(&evidence);
+    }
+}
