@@ -15,8 +15,9 @@ use super::client::address::{Address, SslMode};
 use super::client::error::ClientError;
 use super::client::{Flavor, Session};
 use super::probe_settings::MysqlProbe;
-use super::server::epoch;
+use super::rebuild;
 use super::server::state::{Channel, State};
+use super::server::{epoch, read_only};
 use super::settings::URL_SCHEMES;
 use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
@@ -117,6 +118,12 @@ impl Mysql {
         let mut facts = lock(&self.tracker).record(&state, started, self.timeout);
         if let Some(epoch) = epoch::read_without_waiting(session).await? {
             facts.set_epoch(epoch);
+        }
+        if rebuild::is_incomplete(session, &state).await? {
+            // Its GTIDs no longer describe its data.
+            (facts.offset, facts.promoted_at) = (None, None);
+        } else if read_only::is_held(session, &state).await? {
+            facts.set_flag(Facts::HELD);
         }
         if facts.synchronous == Some(true) {
             let sql = if state.flavor == Flavor::Mysql { "SHOW REPLICAS" } else { "SHOW REPLICA HOSTS" };
@@ -227,6 +234,9 @@ impl Tracker {
         }
         facts.source = Some(channel.source());
         facts.streaming = Some(channel.is_streaming());
+        if channel.is_broken() {
+            facts.set_flag(Facts::REPLICATION_BROKEN);
+        }
         // A promotion applies the relay log, unless the applier fails.
         let received = if channel.has_applier_failed() {
             state.replicated.clone()

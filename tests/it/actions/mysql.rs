@@ -1,14 +1,19 @@
 //! The `mysql.*` actions on real servers. A server takes seconds to start, so each test has several stages.
 
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 
 use anyhow::{Context, Result, ensure};
-use kernel::model::{Role, Verified};
+use kernel::model::{Facts, Role, Verified};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
+use providers::sdk::action::progress::with_progress;
 use serde_json::{Value, json};
 
-use super::{ActionUnderTest, WAIT_TIMEOUT, clients, expect_done, expect_impossible, expect_not_yet, expect_refused};
+use super::{
+    ActionUnderTest, WAIT_TIMEOUT, clients, expect_done, expect_impossible, expect_in_progress, expect_not_yet,
+    expect_refused,
+};
+use crate::fleet::inject::proxy::Mode;
 use crate::fleet::servers::mysql::{Mysql, PASSWORD, Product};
 use crate::fleet::{eventually, scratch_dir};
 use crate::probes::{build_probe, expect_facts};
@@ -200,10 +205,27 @@ async fn replica_whose_binary_log_was_purged_is_rebuilt() -> Result<()> {
             Ok(())
         })
         .await?;
+        replica.sql("START REPLICA").await?;
+        wait_until_broken(&replica).await?;
         let urls = json!({ "url": replica.url(), "source": primary.url() });
         assert_contains(&expect_refused(action("follow", urls.clone()).apply().await, false)?, "purged");
         let rejoin = action("rejoin", urls);
-        rejoin.run().await?;
+        // A copy that fails half way is not repeated, and what it leaves is never promoted.
+        fail_copy(&rejoin, &primary, &replica).await?;
+        assert_eq!(facts(&replica).await.offset, None);
+        assert_contains(
+            &expect_impossible(action("promote", json!({ "url": replica.url() })).observe().await)?,
+            "a part of the data",
+        );
+        if product == Product::Mariadb {
+            primary.sql("DROP VIEW shop.broken").await?;
+        } else {
+            replica.sql("SET GLOBAL clone_max_data_bandwidth = 0").await?;
+        }
+
+        let (sender, reports) = mpsc::channel();
+        with_progress(move |report| drop(sender.send(report)), rejoin.run()).await?;
+        assert_contains(&reports.try_iter().collect::<String>(), "copying the source");
         assert_eq!(rejoin.verify_with_outputs().await?.1["stranded"], "0");
         assert_eq!(replica.ids().await?, [1, 2]);
     }
@@ -251,4 +273,123 @@ async fn mysql_replica_is_rebuilt_for_its_own_writes_but_not_for_those_of_its_pr
 #[tokio::test(flavor = "multi_thread")]
 async fn mariadb_replica_is_rebuilt_for_its_own_writes_but_not_for_those_of_its_primary() -> Result<()> {
     writable_replica_then_empty_primary(Product::Mariadb).await
+}
+
+async fn facts(server: &Mysql) -> Facts {
+    expect_facts(&build_probe(json!({ "mysql": { "url": server.url() } }))).await
+}
+
+async fn wait_until_broken(replica: &Mysql) -> Result<()> {
+    eventually(WAIT_TIMEOUT, "replication to be broken", async || {
+        ensure!(facts(replica).await.has_flag(Facts::REPLICATION_BROKEN));
+        Ok(())
+    })
+    .await
+}
+
+/// Runs a rejoin whose copy ends after the replica's data is gone.
+async fn fail_copy(rejoin: &ActionUnderTest, primary: &Mysql, replica: &Mysql) -> Result<()> {
+    if primary.product == Product::Mariadb {
+        primary
+            .sql("USE shop; CREATE TABLE gone (id INT); CREATE VIEW broken AS SELECT id FROM gone; DROP TABLE gone")
+            .await?;
+        return expect_refused(rejoin.apply().await, false).map(drop);
+    }
+    replica.sql("SET GLOBAL super_read_only = 0; INSTALL PLUGIN clone SONAME 'mysql_clone.so'").await?;
+    replica.sql("SET GLOBAL clone_max_data_bandwidth = 1").await?;
+    let (sender, reports) = mpsc::channel::<String>();
+    let kill = eventually(WAIT_TIMEOUT, "the clone to copy", async || {
+        ensure!(reports.try_iter().any(|report| report.ends_with(" MiB") && !report.contains(": 0 of")));
+        let rows = replica.sql("SELECT PID FROM performance_schema.clone_status").await?;
+        replica.sql(&format!("KILL QUERY {}", rows[0].get::<u64, _>(0).context("no ID")?)).await
+    });
+    let (applied, killed) = tokio::join!(with_progress(move |report| drop(sender.send(report)), rejoin.apply()), kill);
+    killed?;
+    expect_refused(applied, false).map(drop)
+}
+
+async fn restart_with(server: &mut Mysql, option: &str) -> Result<()> {
+    let file = server.dir().join("my.cnf");
+    std::fs::write(&file, format!("{}{option}\n", std::fs::read_to_string(&file)?))?;
+    server.kill9();
+    server.start().await
+}
+
+async fn hold_fence_and_broken_link(product: Product) -> Result<()> {
+    let [mut primary, replica] = Mysql::pair(product).await?;
+    let lift = |primary: &Mysql, epoch| {
+        action("promote", json!({ "url": primary.url(), "source": replica.url() })).at_epoch(epoch)
+    };
+    let fence = action("fence", json!({ "url": primary.url() }));
+    restart_with(&mut primary, "read_only\nbinlog_ignore_db=billing").await?;
+    let held = facts(&primary).await;
+    assert_eq!((held.role, held.read_only, held.has_flag(Facts::HELD)), (Some(Role::Primary), Some(true), true));
+    fence.run().await?;
+    assert!(!facts(&primary).await.has_flag(Facts::HELD));
+    replica.sql("STOP REPLICA; START REPLICA").await?;
+    lift(&primary, 6).run().await?;
+    primary.write(1).await?;
+    let urls = json!({ "url": replica.url(), "source": primary.url() });
+    action("catch_up", urls.clone()).verify().await?;
+    primary.sql("SET GLOBAL read_only = 1").await?;
+    assert!(!facts(&primary).await.has_flag(Facts::HELD));
+    assert_contains(&expect_impossible(lift(&primary, 5).observe().await)?, "fenced by epoch 6");
+    lift(&primary, 7).run().await?;
+
+    let promote = action("promote", urls.clone());
+    assert_contains(&promote.not_ready_reasons().await, "binlog_ignore_db = billing");
+    let variable = if product == Product::Mariadb { "tx_read_only" } else { "transaction_read_only" };
+    replica.sql(&format!("SET GLOBAL {variable} = 1")).await?;
+    assert_contains(&promote.not_ready_reasons().await, variable);
+    replica.sql(&format!("SET GLOBAL {variable} = 0")).await?;
+
+    // Only the replica uses the proxy from here on.
+    let direct = primary.app_url(true).replace("//app:", "//dr:").replace("?prefer_socket=false", "");
+    let rejoin = action("rejoin", json!({ "url": replica.url(), "source": direct })).at_epoch(8);
+    primary.entry.set(Mode::Refuse).await?;
+    replica.sql("STOP REPLICA; START REPLICA").await?;
+    wait_until_broken(&replica).await?;
+    expect_in_progress(rejoin.observe().await)?;
+    assert_contains(&expect_not_yet(rejoin.verify_once().await)?, "cannot reach its source");
+    replica.sql("STOP REPLICA").await?;
+    assert!(!facts(&replica).await.has_flag(Facts::REPLICATION_BROKEN));
+    rejoin.run().await?;
+
+    replica.sql("SET GLOBAL read_only = 0; SET sql_log_bin = 0; INSERT INTO shop.writes VALUES (2); SET GLOBAL read_only = 1").await?;
+    primary.write(2).await?;
+    wait_until_broken(&replica).await?;
+    assert_contains(&expect_refused(rejoin.apply().await, false)?, "--discard");
+    action("rejoin", json!({ "url": replica.url(), "source": direct, "discard": true }))
+        .at_epoch(8)
+        .run()
+        .await
+        .map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb_tells_a_hold_from_a_fence_and_a_broken_replica_from_a_stopped_one() -> Result<()> {
+    hold_fence_and_broken_link(Product::Mariadb).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make faults"]
+async fn mysql_tells_a_hold_from_a_fence_and_a_broken_replica_from_a_stopped_one() -> Result<()> {
+    hold_fence_and_broken_link(Product::Mysql84).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make faults"]
+async fn mysql_is_cloned_and_replicates_with_a_client_certificate() -> Result<()> {
+    let ([primary, replica], dir) = (Mysql::pair(Product::Mysql84).await?, scratch_dir("stranded")?);
+    replica.sql("SET GLOBAL read_only = 0").await?;
+    replica.write(771).await?;
+    primary.sql("ALTER USER dr REQUIRE X509").await?;
+    let files = format!("ssl-cert={0}/client-cert.pem&ssl-key={0}/client-key.pem", primary.data().display());
+    let [source, url] = [&primary, &replica].map(|server| server.url().replace("ssl-mode=DISABLED", &files));
+    let (_file, password) = super::secret_file(PASSWORD)?;
+    let unknown = json!({ "url": url, "source": source, "replication": { "user": "nobody", "password": password } });
+    assert_contains(&action("rejoin", unknown).not_ready_reasons().await, "does not exist");
+    action("rejoin", json!({ "url": url, "source": source, "save_to": dir.path() })).run().await?;
+    assert!(replica.is_replicating().await? && replica.ids().await?.is_empty());
+    Ok(())
 }

@@ -1,17 +1,24 @@
 //! `mysql.promote`. Each of its statements can be repeated, so an attempt that was interrupted is simply made again.
 
+use std::time::{Duration, Instant};
+
 use serde_json::Value;
 
+use crate::mysql::actions::readiness::Check;
 use crate::mysql::client::{Session, connect};
+use crate::mysql::rebuild;
 use crate::mysql::server::layout::{fetch_unmanaged, replica_problem, require_gtids};
-use crate::mysql::server::privileges::{self, Need};
-use crate::mysql::server::state::{SEMI_SYNC_SOURCE, State};
+use crate::mysql::server::state::{Channel, SEMI_SYNC_SOURCE, State};
 use crate::mysql::server::{epoch, read_only, relay_log};
 use crate::mysql::settings::MysqlPromote;
 use crate::sdk::failure::Failure;
+use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+
+/// The time for which a lift waits for the other server, which may be gone.
+const REPLICA_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Makes a replica a writable primary.
 pub(crate) struct Promote(pub(crate) MysqlPromote);
@@ -23,31 +30,48 @@ impl Promote {
         Ok((session, state))
     }
 
-    /// Compares the replica with its source, if that responds. A promotion does not need it to.
-    async fn source_problem(&self, context: &ActionContext, state: &State) -> Option<String> {
-        let context = ActionContext { deadline: context.deadline - context.remaining() / 2, ..context.clone() };
+    /// Reads the server `source`, if that responds within `patience`. A promotion does not need it to.
+    async fn connect_source(&self, context: &ActionContext, patience: Duration) -> Option<(Session, State)> {
+        let context = ActionContext { deadline: Instant::now() + patience, ..context.clone() };
         let mut session = connect(&context, self.0.source.as_ref()?, self.0.ca_file.as_deref()).await.ok()?;
-        let source = State::fetch(&mut session).await.ok()?;
-        let channel = state.channel()?;
-        if channel.source_id.is_some() && state.channel_from(&source).is_none() {
-            return Some(format!("it replicates from {}, which is not the primary", channel.source()));
+        let state = State::fetch(&mut session).await.ok()?;
+        Some((session, state))
+    }
+
+    /// True for a primary whose replica is about to connect again, as it does after the primary's restart.
+    async fn expects_replica(&self, context: &ActionContext, state: &State) -> bool {
+        if state.channel().is_some() {
+            return false;
         }
-        let errant = state.errant(&source);
-        let lost = errant.clone().without_origin(state.id());
-        if !lost.is_empty() {
-            return Some(format!(
-                "it has replicated transactions that the primary lacks ({lost}); the primary may have lost data, so \
-                 keep this replica, which may have the only copy"
-            ));
-        }
-        (!errant.is_empty()).then(|| {
-            format!("it has errant transactions ({errant}); rebuild it with `failoverd reprotect` or `mysql.rejoin`")
-        })
+        let other = self.connect_source(context, REPLICA_PATIENCE).await;
+        other.is_some_and(|(_, other)| other.channel_from(state).is_some_and(Channel::is_receiver_started))
     }
 }
 
-/// Refuses a replica whose data is not known to be that of its source.
-fn check_promotable(state: &State) -> Result<(), Failure> {
+/// Compares a replica with its source.
+fn source_problem(state: &State, source: &State) -> Option<String> {
+    let channel = state.channel()?;
+    if channel.source_id.is_some() && state.channel_from(source).is_none() {
+        return Some(format!("it replicates from {}, which is not the primary", channel.source()));
+    }
+    let errant = state.errant(source);
+    let lost = errant.clone().without_origin(state.id());
+    if !lost.is_empty() {
+        return Some(format!(
+            "it has replicated transactions that the primary lacks ({lost}); the primary may have lost data, so \
+                 keep this replica, which may have the only copy"
+        ));
+    }
+    (!errant.is_empty()).then(|| {
+        format!("it has errant transactions ({errant}); rebuild it with `failoverd reprotect` or `mysql.rejoin`")
+    })
+}
+
+/// Refuses a server whose data is not known to be what its GTIDs say.
+async fn check_promotable(session: &mut Session, state: &State) -> Result<(), Failure> {
+    if rebuild::is_incomplete(session, state).await? {
+        return Err(Failure::refused("its rebuild has not finished, so it has only a part of the data"));
+    }
     let Some(channel) = state.channel() else { return Ok(()) };
     // MariaDB keeps the received position while it applies the relay log without GTIDs.
     if channel.uses_gtids() || channel.retrieved.is_empty() {
@@ -60,23 +84,26 @@ fn check_promotable(state: &State) -> Result<(), Failure> {
 }
 
 impl TryAction for Promote {
+    const MAKES_SEVERAL_CHANGES: bool = true;
+
     async fn try_ready(&self, ready: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let subject = ready.subject.as_str();
         let connected = self.connect(&ready.context).await;
         let (mut session, state) = connected.map_err(|failure| finding_from_failure(subject, failure))?;
-        let needs = [Need::Fence, Need::Replicate, Need::StoreEpoch, Need::TestWrite];
-        let permitted = privileges::check(&mut session, subject, &needs).await;
-        let problem = match replica_problem(&state) {
-            None => self.source_problem(&ready.context, &state).await,
-            problem => problem,
-        };
+        let mut primary = self.connect_source(&ready.context, ready.context.remaining() / 2).await;
+        let problem = replica_problem(&state).or_else(|| source_problem(&state, &primary.as_ref()?.1));
         let source = state.channel().map_or_else(|| "nobody".to_owned(), |channel| channel.source());
-        Ok(vec![
+        let mut findings = vec![
             Finding::from_problem(subject, Aspect::Matches, problem).with("replica of", source),
             Finding::from_problem(subject, Aspect::Fresh, state.channel().and_then(|channel| channel.problem()))
                 .with_measurement("transactions to apply", state.backlog().count()),
-            permitted,
-        ])
+        ];
+        let mut check = Check::new(&mut session, &state);
+        check.source = primary.as_mut().map(|(session, _)| session);
+        findings.extend(
+            ask(&mut check, subject, &[Question::Promotable, Question::CommitsAlone, Question::Complete]).await,
+        );
+        Ok(findings)
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
@@ -84,19 +111,20 @@ impl TryAction for Promote {
         if state.channel().is_none() && state.is_writable() {
             return Ok(Observed::Done { evidence: state.describe() });
         }
-        check_promotable(&state)?;
+        check_promotable(&mut session, &state).await?;
         epoch::check(context, &mut session).await?;
         Ok(Observed::NotDone { evidence: state.describe(), before: Value::Null })
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let (mut session, state) = self.connect(context).await?;
-        check_promotable(&state)?;
+        check_promotable(&mut session, &state).await?;
         epoch::check(context, &mut session).await?;
         let mut notes = String::new();
         // The applier's commits would wait too.
         let lacks_replicas = state.status.number("rpl_semi_sync_source_clients") < state.required_acknowledgements();
-        let would_wait = state.variables.is_on(SEMI_SYNC_SOURCE) && lacks_replicas;
+        let would_wait =
+            state.variables.is_on(SEMI_SYNC_SOURCE) && lacks_replicas && !self.expects_replica(context, &state).await;
         if let Some(sql) = state.set_statement(SEMI_SYNC_SOURCE, false).filter(|_| would_wait) {
             session.execute(context, &sql).await?;
             notes += "; semi-synchronous replication was turned off, because no replica is connected";
@@ -112,6 +140,9 @@ impl TryAction for Promote {
             Err(denied @ ActionError::Denied(_)) => return Err(denied),
             Err(error) => notes += &format!("; the epoch was not stored: {error}"),
             Ok(()) => {}
+        }
+        if state.channel().is_none() {
+            return Ok(Applied::Accepted { evidence: format!("it was made writable{notes}") });
         }
         let backlog = state.backlog().count();
         Ok(Applied::Accepted {

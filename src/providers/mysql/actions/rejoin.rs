@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
+use crate::mysql::actions::readiness::Check;
 use crate::mysql::client::{Flavor, Session, connect, quote};
 use crate::mysql::rebuild::link::Link;
 use crate::mysql::rebuild::record::{Record, RecordStore};
@@ -19,9 +20,11 @@ use crate::mysql::server::privileges::{self, Need};
 use crate::mysql::server::state::{SEMI_SYNC_REPLICA, SEMI_SYNC_SOURCE, State};
 use crate::mysql::server::{epoch, read_only, relay_log};
 use crate::mysql::settings::{MysqlFollow, MysqlRejoin};
+use crate::sdk::action::progress;
 use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::clients::Clients;
 use crate::sdk::failure::{Failure, FailureKind, WriteFailure, one_line};
+use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
@@ -45,6 +48,10 @@ enum Outcome {
     CaughtUp,
     /// The source does not have the binary log that the server needs.
     LogMissing,
+    /// The server cannot apply a transaction, so its data differs from the source's.
+    ApplierFailed(String),
+    /// The source does not accept the account or the certificate.
+    LoginRejected(String),
 }
 
 /// Makes a server a replica without losing its writes.
@@ -119,6 +126,17 @@ impl Rejoin {
             own.channel_from(primary).is_some_and(|channel| channel.is_streaming() && channel.uses_gtids());
         let lacks_semi_sync = self.params.replication.semi_synchronous && !primary.variables.is_on(SEMI_SYNC_SOURCE);
         is_streaming && !own.is_writable() && own.errant(primary).is_empty() && !lacks_semi_sync
+    }
+
+    /// True for an intact replica of the source that only cannot reach it. It resumes by itself, and a change of its
+    /// channel would discard its relay log.
+    fn is_reconnecting(&self, Pair { own, primary, .. }: &Pair) -> bool {
+        let is_trying = own.channel_from(primary).is_some_and(|channel| {
+            channel.status.text("replica_io_running") == "Connecting"
+                && channel.is_applying()
+                && !channel.is_login_rejected()
+        });
+        is_trying && !self.params.discard && !own.is_writable() && own.errant(primary).is_empty()
     }
 
     async fn records(&self, pair: &mut Pair) -> Result<RecordStore<'_>, Failure> {
@@ -199,6 +217,9 @@ impl Rejoin {
             ));
         }
         rebuild::check_copyable(&mut pair.source).await?;
+        if pair.own.flavor == Flavor::Mariadb {
+            dump::check_programs()?;
+        }
         if pair.own.channel().is_some() {
             // A server that is being overwritten must not look like a replica that could be promoted.
             pair.server.execute(context, "STOP REPLICA; RESET REPLICA ALL").await?;
@@ -233,6 +254,7 @@ impl Rejoin {
 
     /// Waits until a cloned server is back with the transactions `goal`, and none of its own.
     async fn wait_for_restart(&self, context: &ActionContext, goal: &Gtids) -> ActionResult<Pair> {
+        progress::report("waiting for the restart after the copy");
         let give_up = Instant::now() + RESTART_PATIENCE.min(context.remaining() / 2);
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -250,8 +272,36 @@ impl Rejoin {
         }
     }
 
+    /// Replicates with the first client certificate that the source accepts. Returns the reason to rebuild the server, or
+    /// `None` once it has caught up.
+    async fn replicate(&self, context: &ActionContext, pair: &mut Pair, link: &Link) -> ActionResult<Option<String>> {
+        let mut rejection = String::new();
+        // If none is accepted, the channel is left with the one that it had.
+        for certificate in [&link.certificate].into_iter().chain(&link.alternatives).chain([&link.certificate]) {
+            let change_source = link.change_source_statement(pair.own.flavor, certificate);
+            match self.start_and_wait(context, pair, change_source).await? {
+                Outcome::CaughtUp => return Ok(None),
+                Outcome::LogMissing => return Ok(Some("the source has purged binary logs that it needs".to_owned())),
+                Outcome::ApplierFailed(problem) if self.params.discard => return Ok(Some(problem)),
+                Outcome::ApplierFailed(problem) => {
+                    let remedy =
+                        "it may have writes without GTIDs, which `failoverd reprotect SERVICE --discard` overwrites";
+                    return Err(ActionError::refused(format!("{problem}; {remedy}")));
+                }
+                Outcome::LoginRejected(problem) => rejection = problem,
+            }
+            pair.refresh().await?;
+        }
+        Err(Failure::refused(rejection).into())
+    }
+
     /// Starts replication, and waits until the server has what the source has now.
-    async fn replicate(&self, context: &ActionContext, pair: &mut Pair, link: &Link) -> ActionResult<Outcome> {
+    async fn start_and_wait(
+        &self,
+        context: &ActionContext,
+        pair: &mut Pair,
+        change_source: String,
+    ) -> ActionResult<Outcome> {
         // A channel to this source keeps its settings, unless they do not work.
         let channel = pair.own.channel_from(&pair.primary);
         let is_usable = channel.is_some_and(|channel| channel.is_streaming() && channel.uses_gtids());
@@ -269,7 +319,7 @@ impl Rejoin {
             if own.flavor == Flavor::Mariadb {
                 statements.push(format!("SET GLOBAL gtid_slave_pos = {}", quote(&own.executed.last_per_domain())));
             }
-            statements.push(link.change_source_statement(own.flavor));
+            statements.push(change_source);
         }
         statements.push("START REPLICA".to_owned());
         pair.server.execute(context, &statements.join("; ")).await?;
@@ -282,18 +332,25 @@ impl Rejoin {
             if channel.needs_missing_log() {
                 return Ok(Outcome::LogMissing);
             }
+            let behind = pair.primary.executed.missing_from(&state.executed, "").count();
+            let evidence = format!("catching up: {behind} transactions are left");
             match channel.problem() {
-                None if pair.primary.executed.missing_from(&state.executed, "").is_empty() => {
-                    return Ok(Outcome::CaughtUp);
+                None if behind == 0 => return Ok(Outcome::CaughtUp),
+                None => {
+                    progress::report(&evidence);
+                    streamed_at = Instant::now();
                 }
-                None => streamed_at = Instant::now(),
+                Some(problem) if channel.has_applier_failed() => return Ok(Outcome::ApplierFailed(problem)),
+                Some(problem) if channel.is_login_rejected() => return Ok(Outcome::LoginRejected(problem)),
                 Some(problem) if !channel.is_applying() || !channel.is_receiver_started() => {
                     return Err(ActionError::refused(problem));
                 }
                 Some(problem) if streamed_at.elapsed() > CONNECT_PATIENCE => {
                     return Err(Failure::retryable(problem).into());
                 }
-                Some(_) => {}
+                Some(_) => {
+                    progress::report_stalled(&format!("it cannot reach {}", channel.source()), "starting replication")
+                }
             }
         }
     }
@@ -306,13 +363,16 @@ fn enable_semi_sync(state: &State, variable: &str) -> Result<String, Failure> {
 }
 
 impl TryAction for Rejoin {
+    const MAKES_SEVERAL_CHANGES: bool = true;
+
     async fn try_ready(&self, ready: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         // The roles are the other way round until the step is needed, so they are not checked.
         let subject = ready.subject.as_str();
         let unreadable = |failure: Failure| finding_from_failure(subject, failure);
         let mut pair = self.connect(&ready.context).await.map_err(unreadable)?;
         let mut needs = vec![Need::Fence, Need::Replicate];
-        let mut problem = Link::new(&self.params.replication, &pair.source).await.err();
+        let link = Link::new(&self.params.replication, &pair.source, &pair.own).await;
+        let mut problem = link.as_ref().err().cloned();
         if self.params.replication.semi_synchronous {
             problem = problem.or(enable_semi_sync(&pair.own, SEMI_SYNC_REPLICA).err());
             problem = problem.or(enable_semi_sync(&pair.primary, SEMI_SYNC_SOURCE).err());
@@ -322,7 +382,10 @@ impl TryAction for Rejoin {
             problem = problem.or(rebuild::check_copyable(&mut pair.source).await.err());
             problem = problem.or(dump::check_programs().err().filter(|_| pair.own.flavor == Flavor::Mariadb));
         }
-        Ok(vec![
+        let mut check = Check::new(&mut pair.source, &pair.primary);
+        check.link = link.as_ref().ok();
+        let mut findings = ask(&mut check, subject, &[Question::ServesOldPrimary]).await;
+        findings.extend([
             privileges::check(&mut pair.server, subject, &needs).await,
             // Other aspects are deferred until the roles have changed, and these problems will still be there then.
             Finding::from_problem(
@@ -330,13 +393,14 @@ impl TryAction for Rejoin {
                 Aspect::Permitted,
                 problem.map(|failure| failure.reason),
             ),
-        ])
+        ]);
+        Ok(findings)
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let pair = self.connect_checked(context).await?;
         let evidence = pair.own.describe();
-        Ok(if self.is_following(&pair) {
+        Ok(if self.is_following(&pair) || self.is_reconnecting(&pair) {
             Observed::InProgress { evidence }
         } else {
             Observed::NotDone { evidence, before: Value::Null }
@@ -345,7 +409,7 @@ impl TryAction for Rejoin {
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let mut pair = self.connect_checked(context).await?;
-        let link = Link::new(&self.params.replication, &pair.source).await?;
+        let link = Link::new(&self.params.replication, &pair.source, &pair.own).await?;
         self.isolate(context, &mut pair).await?;
         let errant = pair.own.errant(&pair.primary);
         let mut reason = (!errant.is_empty()).then(|| {
@@ -355,17 +419,20 @@ impl TryAction for Rejoin {
                 one_line(&errant.to_string())
             )
         });
-        if reason.is_none() && self.replicate(context, &mut pair, &link).await? == Outcome::LogMissing {
-            reason = Some("the source has purged binary logs that it needs".to_owned());
-            pair.refresh().await?;
+        if reason.is_none() && rebuild::is_incomplete(&mut pair.server, &pair.own).await? {
+            reason = Some("an earlier copy was not finished".to_owned());
+        }
+        if reason.is_none() {
+            reason = self.replicate(context, &mut pair, &link).await?;
+            if reason.is_some() {
+                pair.refresh().await?;
+            }
         }
         if let Some(reason) = &reason {
             pair = Box::pin(self.rebuild(context, pair, &link, reason)).await?;
             read_only::set(context, &mut pair.server, &pair.own).await?;
-            if self.replicate(context, &mut pair, &link).await? == Outcome::LogMissing {
-                return Err(ActionError::refused(
-                    "the source purged its binary logs during the rebuild; keep them longer",
-                ));
+            if let Some(reason) = self.replicate(context, &mut pair, &link).await? {
+                return Err(ActionError::refused(format!("it was rebuilt, but {reason}")));
             }
         }
         if self.params.replication.semi_synchronous {
@@ -382,6 +449,11 @@ impl TryAction for Rejoin {
         let mut pair = self.connect(context).await?;
         let evidence = pair.own.describe();
         match pair.own.channel().map(|channel| channel.problem()) {
+            Some(Some(_)) if self.is_reconnecting(&pair) => {
+                let reason =
+                    "it cannot reach its source; if the address is wrong, run STOP REPLICA, and it is set anew";
+                return Ok(Verified::stalled(reason, &evidence));
+            }
             Some(Some(problem)) => return Ok(Verified::Lost { reason: problem }),
             Some(None) if self.is_following(&pair) => {}
             _ => return Ok(Verified::Lost { reason: evidence }),

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use crate::mysql::actions::readiness::filter_problem;
 use crate::mysql::client::connect;
 use crate::mysql::server::layout::require_gtids;
 use crate::mysql::server::privileges::{self, Need};
@@ -9,6 +10,7 @@ use crate::mysql::server::read_only::prove_writable;
 use crate::mysql::server::state::State;
 use crate::mysql::settings::MysqlVerifyWrite;
 use crate::sdk::action::phases::refuse_read_only;
+use crate::sdk::readiness::database::Question;
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
@@ -26,6 +28,11 @@ impl TryAction for VerifyWrite {
         let problem = require_gtids(&state).err().filter(|_| state.channel().is_some()).map(|failure| failure.reason);
         Ok(vec![
             Finding::from_problem(subject, Aspect::Matches, problem),
+            Question::Complete.mark(Finding::from_problem(
+                format!("filters of {subject}"),
+                Aspect::Matches,
+                filter_problem(&state),
+            )),
             privileges::check(&mut session, subject, &[Need::TestWrite]).await,
         ])
     }

@@ -1,18 +1,32 @@
 //! Saves and rebuilds a MySQL server with the clone plugin, so that no data passes through the daemon.
 //! <https://dev.mysql.com/doc/refman/8.4/en/clone-plugin.html>
 
+use std::convert::Infallible;
 use std::path::Path;
+use std::time::Duration;
 
-use super::link::Link;
+use super::link::{ClientCertificate, Link};
 use crate::mysql::client::address::SslMode;
 use crate::mysql::client::{Session, quote};
+use crate::sdk::action::progress;
 use crate::sdk::failure::{FailureKind, WriteFailure};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
 
 const PLUGIN_QUERY: &str = "SELECT 1 FROM information_schema.PLUGINS WHERE PLUGIN_NAME = 'clone'";
 const INSTALL_PLUGIN: &str = "INSTALL PLUGIN clone SONAME 'mysql_clone.so'";
+/// Selects a row if a clone has begun to drop the server's data, and is not complete.
+pub(super) const INCOMPLETE_QUERY: &str = "SELECT 1 FROM performance_schema.clone_status AS s, \
+    performance_schema.clone_progress AS p WHERE s.DESTINATION = 'LOCAL INSTANCE' AND s.STATE <> 'Completed' \
+    AND p.STAGE = 'DROP DATA' AND p.STATE <> 'Not Started'";
+const PROGRESS_QUERY: &str = "SELECT SUM(DATA) DIV 1048576 AS done, SUM(ESTIMATE) DIV 1048576 AS total \
+    FROM performance_schema.clone_progress";
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+/// A part of the error of a clone that could not log in to its donor. It has changed nothing.
+const CONNECT_FAILED: &str = "Connect failed";
 /// The copy is complete, and the server shuts down because no supervisor would restart it.
 const NOT_SUPERVISED: &str = "3707";
+/// Somebody has killed the statement.
+const INTERRUPTED: &str = "1317";
 /// The copy of an earlier attempt is still running.
 const CLONE_IN_PROGRESS: &str = "3634";
 
@@ -21,6 +35,39 @@ async fn execute_on_fenced(context: &ActionContext, server: &mut Session, sql: &
     let result = server.execute(context, &format!("SET GLOBAL super_read_only = 0; {sql}")).await;
     let restored = server.execute(context, "SET GLOBAL super_read_only = 1").await;
     result.and(restored)
+}
+
+/// Reports the progress of the server's clone from a second connection, until the future is dropped.
+fn report_progress(server: &Session, phase: &'static str) -> impl Future<Output = Infallible> + use<> {
+    let (address, ip, deadline) = (server.address.clone(), server.ip, server.deadline);
+    Box::pin(async move {
+        progress::report(phase);
+        loop {
+            tokio::time::sleep(PROGRESS_INTERVAL).await;
+            let Ok(mut session) = Session::open(&address, &[ip], deadline).await else { continue };
+            while let Ok(mut rows) = session.query(PROGRESS_QUERY).await {
+                let row = rows.pop().unwrap_or_default();
+                progress::report(&format!("{phase}: {} of {} MiB", row.number("done"), row.number("total")));
+                tokio::time::sleep(PROGRESS_INTERVAL).await;
+            }
+        }
+    })
+}
+
+/// Runs the statement `clone`, which logs in to the donor with `certificate`.
+async fn clone_with(
+    context: &ActionContext,
+    server: &mut Session,
+    clone: &str,
+    certificate: &ClientCertificate,
+) -> ActionResult<()> {
+    let ClientCertificate { file, key } = certificate;
+    server.execute(context, &format!("SET GLOBAL clone_ssl_cert = {file}, GLOBAL clone_ssl_key = {key}")).await?;
+    let reports = report_progress(server, "copying the source");
+    tokio::select! {
+        result = execute_on_fenced(context, server, clone) => result,
+        never = reports => match never {},
+    }
 }
 
 async fn install_on_fenced(context: &ActionContext, server: &mut Session) -> ActionResult<()> {
@@ -42,7 +89,12 @@ pub(crate) async fn save(
     let files = Some(Path::new(paths.text("files"))).filter(|path| path.is_absolute());
     let directory = directory.or(files).or(Path::new(paths.text("data")).parent()).unwrap_or(Path::new("/"));
     let path = directory.join(format!("failoverd-stranded-{name}")).display().to_string();
-    server.execute(context, &format!("CLONE LOCAL DATA DIRECTORY = {}", quote(&path))).await?;
+    let sql = format!("CLONE LOCAL DATA DIRECTORY = {}", quote(&path));
+    let reports = report_progress(server, "saving its data");
+    tokio::select! {
+        result = server.execute(context, &sql) => result?,
+        never = reports => match never {},
+    }
     Ok(format!("{}:{path}", server.address.host))
 }
 
@@ -57,7 +109,7 @@ pub(crate) async fn copy(
     if source.query(PLUGIN_QUERY).await?.is_empty() {
         source.execute(context, INSTALL_PLUGIN).await?;
     }
-    let (host, port) = (&link.0.host, link.0.port);
+    let (host, port) = (&link.address.host, link.address.port);
     let donor = quote(&format!("{host}:{port}"));
     let setup = format!("SET GLOBAL clone_valid_donor_list = {donor}, GLOBAL clone_ssl_ca = {}", link.ca_literal());
     server.execute(context, &setup).await?;
@@ -66,11 +118,26 @@ pub(crate) async fn copy(
         quote(&source.address.user),
         quote(host),
         quote(source.address.password.as_deref().unwrap_or_default()),
-        if link.0.ssl_mode == SslMode::Disabled { "NO SSL" } else { "SSL" },
+        if link.address.ssl_mode == SslMode::Disabled { "NO SSL" } else { "SSL" },
     );
-    match execute_on_fenced(context, server, &sql).await {
+    // A certificate that the server's options name for clones comes first.
+    let configured = server
+        .query("SELECT @@clone_ssl_cert AS cert, @@clone_ssl_key AS private_key")
+        .await?
+        .pop()
+        .unwrap_or_default();
+    let configured = ClientCertificate::new(configured.text("cert"), configured.text("private_key"));
+    let mut result = Ok(());
+    for certificate in [&configured, &link.certificate].into_iter().chain(&link.alternatives) {
+        result = clone_with(context, server, &sql, certificate).await;
+        if !result.as_ref().is_err_and(|error| error.to_string().contains(CONNECT_FAILED)) {
+            break;
+        }
+    }
+    match result {
         Err(ActionError::Write(WriteFailure(mut failure))) => match failure.code.as_deref() {
             Some(NOT_SUPERVISED) => Ok(()),
+            Some(INTERRUPTED) => Err(ActionError::refused(format!("the copy of the source failed: {failure}"))),
             // The restart closes the connection.
             _ if failure.kind == FailureKind::Unknown => Ok(()),
             code => {

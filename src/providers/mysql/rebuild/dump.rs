@@ -12,6 +12,7 @@ use tokio::process::{Child, Command};
 use crate::mysql::client::address::SslMode;
 use crate::mysql::client::{Flavor, Session, quote};
 use crate::mysql::server::gtid::Gtids;
+use crate::sdk::action::progress;
 use crate::sdk::failure::Failure;
 use crate::sdk::host::process::{DEFAULT_PATH, isolated_command};
 use crate::sdk::traits::{ActionContext, ActionResult};
@@ -34,6 +35,10 @@ const DUMP_OPTIONS: [&str; 10] = [
 const POSITION_PREFIX: &[u8] = b"-- SET GLOBAL gtid_slave_pos='";
 const USER_SCHEMAS: &str = "SELECT SCHEMA_NAME FROM information_schema.SCHEMATA \
     WHERE SCHEMA_NAME NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')";
+/// An empty schema that exists while the server's data is being replaced.
+pub(super) const INCOMPLETE_MARKER: &str = "failoverd_incomplete_copy";
+/// Progress is reported in steps of this size.
+const PROGRESS_MIB: u64 = 8;
 /// A longer line is passed on in pieces.
 const CHUNK_BYTES: u64 = 1 << 20;
 /// The space that must stay free, because the journal may be on the same disk.
@@ -92,6 +97,8 @@ async fn dump(mut command: Command, sink: &mut (impl AsyncWrite + Unpin), disk: 
     let transfer = async move {
         let (mut line, mut position, mut unchecked) = (Vec::new(), None, CHUNK_BYTES);
         let mut is_line_start = true;
+        let (mut total, mut report_at) = (0_u64, 0);
+        let phase = if disk.is_some() { "saving its data" } else { "copying the source" };
         while (&mut reader).take(CHUNK_BYTES).read_until(b'\n', &mut line).await? > 0 {
             if let Some(rest) = line.strip_prefix(POSITION_PREFIX).filter(|_| is_line_start) {
                 let rest = String::from_utf8_lossy(rest);
@@ -106,6 +113,12 @@ async fn dump(mut command: Command, sink: &mut (impl AsyncWrite + Unpin), disk: 
                 unchecked = 0;
             }
             sink.write_all(&line).await?;
+            total += line.len() as u64;
+            let mebibytes = total >> 20;
+            if mebibytes >= report_at {
+                progress::report(&format!("{phase}: {mebibytes} MiB"));
+                report_at = mebibytes + PROGRESS_MIB;
+            }
             is_line_start = line.ends_with(b"\n");
             line.clear();
         }
@@ -155,7 +168,9 @@ pub(crate) async fn copy(
     let (dumper, mut loader) = (command(DUMP, source)?, command(CLIENT, server)?);
     // Like the dump, this must not reach the binary log. The session then waits for the whole copy.
     let mut sql = "SET SESSION sql_log_bin = 0, foreign_key_checks = 0, wait_timeout = 604800".to_owned();
-    for schema in server.query(USER_SCHEMAS).await? {
+    sql += &format!("; CREATE DATABASE IF NOT EXISTS {INCOMPLETE_MARKER}");
+    let schemas = server.query(USER_SCHEMAS).await?;
+    for schema in schemas.iter().filter(|schema| schema.first() != INCOMPLETE_MARKER) {
         sql += &format!("; DROP DATABASE `{}`", schema.first().replace('`', "``"));
     }
     server.execute(context, &sql).await?;
@@ -171,8 +186,9 @@ pub(crate) async fn copy(
     };
     let load = context.acquire_permit()?.spend(load);
     let result: io::Result<Gtids> = load.await;
-    let position = result.map_err(|error| Failure::retryable(format!("the copy of the source failed: {error}")))?;
+    // Each copy reads all of the live primary, so the step does not repeat it.
+    let position = result.map_err(|error| Failure::refused(format!("the copy of the source failed: {error}")))?;
     let (state, position) = (quote(&known.union(&position).last_per_server()), quote(&position.last_per_domain()));
     let sql = format!("RESET MASTER; SET GLOBAL gtid_binlog_state = {state}; SET GLOBAL gtid_slave_pos = {position}");
-    server.execute(context, &sql).await
+    server.execute(context, &format!("{sql}; DROP DATABASE {INCOMPLETE_MARKER}")).await
 }

@@ -3,6 +3,7 @@
 
 use crate::mysql::client::address::{Address, SslMode};
 use crate::mysql::client::{Flavor, Session, quote};
+use crate::mysql::server::state::State;
 use crate::mysql::settings::{DEFAULT_PORT, MysqlReplication};
 use crate::sdk::action::phases::run_blocking;
 use crate::sdk::failure::{Failure, FailureKind};
@@ -11,11 +12,30 @@ use crate::sdk::net::dns::parse_host_and_port;
 const MYSQL_MAX_PASSWORD_BYTES: usize = 32;
 
 /// The source as a replica reaches it, with the replication account.
-pub(crate) struct Link(pub(crate) Address);
+pub(crate) struct Link {
+    pub(crate) address: Address,
+    /// The certificate of the replica's present channel, which is empty if there is none.
+    pub(crate) certificate: ClientCertificate,
+    /// The certificates to try if the source rejects that one. SQL cannot tell which files the replica's machine has.
+    pub(crate) alternatives: Vec<ClientCertificate>,
+}
+
+/// The paths of a certificate and its key on the replica's machine, as literals.
+#[derive(PartialEq, Eq)]
+pub(crate) struct ClientCertificate {
+    pub(crate) file: String,
+    pub(crate) key: String,
+}
+
+impl ClientCertificate {
+    pub(super) fn new(file: &str, key: &str) -> Self {
+        Self { file: quote(file), key: quote(key) }
+    }
+}
 
 impl Link {
     /// Takes what `settings` leaves out from the connection to the source.
-    pub(crate) async fn new(settings: &MysqlReplication, source: &Session) -> Result<Self, Failure> {
+    pub(crate) async fn new(settings: &MysqlReplication, source: &Session, replica: &State) -> Result<Self, Failure> {
         let mut address = source.address.clone();
         if let Some(text) = &settings.address {
             (address.host, address.port) = parse_host_and_port(text, DEFAULT_PORT)
@@ -35,17 +55,28 @@ impl Link {
                 "MySQL replicates only with a password of up to 32 bytes; set `replication.user` and `replication.password`",
             ));
         }
-        Ok(Self(address))
+        let present = |name| replica.channel().map_or("", |channel| channel.status.text(name));
+        let certificate = ClientCertificate::new(present("source_ssl_cert"), present("source_ssl_key"));
+        let mut alternatives = Vec::new();
+        if address.ssl_mode != SslMode::Disabled {
+            if let Some((file, key)) = &address.identity {
+                alternatives.push(ClientCertificate::new(&file.to_string_lossy(), &key.to_string_lossy()));
+            }
+            alternatives
+                .push(ClientCertificate::new(replica.variables.text("ssl_cert"), replica.variables.text("ssl_key")));
+        }
+        alternatives.retain(|alternative| *alternative != certificate);
+        Ok(Self { address, certificate, alternatives })
     }
 
     /// Returns the path of the authorities as a literal, which is empty if the source is not verified.
     pub(crate) fn ca_literal(&self) -> String {
-        quote(&self.0.ca_file.as_ref().map(|file| file.display().to_string()).unwrap_or_default())
+        quote(&self.address.ca_file.as_ref().map(|file| file.display().to_string()).unwrap_or_default())
     }
 
     /// Returns the statement that points a replica to the source. It contains the password.
-    pub(crate) fn change_source_statement(&self, flavor: Flavor) -> String {
-        let address = &self.0;
+    pub(crate) fn change_source_statement(&self, flavor: Flavor, certificate: &ClientCertificate) -> String {
+        let address = &self.address;
         let (start, prefix) = match flavor {
             // By default, MySQL gives up after ten attempts to reconnect.
             Flavor::Mysql => (
@@ -62,6 +93,8 @@ impl Link {
             ("CONNECT_RETRY", "5".to_owned()),
             ("SSL", u8::from(address.ssl_mode != SslMode::Disabled).to_string()),
             ("SSL_CA", self.ca_literal()),
+            ("SSL_CERT", certificate.file.clone()),
+            ("SSL_KEY", certificate.key.clone()),
             ("SSL_VERIFY_SERVER_CERT", u8::from(address.ssl_mode == SslMode::VerifyIdentity).to_string()),
         ];
         format!("CHANGE {start}, {}", options.map(|(name, value)| format!("{prefix}_{name} = {value}")).join(", "))

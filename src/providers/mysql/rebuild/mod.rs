@@ -5,7 +5,9 @@ pub(super) mod dump;
 pub(super) mod link;
 pub(super) mod record;
 
-use crate::mysql::client::Session;
+use crate::mysql::client::error::ClientError;
+use crate::mysql::client::{Flavor, Session};
+use crate::mysql::server::state::State;
 use crate::sdk::failure::Failure;
 
 /// A clone leaves such tables empty. A dump copies them inconsistently, or without their history.
@@ -21,6 +23,24 @@ pub(super) async fn check_copyable(session: &mut Session) -> Result<(), Failure>
          primary from a physical backup",
         table.first()
     )))
+}
+
+/// True if a rebuild has begun to replace the server's data, and has not finished. Such a server looks like a fenced
+/// primary.
+pub(super) async fn is_incomplete(session: &mut Session, state: &State) -> Result<bool, ClientError> {
+    if state.is_writable() || state.channel().is_some() {
+        return Ok(false);
+    }
+    let sql = match state.flavor {
+        Flavor::Mysql => clone::INCOMPLETE_QUERY.to_owned(),
+        Flavor::Mariadb => format!("SHOW DATABASES LIKE '{}'", dump::INCOMPLETE_MARKER),
+    };
+    match session.query(&sql).await {
+        Ok(rows) => Ok(!rows.is_empty()),
+        // It has no clone plugin, or the user may not read its tables.
+        Err(ClientError::Server { code: 1142 | 1146, .. }) => Ok(false),
+        Err(error) => Err(error),
+    }
 }
 
 /// Replaces the characters that are unsafe in a file name.

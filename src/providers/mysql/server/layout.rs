@@ -5,16 +5,6 @@ use crate::mysql::client::{Flavor, Session};
 use crate::sdk::failure::Failure;
 
 const METADATA_QUERY: &str = "SHOW DATABASES LIKE 'mysql_innodb_cluster_metadata'";
-const FILTERS: [&str; 8] = [
-    "replicate_do_db",
-    "replicate_ignore_db",
-    "replicate_do_table",
-    "replicate_ignore_table",
-    "replicate_wild_do_table",
-    "replicate_wild_ignore_table",
-    "replicate_do_domain_ids",
-    "replicate_ignore_domain_ids",
-];
 
 /// Reads the state of a server, and refuses one that a manager controls or that has several sources.
 pub(crate) async fn fetch_unmanaged(session: &mut Session) -> Result<State, Failure> {
@@ -62,8 +52,6 @@ pub(crate) fn replica_problem(state: &State) -> Option<String> {
             "it accepts writes, which would be errant transactions; set super_read_only (MariaDB: read_only)"
                 .to_owned(),
         )
-    } else if let Some(filter) = FILTERS.into_iter().find(|filter| !channel.status.text(filter).is_empty()) {
-        Some(format!("it has the filter {filter}, so it lacks data although it has the GTIDs; use a complete replica"))
     } else {
         let delay = channel.status.number("sql_delay");
         (delay > 0).then(|| format!("it applies transactions {delay} s late, and a promotion would wait that long"))

@@ -2,6 +2,7 @@
 //! <https://dev.mysql.com/doc/refman/8.4/en/privileges-provided.html>, <https://mariadb.com/kb/en/grant/>
 
 use crate::mysql::client::{Flavor, Session};
+use crate::sdk::failure::Failure;
 use crate::sdk::readiness::finding_from_failure;
 use kernel::model::{Aspect, Finding};
 
@@ -10,6 +11,7 @@ use kernel::model::{Aspect, Finding};
 pub(crate) enum Need {
     Fence,
     Replicate,
+    ServeReplica,
     StoreEpoch,
     TestWrite,
     Rebuild,
@@ -23,6 +25,7 @@ impl Need {
             (Self::Fence, Flavor::Mariadb) => &["PROCESS", "CONNECTION ADMIN|SUPER", "READ_ONLY ADMIN"],
             (Self::Replicate, Flavor::Mysql) => &["RELOAD", "REPLICATION_SLAVE_ADMIN|SUPER"],
             (Self::Replicate, Flavor::Mariadb) => &["RELOAD", "REPLICATION SLAVE ADMIN|SUPER"],
+            (Self::ServeReplica, _) => &["REPLICATION SLAVE"],
             (Self::StoreEpoch, _) => &["SELECT", "CREATE", "INSERT", "UPDATE"],
             (Self::TestWrite, _) => &["DROP"],
             (Self::Rebuild, Flavor::Mysql) => &["CLONE_ADMIN", "BACKUP_ADMIN"],
@@ -33,14 +36,18 @@ impl Need {
 
 /// Returns a finding that names the missing privileges.
 pub(crate) async fn check(session: &mut Session, subject: &str, needs: &[Need]) -> Finding {
-    let rows = match session.query("SHOW GRANTS").await {
-        Ok(rows) => rows,
-        Err(error) => return finding_from_failure(subject, error.into()),
-    };
+    match problem(session, needs).await {
+        Ok(problem) => Finding::from_problem(subject, Aspect::Permitted, problem),
+        Err(failure) => finding_from_failure(subject, failure),
+    }
+}
+
+/// Names the missing privileges.
+pub(crate) async fn problem(session: &mut Session, needs: &[Need]) -> Result<Option<String>, Failure> {
+    let rows = session.query("SHOW GRANTS").await?;
     let grants: Vec<&str> = rows.iter().map(|row| row.first()).collect();
     let missing = missing(&grants, needs, session.flavor).join(", ");
-    let problem = (!missing.is_empty()).then(|| format!("the user {} lacks {missing}", session.address.user));
-    Finding::from_problem(subject, Aspect::Permitted, problem)
+    Ok((!missing.is_empty()).then(|| format!("the user {} lacks {missing}", session.address.user)))
 }
 
 /// Returns the privileges that the lines of `SHOW GRANTS` lack, globally or on the schema `failoverd`.

@@ -4,15 +4,21 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use super::state::{SEMI_SYNC_SOURCE, State};
+use crate::mysql::client::error::ClientError;
 use crate::mysql::client::{Flavor, Session};
 use crate::sdk::failure::{Failure, WriteFailure};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
-use kernel::model::Verified;
+use kernel::model::{Role, Verified};
 
 /// The time that running writes get to finish before their sessions are ended.
 const GRACE: Duration = Duration::from_millis(400);
 const CLIENT_SESSIONS: &str = "SELECT ID FROM information_schema.PROCESSLIST WHERE ID <> CONNECTION_ID() \
     AND USER NOT IN ('system user', 'event_scheduler') AND COMMAND IN ('Query', 'Execute', 'Sleep', 'Prepare', 'Fetch')";
+/// Select the switches that were not set by the server's options.
+const MYSQL_SET_BY_SQL: &str = "SELECT VARIABLE_NAME FROM performance_schema.variables_info \
+    WHERE VARIABLE_NAME IN ('read_only', 'super_read_only') AND VARIABLE_SOURCE IN ('DYNAMIC', 'PERSISTED')";
+const MARIADB_SET_BY_SQL: &str = "SELECT LOWER(VARIABLE_NAME) FROM information_schema.SYSTEM_VARIABLES \
+    WHERE VARIABLE_NAME = 'READ_ONLY' AND GLOBAL_VALUE_ORIGIN = 'SQL'";
 /// The session has ended meanwhile, or is that of a system account.
 const CANNOT_KILL: [Option<&str>; 2] = [Some("1094"), Some("1095")];
 
@@ -75,6 +81,40 @@ async fn end_sessions(
             session.execute(context, &format!("SET GLOBAL {variable} = 0")).await?;
         }
     }
+}
+
+/// True for a primary that is read-only just because it has started so: neither a fence nor a person has set that since.
+pub(crate) async fn is_held(session: &mut Session, state: &State) -> Result<bool, ClientError> {
+    if state.role() != Role::Primary || state.is_writable() || state.variables.is_on("innodb_read_only") {
+        return Ok(false);
+    }
+    match session.query(if state.flavor == Flavor::Mysql { MYSQL_SET_BY_SQL } else { MARIADB_SET_BY_SQL }).await {
+        Ok(rows) => Ok(!rows.iter().any(|row| state.variables.is_on(row.first()))),
+        Err(ClientError::Server { .. }) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns the reason that a restart would lift the fence. `starts_read_only` is what the configuration claims.
+pub(crate) async fn restart_problem(
+    session: &mut Session,
+    state: &State,
+    starts_read_only: bool,
+) -> Result<Option<String>, Failure> {
+    let remedy = match state.flavor {
+        Flavor::Mysql if starts_read_only || state.variables.is_on("persisted_globals_load") => return Ok(None),
+        Flavor::Mysql => "it ignores SET PERSIST; turn persisted_globals_load on, and do not use --no-defaults",
+        Flavor::Mariadb => {
+            // After SET GLOBAL, the server no longer knows what its option file says.
+            let was_set = !session.query(MARIADB_SET_BY_SQL).await?.is_empty();
+            let survives = if was_set { starts_read_only } else { state.is_fenced() };
+            if survives {
+                return Ok(None);
+            }
+            "set read_only in its option file, and `starts_read_only = true`"
+        }
+    };
+    Ok(Some(format!("the fence will not survive a restart of the server: {remedy}")))
 }
 
 /// Makes the server writable.

@@ -15,7 +15,8 @@ const MARIADB_QUERY: &str =
 const SETTINGS_QUERY: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name LIKE 'rpl_semi_sync%' OR Variable_name IN \
     ('server_id', 'server_uuid', 'read_only', 'super_read_only', 'innodb_read_only', 'log_bin', 'log_slave_updates', \
     'log_replica_updates', 'gtid_mode', 'persisted_globals_load', 'group_replication_group_name', 'wsrep_on', \
-    'wsrep_provider'); SHOW GLOBAL STATUS WHERE Variable_name LIKE 'Rpl_semi_sync%' OR Variable_name = 'wsrep_ready'";
+    'wsrep_provider', 'ssl_cert', 'ssl_key'); \
+    SHOW GLOBAL STATUS WHERE Variable_name LIKE 'Rpl_semi_sync%' OR Variable_name = 'wsrep_ready'";
 
 /// The variable that makes commits wait for a replica.
 pub(crate) const SEMI_SYNC_SOURCE: &str = "rpl_semi_sync_source_enabled";
@@ -213,6 +214,23 @@ impl Channel {
     /// True if the receiver has stopped because the source does not have the binary log that it needs.
     pub(crate) fn needs_missing_log(&self) -> bool {
         !self.is_receiver_started() && matches!(self.status.number("last_io_errno"), 1236 | 13114)
+    }
+
+    /// True if the source has rejected the receiver's account or its TLS handshake.
+    pub(crate) fn is_login_rejected(&self) -> bool {
+        self.status.text("replica_io_running") != "Yes"
+            && matches!(self.status.number("last_io_errno"), 1045 | 1698 | 2026)
+    }
+
+    /// True if replication fails, although nobody has stopped it. An error stops one thread. `STOP REPLICA` stops both,
+    /// and leaves the last errors in place.
+    pub(crate) fn is_broken(&self) -> bool {
+        match (self.is_receiver_started(), self.is_applying()) {
+            (true, true) => !self.is_streaming() && self.status.is_on("last_io_errno"),
+            (true, false) => self.has_applier_failed(),
+            (false, true) => self.needs_missing_log(),
+            (false, false) => false,
+        }
     }
 
     /// Returns the reason that it is not streaming. The applier's message is left out, because it quotes data.
