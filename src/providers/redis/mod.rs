@@ -12,6 +12,7 @@ mod permissions;
 pub(crate) mod probe;
 mod probe_settings;
 mod promote;
+mod readiness;
 pub(crate) mod replication;
 pub(crate) mod reprotect;
 pub mod sentinel;

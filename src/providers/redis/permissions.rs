@@ -25,7 +25,7 @@ pub(crate) async fn check(name: &str, url: &SecretText, commands: &[Cmd], deadli
 }
 
 /// Returns the reason why the first rejected command would be rejected, if any.
-async fn check_by_queueing(
+pub(super) async fn check_by_queueing(
     connection: &mut MultiplexedConnection,
     commands: &[Cmd],
     deadline: Instant,

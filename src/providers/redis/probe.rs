@@ -19,6 +19,8 @@ use super::epoch::EPOCH_KEY;
 use super::replication::{info_field, is_writable_replica};
 use super::{RedisProbe, write_block};
 use crate::redis::client::{Address, Refusal, ServerEndpoint, classify_refusal, count_keys, server_error};
+use crate::redis::readiness::is_stopped_by_disk;
+use crate::sdk::action::phases::READ_TIMEOUT;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::warn_lag_on_primary;
@@ -56,11 +58,15 @@ pub struct Redis {
 struct Session {
     connection: MultiplexedConnection,
     epoch: Option<CachedEpoch>,
+    /// The time since which the master has refused all writes, without being fenced.
+    refuses_since: Option<Instant>,
 }
 
 impl Session {
     async fn read_facts(&mut self) -> Result<Facts, ProbeError> {
         let mut facts = query_facts(&mut self.connection).await?;
+        self.refuses_since = facts.commits_hang.map(|_| self.refuses_since.unwrap_or_else(Instant::now));
+        facts.commits_hang = self.refuses_since.map(|since| since.elapsed());
         let epoch = match self.epoch.filter(|cached| cached.is_current(&facts)) {
             Some(cached) => cached,
             None => CachedEpoch::new(self.read_epoch().await, &facts),
@@ -126,7 +132,7 @@ impl Redis {
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let (connection, driver) = address.wrap_stream(stream).await.map_err(|error| classify_error(&error))?;
-        let mut pooled = self.pool.adopt(Session { connection, epoch: None }, driver);
+        let mut pooled = self.pool.adopt(Session { connection, epoch: None, refuses_since: None }, driver);
         in_stage(Stage::Handshake, address.log_in(&mut pooled.client.connection))
             .await
             .map_err(|error| classify_login_error(&error))?;
@@ -234,9 +240,9 @@ impl Probe for Redis {
 async fn query_facts(connection: &mut MultiplexedConnection) -> Result<Facts, ProbeError> {
     let mut pipe = redis::pipe();
     pipe.cmd("PING").ignore().cmd("ROLE").cmd("INFO").arg("replication").cmd("INFO").arg("keyspace");
-    pipe.cmd("INFO").arg("cluster");
-    let reply: Result<(redis::Value, String, String, String), RedisError> = pipe.query_async(connection).await;
-    let (role, info, keyspace, cluster) = reply.map_err(|error| classify_error(&error))?;
+    pipe.cmd("INFO").arg("cluster").cmd("INFO").arg("persistence");
+    let reply: Result<(redis::Value, String, String, String, String), RedisError> = pipe.query_async(connection).await;
+    let (role, info, keyspace, cluster, persistence) = reply.map_err(|error| classify_error(&error))?;
     if info_field(&cluster, "cluster_enabled") == Some("1") {
         let reply: Result<String, RedisError> = redis::cmd("CLUSTER").arg("INFO").query_async(connection).await;
         check_cluster(&reply.map_err(|error| classify_error(&error))?)?;
@@ -252,8 +258,17 @@ async fn query_facts(connection: &mut MultiplexedConnection) -> Result<Facts, Pr
         Some(other) => return Err(ProbeError::target(CauseKind::WrongRole, format!("it is a {}", truncate(other)))),
         None => return Err(ProbeError::target(CauseKind::Protocol, "ROLE gave no role")),
     };
-    let is_fenced = role == Role::Primary && write_block::requires_replicas(&info) && is_blocked(connection).await;
+    let is_master = role == Role::Primary;
+    let required =
+        if is_master && write_block::requires_replicas(&info) { required_replicas(connection).await } else { 0 };
+    let is_fenced = required >= write_block::BLOCK;
+    let good_replicas = info_field(&info, "min_slaves_good_slaves").and_then(|text| text.parse::<u64>().ok());
+    let refuses_writes = is_master
+        && !is_fenced
+        && (good_replicas.is_some_and(|good| good < required)
+            || is_stopped_by_disk(connection, &persistence, Instant::now() + READ_TIMEOUT).await == Ok(true));
     Ok(Facts {
+        commits_hang: refuses_writes.then_some(Duration::ZERO),
         keys: Some(count_keys(&keyspace)),
         read_only: if is_writable_replica(&info) { Some(false) } else { is_fenced.then_some(true) },
         ..parse_replication(role, &info)
@@ -274,11 +289,11 @@ fn check_cluster(info: &str) -> Result<(), ProbeError> {
     Err(ProbeError::target(CauseKind::NotServing, problem))
 }
 
-/// True if `redis.fence` blocks writes. False if the setting cannot be read.
-async fn is_blocked(connection: &mut MultiplexedConnection) -> bool {
+/// Returns `min-replicas-to-write` where it is in effect. It is at least 1 then, also if it cannot be read.
+async fn required_replicas(connection: &mut MultiplexedConnection) -> u64 {
     let setting: Result<(String, u64), RedisError> =
         redis::cmd("CONFIG").arg("GET").arg(write_block::MIN_REPLICAS).query_async(connection).await;
-    setting.is_ok_and(|(_, required)| required >= write_block::BLOCK)
+    setting.map_or(1, |(_, required)| required)
 }
 
 fn as_string(value: &redis::Value) -> Option<String> {
@@ -319,6 +334,10 @@ fn parse_replication(role: Role, info: &str) -> Facts {
             let linked = fields.get("master_link_status") == Some(&"up");
             let streaming = linked && silence.is_none_or(|silence| silence <= MAX_LINK_SILENCE);
             facts.streaming = Some(streaming);
+            // Replication cannot be paused, and a full copy is Redis repairing it by itself.
+            if !linked && number("master_sync_in_progress") == Some(0) {
+                facts.set_flag(Facts::REPLICATION_BROKEN);
+            }
             facts.last_message = age.filter(|_| linked);
             // While the replica is not streaming, it cannot know how much it has not received.
             if streaming {

@@ -8,11 +8,14 @@ use serde_json::Value;
 
 use super::epoch::WriteOrder;
 use super::replication::{Role, fetch_role, parse_info};
-use super::{RedisPromote, epoch, permissions, write_block};
+use super::{RedisPromote, epoch, write_block};
 use crate::redis::client::{connect, query};
+use crate::redis::readiness::{Check, OF_PROMOTION};
+use crate::redis::reprotect::min_replicas;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::config::SecretText;
+use crate::sdk::readiness::database::ask;
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
@@ -27,6 +30,11 @@ impl Promote {
     /// Creates the action.
     pub fn new(params: RedisPromote) -> Self {
         Self { params }
+    }
+
+    /// Returns the number of `min-replicas-to-write`, if this step has to suspend it.
+    async fn to_suspend(&self, server: &mut MultiplexedConnection, deadline: Instant) -> Result<Option<u64>, Failure> {
+        if self.params.rewrite_config { min_replicas::unmet(server, 0, deadline).await } else { Ok(None) }
     }
 }
 
@@ -58,7 +66,15 @@ fn promote_command() -> Cmd {
     cmd("REPLICAOF").arg("NO").arg("ONE").to_owned()
 }
 
+/// Returns a deletion of a missing key. It changes nothing and is not replicated, but is rejected like any write:
+/// READONLY, NOREPLICAS, MISCONF.
+pub(super) fn test_write(context: &ActionContext) -> Cmd {
+    cmd("DEL").arg(format!("failoverd:{}", context.step)).to_owned()
+}
+
 impl TryAction for Promote {
+    const MAKES_SEVERAL_CHANGES: bool = true;
+
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let (name, deadline) = ("Redis replica", call_deadline(&context.context, READ_TIMEOUT));
         let unreadable = |failure| finding_from_failure(name, failure);
@@ -75,11 +91,15 @@ impl TryAction for Promote {
             Ok(()) if link != "connected" => Some(format!("its link to {host}:{port} is `{link}`")),
             Ok(()) => None,
         };
-        Ok(vec![
+        let mut findings = vec![
             Finding::ready(name, Aspect::Matches).with("replica of", format!("{host}:{port}")),
             Finding::from_problem(name, Aspect::Fresh, stale).with_measurement("offset", offset),
-            permissions::check(name, &self.params.url, &[promote_command()], deadline).await,
-        ])
+        ];
+        let mut check = Check::new(&self.params.url, deadline);
+        check.commands = vec![promote_command(), test_write(&context.context)];
+        check.suspends_min_replicas = self.params.rewrite_config;
+        findings.extend(ask(&mut check, name, &OF_PROMOTION).await);
+        Ok(findings)
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
@@ -88,11 +108,13 @@ impl TryAction for Promote {
         let role = fetch_role(&mut connection, deadline).await?;
         let evidence = role.describe();
         let Role::Replica { host, port, link, .. } = role else {
-            if !write_block::is_set(&mut connection, deadline).await? {
+            if !write_block::is_set(&mut connection, deadline).await?
+                && self.to_suspend(&mut connection, deadline).await?.is_none()
+            {
                 return Ok(Observed::Done { evidence });
             }
             epoch::check(context, &mut connection, deadline).await?;
-            return Ok(Observed::NotDone { evidence: format!("{evidence}, and is fenced"), before: Value::Null });
+            return Ok(Observed::NotDone { evidence: format!("{evidence}, and refuses writes"), before: Value::Null });
         };
         check_dataset(&mut connection, &link, deadline).await?;
         epoch::check(context, &mut connection, deadline).await?;
@@ -103,17 +125,22 @@ impl TryAction for Promote {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         let mut connection = connect(&self.params.url, deadline).await?;
         let is_fenced = write_block::is_set(&mut connection, deadline).await?;
+        let unmet = self.to_suspend(&mut connection, deadline).await?;
         match fetch_role(&mut connection, deadline).await? {
             Role::Replica { link, .. } => check_dataset(&mut connection, &link, deadline).await?,
-            Role::Master { .. } if is_fenced => {}
+            Role::Master { .. } if is_fenced || unmet.is_some() => {}
             Role::Master { .. } => return Err(Failure::retryable("it is master already").into()),
         }
-        if is_fenced {
+        if is_fenced || unmet.is_some() {
             epoch::check(context, &mut connection, deadline).await?;
             write_block::lift(context, &mut connection, deadline).await?;
         }
-        let mut notes =
-            epoch::run_guarded(context, &mut connection, &[promote_command()], WriteOrder::After, deadline).await?;
+        let mut notes = match unmet {
+            Some(required) => min_replicas::suspend(context, &mut connection, required, deadline).await?,
+            None => String::new(),
+        };
+        notes +=
+            &epoch::run_guarded(context, &mut connection, &[promote_command()], WriteOrder::After, deadline).await?;
         if self.params.rewrite_config {
             notes += &write_block::rewrite_config(context, &mut connection, deadline).await;
         }
@@ -133,10 +160,7 @@ pub(super) async fn verify_master(context: &ActionContext, url: &SecretText) -> 
     if let Role::Replica { host, port, .. } = role {
         return Ok(Verified::NotYet { evidence: format!("it is still a replica of {host}:{port}") });
     }
-    // Deleting a missing key changes nothing and is not replicated, but is rejected like any write: READONLY,
-    // NOREPLICAS, MISCONF.
-    let key = format!("failoverd:{}", context.step);
-    match query::<i64>(&mut connection, cmd("DEL").arg(key), deadline).await {
+    match query::<i64>(&mut connection, &test_write(context), deadline).await {
         Ok(_) => Ok(Verified::yes("it is master and accepts writes")),
         // Without the permission, writability is unproven and traffic must not move (S6).
         Err(failure) if failure.kind == FailureKind::Denied => Ok(Verified::NotYet {

@@ -33,7 +33,8 @@ pub struct RedisPromote {
     #[serde(default)]
     pub service: Option<String>,
     /// Whether to write the new role to the server's configuration file (default: false). Otherwise a `replicaof` in
-    /// that file makes the server a replica again when it restarts. Needs `+config|rewrite`.
+    /// that file makes the server a replica again when it restarts. Needs `+config|rewrite`. With it,
+    /// `min-replicas-to-write` is also suspended if the server has too few replicas, until `redis.rejoin` adds them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rewrite_config: bool,
 }

@@ -12,6 +12,7 @@ use crate::redis::client::{connect, query};
 use crate::redis::replication::{Role, fetch_role};
 use crate::redis::{epoch, permissions, write_block};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::readiness::database::Question;
 use crate::sdk::traits::{Action, ActionContext, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Finding, Observed, Verified};
 
@@ -19,12 +20,14 @@ use kernel::model::{Applied, Finding, Observed, Verified};
 pub(crate) struct Fence(pub(crate) RedisFence);
 
 impl TryAction for Fence {
+    const MAKES_SEVERAL_CHANGES: bool = true;
+
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let command = cmd("CONFIG").arg("SET").arg(write_block::MIN_REPLICAS).arg(write_block::BLOCK).to_owned();
         let deadline = call_deadline(&context.context, READ_TIMEOUT);
         Ok(vec![
             Finding::from_observed(&context.subject, self.observe(&context.context).await),
-            permissions::check(&context.subject, &self.0.url, &[command], deadline).await,
+            Question::FenceHolds.mark(permissions::check(&context.subject, &self.0.url, &[command], deadline).await),
         ])
     }
 

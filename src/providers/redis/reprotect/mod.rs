@@ -4,6 +4,7 @@ pub(super) mod catch_up;
 pub(super) mod fence;
 mod history;
 mod local_writes;
+pub(super) mod min_replicas;
 pub(super) mod rejoin;
 pub(super) mod settings;
 pub(crate) mod stream;

@@ -14,11 +14,13 @@ use tokio::io::AsyncReadExt;
 
 use super::history::{History, Surplus};
 use super::local_writes;
+use super::min_replicas::{self, Suspension};
 use super::settings::RedisRejoin;
 use super::stream::{self, Download};
 use crate::redis::client::{connect, execute, query};
 use crate::redis::follow::master_address;
-use crate::redis::replication::{Role, fetch_role};
+use crate::redis::readiness::Check;
+use crate::redis::replication::{Role, fetch_role, info_field};
 use crate::redis::{epoch, permissions, write_block};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, run_blocking};
 use crate::sdk::action::stranded::StrandedWrites;
@@ -26,6 +28,7 @@ use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::host::private_file;
 use crate::sdk::host::saved_file::save;
+use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Finding, Observed, Verified};
 
@@ -82,6 +85,20 @@ impl Rejoin {
         }
         if write_block::is_set(&mut master, deadline).await? {
             return Err(Failure::refused("the master is fenced, so this server is not overwritten"));
+        }
+        Ok(())
+    }
+
+    async fn suspension(&self, deadline: Instant) -> Result<Suspension, Failure> {
+        min_replicas::suspension(&mut connect(&self.params.master, deadline).await?, deadline).await
+    }
+
+    /// Restores `min-replicas-to-write` on the master, if a promotion has suspended it and the replicas are back.
+    async fn restore_master(&self, context: &ActionContext, deadline: Instant) -> ActionResult<()> {
+        let mut master = connect(&self.params.master, deadline).await?;
+        if min_replicas::suspension(&mut master, deadline).await? == Suspension::Restorable {
+            min_replicas::restore(context, &mut master, deadline).await?;
+            write_block::rewrite_config(context, &mut master, deadline).await;
         }
         Ok(())
     }
@@ -243,16 +260,34 @@ async fn detach(context: &ActionContext, server: &mut MultiplexedConnection, dea
     Ok(())
 }
 
+/// Describes from `INFO` how far a replica is whose link is not up.
+fn sync_progress(info: &str) -> Verified {
+    let number = |name| info_field(info, name).and_then(|text| text.parse::<u64>().ok()).unwrap_or_default();
+    if number("loading") == 1 || number("async_loading") == 1 {
+        Verified::NotYet { evidence: format!("loading the copy: {} bytes", number("loading_loaded_bytes")) }
+    } else if number("master_sync_in_progress") == 1 {
+        Verified::NotYet { evidence: format!("copying the master: {} bytes", number("master_sync_read_bytes")) }
+    } else {
+        Verified::stalled("its link to the master is down", "the master's password is `masterauth` here")
+    }
+}
+
 fn file_name(text: &str) -> String {
     text.replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_")
 }
 
 impl TryAction for Rejoin {
+    const MAKES_SEVERAL_CHANGES: bool = true;
+
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
-        // The roles are the other way round until the step is needed, so only the permission is checked.
+        // The roles are the other way round until the step is needed, so they are not checked.
         let command = cmd("REPLICAOF").arg("NO").arg("ONE").to_owned();
         let deadline = call_deadline(&context.context, READ_TIMEOUT);
-        Ok(vec![permissions::check(&context.subject, &self.params.url, &[command], deadline).await])
+        let mut findings = vec![permissions::check(&context.subject, &self.params.url, &[command], deadline).await];
+        let mut check = Check::new(&self.params.url, deadline);
+        check.successor = Some(&self.params.master);
+        findings.extend(ask(&mut check, &context.subject, &[Question::ServesOldPrimary]).await);
+        Ok(findings)
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
@@ -261,6 +296,7 @@ impl TryAction for Rejoin {
         if is_following
             && !write_block::is_set(&mut server, deadline).await?
             && !local_writes::may_exist(&mut server, deadline).await?
+            && self.suspension(deadline).await? != Suspension::Restorable
         {
             return Ok(Observed::InProgress { evidence: role.describe() });
         }
@@ -299,20 +335,31 @@ impl TryAction for Rejoin {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         write_block::lift(context, &mut server, deadline).await.map_err(ActionError::after_write)?;
         local_writes::clear(context, &mut server, deadline).await.map_err(ActionError::after_write)?;
+        min_replicas::restore(context, &mut server, deadline).await?;
         let note = write_block::rewrite_config(context, &mut server, deadline).await;
+        self.restore_master(context, deadline).await?;
         Ok(Applied::Accepted { evidence: evidence + &note })
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        let (_, role, is_following) = self.fetch_state(call_deadline(context, READ_TIMEOUT)).await?;
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let (mut server, role, is_following) = self.fetch_state(deadline).await?;
         let evidence = role.describe();
         if !is_following {
             return Ok(Verified::Lost { reason: evidence });
         }
         if !matches!(role, Role::Replica { link, .. } if link == "connected") {
-            return Ok(Verified::NotYet {
-                evidence: format!("{evidence} (the master's password is `masterauth` here)"),
-            });
+            let info: String = query(&mut server, &cmd("INFO"), deadline).await?;
+            return Ok(sync_progress(&info));
+        }
+        match self.suspension(deadline).await? {
+            Suspension::NothingToRestore => {}
+            Suspension::AwaitsReplicas => {
+                return Ok(Verified::NotYet { evidence: "the master does not count all its replicas yet".into() });
+            }
+            Suspension::Restorable => {
+                return Ok(Verified::Lost { reason: "next: restore `min-replicas-to-write` on the master".into() });
+            }
         }
         Ok(match self.fetch_recorded(context).await? {
             Some(stranded) => {

@@ -10,15 +10,17 @@ use serde_json::{Value, json};
 use super::region::Region;
 use super::settings::{SentinelCatchUp, SentinelFence};
 use crate::redis::client::{connect, query};
+use crate::redis::readiness::Check;
 use crate::redis::reprotect::settings::{RedisCatchUp, RedisFence};
 use crate::redis::reprotect::{catch_up, fence};
 use crate::sdk::action::parameters::display_url;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
 use crate::sdk::clients::Failure;
 use crate::sdk::config::SecretText;
+use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+use kernel::model::{Applied, Finding, Observed, Verified};
 
 /// The time within which every sentinel has seen that a server is a replica: each reads `INFO` every 10 s. One that has
 /// seen only a master, before and after a promotion, takes it for a stray one and has its new writes erased.
@@ -42,30 +44,18 @@ impl Fence {
     }
 }
 
-/// Checks that a server keeps its data in a restart, which can be over before Sentinel notices it. Returns `None` if
-/// the settings cannot be read.
-async fn check_persistence(url: &SecretText, deadline: Instant) -> Option<Finding> {
-    let mut connection = connect(url, deadline).await.ok()?;
-    let subject = format!("persistence of {}", display_url(url));
-    for (name, off) in [("appendonly", "no"), ("save", "")] {
-        let (_, value): (String, String) =
-            query(&mut connection, cmd("CONFIG").arg("GET").arg(name), deadline).await.ok()?;
-        if value != off {
-            return Some(Finding::ready(subject, Aspect::Matches));
-        }
-    }
-    let problem = "as the master, it would restart empty and erase its replicas; set `appendonly yes`";
-    Some(Finding::not_ready(subject, Aspect::Matches, problem))
-}
-
 impl TryAction for Fence {
+    const MAKES_SEVERAL_CHANGES: bool = true;
+
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let fences =
             self.fences(&context.context).await.map_err(|failure| finding_from_failure(&context.subject, failure))?;
         let mut findings = Vec::new();
         for fence in fences {
             findings.extend(fence.try_ready(context).await?);
-            findings.extend(check_persistence(&fence.0.url, call_deadline(&context.context, READ_TIMEOUT)).await);
+            let mut check = Check::new(&fence.0.url, call_deadline(&context.context, READ_TIMEOUT));
+            let subject = format!("persistence of {}", display_url(&fence.0.url));
+            findings.extend(ask(&mut check, &subject, &[Question::RestartKeepsRole]).await);
         }
         Ok(findings)
     }

@@ -11,12 +11,15 @@ use super::settings::SentinelPromote;
 use super::view::{View, sentinel_command};
 use crate::redis::client::{connect, execute, query};
 use crate::redis::epoch::{self, WriteOrder};
-use crate::redis::promote::{check_dataset, verify_master};
+use crate::redis::promote::{check_dataset, test_write, verify_master};
+use crate::redis::readiness::{Check, OF_PROMOTION};
+use crate::redis::reprotect::min_replicas;
 use crate::redis::{permissions, write_block};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::Failure;
 use crate::sdk::config::SecretText;
 use crate::sdk::failure::WriteFailure;
+use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
@@ -102,6 +105,22 @@ async fn lift_fences(context: &ActionContext, state: &State) -> ActionResult<()>
         }
     }
     Ok(())
+}
+
+/// Returns the target's `min-replicas-to-write`, if the other servers of its region are too few for it.
+async fn unmet_replicas(context: &ActionContext, state: &State) -> Result<Option<u64>, Failure> {
+    let deadline = call_deadline(context, READ_TIMEOUT);
+    let mut connection = connect(&state.target.url, deadline).await?;
+    min_replicas::unmet(&mut connection, state.region.servers.len() - 1, deadline).await
+}
+
+/// Lets the target take writes without the other region. Returns a note for the evidence.
+async fn suspend_min_replicas(context: &ActionContext, state: &State) -> ActionResult<String> {
+    let Some(required) = unmet_replicas(context, state).await? else { return Ok(String::new()) };
+    let deadline = call_deadline(context, WRITE_TIMEOUT);
+    let mut connection = connect(&state.target.url, deadline).await?;
+    let note = min_replicas::suspend(context, &mut connection, required, deadline).await?;
+    Ok(note + &write_block::rewrite_config(context, &mut connection, deadline).await)
 }
 
 /// Stores the daemon's epoch in the new master, so that an older run cannot change it.
@@ -222,6 +241,8 @@ impl Promote {
 }
 
 impl TryAction for Promote {
+    const MAKES_SEVERAL_CHANGES: bool = true;
+
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let (name, deadline) = ("Redis replica under Sentinel", call_deadline(&context.context, READ_TIMEOUT));
         let State { view, target, is_promoted, .. } =
@@ -236,23 +257,27 @@ impl TryAction for Promote {
         let mut findings = vec![
             Finding::from_problem(name, Aspect::Matches, selection_problem(&view, &target)),
             Finding::from_problem(name, Aspect::Fresh, stale).with_measurement("offset", target.offset),
-            permissions::check(name, &target.url, &[set_priority(BEST_PRIORITY)], deadline).await,
         ];
+        let mut check = Check::new(&target.url, deadline);
+        check.commands = vec![set_priority(BEST_PRIORITY), test_write(&context.context)];
+        check.suspends_min_replicas = true;
+        findings.extend(ask(&mut check, name, &OF_PROMOTION).await);
         // A sentinel has no transactions, and before Redis 7 no dry run either.
         let failover = [sentinel_command("FAILOVER", &self.0.master)];
         if let Ok(mut sentinel) = connect(&view.url, deadline).await
             && let Ok(refusal) = permissions::check_by_acl(&mut sentinel, &failover, deadline).await
         {
-            findings.push(Finding::from_problem("Sentinel", Aspect::Permitted, refusal));
+            findings.push(Question::Promotable.mark(Finding::from_problem("Sentinel", Aspect::Permitted, refusal)));
         }
         Ok(findings)
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let State { view, target, is_promoted, .. } = self.fetch(context).await?;
-        let is_fenced = Self::check_target(context, &target).await?;
+        let state = self.fetch(context).await?;
+        let State { view, target, .. } = &state;
+        let is_fenced = Self::check_target(context, target).await?;
         let evidence = format!("Sentinel names {}:{} as the master", view.announced.0, view.announced.1);
-        Ok(if is_promoted && !is_fenced {
+        Ok(if state.is_promoted && !is_fenced && unmet_replicas(context, &state).await?.is_none() {
             Observed::Done { evidence }
         } else {
             Observed::NotDone { evidence, before: Value::Null }
@@ -263,10 +288,12 @@ impl TryAction for Promote {
         let state = self.fetch(context).await?;
         Self::check_target(context, &state.target).await?;
         lift_fences(context, &state).await?;
+        let suspended = suspend_min_replicas(context, &state).await?;
         if state.is_promoted {
-            return Ok(Applied::Accepted { evidence: "it is the master already, and is not fenced".into() });
+            let note = store_epoch(context, &state.target.url).await?;
+            return Ok(Applied::Accepted { evidence: format!("it is the master, and takes writes{suspended}{note}") });
         }
-        let mut evidence = format!("SENTINEL FAILOVER was accepted for {}", state.target.name());
+        let mut evidence = format!("SENTINEL FAILOVER was accepted for {}{suspended}", state.target.name());
         if let Err(error) = raise_epoch(context, &state.view).await {
             evidence += &format!("; a failover in a region that is cut off can outrank it: {}", error.into_failure()?);
         }

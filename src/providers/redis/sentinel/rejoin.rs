@@ -14,6 +14,7 @@ use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::SecretText;
+use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Finding, Observed, Outputs, Verified};
 
@@ -60,11 +61,16 @@ fn member_context(context: &ActionContext, index: usize) -> ActionContext {
 }
 
 impl TryAction for Rejoin {
+    const MAKES_SEVERAL_CHANGES: bool = true;
+
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
-        // The roles are the other way round until the step is needed, so only the permission is checked.
+        // The roles are the other way round until the step is needed, so they are not checked.
+        let source = Region::fetch(&self.params.source, call_deadline(&context.context, READ_TIMEOUT)).await;
+        let source = source.map_err(|failure| finding_from_failure(&context.subject, failure))?;
+        let master = source.master().unwrap_or(&source.foremost);
         let mut findings = Vec::new();
         for url in &self.params.servers {
-            findings.extend(self.for_server(url, url, None).try_ready(context).await?);
+            findings.extend(self.for_server(url, &master.url, None).try_ready(context).await?);
         }
         Ok(findings)
     }
@@ -124,6 +130,8 @@ impl SaveStranded {
 }
 
 impl TryAction for SaveStranded {
+    const MAKES_SEVERAL_CHANGES: bool = true;
+
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         self.0.try_ready(context).await
     }

@@ -4,3 +4,4 @@ mod commands;
 mod managed;
 mod promote;
 mod rejoin;
+mod takeover;
