@@ -56,6 +56,7 @@ mark_outputs! {
     #[cfg(feature = "iam")] aws_sdk_iam::operation::simulate_principal_policy::SimulatePrincipalPolicyOutput,
     aws_sdk_rds::operation::describe_blue_green_deployments::DescribeBlueGreenDeploymentsOutput,
     aws_sdk_rds::operation::describe_db_cluster_snapshots::DescribeDbClusterSnapshotsOutput,
+    aws_sdk_rds::operation::describe_db_cluster_parameters::DescribeDbClusterParametersOutput,
     aws_sdk_rds::operation::describe_db_clusters::DescribeDbClustersOutput,
     aws_sdk_rds::operation::describe_db_instance_automated_backups::DescribeDbInstanceAutomatedBackupsOutput,
     aws_sdk_rds::operation::describe_db_instances::DescribeDbInstancesOutput,

@@ -12,8 +12,9 @@ use super::status::is_settled;
 use crate::aws;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
-use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use crate::sdk::readiness::database::Question;
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
+use kernel::model::{Applied, Finding, Observed, Verified};
 
 /// Makes a secondary replication group of a global datastore its primary.
 /// <https://docs.aws.amazon.com/AmazonElastiCache/latest/dg/Redis-Global-Datastores-Console.html>
@@ -75,6 +76,11 @@ impl FailoverGlobal {
 impl TryAction for FailoverGlobal {
     async fn warm(&self) {
         aws::warm(&self.clients, &self.params.region, aws_sdk_elasticache::Client::new).await;
+    }
+
+    async fn try_ready(&self, ready: &ReadyContext) -> Result<Vec<Finding>, Finding> {
+        let observed = self.try_observe(&ready.context).await.unwrap_or_else(ActionError::into_observed);
+        Ok(vec![Question::Promotable.mark(Finding::from_observed(&ready.subject, observed))])
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::aws::rds::settings::promote::FENCED_OR;
 use crate::sdk::config::SecretText;
 use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, api_probe};
 use kernel::model::HumanDuration;
@@ -123,7 +124,7 @@ impl Part for RdsPart {
             }
             Stage::Promote => {
                 let promote = json!({
-                    "region": to.region, "instance": to.settings.instance, "replica_of": primary,
+                    "region": to.region, "instance": to.settings.instance, "replica_of": format!("{FENCED_OR}{primary}"),
                     "service": change.qualified_name(),
                 });
                 vec![PartStep::new("promote", json!({ "rds": { "promote_read_replica": promote }, "timeout": "30m" }))]

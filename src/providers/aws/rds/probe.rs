@@ -102,7 +102,7 @@ impl DatabaseState {
             (replication_source(db_instance), Replication::from_instance(db_instance).problem(name));
         let has_replicas = !db_instance.read_replica_db_instance_identifiers().is_empty()
             || !db_instance.read_replica_db_cluster_identifiers().is_empty();
-        let facts = match source {
+        let mut facts = match source {
             Some(source) => replica_facts(source, problem.is_none()),
             // The description of a cluster member does not include its role.
             None if parent_cluster(db_instance).is_some() => Facts::default(),
@@ -116,6 +116,13 @@ impl DatabaseState {
                 ..Facts::default()
             },
         };
+        // `stopped` is a person's doing.
+        if matches!(
+            Replication::from_instance(db_instance),
+            Replication::Ended("terminated") | Replication::Interrupted("error")
+        ) {
+            facts.set_flag(Facts::REPLICATION_BROKEN);
+        }
         let id = db_instance.db_instance_identifier().unwrap_or(name);
         Self {
             label: format!("instance {name}"),
@@ -288,7 +295,8 @@ impl Rds {
             (Err(failure), _) => return Ok(failure),
         };
         let figures = local_failover.map(LocalFailover::figures).unwrap_or_default();
-        let mut facts = Facts { lag: self.read_lag(&state, deadline).await, figures, ..state.facts };
+        let mut facts = Facts { lag: self.read_lag(&state, deadline).await, ..state.facts };
+        facts.figures.extend(figures);
         if let Some(epoch) = state.epoch {
             facts.set_epoch(Epoch(epoch));
         }

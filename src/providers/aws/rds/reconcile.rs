@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::sdk::action::progress;
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
@@ -35,6 +36,7 @@ pub(crate) async fn reconcile<F: Future<Output = ActionResult<Progress>>>(
             Ok(Progress::Waiting(evidence)) => evidence,
             Err(error) => transient_reason(error)?,
         };
+        progress::report(&evidence);
         if context.remaining() < interval + Duration::from_secs(1) {
             return Err(WriteFailure(Failure::unknown(format!("not finished in time: {evidence}"))).into());
         }

@@ -11,9 +11,10 @@ use crate::aws;
 use crate::aws::rds::api::{fetch_cluster, fetch_global_cluster, paced_client, verify_serving};
 use crate::aws::rds::{RdsFailoverGlobalCluster, RdsSwitchoverGlobalCluster};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
-use crate::sdk::clients::{Clients, Failure};
-use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use crate::sdk::clients::{Clients, Failure, FailureKind};
+use crate::sdk::readiness::database::{Answer, DatabaseCheck, Question, ask};
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ParameterError, ReadyContext, TryAction};
+use kernel::model::{Applied, Finding, Observed, Verified};
 
 /// Makes a secondary cluster of a global database its primary, by a failover, which loses unreplicated data, or by a
 /// switchover.
@@ -111,6 +112,39 @@ impl MoveGlobalCluster {
         Err(Failure::refused(format!("{name} {reason}")))
     }
 
+    /// Checks `rds.global_db_rpo`, with which a primary commits only while a secondary is close behind it.
+    async fn commits_alone(&self, deadline: Instant) -> Result<Answer, Failure> {
+        let target = fetch_cluster(&self.clients, &self.region, &self.cluster, deadline).await?;
+        let Some(group) = target.db_cluster_parameter_group().filter(|group| !group.starts_with("default.")) else {
+            return Ok(Answer::Yes);
+        };
+        let global = fetch_global_cluster(&self.clients, &self.region, &self.global_cluster, deadline).await?;
+        if global.global_cluster_members().len() > 2 {
+            return Ok(Answer::Yes);
+        }
+        let mut marker = None;
+        loop {
+            let request = paced_client(&self.clients, &self.region, deadline).await?.describe_db_cluster_parameters();
+            let request = request.db_cluster_parameter_group_name(group).source("user").set_marker(marker);
+            let page = match aws::read("rds DescribeDBClusterParameters", deadline, request.send()).await {
+                // The permission is optional.
+                Err(failure) if failure.kind == FailureKind::Denied => return Ok(Answer::NotApplicable),
+                page => page?,
+            };
+            let rpo =
+                page.parameters().iter().find(|parameter| parameter.parameter_name() == Some("rds.global_db_rpo"));
+            if rpo.and_then(|rpo| rpo.parameter_value()).is_some_and(|value| value.parse::<u32>().is_ok()) {
+                return Ok(Answer::No(format!(
+                    "without a secondary it would block commits; reset rds.global_db_rpo in {group}"
+                )));
+            }
+            marker = page.marker.filter(|marker| !marker.is_empty());
+            if marker.is_none() {
+                return Ok(Answer::Yes);
+            }
+        }
+    }
+
     fn operation_name(&self) -> &'static str {
         if self.allow_data_loss { "failover" } else { "switchover" }
     }
@@ -122,9 +156,34 @@ fn minor_version(version: &str) -> Vec<&str> {
     version.split('.').take(if version.contains("mysql_aurora") { 5 } else { 2 }).collect()
 }
 
+/// The secondary cluster that a step promotes.
+struct Check<'a> {
+    action: &'a MoveGlobalCluster,
+    deadline: Instant,
+}
+
+impl DatabaseCheck for Check<'_> {
+    async fn answer(&mut self, question: Question) -> Result<Answer, Failure> {
+        match question {
+            // After a switchover, the old primary is its secondary.
+            Question::CommitsAlone if self.action.allow_data_loss => self.action.commits_alone(self.deadline).await,
+            // The observation covers the promotion. Aurora replicates the whole volume, and owns the roles and the fence.
+            _ => Ok(Answer::NotApplicable),
+        }
+    }
+}
+
 impl TryAction for MoveGlobalCluster {
     async fn warm(&self) {
         aws::warm(&self.clients, &self.region, aws_sdk_rds::Client::new).await;
+    }
+
+    async fn try_ready(&self, ready: &ReadyContext) -> Result<Vec<Finding>, Finding> {
+        let observed = self.try_observe(&ready.context).await.unwrap_or_else(ActionError::into_observed);
+        let mut findings = vec![Question::Promotable.mark(Finding::from_observed(&ready.subject, observed))];
+        let mut check = Check { action: self, deadline: call_deadline(&ready.context, READ_TIMEOUT) };
+        findings.extend(ask(&mut check, &ready.subject, &Question::ALL).await);
+        Ok(findings)
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {

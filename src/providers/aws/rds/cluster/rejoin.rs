@@ -133,6 +133,8 @@ fn next_for_snapshots(context: &ActionContext, snapshots: &[DbClusterSnapshot]) 
 }
 
 impl TryAction for RejoinCluster {
+    const MAKES_SEVERAL_CHANGES: bool = true;
+
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let evidence = match self.next(context).await? {
             Next::Done(copy) => return Ok(Observed::Done { evidence: self.evidence(copy.as_deref()) }),

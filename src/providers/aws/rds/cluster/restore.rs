@@ -267,6 +267,8 @@ fn describe(db_cluster: &DbCluster, writer: &DbInstance) -> String {
 }
 
 impl TryAction for RestoreCluster {
+    const MAKES_SEVERAL_CHANGES: bool = true;
+
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let mut params = self.params.clone();
         if params.snapshot.as_deref() == Some("newest") || params.restore_time.as_deref() == Some("latest") {

@@ -21,7 +21,7 @@ use crate::aws::rds::tags::{FENCE_TAG, add_tags, check_epoch, epoch_tag, new_tag
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::WriteFailure;
-use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// The stages that the tag's first word records. The former security groups follow it.
@@ -73,6 +73,29 @@ fn vpc(db_instance: &DbInstance) -> Option<&str> {
 }
 
 impl Fence {
+    /// Returns the fence that cuts a primary off, also if its reboot is still missing.
+    pub(super) async fn find(
+        context: &ActionContext,
+        clients: &Arc<Clients>,
+        region: &str,
+        db_instance: &DbInstance,
+    ) -> Result<Option<Self>, Failure> {
+        let former = parse_fence_tag(db_instance).1;
+        let security_group = match &attached_groups(db_instance.vpc_security_groups())[..] {
+            [only] if !former.is_empty() && !former.contains(only) => only.clone(),
+            _ => return Ok(None),
+        };
+        let instance = db_instance.db_instance_identifier().unwrap_or_default().to_owned();
+        let params = RdsFence { region: region.to_owned(), instance, security_group, if_primary: false };
+        let fence = Self { params, clients: Arc::clone(clients) };
+        match fence.check_group(context, db_instance).await {
+            Ok(_) => Ok(Some(fence)),
+            // The tag outlives a fence, and this group lets clients in: a person has chosen it since.
+            Err(failure) if failure.kind == FailureKind::Refused => Ok(None),
+            Err(failure) => Err(failure),
+        }
+    }
+
     async fn fetch(&self, context: &ActionContext) -> Result<DbInstance, Failure> {
         let RdsFence { region, instance, .. } = &self.params;
         fetch_instance(&self.clients, region, instance, call_deadline(context, READ_TIMEOUT)).await
@@ -247,7 +270,8 @@ impl Fence {
             None => self.create_group(context, &db_instance).await?,
         };
         let group = Some(id.as_str());
-        match stage(&db_instance, group) {
+        let found = stage(&db_instance, group);
+        match found {
             Stage::Rebooting | Stage::Fenced => return Ok(self.evidence(&db_instance, group)),
             Stage::Open => {
                 self.record_stage(
@@ -261,17 +285,32 @@ impl Fence {
             }
             Stage::Isolating | Stage::Isolated => {}
         }
+        let isolated = format!("{} has only the security group {id}", self.params.instance);
+        match self.reboot(context, group).await {
+            Ok(()) => Ok(format!("{isolated}, and RDS is rebooting it")),
+            // This attempt has changed nothing, and no later one would get further.
+            Err(ActionError::Write(WriteFailure(failure)))
+                if found != Stage::Open && failure.kind.before_sending() != FailureKind::Again =>
+            {
+                Err(ActionError::refused(format!("{isolated}, but: {failure}")))
+            }
+            Err(error) => Err(error.after_change(&isolated)),
+        }
+    }
+
+    /// Ends the open connections of an instance that has been given the fence's group.
+    async fn reboot(&self, context: &ActionContext, group: Option<&str>) -> ActionResult<()> {
         let db_instance = self.wait_until_isolated(context, group).await?;
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         let request = self.client(deadline).await?.reboot_db_instance().db_instance_identifier(&self.params.instance);
         let permit = context.acquire_permit()?;
         aws::write(permit, "rds RebootDBInstance", deadline, request.send()).await?;
         // Written after the reboot: a crash in between causes a second reboot, never a missing one.
-        self.record_stage(context, &db_instance, REBOOTED, &parse_fence_tag(&db_instance).1).await?;
-        Ok(format!("{} has only the security group {id}, and RDS is rebooting it", self.params.instance))
+        let recorded = self.record_stage(context, &db_instance, REBOOTED, &parse_fence_tag(&db_instance).1).await;
+        recorded.map_err(ActionError::after_write)
     }
 
-    async fn remove_fence(&self, context: &ActionContext) -> ActionResult<String> {
+    pub(super) async fn remove_fence(&self, context: &ActionContext) -> ActionResult<String> {
         let db_instance = self.fetch_primary(context).await?;
         let former = parse_fence_tag(&db_instance).1;
         let group = self.group(context, &db_instance).await?;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use aws_sdk_rds::types::DbInstance;
 use serde_json::Value;
 
-use super::fence::is_fenced;
+use super::fence::{Fence, is_fenced};
 use super::primary::Primary;
 use crate::aws;
 use crate::aws::rds::api::{fetch_instance, find_instance, paced_client};
@@ -17,6 +17,7 @@ use crate::aws::rds::tags::{backup_retention, check_epoch, tag_epoch};
 use crate::aws::rds::{RdsPromoteReadReplica, RdsSwitchoverReadReplica};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::readiness::database::Question;
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
@@ -55,6 +56,14 @@ impl PromoteReadReplica {
             .await
     }
 
+    /// Returns the fence of a former primary, if this step lifts it.
+    async fn fence_to_lift(&self, context: &ActionContext, db_instance: &DbInstance) -> Result<Option<Fence>, Failure> {
+        if !self.params.lifts_fence() || replication_source(db_instance).is_some() {
+            return Ok(None);
+        }
+        Fence::find(context, &self.clients, &self.params.region, db_instance).await
+    }
+
     /// Returns the primary whose settings a promotion has to match. After a switchover RDS keeps both instances.
     fn primary_of<'a>(&'a self, db_instance: &'a DbInstance) -> Option<Primary<'a>> {
         match self.method {
@@ -86,7 +95,9 @@ impl PromoteReadReplica {
                     db_instance.allocated_storage().map_or_else(|| "not told".to_owned(), |gib| format!("{gib} GiB")),
                 )
                 .with_measurement("status", status),
-            Finding::from_problem(name, Aspect::Matches, mismatch).with("replica of", source.unwrap_or("nobody")),
+            Question::Promotable
+                .mark(Finding::from_problem(name, Aspect::Matches, mismatch))
+                .with("replica of", source.unwrap_or("nobody")),
         ];
         let problem = Replication::from_instance(db_instance).problem(&self.params.instance);
         findings.extend(problem.map(|problem| Finding::not_ready(name, Aspect::Fresh, problem)));
@@ -133,7 +144,7 @@ impl PromoteReadReplica {
 
     /// Returns an error if the replica's source differs from `replica_of`.
     fn source_mismatch(&self, source: &str) -> Option<String> {
-        let expected = self.params.replica_of.as_deref()?;
+        let expected = self.params.primary()?;
         (!is_same_instance(expected, source))
             .then(|| format!("{} is a replica of {source}, not of {expected}", self.params.instance))
     }
@@ -172,6 +183,15 @@ impl TryAction for PromoteReadReplica {
         if let Some(cluster) = parent_cluster(&db_instance) {
             return Ok(Observed::Impossible { reason: self.cluster_member_error(cluster) });
         }
+        if self.fence_to_lift(context, &db_instance).await?.is_some() {
+            check_epoch(context, name, db_instance.tag_list())?;
+            let evidence = format!("{name} is fenced and is {status}");
+            return Ok(if is_serving(status) {
+                Observed::NotDone { evidence, before: Value::Null }
+            } else {
+                Observed::Unknown { reason: format!("{evidence}; that must finish first") }
+            });
+        }
         if is_fenced(&db_instance) {
             let reason = format!("{name} is a fenced former primary: make it a replica first, with rds.rejoin");
             return Ok(Observed::Impossible { reason });
@@ -203,6 +223,9 @@ impl TryAction for PromoteReadReplica {
 
         // Another instance may have taken the name since the observation.
         let db_instance = self.fetch(context).await?;
+        if let Some(fence) = self.fence_to_lift(context, &db_instance).await? {
+            return Ok(Applied::Accepted { evidence: fence.remove_fence(context).await? });
+        }
         let source = replication_source(&db_instance)
             .ok_or_else(|| Failure::retryable(format!("{name} is no longer a replica")))?;
         self.check_promotable(context, &db_instance, source).map_err(|refusal| {
@@ -234,6 +257,10 @@ impl TryAction for PromoteReadReplica {
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let db_instance = self.fetch(context).await?;
         let (name, status) = (&self.params.instance, instance_status(&db_instance));
+        let is_changing = db_instance.vpc_security_groups().iter().any(|group| group.status() == Some("adding"));
+        if is_changing || self.fence_to_lift(context, &db_instance).await?.is_some() {
+            return Ok(Verified::NotYet { evidence: format!("the security groups of {name} are not in effect yet") });
+        }
         Ok(match replication_source(&db_instance) {
             _ if is_unrecoverable(status) => Verified::Failed { reason: format!("{name} is {status}") },
             None if is_serving(status) => Verified::yes(format!("{name} is {status} and is not a replica")),

@@ -392,17 +392,18 @@ impl Rejoin {
             ),
         };
         let request = self.client(deadline).await?.describe_db_snapshots().db_snapshot_identifier(snapshot);
-        let status = match aws::read("rds DescribeDBSnapshots", deadline, request.send()).await {
-            Ok(response) => response.db_snapshots().first().map(|listed| listed.status.clone().unwrap_or_default()),
+        let listed = match aws::read("rds DescribeDBSnapshots", deadline, request.send()).await {
+            Ok(response) => response.db_snapshots().first().cloned(),
             Err(failure) if failure.kind == FailureKind::Missing => None,
             Err(failure) => return Err(not_saved(failure).into()),
         };
-        match status.as_deref() {
+        let percent = listed.as_ref().and_then(|listed| listed.percent_progress()).unwrap_or_default();
+        match listed.as_ref().map(|listed| listed.status().unwrap_or_default()) {
             Some("available") => Ok(None),
             Some(status @ ("failed" | "deleting")) => {
                 Err(not_saved(Failure::refused(format!("the snapshot {snapshot} is {status}"))).into())
             }
-            Some(status) => Ok(Some(Progress::Waiting(format!("the snapshot {snapshot} is {status}")))),
+            Some(status) => Ok(Some(Progress::Waiting(format!("the snapshot {snapshot} is {status}: {percent} %")))),
             None => {
                 let request = self.client(deadline).await?.create_db_snapshot();
                 let request = request.db_instance_identifier(instance).db_snapshot_identifier(snapshot);
@@ -517,6 +518,8 @@ fn tolerate_refusal(result: Result<(), WriteFailure>, consequence: &str) -> Resu
 }
 
 impl TryAction for Rejoin {
+    const MAKES_SEVERAL_CHANGES: bool = true;
+
     /// Checks that both instances exist, and the key of the replica. Their roles are the reverse of those in a run for
     /// as long as the service is protected.
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {

@@ -13,7 +13,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_aws_region;
 use crate::sdk::config::values::arn::{Arn, region_from_arn};
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, Touch};
+use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
 
 /// `rds.failover_cluster` makes another instance the writer of its DB cluster. Done when the cluster is `available`
 /// and `instance` is its writer. If RDS chooses, it is done when the writer has changed; the tag `failoverd:failover`
@@ -158,6 +158,10 @@ impl RequiredPermissions for RdsFailoverGlobalCluster {
         Requirement::aws(&["rds:DescribeGlobalClusters"], |params| params.arns()[..1].to_vec()),
         Requirement::aws(&["rds:DescribeDBClusters"], |params| params.arns()[1..].to_vec()),
         Requirement::aws(&["rds:FailoverGlobalCluster"], Self::arns),
+        Requirement::aws(&["rds:DescribeDBClusterParameters"], |params: &Self| {
+            vec![Arn::new("rds", &params.region, "cluster-pg:", UNRESOLVED)]
+        })
+        .optional("to see whether `rds.global_db_rpo` would block commits"),
     ];
 }
 

@@ -13,6 +13,9 @@ use crate::sdk::config::validators::validate_aws_region;
 use crate::sdk::config::values::arn::Arn;
 use kernel::model::{EffectKind, HumanDuration, Touch};
 
+/// The start of a `replica_of` that also accepts a fenced primary.
+pub(crate) const FENCED_OR: &str = "fenced or ";
+
 /// `rds.promote_read_replica` promotes a read replica to a standalone DB instance. Done when the instance is
 /// not a replica and serves, which it also does during its first backup. An instance that was never a replica therefore counts as promoted.
 ///
@@ -33,6 +36,8 @@ pub struct RdsPromoteReadReplica {
     /// DB instance identifier of the replica.
     pub instance: String,
     /// The primary: its DB instance identifier, `REGION:IDENTIFIER`, or its ARN. A replica of another instance is refused.
+    /// So is an instance that `rds.fence` has fenced, unless you write `fenced or PRIMARY`. Its fence is then lifted,
+    /// with the permissions of `rds.fence`.
     #[serde(default)]
     pub replica_of: Option<String>,
     /// Name of the promoted service, for the guard "one promotion per service and epoch" (default: the value of
@@ -50,9 +55,18 @@ impl RdsPromoteReadReplica {
         vec![instance_arn(&self.region, &self.instance)]
     }
 
+    /// Returns the primary that `replica_of` names.
+    pub(crate) fn primary(&self) -> Option<&str> {
+        self.replica_of.as_deref().map(|text| text.trim_start_matches(FENCED_OR))
+    }
+
+    pub(crate) fn lifts_fence(&self) -> bool {
+        self.replica_of.as_ref().is_some_and(|text| text.starts_with(FENCED_OR))
+    }
+
     /// Returns the ARN of the primary, as far as `replica_of` names it.
     fn primary_arns(&self) -> Vec<Arn> {
-        let Some(primary) = &self.replica_of else { return Vec::new() };
+        let Some(primary) = self.primary() else { return Vec::new() };
         vec![match primary.split_once(':') {
             Some(("arn", _)) => instance_arn(&self.region, primary),
             Some((region, name)) => instance_arn(region, name),
@@ -188,7 +202,7 @@ fn validate_promotion(report: &mut Report<'_>, at: &Path, promote: &RdsPromoteRe
             format!("`{instance}` would be promoted whatever it is a replica of"),
             "add `replica_of = \"the primary's identifier\"`",
         );
-    } else if promote.replica_of.as_ref() == Some(instance) {
+    } else if promote.primary() == Some(instance.as_str()) {
         report.error("any_replica", &at.key("replica_of"), "an instance is not its own replica", "name the primary");
     }
 }

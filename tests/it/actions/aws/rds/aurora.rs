@@ -452,3 +452,23 @@ async fn switchover_does_not_report_two_primaries() -> Result<()> {
     ensure!(!notices.iter().any(|notice| notice.contains("two primaries")), "{notices:#?}");
     Ok(())
 }
+
+#[tokio::test]
+async fn only_secondary_with_a_managed_rpo_is_not_ready() -> Result<()> {
+    let (moto, clients) = setup_global().await?;
+    let group = ("DBClusterParameterGroupName", "strict");
+    let create = [group, ("DBParameterGroupFamily", "aurora-postgresql16"), ("Description", "test")];
+    moto.query("rds", WEST, "CreateDBClusterParameterGroup", &create).await?;
+    moto.query("rds", WEST, "ModifyDBCluster", &[("DBClusterIdentifier", "shop-west"), group]).await?;
+    let action = global_action(&clients, "rds.failover_global_cluster", json!({ "allow_data_loss": true }));
+    assert_eq!(action.not_ready_reasons().await, "");
+    let rpo = [
+        group,
+        ("Parameters.Parameter.1.ParameterName", "rds.global_db_rpo"),
+        ("Parameters.Parameter.1.ParameterValue", "20"),
+        ("Parameters.Parameter.1.Source", "user"),
+    ];
+    moto.query("rds", WEST, "ModifyDBClusterParameterGroup", &rpo).await?;
+    assert!(action.not_ready_reasons().await.contains("reset rds.global_db_rpo"));
+    Ok(())
+}

@@ -107,3 +107,30 @@ async fn group_with_inbound_rule_is_rejected() -> Result<()> {
     ensure!(moto.calls_of(MODIFY).await?.is_empty(), "the instance was changed");
     Ok(())
 }
+
+#[tokio::test]
+async fn whole_or_half_fence_is_lifted_only_by_a_promotion_that_asks_for_it() -> Result<()> {
+    let (moto, closed_group) = setup_primary().await?;
+    moto.set_delay("rds_reboot", Duration::ZERO).await?;
+    let promote = |replica_of: &str, epoch| {
+        let params = json!({ "region": EAST, "instance": "shop", "replica_of": replica_of });
+        ActionUnderTest::new("rds.promote_read_replica", params, &aws_clients(moto.port())).at_epoch(epoch)
+    };
+    let lift = |epoch| promote("fenced or us-west-2:shop-replica", epoch);
+    fence_action(&moto, &closed_group).run().await?;
+    expect_impossible(promote("us-west-2:shop-replica", 6).observe().await)?;
+    assert!(expect_impossible(lift(4).observe().await)?.contains("fenced by epoch 5"));
+    assert!(lift(6).not_ready_reasons().await.contains("not a replica"));
+    lift(6).run().await?;
+    assert_eq!(primary_security_group(&moto).await?, "sg-app");
+    expect_done(lift(7).observe().await)?;
+    assert!(expect_impossible(fence_action(&moto, &closed_group).observe().await)?.contains("fenced by epoch 6"));
+
+    let fence = fence_action(&moto, &closed_group).at_epoch(7);
+    moto.inject_fault(Fault::new(FaultKind::AccessDenied).action(REBOOT).times(2)).await?;
+    assert!(expect_unknown(fence.apply().await)?.contains("has only the security group"));
+    assert!(expect_refused(fence.apply().await, false)?.contains("has only the security group"));
+    lift(8).run().await?;
+    assert_eq!(primary_security_group(&moto).await?, "sg-app");
+    Ok(())
+}
