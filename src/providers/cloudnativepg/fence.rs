@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::clone;
+use super::readiness::Check;
 use super::resource::{ALL_INSTANCES, FENCED_INSTANCES, Handle, OWN_FENCE, State, clusters};
 use super::settings::CloudnativepgFence;
 use crate::kubernetes::api::cluster::Cluster;
@@ -15,9 +16,10 @@ use crate::postgres::client::connect;
 use crate::sdk::action::phases::{READ_TIMEOUT, as_verified, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::SecretText;
+use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+use kernel::model::{Applied, Finding, Observed, Verified};
 
 /// The time after which a server counts as not responding.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -71,8 +73,11 @@ impl TryAction for Fence {
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let unusable = |failure| finding_from_failure(&context.subject, failure);
         // Without a topology it could be fenced, but never made a replica.
-        self.handle.fetch(&context.context).await.map_err(unusable)?.check_distributed().map_err(unusable)?;
-        Ok(vec![Finding::ready(&context.subject, Aspect::Matches)])
+        let state = self.handle.fetch(&context.context).await.map_err(unusable)?;
+        state.check_distributed().map_err(unusable)?;
+        let deadline = call_deadline(&context.context, READ_TIMEOUT);
+        let mut check = Check { handle: &self.handle, state: &state, successor: None, deadline };
+        Ok(ask(&mut check, &context.subject, &[Question::FenceHolds]).await)
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {

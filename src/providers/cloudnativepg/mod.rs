@@ -12,6 +12,7 @@ mod probe;
 #[cfg(feature = "cloudnativepg")]
 mod promote;
 #[cfg(feature = "cloudnativepg")]
+mod readiness;
 mod rejoin;
 #[cfg(feature = "cloudnativepg")]
 mod resource;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::demote::fetch_token;
+use super::readiness::Check;
 use super::resource::{Handle, RETAINED_VOLUMES, STALE_TOKEN, without_own_fence};
 use super::settings::{CloudnativepgCluster, CloudnativepgPromote};
 use crate::kubernetes::api::cluster::Cluster;
@@ -14,6 +15,7 @@ use crate::postgres::verify_write::{ConnectParams, prove_writable};
 use crate::sdk::action::phases::{READ_TIMEOUT, as_verified, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::SecretText;
+use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
@@ -55,7 +57,13 @@ impl TryAction for Promote {
             (true, true) => None,
         };
         let revert = self.handle.check_revert(&context.context, &state, "replica").await;
-        Ok([Finding::from_problem(subject, Aspect::Matches, problem)].into_iter().chain(revert).collect())
+        let mut check = Check { handle: &self.handle, state: &state, successor: None, deadline };
+        let answers = ask(&mut check, subject, &[Question::Promotable, Question::CommitsAlone]).await;
+        Ok([Finding::from_problem(subject, Aspect::Matches, problem)]
+            .into_iter()
+            .chain(revert)
+            .chain(answers)
+            .collect())
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {

@@ -1,26 +1,32 @@
 //! `cloudnativepg.rejoin`.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
 use super::clone;
+use super::readiness::Check;
 use super::resource::{Handle, RETAINED_VOLUMES, State, clusters, without_own_fence};
 use super::settings::CloudnativepgRejoin;
 use crate::kubernetes::api::cluster::Cluster;
 use crate::kubernetes::api::conflict_retry::Versioned;
 use crate::kubernetes::api::markers;
 use crate::postgres::PostgresCatchUp;
-use crate::postgres::client::connect;
+use crate::postgres::client::{Session, connect};
 use crate::postgres::reprotect::catch_up::{CatchUp, replication_problem};
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::failure::one_line;
+use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ParameterError, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+use kernel::model::{Applied, Finding, Observed, Verified};
+
+/// Selects a replica's system identifier, its timeline, and the position from which it asks for WAL.
+const RECEIVED_QUERY: &str = "SELECT system_identifier, greatest(timeline_id, min_recovery_end_timeline), \
+    pg_last_wal_receive_lsn() - '0/0'::pg_lsn FROM pg_control_system(), pg_control_checkpoint(), pg_control_recovery()";
 
 /// Makes a cluster a replica of the primary one.
 pub(super) struct Rejoin {
@@ -45,6 +51,24 @@ impl Rejoin {
     pub(super) fn new(params: CloudnativepgRejoin, clients: &Arc<Clients>) -> Result<Self, ParameterError> {
         let (handle, primary) = (Handle::new(&params.resource(), clients)?, Handle::new(&params.primary, clients)?);
         Ok(Self { handle, primary, params })
+    }
+
+    /// True for a replica on the primary's timeline whose next WAL the primary has removed, and no archive has.
+    async fn has_lost_wal(&self, state: &State, source: &Session, deadline: Instant) -> Result<bool, Failure> {
+        let has_archive = |entry: &Value| !entry["barmanObjectStore"].is_null() || !entry["plugin"].is_null();
+        if state.external_cluster(state.primary()).is_some_and(has_archive) {
+            return Ok(false);
+        }
+        let standby = connect(&self.params.url, None, deadline).await?;
+        let row = standby.query_row(RECEIVED_QUERY, deadline).await?;
+        let numbers: Vec<i128> = row.into_iter().flatten().filter_map(|text| text.parse().ok()).collect();
+        let [identifier, timeline, received] = numbers[..] else { return Ok(false) };
+        let sql = format!(
+            "SELECT (system_identifier = {identifier} AND left(needed, 8) = '{timeline:08X}' AND substr(needed, 9) < \
+             (SELECT min(substr(name, 9) COLLATE \"C\") FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{{24}}$'))::text \
+             FROM pg_control_system(), pg_walfile_name('0/1'::pg_lsn + {received}) AS needed"
+        );
+        Ok(source.query_value(&sql, deadline).await? == "true")
     }
 
     /// Returns the name of the primary cluster in the topology, and the work.
@@ -73,7 +97,9 @@ impl Rejoin {
                 return Ok((name, Work::Repoint(state)));
             }
             let is_new = state.annotation(RETAINED_VOLUMES).is_some() && markers::is_of_run(context, &state.0);
-            let may_clone = self.params.discard && !is_new && !state.is_demoting();
+            let may_clone = !is_new
+                && !state.is_demoting()
+                && (self.params.discard || self.has_lost_wal(&state, &source, deadline).await == Ok(true));
             let is_streaming = async {
                 let standby = connect(&self.params.url, None, deadline).await?;
                 replication_problem(&standby, &source, deadline).await
@@ -102,8 +128,10 @@ impl TryAction for Rejoin {
         // The roles are the other way round until the step is needed, so only the topology is checked.
         let unusable = |failure| finding_from_failure(&context.subject, failure);
         let state = self.handle.fetch(&context.context).await.map_err(unusable)?;
-        state.check_can_follow(&self.primary.fetch(&context.context).await.map_err(unusable)?).map_err(unusable)?;
-        Ok(vec![Finding::ready(&context.subject, Aspect::Matches)])
+        let successor = self.primary.fetch(&context.context).await.map_err(unusable)?;
+        let deadline = call_deadline(&context.context, READ_TIMEOUT);
+        let mut check = Check { handle: &self.handle, state: &state, successor: Some(&successor), deadline };
+        Ok(ask(&mut check, &context.subject, &[Question::ServesOldPrimary]).await)
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {

@@ -29,7 +29,7 @@ use crate::sdk::prober::{ProbeBuildError, ProbeContext, check_role, with_facts};
 use crate::sdk::sync::lock;
 use crate::sdk::traits::{AnyProbe, Probe};
 use crate::{CauseRow, ProbeParameters};
-use kernel::model::{CauseKind, Health, HumanDuration, Observation, Role};
+use kernel::model::{CauseKind, Facts, Health, HumanDuration, Observation, Role};
 
 const CAUSES: &[CauseRow] = &[
     down(CauseKind::WrongRole, "the cluster has no leader, or the leader does not have the role `expect`"),
@@ -57,6 +57,7 @@ impl ProbeParameters for PatroniProbe {
             servers: Mutex::default(),
             leader: Mutex::default(),
             epoch: ManagerEpoch::default(),
+            config: Mutex::default(),
         }))
     }
 }
@@ -81,6 +82,8 @@ struct ClusterProbe {
     /// The member that last led.
     leader: Mutex<Option<Arc<Server>>>,
     epoch: ManagerEpoch,
+    /// The configuration as it was last read, with the epoch.
+    config: Mutex<DynamicConfig>,
 }
 
 fn role(observation: &Observation) -> Option<Role> {
@@ -96,6 +99,30 @@ fn without_patroni(checked: Vec<Checked>, error: ProbeError) -> Observation {
     let any_answers = checked.iter().any(|(_, state)| state.health() == Health::Up);
     let states = checked.into_iter().map(|(_, state)| state).filter(|_| !any_answers);
     states.max_by_key(|state| state.health() == Health::Unknown).unwrap_or_else(|| error.into())
+}
+
+/// Corrects the facts of a leader in recovery by what only Patroni knows.
+fn apply_config(facts: &mut Facts, config: &DynamicConfig) {
+    if facts.role != Some(Role::Replica) || facts.streaming == Some(true) {
+        return;
+    }
+    if config.is_detached() || config.is_paused() {
+        facts.figures.retain(|figure| figure.name != Facts::REPLICATION_BROKEN);
+    }
+    if config.is_detached() {
+        // It follows nobody: its recovery is the fence of a primary.
+        *facts = Facts {
+            role: Some(Role::Primary),
+            read_only: Some(true),
+            streaming: None,
+            lag: None,
+            missing: None,
+            to_replay: None,
+            source: None,
+            follower: None,
+            ..std::mem::take(facts)
+        };
+    }
 }
 
 /// Attributes a failed call of a server that accepts connections.
@@ -259,6 +286,13 @@ impl ClusterProbe {
         }
     }
 
+    async fn fetch_epoch(&self, api: &str, deadline: Instant) -> Option<u64> {
+        let config = self.client.config(api, deadline).await?;
+        let epoch = config.epoch();
+        *lock(&self.config) = config;
+        Some(epoch)
+    }
+
     /// Checks that the configuration can be read. etcd is asked first, because it returns before the members.
     async fn check_manager(&self, started: Instant, deadline: Instant) -> Result<(), ProbeError> {
         if let Ok(Some(_)) = self.client.read_etcd(started + self.context.timeout / 2).await {
@@ -286,7 +320,10 @@ impl Probe for ClusterProbe {
         let leader = lock(&self.leader).clone();
         if let Some(leader) = leader {
             let deadline = started + self.context.timeout.mul_f32(0.7);
-            self.epoch.report(&mut observation, deadline, Box::pin(self.client.epoch(&leader.api, deadline))).await;
+            self.epoch.report(&mut observation, deadline, Box::pin(self.fetch_epoch(&leader.api, deadline))).await;
+            if let Observation::Up { facts: Some(facts), .. } = &mut observation {
+                apply_config(facts, &lock(&self.config));
+            }
         }
         match check_role(self.expect, role(&observation)) {
             Ok(()) => observation,

@@ -9,8 +9,13 @@ use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 
 use super::BINARY;
-use crate::actions::{ActionUnderTest, clients, expect_accepted, expect_done, expect_impossible, expect_refused};
+use crate::actions::{
+    ActionUnderTest, clients, expect_accepted, expect_done, expect_impossible, expect_in_progress, expect_not_done,
+    expect_unknown,
+};
+use crate::fleet::eventually;
 use crate::fleet::merged;
+use crate::fleet::servers::postgres::query;
 use crate::fleet::two_way::TIMEOUT;
 use crate::fleet::two_way::campaign::{self, faults};
 use crate::fleet::two_way::cloudnativepg::{Topology, cluster_name};
@@ -69,10 +74,53 @@ async fn cloudnativepg_undoes_a_demotion_and_guards_a_clone() -> Result<()> {
     // A finalizer holds the deleted Cluster, so the first attempt ends half way.
     api.patch(&name, &params, &Patch::Merge(json!({ "metadata": { "finalizers": ["example.com/hold"] } }))).await?;
     let interrupted = rejoin(true).with_timeout(Duration::from_secs(10));
-    assert!(expect_refused(interrupted.apply().await, true)?.contains("still being deleted"));
+    assert!(expect_unknown(interrupted.apply().await)?.contains("still being deleted"));
     expect_done(fence.observe().await)?;
     api.patch(&name, &params, &Patch::Merge(json!({ "metadata": { "finalizers": null } }))).await?;
     rejoin(true).run().await?;
     assert!(rejoin(true).verify().await?.contains("saved to the PersistentVolumes pv-"));
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make faults"]
+async fn cloudnativepg_lifts_a_fence_and_clones_only_a_replica_that_lost_its_wal() -> Result<()> {
+    let (topology, clients) = (Topology::start(BINARY).await?, Arc::new(clients()));
+    let cluster = |region: usize| json!({ "kubeconfig": topology.kubeconfig(), "context": REGIONS[region], "cluster": format!("db/{}", cluster_name(region)) });
+    let url = |region| topology.urls(region, Location::Outside).concat();
+    let action = |verb: &str, region, more: Value| {
+        let params = merged(merged(cluster(region), json!({ "url": url(region) })), more);
+        ActionUnderTest::new(&format!("cloudnativepg.{verb}"), params, &clients).with_timeout(TIMEOUT)
+    };
+    let patch_west = async |patch: Value| {
+        topology.clusters().patch(&cluster_name(1), &PatchParams::default(), &Patch::Merge(patch)).await
+    };
+    let rejoin = action("rejoin", 1, json!({ "primary": cluster(0), "source": url(0) }));
+
+    action("fence", 0, json!({})).run().await?;
+    action("promote", 0, json!({})).at_epoch(6).run().await?;
+    expect_in_progress(rejoin.observe().await)?;
+    rejoin.verify().await?;
+
+    let promote = action("promote", 1, json!({}));
+    assert_eq!(promote.not_ready_reasons().await + &rejoin.not_ready_reasons().await, "");
+    patch_west(json!({ "spec": { "postgresql": { "synchronous": { "method": "any", "number": 1 } } } })).await?;
+    assert!(promote.not_ready_reasons().await.contains("dataDurability"));
+
+    patch_west(json!({ "metadata": { "annotations": { "cnpg.io/fencedInstances": r#"["*"]"# } } })).await?;
+    let primary = topology.urls(0, Location::Inside).concat();
+    eventually(TIMEOUT, "the replica to stop", async || {
+        anyhow::ensure!(query(&primary, "SELECT 1 FROM pg_stat_replication").await?.is_empty());
+        Ok(())
+    })
+    .await?;
+    query(&primary, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots").await?;
+    query(&primary, "ALTER SYSTEM SET wal_keep_size = 0").await?;
+    for _ in 0..4 {
+        query(&primary, "SELECT pg_reload_conf(), pg_switch_wal(); CHECKPOINT").await?;
+    }
+    query(&primary, "ALTER SYSTEM RESET wal_keep_size").await?;
+    patch_west(json!({ "metadata": { "annotations": { "cnpg.io/fencedInstances": null } } })).await?;
+    eventually(TIMEOUT, "the gap to show", async || expect_not_done(rejoin.observe().await)).await?;
+    rejoin.run().await.map(drop)
 }

@@ -83,6 +83,21 @@ async fn patroni_fence_outlasts_a_local_failover_and_a_paused_cluster_is_promote
     fence.compensate(&before).await?;
     wait_for_primary(false, 5).await?;
 
+    // A demoted cluster is a fenced primary, and its standby follows it again once that is lifted.
+    let own = json!({ "cluster": cluster_table(&pair, 0) });
+    let writable = crate::probes::expect_facts(&crate::probes::build_probe(json!({ "patroni": own }))).await;
+    action("patroni.fence", json!({ "cluster": own["cluster"], "demote": true })).run().await?;
+    wait_for_primary(true, 5).await?;
+    let fenced = attempt(&*probe, WAIT_TIMEOUT).await.facts().cloned().context("no facts")?;
+    ensure!(fenced.offset >= writable.offset && fenced.history == writable.history, "{fenced:?} {writable:?}");
+    action("patroni.promote", own.clone()).at_epoch(6).run().await?;
+    wait_for_primary(false, 6).await?;
+    action("patroni.catch_up", json!({ "cluster": cluster_table(&pair, 1), "source": own["cluster"] }))
+        .verify()
+        .await?;
+    query(&east.leader().await?.url(), "ALTER SYSTEM SET default_transaction_read_only = off").await?;
+    assert!(fence.not_ready_reasons().await.contains("overrides Patroni"));
+
     west.patch(&json!({ "pause": true })).await?;
     let planned = action("patroni.promote", json!({ "cluster": cluster_table(&pair, 1), "resume": false }));
     ensure!(expect_impossible(planned.observe().await)?.contains("patronictl resume"));

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::readiness::{check_access, check_etcd};
+use super::readiness::{Check, check_access, check_etcd};
 use crate::patroni::client::Client;
 use crate::patroni::client::config::DynamicConfig;
 use crate::patroni::client::snapshot::{Origin, Snapshot};
@@ -13,9 +13,10 @@ use crate::patroni::settings::PatroniFence;
 use crate::postgres::fence::{FenceState, prove_write_rejected, termination_query};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+use kernel::model::{Applied, Finding, Observed, Verified};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const NOT_LOADED: &str = "the leader has not loaded default_transaction_read_only; is it overridden in the member's \
@@ -117,21 +118,20 @@ impl Fence {
         }
     }
 
-    async fn check_ready(&self, deadline: Instant) -> Result<(), Failure> {
+    async fn check_ready(&self, subject: &str, deadline: Instant) -> Result<Vec<Finding>, Failure> {
         let (snapshot, leader) = check_access(&self.client, deadline).await?;
         check_etcd(&self.client, &snapshot, deadline).await?;
         if !self.demote && !leader.is_in_recovery(deadline).await? {
             FenceState::fetch(&leader, deadline).await?;
         }
-        Ok(())
+        Ok(ask(&mut Check { snapshot: &snapshot, leader: &leader, deadline }, subject, &[Question::FenceHolds]).await)
     }
 }
 
 impl TryAction for Fence {
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
-        let checked = self.check_ready(call_deadline(&context.context, READ_TIMEOUT)).await;
-        checked.map_err(|failure| finding_from_failure(&context.subject, failure))?;
-        Ok(vec![Finding::ready(&context.subject, Aspect::Permitted)])
+        let checked = self.check_ready(&context.subject, call_deadline(&context.context, READ_TIMEOUT)).await;
+        checked.map_err(|failure| finding_from_failure(&context.subject, failure))
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {

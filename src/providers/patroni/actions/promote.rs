@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use serde_json::Value;
 
-use super::readiness::check_access;
+use super::readiness::{Check, check_access};
 use crate::patroni::client::config::DynamicConfig;
 use crate::patroni::client::snapshot::Snapshot;
 use crate::patroni::client::{Client, MEMBER_TIMEOUT};
@@ -14,6 +14,7 @@ use crate::postgres::standby::check_readiness;
 use crate::postgres::verify_write::{ConnectParams, prove_writable};
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
@@ -69,11 +70,17 @@ impl TryAction for Promote {
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let deadline = call_deadline(&context.context, READ_TIMEOUT);
         let checked = check_access(&self.client, deadline).await;
-        let (snapshot, leader) = checked.map_err(|failure| finding_from_failure(&context.subject, failure))?;
-        // Patroni sets `synchronous_standby_names` itself.
+        let (snapshot, leader) =
+            checked.map_err(|failure| Question::Promotable.mark(finding_from_failure(&context.subject, failure)))?;
+        // `synchronous_standby_names` is checked below, since Patroni may set it itself.
         let mut findings = check_readiness(&leader, None, Some(""), deadline).await;
         let problem = (snapshot.config.is_paused() && !self.params.resume).then(|| PAUSED.to_owned());
         findings.push(Finding::from_problem(&context.subject, Aspect::Serves, problem));
+        let questions =
+            [Question::CommitsAlone, Question::ServesOldPrimary, Question::Complete, Question::RestartKeepsRole];
+        findings.extend(
+            ask(&mut Check { snapshot: &snapshot, leader: &leader, deadline }, &context.subject, &questions).await,
+        );
         Ok(findings)
     }
 

@@ -6,6 +6,35 @@ use crate::patroni::client::Client;
 use crate::patroni::client::snapshot::Snapshot;
 use crate::postgres::client::Session;
 use crate::sdk::clients::{Failure, FailureKind};
+use crate::sdk::readiness::database::{Answer, DatabaseCheck, Question};
+
+// Each query selects a problem with its remedy, or no row.
+const NO_STANDBY: &str = "SELECT 'with synchronous_mode_strict its commits would wait for a second member; add one, \
+    or turn that off' WHERE NOT EXISTS (SELECT FROM pg_stat_replication WHERE state = 'streaming')";
+const NO_REWIND_HINTS: &str = "SELECT 'pg_rewind needs data checksums or wal_log_hints; turn wal_log_hints on' \
+    WHERE current_setting('data_checksums') = 'off' AND current_setting('wal_log_hints') = 'off'";
+const OVERRIDDEN: &str = "SELECT 'default_transaction_read_only is set by ALTER SYSTEM, which overrides Patroni; reset it' \
+    FROM pg_file_settings WHERE name = 'default_transaction_read_only' AND sourcefile LIKE '%/postgresql.auto.conf'";
+
+/// A cluster, with a session of its leader.
+pub(super) struct Check<'a> {
+    pub(super) snapshot: &'a Snapshot,
+    pub(super) leader: &'a Session,
+    pub(super) deadline: Instant,
+}
+
+impl DatabaseCheck for Check<'_> {
+    async fn answer(&mut self, question: Question) -> Result<Answer, Failure> {
+        let sql = match question {
+            Question::CommitsAlone if self.snapshot.config.is_strictly_synchronous() => NO_STANDBY,
+            Question::ServesOldPrimary => NO_REWIND_HINTS,
+            Question::FenceHolds => OVERRIDDEN,
+            _ => return Ok(Answer::NotApplicable),
+        };
+        let row = self.leader.query(sql, self.deadline).await?.first;
+        Ok(Answer::unless(row.into_iter().flatten().flatten().next()))
+    }
+}
 
 /// Checks that the cluster accepts changes and the superuser. Returns its state and a session of its leader.
 pub(super) async fn check_access(client: &Client, deadline: Instant) -> Result<(Snapshot, Session), Failure> {

@@ -23,6 +23,7 @@ use crate::sdk::action::parameters::display_url;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
+use crate::sdk::readiness::database::Question;
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
@@ -69,6 +70,8 @@ enum Change {
 enum Next {
     Change(Change),
     Wait(String),
+    /// The leader is set to follow the source, and does not stream.
+    Stalled(String),
     Done,
 }
 
@@ -257,11 +260,9 @@ impl Rejoin {
         Ok(match (self.following_config(survey) == *config, leader.fork) {
             (false, _) => Next::Change(Change::Follow),
             (true, Some(_)) => Next::Wait(format!("Patroni has not rewound member {} yet", leader.member.name)),
-            (true, None) => Next::Wait(format!(
-                "member {}: {}; if that lasts, see in its log whether the source still has the WAL",
-                leader.member.name,
-                survey.stream_problem.unwrap_or_default()
-            )),
+            (true, None) => {
+                Next::Stalled(format!("member {}: {}", leader.member.name, survey.stream_problem.unwrap_or_default()))
+            }
         })
     }
 
@@ -370,17 +371,19 @@ impl Rejoin {
 }
 
 impl TryAction for Rejoin {
+    const MAKES_SEVERAL_CHANGES: bool = true;
+
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let checked = check_access(&self.own, call_deadline(&context.context, READ_TIMEOUT)).await;
         let (snapshot, _) = checked.map_err(|failure| finding_from_failure(&context.subject, failure))?;
         let problem = (!snapshot.config.uses_rewind()).then(|| NO_REWIND.to_owned());
-        Ok(vec![Finding::from_problem(&context.subject, Aspect::Permitted, problem)])
+        Ok(vec![Question::ServesOldPrimary.mark(Finding::from_problem(&context.subject, Aspect::Permitted, problem))])
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         Ok(match self.fetch_next(context).await?.1 {
             Next::Done => Observed::Done { evidence: STREAMING.into() },
-            Next::Wait(evidence) => Observed::InProgress { evidence },
+            Next::Wait(evidence) | Next::Stalled(evidence) => Observed::InProgress { evidence },
             Next::Change(change) => {
                 Observed::NotDone { evidence: format!("next: {}", change.describe()), before: Value::Null }
             }
@@ -412,6 +415,10 @@ impl TryAction for Rejoin {
         Ok(match (next, record) {
             (Next::Change(change), _) => Verified::Lost { reason: format!("next: {}", change.describe()) },
             (Next::Wait(evidence), _) => Verified::NotYet { evidence },
+            // Patroni refuses to reinitialize a leader.
+            (Next::Stalled(reason), _) => {
+                Verified::stalled(&reason, &format!("if its log says that the WAL was removed, {REBUILD}"))
+            }
             (Next::Done, None) => Verified::yes(STREAMING),
             (Next::Done, Some(RejoinRecord { stranded, .. })) => Verified::Yes {
                 evidence: format!("{STREAMING}; {stranded}"),

@@ -78,6 +78,17 @@ impl DynamicConfig {
         parse_bool(self.get(&READ_ONLY)) == Some(true)
     }
 
+    /// True if Patroni chooses the synchronous standbys once the cluster is a primary one.
+    pub(crate) fn is_synchronous(&self) -> bool {
+        let mode = &self.0["synchronous_mode"];
+        parse_bool(mode) == Some(true) || mode.as_str().is_some_and(|mode| mode.eq_ignore_ascii_case("quorum"))
+    }
+
+    /// True if commits wait also while there is no synchronous standby.
+    pub(crate) fn is_strictly_synchronous(&self) -> bool {
+        self.is_synchronous() && parse_bool(&self.0["synchronous_mode_strict"]) == Some(true)
+    }
+
     pub(crate) fn uses_rewind(&self) -> bool {
         parse_bool(&self.0["postgresql"]["use_pg_rewind"]) == Some(true)
     }

@@ -80,10 +80,10 @@ impl Client {
         if status["state"].is_string() { Ok(status) } else { Err(Failure::refused("`api` does not lead to Patroni")) }
     }
 
-    /// Returns the epoch in the configuration of the member at `api`.
-    pub(crate) async fn epoch(&self, api: &str, deadline: Instant) -> Option<u64> {
+    /// Returns the configuration of the member at `api`.
+    pub(crate) async fn config(&self, api: &str, deadline: Instant) -> Option<DynamicConfig> {
         let config = self.send(Method::GET, (api, "/config"), None, deadline).await.ok()?;
-        config.is_object().then(|| DynamicConfig(config).epoch())
+        config.is_object().then_some(DynamicConfig(config))
     }
 
     /// Returns the URL of the first member that answers.
