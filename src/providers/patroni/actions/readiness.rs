@@ -5,6 +5,7 @@ use std::time::Instant;
 use crate::patroni::client::Client;
 use crate::patroni::client::snapshot::Snapshot;
 use crate::postgres::client::Session;
+use crate::postgres::replication::questions::ServerCheck;
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::readiness::database::{Answer, DatabaseCheck, Question};
 
@@ -25,14 +26,22 @@ pub(super) struct Check<'a> {
 
 impl DatabaseCheck for Check<'_> {
     async fn answer(&mut self, question: Question) -> Result<Answer, Failure> {
-        let sql = match question {
-            Question::CommitsAlone if self.snapshot.config.is_strictly_synchronous() => NO_STANDBY,
-            Question::ServesOldPrimary => NO_REWIND_HINTS,
-            Question::FenceHolds => OVERRIDDEN,
-            _ => return Ok(Answer::NotApplicable),
+        let config = &self.snapshot.config;
+        let own_query = match question {
+            Question::CommitsAlone if config.is_strictly_synchronous() => Some(NO_STANDBY),
+            Question::ServesOldPrimary => Some(NO_REWIND_HINTS),
+            Question::FenceHolds => Some(OVERRIDDEN),
+            _ => None,
         };
-        let row = self.leader.query(sql, self.deadline).await?.first;
-        Ok(Answer::unless(row.into_iter().flatten().flatten().next()))
+        if let Some(sql) = own_query {
+            let row = self.leader.query(sql, self.deadline).await?.first;
+            if let Some(problem) = row.into_iter().flatten().flatten().next() {
+                return Ok(Answer::No(problem));
+            }
+        }
+        // In synchronous mode, Patroni names only members that stream.
+        let names = config.is_synchronous().then_some("");
+        ServerCheck { session: self.leader, names, deadline: self.deadline }.answer(question).await
     }
 }
 
