@@ -210,7 +210,9 @@ impl Rejoin {
         if self.divergence == Divergence::Refuse {
             return Err(ActionError::refused(format!("{reason}; `mysql.rejoin` saves and rebuilds such a server")));
         }
-        if !pair.own.executed.shares_history(&pair.primary.executed) && !self.params.discard {
+        // A clone that failed has dropped the GTIDs with the data.
+        let is_emptied = pair.own.executed.is_empty() && rebuild::is_incomplete(&mut pair.server, &pair.own).await?;
+        if !pair.own.executed.shares_history(&pair.primary.executed) && !is_emptied && !self.params.discard {
             return Err(ActionError::refused(
                 "it has no transaction in common with the source; check both URLs, or let it be overwritten with \
                  `failoverd reprotect SERVICE --discard`",
