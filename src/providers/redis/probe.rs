@@ -19,8 +19,6 @@ use super::epoch::EPOCH_KEY;
 use super::replication::{info_field, is_writable_replica};
 use super::{RedisProbe, write_block};
 use crate::redis::client::{Address, Refusal, ServerEndpoint, classify_refusal, count_keys, server_error};
-use crate::redis::readiness::is_stopped_by_disk;
-use crate::sdk::action::phases::READ_TIMEOUT;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::warn_lag_on_primary;
@@ -240,9 +238,9 @@ impl Probe for Redis {
 async fn query_facts(connection: &mut MultiplexedConnection) -> Result<Facts, ProbeError> {
     let mut pipe = redis::pipe();
     pipe.cmd("PING").ignore().cmd("ROLE").cmd("INFO").arg("replication").cmd("INFO").arg("keyspace");
-    pipe.cmd("INFO").arg("cluster").cmd("INFO").arg("persistence");
-    let reply: Result<(redis::Value, String, String, String, String), RedisError> = pipe.query_async(connection).await;
-    let (role, info, keyspace, cluster, persistence) = reply.map_err(|error| classify_error(&error))?;
+    pipe.cmd("INFO").arg("cluster");
+    let reply: Result<(redis::Value, String, String, String), RedisError> = pipe.query_async(connection).await;
+    let (role, info, keyspace, cluster) = reply.map_err(|error| classify_error(&error))?;
     if info_field(&cluster, "cluster_enabled") == Some("1") {
         let reply: Result<String, RedisError> = redis::cmd("CLUSTER").arg("INFO").query_async(connection).await;
         check_cluster(&reply.map_err(|error| classify_error(&error))?)?;
@@ -263,10 +261,7 @@ async fn query_facts(connection: &mut MultiplexedConnection) -> Result<Facts, Pr
         if is_master && write_block::requires_replicas(&info) { required_replicas(connection).await } else { 0 };
     let is_fenced = required >= write_block::BLOCK;
     let good_replicas = info_field(&info, "min_slaves_good_slaves").and_then(|text| text.parse::<u64>().ok());
-    let refuses_writes = is_master
-        && !is_fenced
-        && (good_replicas.is_some_and(|good| good < required)
-            || is_stopped_by_disk(connection, &persistence, Instant::now() + READ_TIMEOUT).await == Ok(true));
+    let refuses_writes = !is_fenced && good_replicas.is_some_and(|good| good < required);
     Ok(Facts {
         commits_hang: refuses_writes.then_some(Duration::ZERO),
         keys: Some(count_keys(&keyspace)),

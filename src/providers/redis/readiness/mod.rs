@@ -39,21 +39,6 @@ async fn setting(server: &mut MultiplexedConnection, name: &str, deadline: Insta
     }
 }
 
-/// True if `INFO persistence` shows a failure after which a master refuses writes with `MISCONF`.
-pub(super) async fn is_stopped_by_disk(
-    server: &mut MultiplexedConnection,
-    info: &str,
-    deadline: Instant,
-) -> Result<bool, Failure> {
-    let has_failed = |field| info_field(info, field) == Some("err");
-    if info_field(info, "aof_enabled") == Some("1") && has_failed("aof_last_write_status") {
-        return Ok(true);
-    }
-    Ok(has_failed("rdb_last_bgsave_status")
-        && setting(server, "stop-writes-on-bgsave-error", deadline).await?.is_some_and(|value| value == "yes")
-        && setting(server, "save", deadline).await?.is_some_and(|value| !value.is_empty()))
-}
-
 /// True if the data is larger than `maxmemory`, which a server ignores for as long as it is a replica.
 fn exceeds_memory(info: &str) -> bool {
     let bytes = |field| info_field(info, field).and_then(|text| text.parse::<u64>().ok()).unwrap_or_default();
@@ -67,9 +52,6 @@ impl<'a> Check<'a> {
 
     async fn commit_problem(&self, server: &mut MultiplexedConnection) -> Result<Option<String>, Failure> {
         let info: String = query(server, &cmd("INFO"), self.deadline).await?;
-        if is_stopped_by_disk(server, &info, self.deadline).await? {
-            return Ok(Some("it cannot save to its disk, so as the master it would refuse writes".into()));
-        }
         if info_field(&info, "min_slaves_good_slaves") == Some("0")
             && setting(server, write_block::MIN_REPLICAS, self.deadline).await?.is_none()
         {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
-use kernel::model::{Facts, Verified};
+use kernel::model::{Facts, Health, Verified};
 use serde_json::{Value, json};
 
 use crate::actions::{
@@ -84,8 +84,9 @@ async fn wrong_password_small_memory_and_failed_disk_are_reported() -> Result<()
     let directory: Vec<String> = master.call(&["CONFIG", "GET", "dir"]).await?;
     std::fs::create_dir(format!("{}/dump.rdb", directory[1]))?;
     set(&master, "save", "1 1").await?;
+    let probe = build_probe(json!({ "redis": { "url": master.url() } }));
     eventually(WAIT_TIMEOUT, "writes to be refused", async || {
-        ensure!(facts(&master).await.commits_hang.is_some());
+        ensure!(probe.attempt().await.health() == Health::Down);
         Ok(())
     })
     .await?;
