@@ -21,6 +21,7 @@ fn cluster_needs_a_majority_and_a_quorum_outside_the_region() {
         let members = || names.iter().cloned().zip(domains.map(FailureDomain::from));
         let settings = settings_with(|settings| {
             (settings.name, settings.domain, settings.quorum) = (names[0].clone(), domains[0].into(), 2);
+            settings.anchors = vec!["anchor".into()];
             settings.witnesses = members().skip(1).map(|(name, domain)| WitnessSettings { name, domain }).collect();
         });
         let mut layout = Layout::default();
