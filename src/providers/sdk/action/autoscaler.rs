@@ -223,8 +223,8 @@ impl<A: Autoscaler> Action for WithAutoscalerLimits<A> {
                 Err(failure) => return Ok(failure.into_applied()),
             },
         };
-        let outcome = self.action.apply(context, before).await;
-        let applied = if has_changed_limits { partial::after_write(outcome) } else { outcome? };
+        let outcome = self.action.apply(context, before).await?;
+        let applied = if has_changed_limits { partial::after_write(outcome) } else { outcome };
         Ok(match applied {
             Applied::Accepted { evidence } => Applied::Accepted { evidence: evidence + &suffix },
             // The unreadable limits may be the reason that the count was rejected.

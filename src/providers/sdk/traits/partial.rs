@@ -21,22 +21,21 @@ pub(crate) fn track(
     let corrected =
         futures::FutureExt::map(
             apply,
-            |outcome| {
-                if HAS_WRITTEN.with(Cell::get) { Ok(after_write(outcome)) } else { outcome }
+            |outcome: Result<Applied, Denied>| {
+                if HAS_WRITTEN.with(Cell::get) { outcome.map(after_write) } else { outcome }
             },
         );
     HAS_WRITTEN.scope(Cell::new(false), corrected)
 }
 
 /// Corrects the outcome of an `apply` that has made a change.
-pub(crate) fn after_write(outcome: Result<Applied, Denied>) -> Applied {
+pub(crate) fn after_write(outcome: Applied) -> Applied {
     let in_part = |reason: String| format!("{reason}; the step has made a part of its changes");
     match outcome {
         // A run that is aborted between two attempts undoes a step in doubt, and not one that was refused.
-        Ok(Applied::Refused { reason, again: true }) => Applied::Unknown { reason: in_part(reason) },
-        Err(denied) => Applied::Unknown { reason: in_part(denied.to_string()) },
+        Applied::Refused { reason, again: true } => Applied::Unknown { reason: in_part(reason) },
         // This fails the step, and a failed step is undone too. In doubt, it would be repeated until its timeout.
-        Ok(Applied::Refused { reason, again: false }) => Applied::Refused { reason: in_part(reason), again: false },
-        Ok(applied) => applied,
+        Applied::Refused { reason, again: false } => Applied::Refused { reason: in_part(reason), again: false },
+        applied => applied,
     }
 }
