@@ -60,8 +60,8 @@ impl StatusView {
     }
 }
 
-/// Marks the services that would wait for an unprotected one, because both would be lost with the same region.
-/// `protections` is sorted by service.
+/// Marks the services that would wait for one that is down elsewhere, or for an unprotected one that would be lost with
+/// the same region. `protections` is sorted by service.
 pub(crate) fn mark_dependents(protections: &mut [Protection], scenarios: &[ScenarioView]) {
     if scenarios.iter().all(|scenario| scenario.after.is_empty()) {
         return;
@@ -71,10 +71,27 @@ pub(crate) fn mark_dependents(protections: &mut [Protection], scenarios: &[Scena
         || scenarios.iter().filter_map(|view| Some((position(view.service.as_ref()?)?, view.region.as_ref()?, view)));
     let homes: BTreeSet<_> = located().map(|(service, region, _)| (service, region)).collect();
     let mut dependents: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+    let outages = located().filter(|(.., view)| view.incident.is_some() && view.recovered.is_none());
+    let down: BTreeSet<usize> = outages.map(|(service, ..)| service).collect();
+    let mut blocked = Vec::new();
     for (service, region, view) in located() {
-        for needed in view.after.iter().filter_map(position).filter(|needed| homes.contains(&(*needed, region))) {
-            dependents.entry(needed).or_default().push(service);
+        for needed in view.after.iter().filter_map(position) {
+            let is_beside = homes.contains(&(needed, region));
+            let may_be_lost_too = match protections[needed].reason() {
+                Some(Reason::Moved) => false,
+                // It may be on its way to this region.
+                Some(Reason::RunActive | Reason::RunStopped | Reason::RoleConflict) => true,
+                _ => is_beside,
+            };
+            if may_be_lost_too {
+                dependents.entry(needed).or_default().push(service);
+            } else if !is_beside && down.contains(&needed) {
+                blocked.push((service, format!("it would wait for {}, which is down", protections[needed].service)));
+            }
         }
+    }
+    for (service, detail) in blocked {
+        protections[service].unprotected.get_or_insert(Unprotected { reason: Reason::Vetoed, detail });
     }
     let mut queue: Vec<usize> = dependents.keys().copied().collect();
     while let Some(needed) = queue.pop() {

@@ -1,7 +1,8 @@
 //! Tests the word "protected" (L4): a copy of the world loses the active region, and the service must be writable
 //! elsewhere within its RTO.
 
-use failoverd_kernel::model::{Importance, Mode, MonoTime, Now, WallTime};
+use failoverd_kernel::Command;
+use failoverd_kernel::model::{Decision, Importance, Mode, MonoTime, Now, WallTime};
 use failoverd_kernel::report::protection::{Announcer, Reason};
 
 use super::setup::{REGIONS, Setup};
@@ -35,11 +36,26 @@ fn check(sim: &Simulation, service: usize) -> Result<(), Violation> {
     let has_daemon = sim.settings().domain.as_str() != REGIONS[lost];
     copy.world.is_up[lost] = false;
     let is_writable = |copy: &Simulation| copy.world.is_writable(service, copy.world.services[service].traffic);
-    let is_back = has_daemon && copy.run_until(status.scenarios[0].rto.get().as_secs(), is_writable);
+    let is_back = has_daemon
+        && (0..status.scenarios[0].rto.get().as_secs()).any(|_| {
+            if status.mode == Mode::Approve {
+                approve_all(&mut copy);
+            }
+            copy.run_until(1, is_writable)
+        });
     ensure(is_back, "L4", || {
         let (name, lost) = (sim.setup.service_name(service), REGIONS[lost]);
         format!("{} ms: {name} is shown as protected, and does not survive {lost}:\n{}", sim.time, copy.trace())
     })
+}
+
+/// Approves what is asked, and accepts no loss beyond the RPO.
+fn approve_all(sim: &mut Simulation) {
+    let asking =
+        sim.ledger().open_incidents().filter(|open| matches!(open.decision, Some(Decision::AskApproval { .. })));
+    for incident in asking.map(|open| open.id.clone()).collect::<Vec<_>>() {
+        drop(sim.command(Command::Approve { incident, plan_hash: None, epoch: None, allow_data_loss: None }));
+    }
 }
 
 #[test]
