@@ -35,9 +35,13 @@ fn machine(server: Postgres) -> Result<Machine> {
 impl Fixture {
     async fn start() -> Result<Self> {
         let fixture = Self::unguarded("").await?;
-        // The first request of a daemon that may act.
-        fixture.fence().observe().await;
-        fixture.east.wait_until_guarded().await?;
+        // The agent guards the server after a request from a daemon that may act.
+        eventually(WAIT_TIMEOUT, "the start guard", async || {
+            fixture.fence().observe().await;
+            ensure!(fixture.east.server.data_dir().join("standby.signal").exists(), "{}", fixture.east.log());
+            Ok(())
+        })
+        .await?;
         Ok(fixture)
     }
 

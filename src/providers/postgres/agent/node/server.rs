@@ -253,13 +253,17 @@ impl Server {
         }
     }
 
-    /// Restarts a primary in recovery, where no client can write. It still serves reads and its WAL.
-    pub(super) async fn restart_held(&self) -> Result<(), Failure> {
+    async fn stop_keeping_wal(&self) -> Result<(), Failure> {
         // A full disk must not keep the server running.
         let _best_effort = self.keep_wal().await;
         let stopped = self.stop(FENCE_TIMEOUT).await;
         self.release_wal();
-        stopped.and(self.guard())?;
+        stopped
+    }
+
+    /// Restarts a primary in recovery, where no client can write. It still serves reads and its WAL.
+    pub(super) async fn restart_held(&self) -> Result<(), Failure> {
+        self.stop_keeping_wal().await.and(self.guard())?;
         self.start_held().await
     }
 
@@ -391,14 +395,13 @@ impl Server {
             ServerState::Primary { .. } => {
                 let Err(failure) = self.fence_by_sql(epoch).await else { return guarded.map(|()| Fenced::BySql) };
                 tracing::warn!("stopping the server, because it cannot be made read-only: {failure}");
-                let _best_effort = self.keep_wal().await;
-                let stopped = self.stop(FENCE_TIMEOUT).await;
-                self.release_wal();
-                stopped.map(|()| Fenced::ByStop)?
+                self.stop_keeping_wal().await?;
+                Fenced::ByStop
             }
             ServerState::Unresponsive { reason } => {
                 tracing::warn!("stopping the server, because it does not answer: {reason}");
-                self.stop(Duration::ZERO).await?;
+                // It may only be busy, and have commits that are not flushed yet.
+                self.stop_keeping_wal().await?;
                 Fenced::ByStop
             }
             ServerState::Stopped | ServerState::Held | ServerState::Standby { .. } => Fenced::Fully,
