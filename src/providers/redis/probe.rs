@@ -6,6 +6,7 @@
 pub(crate) mod marks;
 
 use std::collections::HashMap;
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use redis::aio::MultiplexedConnection;
@@ -30,6 +31,7 @@ use crate::sdk::prober::dial::dial;
 use crate::sdk::prober::epoch_cache::CachedEpoch;
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, read_secret};
+use crate::sdk::sync::lock;
 use crate::sdk::traits::{AnyProbe, Probe};
 use crate::{CauseRow, ProbeParameters};
 use kernel::model::{CauseKind, Epoch, Facts, HumanDuration, Lag, Observation, Role};
@@ -51,20 +53,18 @@ pub struct Redis {
     max_lag: Option<HumanDuration>,
     clients: ProbeClients,
     pool: ConnectionCache<Session>,
+    /// The time since which the master has refused all writes, without being fenced.
+    refuses_since: Mutex<Option<Instant>>,
 }
 
 struct Session {
     connection: MultiplexedConnection,
     epoch: Option<CachedEpoch>,
-    /// The time since which the master has refused all writes, without being fenced.
-    refuses_since: Option<Instant>,
 }
 
 impl Session {
     async fn read_facts(&mut self) -> Result<Facts, ProbeError> {
         let mut facts = query_facts(&mut self.connection).await?;
-        self.refuses_since = facts.commits_hang.map(|_| self.refuses_since.unwrap_or_else(Instant::now));
-        facts.commits_hang = self.refuses_since.map(|since| since.elapsed());
         let epoch = match self.epoch.filter(|cached| cached.is_current(&facts)) {
             Some(cached) => cached,
             None => CachedEpoch::new(self.read_epoch().await, &facts),
@@ -94,6 +94,7 @@ impl Redis {
             max_lag: config.max_lag,
             clients: context.clients.clone(),
             pool: ConnectionCache::new(context.nudge.clone()),
+            refuses_since: Mutex::default(),
         })
     }
 
@@ -130,7 +131,7 @@ impl Redis {
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let (connection, driver) = address.wrap_stream(stream).await.map_err(|error| classify_error(&error))?;
-        let mut pooled = self.pool.adopt(Session { connection, epoch: None, refuses_since: None }, driver);
+        let mut pooled = self.pool.adopt(Session { connection, epoch: None }, driver);
         in_stage(Stage::Handshake, address.log_in(&mut pooled.client.connection))
             .await
             .map_err(|error| classify_login_error(&error))?;
@@ -175,6 +176,14 @@ impl Redis {
         let (code, message) = text.trim_end().strip_prefix('-')?.split_once(' ')?;
         (classify_refusal(code, message) == Refusal::Full)
             .then(|| ProbeError::local(CauseKind::Full, format!("{code} {message}")))
+    }
+
+    /// Adds for how long writes have been refused, which the server does not report.
+    fn time_refusal(&self, mut facts: Facts) -> Facts {
+        let mut since = lock(&self.refuses_since);
+        *since = facts.commits_hang.and(Some(since.unwrap_or_else(Instant::now)));
+        facts.commits_hang = since.map(|since| since.elapsed());
+        facts
     }
 
     fn evaluate(&self, facts: &Facts) -> Result<(), ProbeError> {
@@ -227,7 +236,7 @@ impl ProbeParameters for RedisProbe {
 impl Probe for Redis {
     async fn attempt(&self) -> Observation {
         let started = Instant::now();
-        match self.fetch_facts().await {
+        match self.fetch_facts().await.map(|facts| self.time_refusal(facts)) {
             Ok(facts) => crate::sdk::prober::with_facts(self.evaluate(&facts), facts, started.elapsed()),
             Err(fault) => fault.into(),
         }

@@ -39,7 +39,14 @@ async fn min_replicas_is_suspended_from_the_promotion_to_the_rejoin() -> Result<
     let promote = action("redis.promote", json!({ "url": new.url(), "rewrite_config": true }));
     assert_eq!(promote.not_ready_reasons().await, "");
     promote.run().await?;
-    assert!(facts(&old).await.commits_hang.is_some() && facts(&new).await.commits_hang.is_none());
+    assert_eq!(facts(&new).await.commits_hang, None);
+    // The time adds up although the probe renews its connection.
+    let (probe, mut previous) = (build_probe(json!({ "redis": { "url": old.url() } })), None);
+    for _ in 0..12 {
+        let waited = expect_facts(&probe).await.commits_hang;
+        assert!(waited > previous);
+        previous = waited;
+    }
 
     let rejoin = action("redis.rejoin", json!({ "url": old.url(), "master": new.url(), "discard": true }));
     eventually(WAIT_TIMEOUT, "the rejoin", async || {
