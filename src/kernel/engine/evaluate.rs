@@ -138,7 +138,10 @@ impl Engine {
                 None => confirm(&mut self.decide_context(), now, index, scenario, outage),
             };
             // Reconcile the roles of a service with several regions. This may pass its incident to another scenario.
-            let is_supervised = leg.is_some_and(|leg| supervise(&mut self.run_context(), now, leg));
+            let is_supervised = match leg {
+                Some(leg) => supervise(&mut self.run_context(), now, leg),
+                None => give_way_to_drain(&mut self.run_context(), now, index),
+            };
             let is_owner =
                 leg.is_none_or(|leg| leg.is_active(self.journal.ledger()) && !is_spare(self.inputs(), now, leg, truth));
             // 3. Open or look up the outage's incident.
@@ -152,7 +155,6 @@ impl Engine {
             }
             if leg.is_none() {
                 adopt_scenario_epoch(&mut self.decide_context(), now, scenario);
-                give_way_to_drain(&mut self.run_context(), now, index);
             }
             // 4. Record what cannot be observed later: replication, loss, extent, two primaries.
             if let Some(old) = record_evidence(&mut self.decide_context(), now, index, scenario)

@@ -15,11 +15,13 @@ use crate::journal::state::run::RunLedger;
 use crate::model::time_format::{format_allowance, format_span};
 use crate::model::{HoldReason, Mode, Now, RegionName, Role, ServiceName, Truth};
 
-/// Returns the service's run if it waits for an operator or for a target that is down. A command may replace it.
+/// Returns the service's run if a command may replace it: it waits for an operator or for a target that is down, or it
+/// is a reprotect during an outage.
 pub(crate) fn stuck_run<'a>(inputs: Inputs<'a>, now: Now, service: &ServiceName) -> Option<&'a RunLedger> {
     let run = inputs.ledger.active_run_of(service).filter(|run| run.aborting.is_none() && !run.has_moved_roles)?;
     let leg = Leg::named(inputs.settings, inputs, &run.scenario)?;
-    (run.is_parked() || Observed::new(inputs, now, leg).target() == Database::Down).then_some(run)
+    let delays_recovery = run.is_reprotect() && inputs.decider.state(leg.index).truth == Truth::True;
+    (run.is_parked() || delays_recovery || Observed::new(inputs, now, leg).target() == Database::Down).then_some(run)
 }
 
 /// True if the move along this leg has promoted its target, and clients or workers may have written there.

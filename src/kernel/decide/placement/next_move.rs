@@ -96,6 +96,9 @@ fn at_rest(placement: &Placement, side: Side) -> Move {
         (Absent,                  Absent,          _,                   AtOther) if is_unrivalled => Move::Adopt,
 
         (_,                       _,               Fuller,              _) => Move::Page(Conflict::ActiveLostData),
+        // If only the application fails, a new standby may be the way out.
+        (Writable,                Standby | Fenced, _,                  AtActive | Unobserved) if awaits_rejoin => Move::Rejoin,
+
         // The incident has paged, and a failover completes a partial move.
         _ if is_outage => Move::FailOver,
 

@@ -3,11 +3,13 @@
 
 use std::time::Duration;
 
+use crate::decide::approval::authorization::current_authorization;
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::guards::guard::{GuardContext, GuardName};
 use crate::decide::guards::target::target_guards;
 use crate::decide::placement::state::Database;
-use crate::decide::policy::plan_duration;
+use crate::decide::policy::{plan_duration, time_to_decide};
+use crate::decide::roles::fault::is_application_failure;
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::stored::{Leg, active_legs, placement};
 use crate::journal::changes::RoleChange;
@@ -77,6 +79,18 @@ fn best_triggered<'a>(inputs: Inputs<'_>, now: Now, legs: &[Leg<'a>]) -> Option<
 /// Returns the open incident of one of these legs, and its leg.
 pub(crate) fn open_incident<'a, 'i>(inputs: Inputs<'i>, legs: &[Leg<'a>]) -> Option<(Leg<'a>, &'i Incident)> {
     legs.iter().find_map(|leg| Some((*leg, inputs.ledger.open_incident(&leg.scenario.name)?)))
+}
+
+/// Returns the time that the RTO leaves for making the leg's `to` a standby during an outage. That is a way out if only
+/// the application has failed and no region can take over yet. Otherwise it is zero.
+pub(crate) fn time_for_rejoin(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Duration {
+    let legs = active_legs(inputs.settings, inputs, leg.service());
+    let Some((owner, incident)) = open_incident(inputs, &legs) else { return Duration::ZERO };
+    let is_way_out = Observed::new(inputs, now, leg).source() == Database::Writable
+        && is_application_failure(inputs, now, leg, incident)
+        && current_authorization(inputs, now, owner.scenario, incident).is_none()
+        && legs.iter().all(|leg| rank(inputs, now, *leg).fitness > Fitness::Eligible);
+    if is_way_out { time_to_decide(inputs, now, owner.scenario, incident) } else { Duration::ZERO }
 }
 
 /// True if another active leg of the service handles and announces the state of the active region.

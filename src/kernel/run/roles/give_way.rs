@@ -11,6 +11,7 @@ use crate::decide::roles::fault::is_application_failure;
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::shared::lead_of;
 use crate::decide::roles::stored::{Leg, active_legs, wake_at};
+use crate::decide::roles::target::time_for_rejoin;
 use crate::journal::roles::DAEMON_ACTOR;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
@@ -43,6 +44,9 @@ pub(crate) fn give_way_to_failover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'
         return;
     }
     if !run.is_reprotect() && !run.has_moved_roles && !is_futile_reinstatement(cx.inputs(), now, leg, run) {
+        return;
+    }
+    if run.is_reprotect() && !run.is_parked() && !time_for_rejoin(cx.inputs(), now, leg).is_zero() {
         return;
     }
     let confirmed = met_since + leg.scenario.confirm_for.get();
@@ -87,22 +91,24 @@ pub(crate) fn clear_the_way(cx: &mut RunContext<'_>, now: Now, id: &RunId, by: S
     }
 }
 
-/// Ends the gradual return of one region when another must be drained. The return starts again later.
-pub(crate) fn give_way_to_drain(cx: &mut RunContext<'_>, now: Now, index: ScenarioIndex) {
+/// Ends the gradual return of one region when another must be drained. The return starts again later. Returns true
+/// while that outage is being confirmed.
+pub(crate) fn give_way_to_drain(cx: &mut RunContext<'_>, now: Now, index: ScenarioIndex) -> bool {
     let scenario = &cx.settings.scenarios[index];
-    let Some(met_since) = cx.decider.state(index).met_since.filter(|_| is_drain(scenario)) else { return };
+    let Some(met_since) = cx.decider.state(index).met_since.filter(|_| is_drain(scenario)) else { return false };
     let ledger = cx.journal.ledger();
-    let Some(run) = ledger.active_run_of(&scenario.service) else { return };
+    let Some(run) = ledger.active_run_of(&scenario.service) else { return false };
     let is_other_return = run.trigger.is_automatic_failback() && run.scenario != scenario.name;
     let is_drained = ledger.last_failover(&scenario.name).is_some();
     if !is_other_return || is_drained || run.aborting.is_some() || run.past_no_return() {
-        return;
+        return false;
     }
     let confirmed = met_since + scenario.confirm_for.get();
     if now.mono < confirmed {
         cx.decider.state_mut(index).wake = Some(confirmed);
-        return;
+        return true;
     }
     let by = RunLedger::superseded_because(&scenario.when.to_string());
     nothing_depends_on(cx.commit(now, Entry::RunAborting { run: run.id.clone(), by, compensate: false }));
+    false
 }

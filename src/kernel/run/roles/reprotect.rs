@@ -6,16 +6,18 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
 use crate::decide::placement::next_move::Move;
 use crate::decide::placement::state::Database;
+use crate::decide::policy::plan_duration;
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::shared::is_keeper;
 use crate::decide::roles::source::check_source;
 use crate::decide::roles::standby::{RESUME_TIMEOUT, has_returned, is_reachable, may_reprotect};
 use crate::decide::roles::stored::{Leg, last_run_end, store_pending, wake_at};
+use crate::decide::roles::target::time_for_rejoin;
 use crate::journal::roles::{DAEMON_ACTOR, PendingReason, PendingRegion};
 use crate::journal::state::run::StepState;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::{
-    Arguments, EffectKind, Entry, Epoch, MonoTime, Now, Plan, RunId, RunKind, ScenarioSettings, Trigger,
+    Arguments, EffectKind, Entry, Epoch, MonoTime, Now, Plan, RunId, RunKind, ScenarioSettings, Trigger, Truth,
 };
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -118,7 +120,7 @@ fn reprotect_due(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, pending: &PendingRe
     if !may_reprotect(inputs, leg, pending)
         || !is_reachable(inputs, now, leg, pending)
         || observed.awaits_results()
-        || check_source(inputs, now, leg).is_err()
+        || (check_source(inputs, now, leg).is_err() && !would_end_outage(inputs, now, leg))
         || observed.is_source_emptied()
         || admit(inputs, now, request).is_err()
     {
@@ -130,6 +132,13 @@ fn reprotect_due(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, pending: &PendingRe
         && !matches!(observed.target(), Database::Writable | Database::WritableStandby | Database::Fenced);
     let returned_at = observed.targets().map(|detector| detector.since()).fold(last_run, Ord::max);
     Some(if may_resume { retry_at.max(returned_at + RESUME_TIMEOUT) } else { retry_at })
+}
+
+/// True if the service could move to the leg's `to` within its RTO once that is a standby.
+fn would_end_outage(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
+    let Some(plan) = leg.pair.reprotect.as_ref().and_then(|plan| inputs.settings.plan(plan)) else { return false };
+    leg.scenario.requires.iter().all(|need| inputs.monitor.truth(need, now.mono) == Truth::True)
+        && plan_duration(inputs.ledger, plan) < time_for_rejoin(inputs, now, leg)
 }
 
 /// Returns another region's reprotect if it is parked or its database is down, and so must give way to the first

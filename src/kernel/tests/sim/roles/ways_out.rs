@@ -180,6 +180,19 @@ fn failover_is_undone_when_the_primary_returns_before_the_promotion() {
 }
 
 #[test]
+fn old_side_rejoins_and_takes_over_when_the_application_fails_in_the_new_one() {
+    let mut sim = Simulation::new(Setup { standby: Standby::Running, ..Setup::default() });
+    sim.world.hanging = Some("follow");
+    sim.command(switchover(SHOP, B)).expect("started");
+    sim.expect(10, |sim| sim.runs_of("reprotect") == 1);
+    sim.world.is_broken[B] = true;
+    sim.run_for(25);
+    sim.world.hanging = None;
+    sim.expect(40, |sim| sim.world.serves(SHOP, A));
+    assert_eq!(sim.missing_writes(SHOP), 0);
+}
+
+#[test]
 fn cool_down_asks_in_every_mode_and_silence_does_not_overrule_it() {
     for mode in [Mode::Auto, Mode::Approve] {
         let mut sim = Simulation::new(Setup::default());
