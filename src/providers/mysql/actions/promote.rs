@@ -63,7 +63,9 @@ fn source_problem(state: &State, source: &State) -> Option<String> {
         ));
     }
     (!errant.is_empty()).then(|| {
-        format!("it has errant transactions ({errant}); rebuild it with `failoverd reprotect` or `mysql.rejoin`")
+        format!(
+            "it has errant transactions ({errant}); rebuild it with `failoverd reprotect SERVICE` or `mysql.rejoin`"
+        )
     })
 }
 

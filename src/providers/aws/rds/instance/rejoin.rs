@@ -205,7 +205,7 @@ impl Rejoin {
                 true => Ok(Next::Discard(former)),
                 false => refuse(format!(
                     "{instance} is {status}, so no snapshot can save the writes that only it has: make it available, \
-                     or discard them with `failoverd reprotect --discard`"
+                     or discard them with `failoverd reprotect SERVICE --discard`"
                 )),
             };
         }
@@ -387,7 +387,7 @@ impl Rejoin {
                 kind,
                 format!(
                     "{instance} is kept, because the writes that only it has cannot be saved (`failoverd reprotect \
-                     --discard` discards them): {failure}"
+                     SERVICE --discard` discards them): {failure}"
                 ),
             ),
         };
