@@ -76,13 +76,24 @@ fn may_have_more(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
     let observed = Observed::new(inputs, now, leg);
     let is_accounted_for =
         was_promoted || leg.pending(inputs.ledger).is_some() || observed.traffic(&leg.pair.to) == Traffic::Elsewhere;
+    let is_standby = leg.pending(inputs.ledger).is_none_or(|pending| pending.reason == PendingReason::Lost);
     observed.pairs().any(|(source, target)| {
         // A standby's position shows whether a shorter log lacks anything. That of a promoted server does not.
         let setback = source.setback.as_ref().filter(|setback| Some(setback.at) > target.streamed_at);
         let has_gone_backwards = setback.is_some_and(|setback| was_promoted || setback.kind == SetbackKind::Replaced);
         let is_promoted_by_hand = target.role() == Some(Role::Primary) && pending.is_none() && !was_promoted;
-        has_gone_backwards || is_promoted_by_hand || (target.role().is_none() && !is_accounted_for)
+        has_gone_backwards
+            || (is_standby && is_held_behind(source, target))
+            || is_promoted_by_hand
+            || (target.role().is_none() && !is_accounted_for)
     })
+}
+
+/// True if a restarted primary does not show the position that its standby has reached.
+fn is_held_behind(source: &Detector, standby: &Detector) -> bool {
+    let received = standby.received.as_ref().filter(|_| standby.role() == Some(Role::Replica));
+    source.has_flag(Facts::HELD)
+        && source.facts.as_ref().and_then(|facts| facts.offset) < received.map(|received| received.proven())
 }
 
 /// Forgets the fence once the active region takes writes, so that a later one by an operator is not taken for ours.

@@ -59,7 +59,11 @@ pub(crate) fn pass_evidence_gate(
         }
     };
     let wake = since + probes.iter().map(|probe| probe.settings.max_age.get()).fold(MIN_PATIENCE, Duration::max);
-    if now.mono >= wake {
+    // Nobody takes writes meanwhile, and the run holds back both the page and the failover.
+    let is_refuted = run.trigger.is_lifting_fence()
+        && requested.is_empty()
+        && inputs.ledger.roles.get(&run.service).is_some_and(|roles| !roles.fuller_copies.is_empty());
+    if now.mono >= wake || is_refuted {
         let reason = if requested.is_empty() { why } else { "its probes gave no fresh results".to_owned() };
         let by = run.failure_actor(index, &format!("nothing was changed, because {reason}"));
         nothing_depends_on(cx.commit(now, Entry::RunAborting { run: driver.run.clone(), by, compensate: false }));
