@@ -1,5 +1,6 @@
 //! `failoverd switchover`: moves a service, or all services of a region, without losing a write.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
@@ -10,8 +11,9 @@ use crate::cli::exit::{Exit, Failure, print_stderr};
 use crate::cli::options::RegionArgs;
 use crate::cli::render::style::sanitize;
 use kernel::Command;
-use kernel::model::{RegionName, ServiceName};
+use kernel::model::{Readiness, RegionName, ServiceName};
 use kernel::report::view::{PlacementView, StatusView};
+use providers::sdk::readiness::ACCEPT_AS;
 
 /// The interval at which the progress of a region's switchover is read.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -44,6 +46,9 @@ pub(crate) async fn switchover(context: &Context, args: &SwitchoverArgs) -> Resu
     let region: Option<RegionName> = args.of.region.as_deref().map(Into::into);
     let except: Vec<ServiceName> = args.of.except.iter().map(|service| service.as_str().into()).collect();
     if !args.yes {
+        for cost in known_costs(context, args).await? {
+            print_stderr(&format!("warning: {}\n", sanitize(&cost)));
+        }
         let subject = match &region {
             Some(region) => format!("all services of {region}"),
             None => args.service.clone().unwrap_or_default(),
@@ -63,6 +68,35 @@ pub(crate) async fn switchover(context: &Context, args: &SwitchoverArgs) -> Resu
         (None, Some(region)) if args.watch => watch_region(context, &region, &except).await,
         _ => Ok(()),
     }
+}
+
+/// Returns the readiness findings that do not stop the switchover, such as a replication slot that it loses.
+async fn known_costs(context: &Context, args: &SwitchoverArgs) -> Result<BTreeSet<String>, Failure> {
+    let (status, readiness) = (context.client.status().await?, context.client.readiness().await?);
+    let is_moved = |placement: &&PlacementView| match &args.service {
+        Some(service) => placement.service.as_str() == service,
+        None => {
+            args.of.region.as_deref() == Some(placement.active.as_str())
+                && !args.of.except.contains(&placement.service.to_string())
+        }
+    };
+    let plans: BTreeSet<_> = status
+        .placements
+        .iter()
+        .filter(is_moved)
+        .filter_map(|placement| {
+            let to = args.to.as_deref().unwrap_or(placement.target.as_str());
+            placement.standbys.iter().find(|standby| standby.region.as_str() == to)?.switchover.as_ref()
+        })
+        .collect();
+    let findings = readiness.plans.iter().filter(|plan| plans.contains(&plan.plan)).flat_map(|plan| plan.findings());
+    let costs = findings.filter_map(|(_, finding)| match &finding.verdict {
+        Readiness::NotReady { reason } if finding.seen.contains_key(ACCEPT_AS) => {
+            Some(format!("{}: {reason}", finding.subject))
+        }
+        _ => None,
+    });
+    Ok(costs.collect())
 }
 
 /// Waits until no service of the region is moving or waits for its turn.
