@@ -6,7 +6,7 @@ use crate::decide::roles::observed::{Observed, is_empty};
 use crate::decide::roles::stored::Leg;
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::{has_lost_log_of, same_cluster, was_replaced_beside};
-use crate::journal::roles::PendingReason;
+use crate::journal::roles::{Consent, PendingReason};
 use crate::journal::state::run::RunLedger;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{EffectKind, Epoch, Importance, Now};
@@ -28,8 +28,11 @@ pub(crate) fn lineage(inputs: Inputs<'_>, observed: Observed<'_>, leg: Leg<'_>) 
     let is_emptied = |(source, target): (&Detector, &Detector)| is_empty(target) && !is_empty(source);
     let is_copy =
         |(source, target): (&Detector, &Detector)| same_cluster(source, target) && !is_emptied((source, target));
+    let is_withdrawn = leg.pending(inputs.ledger).is_some_and(|pending| pending.consent == Consent::Withdrawn);
     match leg.pending(inputs.ledger).filter(|pending| pending.is_stale).map(|pending| pending.reason) {
         _ if observed.pairs().all(is_emptied) => Lineage::Superseded,
+        // The operator who chose against it has aborted that command.
+        Some(PendingReason::Abandoned) if is_withdrawn => Lineage::Behind,
         Some(PendingReason::Abandoned) => Lineage::Superseded,
         Some(PendingReason::WasActive) => former_primary(inputs, observed, leg),
         Some(PendingReason::Lost | PendingReason::Orphaned) => Lineage::Behind,

@@ -73,8 +73,11 @@ fn track_broken_replication(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>) 
 fn may_rebuild(observed: Observed<'_>) -> bool {
     let offset = |server: &Detector| server.facts.as_ref()?.offset;
     let is_dispensable = |(source, target): (&Detector, &Detector)| {
-        let is_prefix =
-            offset(target).is_some() && offset(target) <= offset(source) && check_lineage(source, target).is_ok();
+        // A restored primary soon passes its standby, so positions count only if both were watched since it streamed.
+        let is_prefix = target.streamed_at.is_some()
+            && offset(target).is_some()
+            && offset(target) <= offset(source)
+            && check_lineage(source, target).is_ok();
         let has_nothing_more = is_prefix || is_empty(target) || is_caused(Harm::SetbackIgnored);
         streams_from(source, target) || (target.has_flag(Facts::REPLICATION_BROKEN) && has_nothing_more)
     };
