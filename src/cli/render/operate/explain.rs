@@ -208,7 +208,7 @@ mod tests {
     fn describes_next_action() {
         let mut scenario = outage().scenarios.remove(0);
         scenario.mode = Mode::Auto;
-        scenario.decision = Some(Decision::Hold(HoldReason::CoolDown { until: from_now(120) }));
+        scenario.decision = Some(Decision::Hold(HoldReason::StartupGrace { until: from_now(120) }));
         scenario.guards =
             vec![guard("cool-down", false, "", Some(from_now(120))), guard("grace", false, "", Some(from_now(60)))];
         assert_eq!(next_action(&scenario, NOW), "→ It will act in 2 min if nothing changes, at the earliest.");
