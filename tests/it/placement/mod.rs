@@ -73,10 +73,10 @@ async fn restored_state_pages_until_every_database_answers() -> Result<()> {
     daemon.resume()?;
     daemon.wait_for_page("epoch").await?;
     regions.write(EAST, "new-order").await?;
+    assert_eq!(daemon.run_count().await?, 1, "only the failover in the backup");
 
     regions.redis[WEST].sigcont()?;
     daemon.wait_until_protected(&regions, EAST).await?;
-    assert_eq!(daemon.run_count().await?, 1, "only the failover in the backup");
     fail_over(&mut regions, &daemon, WEST).await?;
     regions.wait_for_key(WEST, "new-order").await
 }
