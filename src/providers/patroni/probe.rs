@@ -110,13 +110,10 @@ fn apply_config(facts: &mut Facts, config: &DynamicConfig) {
         facts.figures.retain(|figure| figure.name != Facts::REPLICATION_BROKEN);
     }
     if config.is_detached() {
-        // Without a receiver, only its fork names its timeline. The first timeline has none.
-        let timeline = facts.fork.as_ref().map_or("1", |fork| fork.history.as_str()).to_owned();
         // It follows nobody: its recovery is the fence of a primary.
         *facts = Facts {
             role: Some(Role::Primary),
             read_only: Some(true),
-            history: Some(timeline),
             streaming: None,
             lag: None,
             missing: None,
