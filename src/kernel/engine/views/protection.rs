@@ -126,7 +126,11 @@ fn weaken(inputs: Inputs<'_>, protection: &mut Protection, scenario: &ScenarioSe
         protection.mark_unprotected(reason, || detail);
     }
     let mut primaries = scenario.replication.iter().filter_map(|pair| pair.primary.as_ref());
-    if let Some(probe) = primaries.find(|probe| inputs.notifier.hanging_commits.contains_key(*probe)) {
+    // A standby that is down is the cause, and has its own reason.
+    let is_standby_down = view.guards.iter().any(|guard| guard.name == GuardName::Standby.as_str() && !guard.passes);
+    if !is_standby_down
+        && let Some(probe) = primaries.find(|probe| inputs.notifier.hanging_commits.contains_key(*probe))
+    {
         protection.mark_unprotected(Reason::NoStandby, || format!("commits on {probe} wait for a synchronous standby"));
     }
     let maintenance = &inputs.notifier.maintenance;
