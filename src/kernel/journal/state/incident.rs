@@ -386,6 +386,15 @@ impl Incident {
     }
 }
 
+/// The start of a request's reason if a limit has caused it. It is stored where the lack of a quorum is, so that the
+/// request ends with its reason in every release.
+pub(crate) const OVERRULING: &str = "to overrule: ";
+
+/// Formats the stored reason of an approval request as the rest of a sentence.
+pub(crate) fn describe_request_reason(reason: &str) -> String {
+    if reason.starts_with(OVERRULING) { format!(", {reason}") } else { format!(", without a quorum: {reason}") }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -413,13 +422,4 @@ mod tests {
         assert_eq!(lines[RETAINED_LINES], TRUNCATION_MARKER);
         assert_eq!((lines[RETAINED_LINES + 1], lines[MAX_TIMELINE_LINES]), ("line 1750", "line 1999"));
     }
-}
-
-/// The start of a request's reason if a limit has caused it. It is stored where the lack of a quorum is, so that the
-/// request ends with its reason in every release.
-pub(crate) const OVERRULING: &str = "to overrule: ";
-
-/// Formats the stored reason of an approval request as the rest of a sentence.
-pub(crate) fn describe_request_reason(reason: &str) -> String {
-    if reason.starts_with(OVERRULING) { format!(", {reason}") } else { format!(", without a quorum: {reason}") }
 }
