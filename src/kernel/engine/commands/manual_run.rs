@@ -10,7 +10,7 @@ use crate::engine::commands::access::two_person_rule::{collect_approval, plan_ch
 use crate::engine::commands::failback::start_failback;
 use crate::engine::commands::lookup::{require_open_for_scenario, require_plan};
 use crate::engine::commands::roles::lookup::{
-    FailoverTarget, is_in_trouble, refuse_last_fence, refuse_reprotect_plan, require_active, require_failover_target,
+    FailoverTarget, needs_recovery, refuse_last_fence, refuse_reprotect_plan, require_active, require_failover_target,
 };
 use crate::engine::commands::roles::primary::{reinstate, replace_run, run_to_replace};
 use crate::event::permissions::Authorized;
@@ -124,7 +124,7 @@ fn start_manual_run(
     let leg =
         Leg::named(cx.settings, cx.inputs(), &scenario.name).filter(|_| matches!(command, Command::Failover { .. }));
     let replaced = leg.map(|leg| run_to_replace(cx.inputs(), now, leg, allow_data_loss)).transpose()?.flatten();
-    let is_outage = incident.is_some() || leg.is_some_and(|leg| is_in_trouble(cx.inputs(), leg));
+    let is_outage = incident.is_some() || leg.is_some_and(|leg| needs_recovery(cx.inputs(), leg));
     // In an outage, the operator may know better than the standby's health check.
     let application = if is_outage { StandbyApplication::Waived } else { StandbyApplication::Required };
     let request = Request {

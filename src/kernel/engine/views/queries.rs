@@ -10,7 +10,7 @@ use crate::decide::policy::daemon_mode;
 use crate::decide::roles::stored::{Leg, active_legs};
 use crate::detect::voting::verdict::ProbeStatus;
 use crate::engine::Engine;
-use crate::engine::commands::roles::lookup::{FailoverTarget, is_in_trouble, require_failover_target};
+use crate::engine::commands::roles::lookup::{FailoverTarget, needs_recovery, require_failover_target};
 use crate::engine::commands::roles::switchover::choose_switchover;
 use crate::engine::views::alerts::{open_alerts, restate_alerts};
 use crate::engine::views::events::{event_view, open_events, open_requests, page_of_events};
@@ -67,7 +67,7 @@ impl Engine {
         choose_switchover(self.inputs(), now, &legs, to).ok()?.leg.pair.switchover.as_ref()
     }
 
-    /// Returns the scenario that `failoverd failover NAME` would run, unless its service has `regions` and is in trouble
+    /// Returns the scenario that `failoverd failover NAME` would run, unless its service has `regions` and needs recovery
     /// already: it has an incident, a conflict or a run.
     pub fn unhurried_failover(&self, name: &ScenarioName) -> Option<&ScenarioSettings> {
         let FailoverTarget::Scenario(scenario) = require_failover_target(&self.settings, self.inputs(), name).ok()?
@@ -75,7 +75,7 @@ impl Engine {
             return None;
         };
         let leg = Leg::named(&self.settings, self.inputs(), &scenario.name);
-        (!leg.is_some_and(|leg| is_in_trouble(self.inputs(), leg))).then_some(scenario)
+        (!leg.is_some_and(|leg| needs_recovery(self.inputs(), leg))).then_some(scenario)
     }
 
     /// Returns the scorecard of alert-only mode.

@@ -63,7 +63,7 @@ pub(crate) fn require_failover_target<'a>(
 }
 
 /// True if the leg's service has a conflict, a run, or an incident with any target.
-pub(crate) fn is_in_trouble(inputs: Inputs<'_>, leg: Leg<'_>) -> bool {
+pub(crate) fn needs_recovery(inputs: Inputs<'_>, leg: Leg<'_>) -> bool {
     let service = leg.service();
     inputs.ledger.roles.get(service).is_some_and(|roles| roles.conflict.is_some())
         || inputs.ledger.active_run_of(service).is_some()
