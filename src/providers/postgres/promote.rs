@@ -5,7 +5,7 @@ use std::time::Instant;
 use serde_json::Value;
 
 use super::manager::{RoleChange, check_unmanaged};
-use super::replication::held::{HeldPrimary, OWN_TIMELINES};
+use super::replication::held::{HeldPrimary, OWN_TIMELINES, is_on_own_timeline};
 use super::replication::questions::ServerCheck;
 use super::replication::synchronous::StandbyNames;
 use super::{PostgresPromote, alter_system, epoch, standby, verify_write};
@@ -54,8 +54,7 @@ impl Promote {
     async fn names_to_set(&self, session: &Session, deadline: Instant) -> Result<Option<String>, Failure> {
         let own = StandbyNames::fetch(session, deadline).await?;
         let names = match self.params.synchronous_standby_names.as_deref() {
-            // A primary whose standbys still stream stays synchronous.
-            Some("") if self.params.lift_fence && own.would_commit(own.unfenced()) => own.unfenced(),
+            Some("") if self.params.lift_fence && stays_synchronous(&own, session, deadline).await? => own.unfenced(),
             Some(names) => names,
             None if self.params.lift_fence => own.unfenced(),
             None => return Ok(None),
@@ -114,6 +113,13 @@ impl Promote {
         };
         Ok(RecoveryState { in_recovery, evidence })
     }
+}
+
+/// True for a primary whose standbys still stream, or that has only restarted: a restart must not override the owner's
+/// choice that commits wait for a lost standby.
+async fn stays_synchronous(own: &StandbyNames, session: &Session, deadline: Instant) -> Result<bool, Failure> {
+    Ok(own.would_commit(own.unfenced())
+        || HeldPrimary::fetch(session, deadline).await?.is_some_and(|held| !held.is_fenced))
 }
 
 impl TryAction for Promote {
@@ -206,6 +212,10 @@ impl TryAction for Promote {
         let RecoveryState { in_recovery, evidence } = self.fetch_state(&session, deadline).await?;
         if in_recovery {
             return Ok(Verified::NotYet { evidence });
+        }
+        if self.params.lift_fence && is_on_own_timeline(&session, deadline).await? {
+            // Its commits may wait for a standby as they did before. The probe reports that.
+            session.query("SET synchronous_commit = local", deadline).await?;
         }
         let endpoint = verify_write::ConnectParams { url: &self.params.url, ca_file: self.params.ca_file.as_deref() };
         Ok(verify_write::prove_writable(context, endpoint, &session, deadline).await?)

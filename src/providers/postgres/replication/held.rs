@@ -15,6 +15,15 @@ pub(crate) const GUARD_TEXT: &str =
 /// begun one with the same number at the same position, and their history files would be equal.
 pub(crate) const OWN_TIMELINES: &str = "failoverd.own_timelines";
 
+/// True if a primary began its current timeline by leaving such a recovery, and not as a promoted standby.
+pub(crate) async fn is_on_own_timeline(session: &Session, deadline: Instant) -> Result<bool, Failure> {
+    let sql = format!(
+        "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint::text \
+         = ANY (string_to_array(concat(current_setting('{OWN_TIMELINES}', true)), ' '))"
+    );
+    Ok(session.query_value(&sql, deadline).await? == "t")
+}
+
 /// A primary that is in recovery and follows no server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HeldPrimary {

@@ -362,6 +362,20 @@ async fn hold_is_reported_and_ends_without_the_standby() -> Result<()> {
 }
 
 #[tokio::test]
+async fn commits_still_wait_for_a_lost_standby_after_a_hold() -> Result<()> {
+    let mut fixture = Fixture::start().await?;
+    fixture.east.server.sql("ALTER SYSTEM SET synchronous_standby_names = 'standby'").await?;
+    fixture.west.kill9();
+    fixture.east.server.restart().await?;
+    fixture.lift().run().await?;
+    let east = &fixture.east.server;
+    assert!(!east.is_in_recovery().await?);
+    assert_eq!(east.value("SHOW synchronous_standby_names").await?, "standby");
+    fixture.west.restart().await?;
+    east.wait_streaming("standby", "sync").await
+}
+
+#[tokio::test]
 async fn abandoned_target_with_the_same_history_is_saved_and_copied() -> Result<()> {
     let mut fixture = Fixture::start().await?;
     fixture.fence().run().await?;
