@@ -3,16 +3,20 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help build test test-kernel test-daemon lint sim mutants faults fuzz packages from-source demo screenshots bench bench-detect bench-runtime bench-cost clean
+.PHONY: help build test test-simulator test-daemon lint sim mutants faults fuzz packages from-source demo screenshots bench bench-detect bench-runtime bench-cost clean
 export PATH := $(PATH):$(HOME)/.cargo/bin
 # Property tests try the same cases each time; another number tries others.
 export PROPTEST_RNG_SEED ?= 1
+# The tests poll, and each attempt that fails would capture a backtrace.
+export RUST_LIB_BACKTRACE ?= 0
 
 # One feature set for all that is built, so that dependencies are built once.
-CARGO_FLAGS := --locked --no-default-features --features all-providers,crash-points
+CARGO_FLAGS := --workspace --locked --no-default-features --features all-providers,crash-points
 # Our own packages are compiled by clippy, which lints what it builds, and documented with what is built. `cargo clippy`
 # and `cargo doc` would have every dependency checked once more, which takes longer than all the rest of both.
-LINTED := RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings RUSTDOC=$(CURDIR)/tests/rustdoc.sh
+LINTED := RUSTC_WORKSPACE_WRAPPER=$(CURDIR)/tests/rustc.sh CLIPPY_ARGS=-Dwarnings RUSTDOC=$(CURDIR)/tests/rustdoc.sh
+# rustc's allocator then causes a third of the page faults.
+HUGE_PAGES := MALLOC_CONF=thp:always
 
 # $(call phase,name,command): runs the command and says how long it took.
 define phase
@@ -30,18 +34,17 @@ test: ## Everything that CI runs: install counterparts, format, lint, all tests 
 	$(call phase,format,cargo fmt --all --check)
 	$(call phase,scripts,tests/lint/run.sh)
 	@cargo fetch --locked --quiet --target "$$(rustc --print host-tuple)"
-	@log=$$(mktemp); set -m; nice -n 19 $(MAKE) test-kernel >"$$log" 2>&1 & kernel=$$!; set +m; \
-	trap 'kill -- -$$kernel 2>/dev/null || true; rm -f "$$log"' EXIT; failed=0; \
-	$(MAKE) test-daemon || failed=$$?; wait $$kernel || failed=$$?; cat "$$log"; exit $$failed
+	@log=$$(mktemp); set -m; nice -n 19 $(MAKE) test-simulator >"$$log" 2>&1 & simulator=$$!; set +m; \
+	trap 'kill -- -$$simulator 2>/dev/null || true; rm -f "$$log"' EXIT; failed=0; \
+	$(MAKE) test-daemon || failed=$$?; wait $$simulator || failed=$$?; cat "$$log"; exit $$failed
 
-# These run in virtual time, so `make test` gives them the CPU time that the others leave while they wait.
-test-kernel: ## Of those, the kernel's tests and the simulator
-	$(call phase,kernel,$(KERNEL_TARGET) $(LINTED) cargo test --locked --package failoverd-kernel --quiet)
+# It runs in virtual time, so `make test` gives it the CPU time that the others leave while they wait.
+test-simulator: ## Of those, the simulator
 	$(call phase,simulator,SIM_SEEDS=10000 $(SIMULATOR) --quiet)
 
-test-daemon: ## Of those, the tests of the daemon and the providers
+test-daemon: ## Of those, all but the simulator
 	$(call phase,kubernetes,tests/fleet/kubernetes.sh >/dev/null)
-	$(call phase,lint and build,$(LINTED) cargo test $(CARGO_FLAGS) --all-targets --no-run)
+	$(call phase,lint and build,$(HUGE_PAGES) $(LINTED) cargo test $(CARGO_FLAGS) --all-targets --no-run)
 	$(call phase,tests,$(RUN_TESTS))
 	$(call phase,dependencies,tests/deny.sh)
 	$(call phase,documentation,$(LINTED) cargo test $(CARGO_FLAGS) --doc --quiet)
@@ -55,11 +58,8 @@ RUN_TESTS = export $(LINTED); if cargo nextest --version >/dev/null 2>&1; \
 TESTS := $(CARGO_FLAGS) --lib --bins --tests
 
 # A folder of its own, because cargo locks the one that it builds in.
-KERNEL_TARGET = CARGO_TARGET_DIR=$(or $(CARGO_TARGET_DIR),$(CURDIR)/target)/kernel
-
-# Thousands of seeds pay for optimising the kernel, which takes longer than all its other tests.
-SIMULATOR = $(KERNEL_TARGET) $(LINTED) CARGO_INCREMENTAL=0 cargo test --locked --package failoverd-kernel --features sabotage --test sim \
-	--config profile.dev.package.failoverd-kernel.opt-level=2 --config profile.dev.package.failoverd-kernel.codegen-units=16
+SIMULATOR = CARGO_TARGET_DIR=$(or $(CARGO_TARGET_DIR),$(CURDIR)/target)/kernel $(HUGE_PAGES) $(LINTED) \
+	cargo test --locked --profile sim --package failoverd-kernel --features sabotage --test sim
 
 SEEDS ?= 10000
 sim: ## Seeds of faults against the real engine in virtual time: SEEDS=10000, on from FROM=0, or one with its trace: SEED=17
@@ -82,7 +82,7 @@ lint: ## Format check, script linters and clippy
 	@cargo fmt --all --check
 	@tests/fleet/install.sh
 	@tests/lint/run.sh
-	@cargo clippy --workspace --features failoverd-kernel/sabotage $(CARGO_FLAGS) --all-targets -- -D warnings
+	@cargo clippy --features failoverd-kernel/sabotage $(CARGO_FLAGS) --all-targets -- -D warnings
 
 packages: ## The Debian package, the archive, the image and the chart, in target/dist-files; each is tried (as root)
 	@tests/fleet/install.sh tests packages
