@@ -255,21 +255,6 @@ tests:
             exp_annotations:
               summary: "b cannot use the state store, and cannot take over."
               action: "failoverd members on that machine says why."
-  - name: a journal that grows all the time, and one that does not
-    interval: 10m
-    input_series:
-      - {series: 'failoverd_journal_records{instance="a"}', values: '0+100x200'}
-      - {series: 'failoverd_journal_records{instance="b"}', values: '0+10x200'}
-    alert_rule_test:
-      - {eval_time: 1h, alertname: FailoverdJournalGrows}
-      - eval_time: 30h
-        alertname: FailoverdJournalGrows
-        exp_alerts:
-          - exp_labels: {severity: ticket, instance: a}
-            exp_annotations:
-              summary: "The journal has grown by 14.4k records in a day: something changes all the time."
-              action: "failoverd incidents shows what; often a probe that flaps."
-
   - name: a service that met its RTO pages nobody, although its former primary stays down
     interval: 15s
     input_series:

@@ -1,7 +1,7 @@
 # What somebody should look at, by failoverd's own metrics. failoverd pages by itself through its
 # notify routes; these are the second, independent way, and they also see that it is gone.
 #
-#   promtool check rules alerts.yml && promtool test rules alerts.test.yml
+#   promtool check rules alerts.yml && promtool test rules *.test.yml
 groups:
   - name: failoverd
     rules:

@@ -32,7 +32,7 @@ const FAST_TIMINGS: &[Edit] = &[
     ("startup_grace = \"1s\"", "startup_grace = \"300ms\"\ntilt_for = \"200ms\""),
     (
         "interval = \"200ms\"\ntimeout = \"500ms\"\nfall = 3\nrise = 2",
-        "interval = \"400ms\"\ntimeout = \"2s\"\nfall = 2\nrise = 1",
+        "interval = \"800ms\"\nfast_interval = \"400ms\"\ntimeout = \"2s\"\nfall = 2\nrise = 1",
     ),
     ("confirm_for = \"1s\"", "confirm_for = \"300ms\""),
     ("for = \"500ms\"", "for = \"100ms\""),

@@ -66,7 +66,9 @@ pub async fn eventually<T>(
             return Err(last_error.context(format!("waited {timeout:?} for {description}")));
         }
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(Duration::from_millis(50));
+        // An attempt can cost a login or a process, so a long wait polls less often.
+        let longest = (started.elapsed() / 10).clamp(Duration::from_millis(50), Duration::from_millis(200));
+        pause = (pause * 2).min(longest);
     }
 }
 

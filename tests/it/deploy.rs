@@ -15,9 +15,10 @@ fn read(path: &str) -> String {
 
 #[test]
 fn alert_rules_are_valid_and_pass_their_tests() {
-    for arguments in
-        [["check", "rules", "alerts.yml"], ["check", "rules", "recording.yml"], ["test", "rules", "alerts.test.yml"]]
-    {
+    for arguments in [
+        ["check", "rules", "alerts.yml", "recording.yml"],
+        ["test", "rules", "alerts.test.yml", "daily-alerts.test.yml"],
+    ] {
         let command = Command::new("promtool").args(arguments).current_dir(root().join("deploy/prometheus")).output();
         let output = command.expect("promtool (tests/fleet/install.sh installs the package `prometheus`)");
         let combined = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);

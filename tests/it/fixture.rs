@@ -23,12 +23,12 @@ pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// A (from, to) replacement in `demo.toml`. The `from` text must occur exactly once.
 pub type Edit = (&'static str, &'static str);
 
-/// Shorter intervals than the demo, and longer timeouts for loaded machines.
+/// Shorter waits than the demo. For loaded machines, longer timeouts and fewer probes: each is a login.
 const FAST_TIMINGS: &[Edit] = &[
     ("startup_grace = \"1s\"", "startup_grace = \"300ms\"\ntilt_for = \"200ms\""),
     (
         "interval = \"200ms\"\ntimeout = \"500ms\"\nfall = 3\nrise = 2",
-        "interval = \"100ms\"\ntimeout = \"2s\"\nfall = 2\nrise = 1",
+        "interval = \"300ms\"\nfast_interval = \"150ms\"\ntimeout = \"2s\"\nfall = 2\nrise = 1",
     ),
     ("confirm_for = \"1s\"", "confirm_for = \"200ms\""),
     ("for = \"500ms\"", "for = \"100ms\""),

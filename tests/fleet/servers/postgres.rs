@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use aws_lc_rs::{digest, hmac};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use rustix::process::Signal;
 use tempfile::TempDir;
 use tokio_postgres::{NoTls, SimpleQueryMessage};
@@ -361,7 +363,7 @@ pub fn bin_dir() -> PathBuf {
 async fn template() -> Result<PathBuf> {
     static NEXT_TEMPLATE: AtomicUsize = AtomicUsize::new(0);
     const TEMPLATE_COUNT: usize = 8;
-    let templates_dir = cache_dir()?.join(format!("initdb-{VERSION}"));
+    let templates_dir = cache_dir()?.join(format!("initdb-{VERSION}-one-round"));
     std::fs::create_dir_all(&templates_dir)?;
     let number = NEXT_TEMPLATE.fetch_add(1, Ordering::Relaxed) % TEMPLATE_COUNT;
     let template_dir = templates_dir.join(number.to_string());
@@ -369,7 +371,7 @@ async fn template() -> Result<PathBuf> {
         let scratch = scratch_dir("initdb")?;
         chown_to_postgres(scratch.path())?;
         let pwfile = scratch.path().join("pw");
-        std::fs::write(&pwfile, PASSWORD)?;
+        std::fs::write(&pwfile, scram_secret(PASSWORD))?;
         chown_to_postgres(&pwfile)?;
         let data = scratch.path().join("data");
         let mut initdb = pg_command("initdb")?;
@@ -389,6 +391,19 @@ async fn template() -> Result<PathBuf> {
         }
     }
     Ok(template_dir)
+}
+
+/// Returns the stored form of a password, with one round of hashing instead of 4,096: the tests log in thousands of times.
+/// <https://www.postgresql.org/docs/current/catalog-pg-authid.html>
+fn scram_secret(password: &str) -> String {
+    const SALT: &[u8] = b"failoverd-fleet";
+    let sign = |key: &[u8], data: &[u8]| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), data);
+    let salted = sign(password.as_bytes(), &[SALT, &1_u32.to_be_bytes()].concat());
+    let stored_key = digest::digest(&digest::SHA256, sign(salted.as_ref(), b"Client Key").as_ref());
+    let server_key = sign(salted.as_ref(), b"Server Key");
+    let [salt, stored_key, server_key] =
+        [SALT, stored_key.as_ref(), server_key.as_ref()].map(|bytes| BASE64_STANDARD.encode(bytes));
+    format!("SCRAM-SHA-256$1:{salt}${stored_key}:{server_key}")
 }
 
 /// Changes the owner of a file to the user that PostgreSQL runs as.

@@ -8,10 +8,11 @@ use super::effects::{baseline_effects, finish_and_collect};
 use crate::fixture::{DaemonFixture, Edit};
 use crate::fleet::aws::moto::{Fault, FaultKind};
 
-/// Short timeouts, so that a missing response is given up on quickly.
+/// Short timeouts, so that a missing response is given up on quickly. The promotion of the real standby behind the
+/// double must also end within one, on a busy machine.
 const SHORT_TIMEOUTS: &[Edit] = &[
-    ("replica_of = \"shop\" }\ntimeout = \"30s\"", "replica_of = \"shop\" }\ntimeout = \"4s\""),
-    ("target_zone = \"Z1H1FL5HABSF5\" }\ntimeout = \"30s\"", "target_zone = \"Z1H1FL5HABSF5\" }\ntimeout = \"4s\""),
+    ("replica_of = \"shop\" }\ntimeout = \"30s\"", "replica_of = \"shop\" }\ntimeout = \"8s\""),
+    ("target_zone = \"Z1H1FL5HABSF5\" }\ntimeout = \"30s\"", "target_zone = \"Z1H1FL5HABSF5\" }\ntimeout = \"8s\""),
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

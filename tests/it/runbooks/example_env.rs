@@ -186,7 +186,7 @@ impl ExampleEnv {
             self.anchor = Some(sink);
         }
         if self.is_fast {
-            text += "[defaults.probe]\ninterval = \"100ms\"\nfast_interval = \"50ms\"\ntimeout = \"3s\"\nfall = 2\nrise = 1\n";
+            text += "[defaults.probe]\ninterval = \"400ms\"\nfast_interval = \"200ms\"\ntimeout = \"3s\"\nfall = 2\nrise = 1\n";
             shorten_waits(tree, &mut text);
         }
         disable_side_effects(tree, &mut text);
@@ -473,7 +473,7 @@ fn shorten_waits(tree: &toml::Table, text: &mut String) {
             let _ = writeln!(text, "[probes.{name}]");
         }
         for key in interval_keys {
-            let _ = writeln!(text, "{key} = \"100ms\"");
+            let _ = writeln!(text, "{key} = \"400ms\"");
         }
     }
     for (name, scenario) in tables("scenarios") {

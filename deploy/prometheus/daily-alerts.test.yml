@@ -1,0 +1,19 @@
+# promtool test rules daily-alerts.test.yml
+# Every rule is evaluated at every interval, so a test that spans a day needs a long one.
+rule_files: [alerts.yml]
+evaluation_interval: 10m
+tests:
+  - name: a journal that grows all the time, and one that does not
+    interval: 10m
+    input_series:
+      - {series: 'failoverd_journal_records{instance="a"}', values: '0+100x200'}
+      - {series: 'failoverd_journal_records{instance="b"}', values: '0+10x200'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: FailoverdJournalGrows}
+      - eval_time: 30h
+        alertname: FailoverdJournalGrows
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: a}
+            exp_annotations:
+              summary: "The journal has grown by 14.4k records in a day: something changes all the time."
+              action: "failoverd incidents shows what; often a probe that flaps."
