@@ -89,8 +89,9 @@ pub enum Harm {
     CommandsUnchecked,
 }
 
-#[cfg(all(feature = "sabotage", not(debug_assertions)))]
-compile_error!("the feature `sabotage` breaks what decides: it is for tests of debug builds only");
+// The tests are compiled by clippy, and no release is.
+#[cfg(all(feature = "sabotage", not(any(debug_assertions, clippy))))]
+compile_error!("the feature `sabotage` breaks what decides: it is for `make sim` only");
 
 #[cfg(feature = "sabotage")]
 thread_local! {
