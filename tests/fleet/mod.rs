@@ -67,7 +67,7 @@ pub async fn eventually<T>(
         }
         tokio::time::sleep(pause).await;
         // An attempt can cost a login or a process, so a long wait polls less often.
-        let longest = (started.elapsed() / 10).clamp(Duration::from_millis(50), Duration::from_millis(200));
+        let longest = (started.elapsed() / 100).clamp(Duration::from_millis(50), Duration::from_millis(200));
         pause = (pause * 2).min(longest);
     }
 }
