@@ -6,7 +6,7 @@
 use crate::detect::detector::Detector;
 use crate::detect::replication::setback::SetbackKind;
 use crate::model::sabotage::{Sabotage, is_broken};
-use crate::model::{HoldReason, OffsetUnit, ProbeName, Role, Writes};
+use crate::model::{Facts, HoldReason, OffsetUnit, ProbeName, Role, Writes};
 
 /// The reason that the data loss cannot be predicted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,6 +104,20 @@ pub(crate) fn was_replaced_beside(primary: &Detector, other: &Detector) -> bool 
         || (!same_cluster(primary, other) && is_original)
 }
 
+/// True if a former primary may have returned without data that its promoted standby has.
+pub(crate) fn may_have_returned_with_less(old: &Detector, promoted: &Detector) -> bool {
+    match setback_since_stream(old, promoted) {
+        Some(SetbackKind::Replaced) => true,
+        Some(SetbackKind::Older { offset }) => Some(offset) < promoted.forked_at(),
+        // A Redis server with a new history has loaded a snapshot of unknown age.
+        None => {
+            let followed = promoted.received.as_ref().and_then(|received| received.history.as_deref());
+            old.facts.as_ref().is_some_and(|facts| facts.keys.is_some())
+                && followed.is_some_and(|followed| Some(followed) != old.log_history.history())
+        }
+    }
+}
+
 /// True if a standby has a part of the log that its primary has lost.
 pub(crate) fn has_lost_log_of(primary: &Detector, standby: &Detector) -> bool {
     let Some(received) = standby.received.as_ref().filter(|_| standby.role() == Some(Role::Replica)) else {
@@ -129,6 +143,11 @@ impl Detector {
             Some(OffsetUnit::Transactions) => Writes { bytes: None, transactions: writes.bytes },
             _ => writes,
         }
+    }
+
+    /// True for a primary whose manager will overwrite the one that it has replaced.
+    pub(crate) fn is_promoted_for_good(&self) -> bool {
+        self.role() == Some(Role::Primary) && self.has_flag(Facts::PROMOTION_IS_FINAL)
     }
 
     /// True for a promoted server that did not replay all it had received.

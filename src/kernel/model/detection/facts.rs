@@ -126,6 +126,9 @@ impl Facts {
 
     /// The name of the figure that is present while a standby fails to replicate, although nobody has stopped it.
     pub const REPLICATION_BROKEN: &str = "replication_broken";
+    /// The name of the figure that is present if the server's manager overwrites the former primary after a promotion,
+    /// whatever the daemon does.
+    pub const PROMOTION_IS_FINAL: &str = "promotion_is_final";
     /// The name of the figure that holds [`Self::epoch`].
     const EPOCH: &str = "failoverd_epoch";
     /// The prefix of the figures that name [`Self::other_daemons`].

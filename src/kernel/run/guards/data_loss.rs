@@ -6,7 +6,7 @@ use crate::decide::replication::loss::{Comparison, compare_primaries};
 use crate::decide::roles::shared::lead_of;
 use crate::decide::roles::stored::Leg;
 use crate::detect::detector::Detector;
-use crate::detect::replication::lineage::{UnknownLoss, same_cluster};
+use crate::detect::replication::lineage::{UnknownLoss, may_have_returned_with_less, same_cluster};
 use crate::journal::state::run::RunLedger;
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
@@ -277,6 +277,10 @@ impl RunGuards<'_> {
             let objection = self.new_objection(StopReason::Shortfall, problem, "those writes are lost", &cost_to_stay);
             return Some(objection.with_loss(loss.ok()).immediate());
         }
+        // Stopping would not keep the old side's writes. Its fence saves them.
+        if sides.target.is_promoted_for_good() {
+            return None;
+        }
         let was_fenced = self.run.steps_with(EffectKind::Fence).any(|step| self.run.is_done(step));
         let stayed_fenced = was_fenced && (loss.is_err() || sides.source.is_some_and(Detector::is_fenced));
         let was_accepted = self.accepts_unknown() && !Self::was_down_at_start(sides);
@@ -300,10 +304,13 @@ impl RunGuards<'_> {
             "{source} has acknowledged {amount} of writes{writes_note} that the promoted {target} lacks, where {limit} \
              were accepted"
         );
-        let cost_to_stay = format!(
+        let mut cost_to_stay = format!(
             "traffic stays with {source} (lift its fence if it has one), and what was written to {target} since its \
              promotion is lost when it becomes a replica again"
         );
+        if sides.source.is_some_and(|source| may_have_returned_with_less(source, sides.target)) {
+            cost_to_stay += &format!(", and so is whatever {source} has lost in its restart");
+        }
         Some(
             self.new_objection(StopReason::StrandedWrites, problem, "those writes are lost", &cost_to_stay)
                 .with_loss(loss.ok()),

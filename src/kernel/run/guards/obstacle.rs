@@ -7,8 +7,10 @@ use crate::decide::guards::guard::{GuardContext, GuardName};
 use crate::decide::guards::target::target_guards;
 use crate::decide::placement::choices::is_target_exposed;
 use crate::decide::placement::state::Progress;
+use crate::decide::roles::observed::Observed;
 use crate::decide::roles::shared::lead_of;
 use crate::decide::roles::stored::{Leg, active_legs};
+use crate::detect::replication::lineage::may_have_returned_with_less;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::{Gate, GuardStop, Now, StopReason, Trigger, Truth, Work};
 
@@ -30,7 +32,7 @@ pub(crate) fn obstacle(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &RunLedg
         && run.stops.iter().any(|(_, stop)| is_for_failed_fence(*stop))
     {
         Progress::Replaceable
-    } else if is_stopped && !matches!(run.trigger, Trigger::Manual { .. }) {
+    } else if is_stopped && !matches!(run.trigger, Trigger::Manual { .. }) && can_go_back(inputs, now, leg, run) {
         Progress::Stuck
     } else {
         return None;
@@ -42,6 +44,14 @@ pub(crate) fn obstacle(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &RunLedg
         && !is_target_exposed(inputs, now, leg)
         && earlier.count() < MAX_SUPERSEDED;
     may_give_up.then_some(obstacle)
+}
+
+/// False if the old side cannot take the place of a promoted target: it has lost data, or is about to be overwritten.
+pub(crate) fn can_go_back(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &RunLedger) -> bool {
+    !run.may_have_promoted()
+        || !Observed::new(inputs, now, leg)
+            .pairs()
+            .any(|(source, target)| target.is_promoted_for_good() || may_have_returned_with_less(source, target))
 }
 
 /// True if the promotion waits because a best-effort fence has failed. That step has ended, so the run never repeats it.

@@ -7,11 +7,12 @@ use crate::decide::placement::state::{Database, Progress};
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::shared::lead_of;
 use crate::decide::roles::stored::Leg;
+use crate::detect::detector::Detector;
 use crate::journal::state::run::RunLedger;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Gate, Now, StopReason, Trigger};
 use crate::run::guards::evaluate::{CheckContext, RunGuards};
-use crate::run::guards::obstacle::obstacle;
+use crate::run::guards::obstacle::{can_go_back, obstacle};
 
 /// Returns each of a service's active legs with the next move for its `to`.
 pub(crate) fn plan_moves<'a>(inputs: Inputs<'_>, now: Now, legs: &[Leg<'a>]) -> Vec<(Leg<'a>, Move)> {
@@ -37,7 +38,9 @@ fn progress_beside_old_primary(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: 
         let has_arrived = inputs.ledger.roles.get(other.service()).is_some_and(|roles| roles.active == leg.pair.to);
         has_arrived || other.active_move(inputs.ledger).is_some_and(RunLedger::has_routed)
     };
-    if run.has_routed()
+    // Such a manager also tells the clients where the primary is.
+    if Observed::new(inputs, now, leg).targets().all(Detector::is_promoted_for_good)
+        || run.has_routed()
         || leg.sharing(inputs.settings, inputs).any(has_routed)
         || is_caused(Harm::ReturnedSideAlwaysFenced)
     {
@@ -47,7 +50,7 @@ fn progress_beside_old_primary(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: 
     let is_operators_choice = matches!(run.trigger, Trigger::Manual { .. }) && run.incident.is_none();
     let is_overtaken = run.stops.iter().any(|(_, stop)| stop.reason == StopReason::StrandedWrites);
     let guards = RunGuards::new(inputs, now, run, (promotion, Gate::AfterPromotion));
-    if is_overtaken && !is_operators_choice {
+    if is_overtaken && !is_operators_choice && can_go_back(inputs, now, leg, run) {
         Progress::Overtaken
     } else if run.is_parked() || guards.is_none_or(|guards| guards.data_loss(CheckContext::Between).is_some()) {
         Progress::Undecided

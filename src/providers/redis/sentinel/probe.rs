@@ -72,6 +72,16 @@ async fn attempt_within(server: &Redis, timeout: Duration) -> Observation {
 
 impl Probe for Servers {
     async fn attempt(&self) -> Observation {
+        let mut observation = self.observe().await;
+        if let Observation::Up { facts: Some(facts), .. } = &mut observation {
+            facts.set_flag(Facts::PROMOTION_IS_FINAL);
+        }
+        observation
+    }
+}
+
+impl Servers {
+    async fn observe(&self) -> Observation {
         if let [server] = self.servers.as_slice() {
             return Probe::attempt(server).await;
         }

@@ -347,6 +347,7 @@ impl Referee {
             is_move(moving)
                 && world.users(service).any(|user| moving.service == scene.setup.service_name(user))
                 && (scene.is_within_rpo(service, region, source)
+                    || world.has_manager
                     || self.overruled.contains(&moving.id)
                     || matches!(moving.trigger, Trigger::Manual { allow_data_loss: Some(_), .. }))
         };

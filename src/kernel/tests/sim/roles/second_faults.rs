@@ -165,3 +165,27 @@ fn damaged_epoch_is_never_adopted_and_blocks_until_it_is_removed() {
     sim.world.server_mut(SHOP, B).epoch = Epoch(0);
     sim.expect_protected(A);
 }
+
+/// Plays a failover whose old side restarts empty behind a partition, and serves until after the promotion.
+fn old_side_returns_with_other_data(has_manager: bool) -> Simulation {
+    let mut sim = Simulation::new(Setup::default());
+    sim.world.has_manager = has_manager;
+    (sim.world.partition, sim.world.hanging) = (Some(Partition::Region(A)), Some("route"));
+    sim.world.wipe(0, A);
+    sim.run_for(20);
+    assert!(sim.world.is_writable(0, B), "{}", sim.trace());
+    (sim.world.partition, sim.world.hanging) = (None, None);
+    sim
+}
+
+#[test]
+fn promoted_target_is_not_given_up_for_a_primary_that_returns_with_less() {
+    let mut sim = old_side_returns_with_other_data(false);
+    sim.run_for(90);
+    assert!(sim.world.is_writable(0, B) && sim.pages("has lost in its restart") > 0, "{}", sim.trace());
+}
+
+#[test]
+fn promotion_that_a_manager_enforces_is_finished() {
+    old_side_returns_with_other_data(true).expect_protected(B);
+}

@@ -118,6 +118,8 @@ pub struct World {
     pub partition: Option<Partition>,
     /// True if all services use the first one's servers. Each keeps its own traffic and compute.
     pub shares_database: bool,
+    /// True if the servers report that a promotion is final, as under Sentinel.
+    pub has_manager: bool,
     now: u64,
     histories: u64,
 }
@@ -147,6 +149,7 @@ impl World {
             provider: None,
             partition: None,
             shares_database: false,
+            has_manager: false,
             now: 0,
             histories: 0,
         }
@@ -322,6 +325,9 @@ impl World {
         if kind == "traffic" {
             facts.set_epoch(self.services[service].traffic_epoch);
         } else if self.provider.is_none() {
+            if self.has_manager {
+                facts.set_flag(Facts::PROMOTION_IS_FINAL);
+            }
             let server = self.server_mut(service, region);
             facts.set_epoch(server.epoch);
             if server.is_fenced && server.is_held {
