@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 
 use super::handle::Reloaded;
 use super::routes::RELOAD_TIMEOUT;
+use kernel::model::response::saved_copy::SavedCopy;
 use kernel::model::{EventName, IncidentId, RunId, ScenarioName};
 use kernel::report::incident::Report;
 use kernel::report::matrix::EvidenceView;
@@ -265,6 +266,14 @@ impl Client {
     /// Returns [`ClientError`] if the request fails.
     pub async fn evidence(&self) -> Result<EvidenceView, ClientError> {
         self.get("/v1/evidence").await
+    }
+
+    /// Fetches the copies that reprotects have saved. A daemon of an earlier release lists none.
+    pub(crate) async fn saved_copies(&self) -> Result<Vec<SavedCopy>, ClientError> {
+        match self.get("/v1/saved-copies").await {
+            Err(ClientError::Refused(refusal)) if refusal.code == "no_route" => Ok(Vec::new()),
+            result => result,
+        }
     }
 
     /// Fetches what alert-only mode would have done, with its newest `max_items` incidents.

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use crate::diff::Change;
 use kernel::model::access::Role;
+use kernel::model::response::saved_copy::SavedCopy;
 use kernel::model::token::Token;
 use kernel::model::{EventName, IncidentId, RunId};
 use kernel::report::incident::Report;
@@ -57,6 +58,10 @@ pub trait Handle: Send + Sync + 'static {
     }
     /// Returns the recovery-time matrix, budgets and drills of all plans, or `None` during shutdown.
     async fn evidence(&self) -> Option<EvidenceView>;
+    /// Returns the copies that reprotects have saved, or `None` during shutdown.
+    async fn saved_copies(&self) -> Option<Vec<SavedCopy>> {
+        Some(Vec::new())
+    }
     /// Returns what alert-only mode would have done, with a page of its incidents, or `None` during shutdown.
     async fn scorecard(&self, _page: Page) -> Option<Scorecard> {
         None

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::handle::Reloaded;
 use super::schemas::name_all_types;
 use kernel::model::HumanDuration;
+use kernel::model::response::saved_copy::SavedCopy;
 use kernel::model::token::Token;
 use kernel::report::incident::Report;
 use kernel::report::matrix::EvidenceView;
@@ -102,7 +103,8 @@ pub const ROUTES: &[Route] = &[
         "The notifications that have not reached their receivers, newest first.",
     ),
     route::<EvidenceView>("GET", "/v1/evidence", &[], "The recovery-time matrix, error budgets and drills."),
-    route::<Scorecard>(
+    route::<Vec<SavedCopy>>("GET", "/v1/saved-copies", &[], "The newest 20 copies that reprotects have saved of each service."),
+route::<Scorecard>(
         "GET",
         "/v1/scorecard",
         &["limit", "before"],

@@ -23,6 +23,7 @@ use super::handle::{Handle, Reloaded};
 use super::{events, openapi};
 use crate::metrics::Metrics;
 use kernel::model::access::display_name;
+use kernel::model::response::saved_copy::SavedCopy;
 use kernel::model::token::Token;
 use kernel::model::{EventName, IncidentId, RunId};
 use kernel::report::incident::Report;
@@ -87,6 +88,7 @@ pub fn router(handle: Arc<dyn Handle>, gate: Arc<Gate>, metrics: Metrics) -> Rou
         .route("/v1/runs/{id}", get(run))
         .route("/v1/notices", get(notices))
         .route("/v1/evidence", get(evidence))
+        .route("/v1/saved-copies", get(saved_copies))
         .route("/v1/scorecard", get(scorecard))
         .route("/v1/readiness", get(readiness).post(check_readiness))
         .route("/v1/reload", post(reload))
@@ -278,13 +280,19 @@ async fn run(State(api): State<ApiState>, Path(id): Path<String>) -> Result<Json
 }
 
 async fn scorecard(State(api): State<ApiState>, Query(page): Query<Page>) -> Result<Json<Scorecard>, ApiError> {
-    let shutting_down = || ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "ending", "the daemon is shutting down");
     api.handle.scorecard(page).await.map(Json).ok_or_else(shutting_down)
 }
 
+fn shutting_down() -> ApiError {
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "ending", "the daemon is shutting down")
+}
+
 async fn evidence(State(api): State<ApiState>) -> Result<Json<EvidenceView>, ApiError> {
-    let shutting_down = || ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "ending", "the daemon is shutting down");
     api.handle.evidence().await.map(Json).ok_or_else(shutting_down)
+}
+
+async fn saved_copies(State(api): State<ApiState>) -> Result<Json<Vec<SavedCopy>>, ApiError> {
+    api.handle.saved_copies().await.map(Json).ok_or_else(shutting_down)
 }
 
 #[derive(Deserialize)]

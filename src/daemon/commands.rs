@@ -41,6 +41,7 @@ impl<'a> Commands<'a> {
             Request::Run(id, reply) => drop(reply.send(engine.run(now, &id))),
             Request::Notices(reply) => drop(reply.send(self.driver.notices().undelivered())),
             Request::Evidence(reply) => drop(reply.send(engine.plan_evidence(now))),
+            Request::SavedCopies(reply) => drop(reply.send(engine.saved_copies())),
             Request::Scorecard(page, reply) => drop(reply.send(engine.scorecard(&page))),
             Request::ReportContext(id, reply) => drop(reply.send(engine.report_data(&id).map(Box::new))),
             Request::EventContext(id, page, reply) => {

@@ -17,6 +17,7 @@ use crate::readiness::PlannedRun;
 use crate::store::read_range;
 use kernel::event::permissions::rule_for;
 use kernel::model::access::Role;
+use kernel::model::response::saved_copy::SavedCopy;
 use kernel::model::token::Token;
 use kernel::model::{Entry, EventName, IncidentId, PlanName, RunId, WallTime};
 use kernel::report::event::EventContext;
@@ -44,6 +45,7 @@ pub(crate) enum Request {
     Run(RunId, oneshot::Sender<Option<RunView>>),
     Notices(oneshot::Sender<Vec<NoticeView>>),
     Evidence(oneshot::Sender<EvidenceView>),
+    SavedCopies(oneshot::Sender<Vec<SavedCopy>>),
     Scorecard(Page, oneshot::Sender<Scorecard>),
     /// Fetches the data from which an incident report starts.
     ReportContext(IncidentId, oneshot::Sender<Option<Box<IncidentContext>>>),
@@ -200,6 +202,10 @@ impl crate::api::Handle for DaemonHandle {
 
     async fn evidence(&self) -> Option<EvidenceView> {
         self.request(Request::Evidence).await
+    }
+
+    async fn saved_copies(&self) -> Option<Vec<SavedCopy>> {
+        self.request(Request::SavedCopies).await
     }
 
     async fn scorecard(&self, page: Page) -> Option<Scorecard> {

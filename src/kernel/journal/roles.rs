@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::response::saved_copy::SavedCopy;
 use crate::model::{Epoch, IncidentId, RegionName, RunId, ServiceName, WallTime};
 
 /// The actor that is recorded for what the daemon does by itself.
@@ -58,6 +59,9 @@ pub(crate) struct ServiceRoles {
     /// The recent times at which a standby was found in need of a rebuild.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) rebuilds: Vec<WallTime>,
+    /// The newest copies that reprotects have saved, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) saved_copies: Vec<SavedCopy>,
 }
 
 fn is_zero(count: &u32) -> bool {
@@ -83,6 +87,7 @@ impl ServiceRoles {
             fenced_by: None,
             lifts: 0,
             rebuilds: Vec::new(),
+            saved_copies: Vec::new(),
         }
     }
 }

@@ -7,6 +7,7 @@ use serde::Serialize;
 use crate::cli::render::Style;
 use crate::cli::render::style::{Tone, sanitize};
 use crate::cli::render::time::timestamp;
+use kernel::model::response::saved_copy::SavedCopy;
 use kernel::model::time_format::format_span;
 use kernel::model::{HumanDuration, RegionName, ServiceName, WallTime};
 use kernel::report::protection::{Protection, Unprotected};
@@ -38,10 +39,23 @@ pub(crate) struct ServiceSummary<'a> {
     predicted_loss: Option<HumanDuration>,
     switching_to: Option<&'a RegionName>,
     next_switchover: Option<WallTime>,
+    saved_copies: Vec<AgedCopy<'a>>,
+}
+
+#[derive(Debug, Serialize)]
+struct AgedCopy<'a> {
+    #[serde(flatten)]
+    copy: &'a SavedCopy,
+    age: HumanDuration,
 }
 
 /// Returns a summary of each service. For a service without `regions`, its most severe scenario with a plan counts.
-pub(crate) fn summarize_services(view: &StatusView) -> Vec<ServiceSummary<'_>> {
+pub(crate) fn summarize_services<'a>(view: &'a StatusView, copies: &'a [SavedCopy]) -> Vec<ServiceSummary<'a>> {
+    let mut saved_copies: HashMap<&ServiceName, Vec<AgedCopy<'_>>> = HashMap::new();
+    for copy in copies {
+        let age = HumanDuration::secs(view.at.since(copy.saved_at).as_secs());
+        saved_copies.entry(&copy.service).or_default().push(AgedCopy { copy, age });
+    }
     let mut scenarios: HashMap<&ServiceName, &ScenarioView> = HashMap::new();
     for scenario in &view.scenarios {
         let Some(service) = &scenario.service else { continue };
@@ -75,6 +89,7 @@ pub(crate) fn summarize_services(view: &StatusView) -> Vec<ServiceSummary<'_>> {
             predicted_loss: failover.and_then(|scenario| scenario.predicted_loss),
             switching_to: placement.and_then(|placement| placement.switching_to.as_ref()),
             next_switchover: placement.and_then(|placement| placement.next_switchover),
+            saved_copies: saved_copies.remove(service).unwrap_or_default(),
         }
     });
     summaries.collect()

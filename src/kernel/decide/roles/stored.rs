@@ -226,6 +226,7 @@ pub(crate) fn roles_after_move(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: 
         unknown_epoch: before.unknown_epoch,
         adopted_epoch: before.adopted_epoch,
         other_daemons: before.other_daemons.clone(),
+        saved_copies: before.saved_copies.clone(),
         ..ServiceRoles::new(leg.pair.to.clone())
     }
 }

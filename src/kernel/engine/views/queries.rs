@@ -25,6 +25,7 @@ use crate::journal::state::compacted::{CompactedMap, Keyed};
 use crate::journal::state::incident::Incident;
 use crate::journal::state::run::RunLedger;
 use crate::model::indexes::ScenarioIndex;
+use crate::model::response::saved_copy::SavedCopy;
 use crate::model::{
     AlertKey, BallotVote, EventName, IncidentId, Notice, Now, PlanName, ProbeName, RegionName, RunId, ScenarioName,
     ScenarioSettings, ServiceName,
@@ -203,6 +204,11 @@ impl Engine {
     /// Returns the data that an incident report needs in addition to the incident's records.
     pub fn report_data(&self, id: &IncidentId) -> Option<IncidentContext> {
         IncidentContext::from_ledger(self.journal.ledger(), id)
+    }
+
+    /// Returns the copies that reprotects have saved, by service.
+    pub fn saved_copies(&self) -> Vec<SavedCopy> {
+        self.journal.ledger().roles.values().flat_map(|roles| &roles.saved_copies).cloned().collect()
     }
 
     /// Returns the measured evidence for all plans.

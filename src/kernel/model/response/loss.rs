@@ -48,7 +48,7 @@ impl fmt::Display for Writes {
 }
 
 /// Formats a byte count in decimal units: `512 B`, `1.5 kB`, `20 MB`.
-fn format_bytes(count: u64) -> String {
+pub(super) fn format_bytes(count: u64) -> String {
     const UNITS: [&str; 5] = ["kB", "MB", "GB", "TB", "PB"];
     if count < 1000 {
         return format!("{count} B");

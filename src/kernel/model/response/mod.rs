@@ -10,6 +10,7 @@ pub mod notice;
 pub mod objectives;
 pub mod policy;
 pub mod roles;
+pub mod saved_copy;
 pub mod severity;
 pub mod slo;
 pub mod trigger;

@@ -15,6 +15,7 @@ use crate::journal::changes::RoleChange;
 use crate::journal::roles::PendingRegion;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
+use crate::model::response::saved_copy::SavedCopy;
 use crate::model::{EffectKind, Importance, Now, RunId, RunResult, Settings, StepEnd, Truth};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -23,6 +24,11 @@ use crate::run::context::RunContext;
 const STRANDED_OUTPUT: &str = "stranded";
 /// The step output that says where those writes were saved.
 const SAVED_TO_OUTPUT: &str = "saved_to";
+/// The step outputs with the size of that copy, and the daemon's host if it is there.
+const SAVED_BYTES_OUTPUT: &str = "saved_bytes";
+const SAVED_ON_OUTPUT: &str = "saved_on";
+/// The number of copies that are listed for a service. Reports name the older ones.
+const MAX_SAVED_COPIES: usize = 20;
 /// The step output with a further sentence about them, such as the command that opens the saved copy.
 const NOTE_OUTPUT: &str = "note";
 /// The step output that says what a reprotect has left for an operator, such as a server to remove.
@@ -63,7 +69,8 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
     let Some(pending) = leg.pending(ledger).filter(|_| run.is_reprotect()).cloned() else { return };
     let incident = pending.failover.as_ref().and_then(|failover| ledger.runs.get(failover)?.incident.clone());
     let follow_ups = follow_ups(run);
-    if let Some(SavedWrites { summary, has_writes }) = SavedWrites::from_run(leg, run) {
+    if let Some(SavedWrites { summary, has_writes, copies }) = SavedWrites::from_run(leg, run) {
+        list_copies(cx, now, leg, copies);
         let summary = format!("{summary} (run {id})");
         if has_writes {
             // This page has an alert of its own, because that of the run ends with it.
@@ -83,6 +90,21 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
             leg,
             Some(PendingRegion { needs_run: false, ..pending }),
         ));
+    }
+}
+
+/// Adds copies to the list of the service. A later step may report the same one again.
+fn list_copies(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, copies: Vec<SavedCopy>) {
+    for copy in copies {
+        let listed = leg.roles(cx.journal.ledger()).saved_copies;
+        if listed.iter().any(|other| other.place == copy.place && other.region == copy.region) {
+            continue;
+        }
+        leg.update_roles(&mut cx.decide_context(), now, |roles| {
+            roles.saved_copies.push(copy);
+            let excess = roles.saved_copies.len().saturating_sub(MAX_SAVED_COPIES);
+            roles.saved_copies.drain(..excess);
+        });
     }
 }
 
@@ -135,23 +157,40 @@ struct SavedWrites {
     summary: String,
     /// True if a step counted any.
     has_writes: bool,
+    copies: Vec<SavedCopy>,
 }
 
 impl SavedWrites {
     /// Returns `None` if no step reported a count or a location.
     fn from_run(leg: Leg<'_>, run: &RunLedger) -> Option<Self> {
         let to = &leg.pair.to;
-        let (mut sentences, mut has_writes) = (Vec::new(), false);
+        let (mut sentences, mut has_writes, mut copies) = (Vec::new(), false, Vec::<SavedCopy>::new());
         for step in &run.steps {
             let StepState::Ended(StepEnd::Done { outputs, .. }) = &step.state else { continue };
             let output = |name: &str| outputs.get(name).filter(|value| !value.is_empty());
             let count = output(STRANDED_OUTPUT).filter(|count| count.split_whitespace().next() != Some("0"));
             has_writes |= count.is_some();
-            let sentence = match (count, output(SAVED_TO_OUTPUT)) {
+            let copy = output(SAVED_TO_OUTPUT).map(|place| SavedCopy {
+                service: leg.service().clone(),
+                region: to.clone(),
+                place: place.clone(),
+                host: output(SAVED_ON_OUTPUT).cloned(),
+                bytes: output(SAVED_BYTES_OUTPUT).and_then(|bytes| bytes.parse().ok()),
+                saved_at: step.changed.unwrap_or(run.started),
+                run: run.id.clone(),
+            });
+            if copies.iter().any(|other| Some(&other.place) == output(SAVED_TO_OUTPUT)) {
+                continue;
+            }
+            copies.extend(copy.clone());
+            let sentence = match (count, copy) {
                 (Some(count), Some(place)) => format!("Writes that only {to} had: {count}, saved to {place}"),
                 (Some(count), None) => format!("Writes that only {to} had: {count}, not saved"),
                 (None, Some(place)) => format!("The former data of {to} is saved to {place}"),
                 (None, None) if output(STRANDED_OUTPUT).is_some() => format!("Writes that only {to} had: none"),
+                (None, None) if outputs.contains_key(STRANDED_OUTPUT) && output(NOTE_OUTPUT).is_some() => {
+                    format!("{to} may have data of its own")
+                }
                 (None, None) => continue,
             };
             sentences.push(match output(NOTE_OUTPUT) {
@@ -161,7 +200,7 @@ impl SavedWrites {
         }
         // A step that gathers others repeats their outputs.
         sentences.dedup();
-        (!sentences.is_empty()).then(|| Self { summary: sentences.join(". "), has_writes })
+        (!sentences.is_empty()).then(|| Self { summary: sentences.join(". "), has_writes, copies })
     }
 }
 

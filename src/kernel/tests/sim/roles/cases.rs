@@ -105,6 +105,9 @@ fn stranded_writes_are_in_the_page_and_the_report() {
     let report = Report::from_journal(&journal, &sim.incident()).expect("a valid journal").expect("a report");
     assert!(report.summary.iter().any(|line| line.contains(sentence)), "{:?}", report.summary);
     assert!(report.timeline.iter().any(|(_, line)| line.starts_with("measured: ")), "{:?}", report.timeline);
+    sim.fail_over(B, A);
+    let copies = sim.engine().saved_copies();
+    assert!(matches!(&copies[..], [copy] if copy.place == "the archive" && copy.region.as_str() == "a"), "{copies:?}");
 }
 
 #[test]

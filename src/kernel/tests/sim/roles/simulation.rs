@@ -342,6 +342,10 @@ impl Simulation {
         self.command_by("ann", command)
     }
 
+    pub fn engine(&self) -> &Engine {
+        &self.engines[self.leader]
+    }
+
     pub fn ledger(&self) -> &Ledger {
         self.engines[self.leader].ledger()
     }
