@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::sdk::action::parameters::{display_url, validate_service};
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
-use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::action::touches::server;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::fields::Fields;
@@ -15,6 +14,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::secret_validators::{validate_reference, validate_secret_file, validate_url};
 use crate::sdk::config::validators::validate_address;
 use crate::sdk::config::values::secret::{Secret, SecretText};
+use crate::sdk::rejoin::receipt::Receipt;
 use crate::{Output, Parameters};
 use kernel::model::{EffectKind, HumanDuration, ResourceKind, Role, Touch};
 
@@ -326,7 +326,7 @@ pub struct PatroniRejoin {
 
 impl PatroniRejoin {
     /// The outputs available to later steps.
-    pub const OUTPUTS: &'static [Output] = StrandedWrites::OUTPUTS;
+    pub const OUTPUTS: &'static [Output] = Receipt::OUTPUTS;
 }
 
 impl RequiredPermissions for PatroniRejoin {

@@ -12,6 +12,7 @@ pub mod part;
 pub mod probe;
 pub mod prober;
 pub mod readiness;
+pub(crate) mod rejoin;
 pub mod sanitize;
 pub(crate) mod sync;
 pub mod traits;

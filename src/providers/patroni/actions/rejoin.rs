@@ -21,13 +21,17 @@ use crate::postgres::client::Session;
 use crate::postgres::reprotect::catch_up::replication_problem;
 use crate::sdk::action::parameters::display_url;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
-use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::readiness::database::Question;
 use crate::sdk::readiness::finding_from_failure;
-use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
+use crate::sdk::rejoin::receipt::{Proof, Receipt};
+use crate::sdk::rejoin::room;
+use crate::sdk::rejoin::steps::{Comparison, OldData, preserve};
+use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
 
+/// The WAL that there should be room for: four segments of the default size.
+const USUAL_WAL_BYTES: u64 = 64 << 20;
 const STREAMING: &str = "its leader streams from the primary cluster";
 const NO_REWIND: &str =
     "Patroni may not rewind its members; run `patronictl edit-config -s postgresql.use_pg_rewind=true`";
@@ -62,9 +66,14 @@ enum Change {
     Save,
     /// Moves the leader to a new timeline, so that Patroni notices that it has diverged.
     NewTimeline,
+    Overwrite(Overwrite, Receipt),
+    Finish,
+}
+
+/// A change upon which Patroni replaces data.
+enum Overwrite {
     Follow,
     Reinitialize(Member),
-    Finish,
 }
 
 enum Next {
@@ -81,8 +90,8 @@ impl Change {
             Self::Demote => "demote the cluster".into(),
             Self::Save => "save its stranded writes".into(),
             Self::NewTimeline => "move its leader to a new timeline, so that Patroni rewinds it".into(),
-            Self::Follow => "set its source".into(),
-            Self::Reinitialize(member) => format!("reinitialize member {}", member.name),
+            Self::Overwrite(Overwrite::Follow, receipt) => format!("set its source ({receipt})"),
+            Self::Overwrite(Overwrite::Reinitialize(member), _) => format!("reinitialize member {}", member.name),
             Self::Finish => "lift its fence".into(),
         }
     }
@@ -93,20 +102,20 @@ impl Survey {
         self.servers.iter().find(|server| server.member.is_leader)
     }
 
-    /// True if the stranded writes are saved, and the rejoin is not complete.
-    fn is_saved(&self) -> bool {
-        self.own.config.rejoin().is_some_and(|record| record.completed_by.is_none())
+    /// Returns the receipt of a rejoin that is not complete.
+    fn receipt(&self) -> Option<Receipt> {
+        self.own.config.rejoin().filter(|record| record.completed_by.is_none()).map(|record| record.stranded)
     }
 
     /// Returns what remains once the leader streams.
     fn next_for_replicas(&self) -> Next {
-        if !self.is_saved() {
+        let Some(receipt) = self.receipt() else {
             return if self.own.config.is_read_only() { Next::Change(Change::Finish) } else { Next::Done };
-        }
+        };
         let diverged = self.servers.iter().filter(|server| server.fork.is_some()).map(|server| &server.member);
         let failed = self.silent.iter().map(|(member, _)| member).filter(|member| member.state == "start failed");
         if let Some(member) = diverged.chain(failed).next() {
-            return Next::Change(Change::Reinitialize(member.clone()));
+            return Next::Change(Change::Overwrite(Overwrite::Reinitialize(member.clone()), receipt));
         }
         // A copy may take hours, and the leader alone protects the service.
         match self.silent.iter().find(|(member, _)| member.state != "creating replica") {
@@ -233,7 +242,7 @@ impl Rejoin {
             let failure = survey.silent.iter().find(|(member, _)| member.is_leader).map(|(_, failure)| failure);
             return Ok(Next::Wait(failure.map_or("the cluster has no leader yet".into(), ToString::to_string)));
         };
-        if !survey.is_saved() {
+        let Some(receipt) = survey.receipt() else {
             let needs_all = config.is_detached() && !self.discard;
             let missing = if needs_all { self.missing_member(survey, deadline).await? } else { None };
             return Ok(match missing {
@@ -242,7 +251,7 @@ impl Rejoin {
                 )),
                 None => Next::Change(Change::Save),
             });
-        }
+        };
         if leader.fork.is_some() {
             if !config.uses_rewind() {
                 return Err(Failure::refused(NO_REWIND));
@@ -258,7 +267,7 @@ impl Rejoin {
             }
         }
         Ok(match (self.following_config(survey) == *config, leader.fork) {
-            (false, _) => Next::Change(Change::Follow),
+            (false, _) => Next::Change(Change::Overwrite(Overwrite::Follow, receipt)),
             (true, Some(_)) => Next::Wait(format!("Patroni has not rewound member {} yet", leader.member.name)),
             (true, None) => {
                 Next::Stalled(format!("member {}: {}", leader.member.name, survey.stream_problem.unwrap_or_default()))
@@ -266,14 +275,14 @@ impl Rejoin {
         })
     }
 
-    /// Counts and saves the WAL of each member, other than what the source or an earlier member has. Adds to `stranded`
-    /// as soon as something is known.
+    /// Counts and saves the WAL of each member, other than what the source or an earlier member has. Sets `commits`
+    /// as soon as that is known.
     async fn save_members(
         &self,
         context: &ActionContext,
         survey: &Survey,
-        stranded: &mut StrandedWrites,
-    ) -> ActionResult<()> {
+        commits: &mut Option<u64>,
+    ) -> ActionResult<Option<String>> {
         let mut servers: Vec<&Server> = survey.servers.iter().collect();
         servers.sort_by_key(|server| std::cmp::Reverse((server.log.timeline, server.log.end)));
         let mut surpluses = Vec::new();
@@ -289,9 +298,9 @@ impl Rejoin {
         for (_, surplus) in &surpluses {
             count += surplus.count_commits(context).await?;
         }
-        stranded.count = Some(count);
+        *commits = Some(count);
         if count == 0 {
-            return Ok(());
+            return Ok(None);
         }
         let directory =
             self.save_to.as_ref().ok_or_else(|| Failure::refused("there is no directory; set `save_to`"))?;
@@ -299,27 +308,7 @@ impl Rejoin {
         for (name, surplus) in &surpluses {
             surplus.save_to(context, &directory.join(name)).await?;
         }
-        stranded.saved_to = Some(directory.display().to_string());
-        Ok(())
-    }
-
-    async fn save(&self, context: &ActionContext, survey: &Survey) -> ActionResult<()> {
-        let mut stranded = StrandedWrites { count: None, saved_to: None };
-        match self.save_members(context, survey, &mut stranded).await {
-            Err(ActionError::NotSent(failure)) if failure.kind == FailureKind::Refused => {
-                if !self.discard {
-                    let remedy = "nothing was rewound; to give them up, reprotect with --discard";
-                    return Err(ActionError::refused(format!(
-                        "its stranded writes cannot be saved: {failure}; {remedy}"
-                    )));
-                }
-            }
-            result => result?,
-        }
-        let mut config = survey.own.config.clone();
-        config.set_read_only(true);
-        config.set_rejoin(Some(&RejoinRecord { stranded, completed_by: None }));
-        self.own.update(context, &survey.own, config).await
+        Ok(Some(directory.display().to_string()))
     }
 
     /// Promotes the read-only leader by SQL. Patroni never announces it as a primary, and demotes it in its next loop.
@@ -338,14 +327,19 @@ impl Rejoin {
     async fn apply_change(&self, context: &ActionContext, survey: &Survey, change: &Change) -> ActionResult<()> {
         let mut config = survey.own.config.clone();
         match change {
-            Change::Save => return self.save(context, survey).await,
-            Change::Reinitialize(member) => return self.own.reinitialize(context, member).await,
+            Change::Save => {
+                let mut wal = OwnWal { rejoin: self, context, survey, commits: None };
+                return preserve(&mut wal, self.discard).await.map(drop);
+            }
+            Change::Overwrite(Overwrite::Reinitialize(member), _) => {
+                return self.own.reinitialize(context, member).await;
+            }
             Change::NewTimeline => {
                 let leader = survey.leader().ok_or_else(|| Failure::retryable("the cluster has no leader"))?;
                 return self.start_timeline(context, leader).await;
             }
             Change::Demote => config.detach(),
-            Change::Follow => {
+            Change::Overwrite(Overwrite::Follow, _) => {
                 // Patroni drops the slots that its configuration does not name.
                 let mut source_config = survey.source.config.clone();
                 source_config.add_slot(&self.slot);
@@ -353,7 +347,7 @@ impl Rejoin {
                 config = self.following_config(survey);
             }
             Change::Finish => {
-                let record = config.rejoin().filter(|_| survey.is_saved());
+                let record = config.rejoin().filter(|record| record.completed_by.is_none());
                 let record = record.map(|record| RejoinRecord { completed_by: Some(run_name(context)), ..record });
                 config.set_rejoin(record.as_ref());
                 config.set_read_only(false);
@@ -370,6 +364,40 @@ impl Rejoin {
     }
 }
 
+/// The WAL that only the members of a demoted cluster have. Patroni replaces it once the receipt is in its configuration.
+struct OwnWal<'a> {
+    rejoin: &'a Rejoin,
+    context: &'a ActionContext,
+    survey: &'a Survey,
+    commits: Option<u64>,
+}
+
+impl OldData for OwnWal<'_> {
+    async fn fence_and_compare(&mut self) -> ActionResult<Comparison> {
+        let has_diverged = self.survey.servers.iter().any(|server| server.fork.is_some());
+        Ok(if has_diverged { Comparison::MayDiffer } else { Comparison::NothingToSave })
+    }
+
+    async fn save(&mut self) -> ActionResult<Option<String>> {
+        self.rejoin.save_members(self.context, self.survey, &mut self.commits).await
+    }
+
+    fn count(&self) -> Option<u64> {
+        self.commits
+    }
+
+    async fn prove(&mut self, place: &str) -> Result<Proof, Failure> {
+        Proof::of_local(place).await
+    }
+
+    async fn record(&mut self, receipt: &Receipt) -> ActionResult<()> {
+        let mut config = self.survey.own.config.clone();
+        config.set_read_only(true);
+        config.set_rejoin(Some(&RejoinRecord { stranded: receipt.clone(), completed_by: None }));
+        self.rejoin.own.update(self.context, &self.survey.own, config).await
+    }
+}
+
 impl TryAction for Rejoin {
     const MAKES_SEVERAL_CHANGES: bool = true;
 
@@ -377,7 +405,13 @@ impl TryAction for Rejoin {
         let checked = check_access(&self.own, call_deadline(&context.context, READ_TIMEOUT)).await;
         let (snapshot, _) = checked.map_err(|failure| finding_from_failure(&context.subject, failure))?;
         let problem = (!snapshot.config.uses_rewind()).then(|| NO_REWIND.to_owned());
-        Ok(vec![Question::ServesOldPrimary.mark(Finding::from_problem(&context.subject, Aspect::Permitted, problem))])
+        let mut findings =
+            vec![Question::ServesOldPrimary.mark(Finding::from_problem(&context.subject, Aspect::Permitted, problem))];
+        if let Some(directory) = &self.save_to {
+            let deadline = call_deadline(&context.context, READ_TIMEOUT);
+            findings.extend(room::check(&context.subject, directory, USUAL_WAL_BYTES, deadline).await);
+        }
+        Ok(findings)
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
@@ -422,7 +456,7 @@ impl TryAction for Rejoin {
             (Next::Done, None) => Verified::yes(STREAMING),
             (Next::Done, Some(RejoinRecord { stranded, .. })) => Verified::Yes {
                 evidence: format!("{STREAMING}; {stranded}"),
-                outputs: stranded.outputs("transactions"),
+                outputs: stranded.outputs("transactions", ""),
             },
         })
     }

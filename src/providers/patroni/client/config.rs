@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::sdk::action::stranded::StrandedWrites;
+use crate::sdk::rejoin::receipt::Receipt;
 
 const STANDBY: &str = "standby_cluster";
 const STATE: &str = "failoverd";
@@ -26,7 +26,7 @@ pub(crate) fn slot_name(region: &str) -> String {
 /// The progress of a rejoin, from the time at which the stranded writes are saved.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct RejoinRecord {
-    pub(crate) stranded: StrandedWrites,
+    pub(crate) stranded: Receipt,
     /// The run that completed the rejoin, or `None` while it is in progress.
     pub(crate) completed_by: Option<String>,
 }

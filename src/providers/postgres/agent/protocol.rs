@@ -9,6 +9,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::sdk::action::stranded::StrandedWrites;
+use crate::sdk::rejoin::receipt::Receipt;
 
 /// The path of the operations.
 pub const PATH: &str = "/v1/agent";
@@ -35,6 +36,10 @@ pub struct Checks {
     pub(crate) unknown: BTreeMap<String, String>,
     /// The `failover` slots of the server that a peer does not have.
     pub(crate) unsynchronized_slots: Vec<String>,
+    /// The reason that a copy of the data directory would not fit on its disk.
+    pub(crate) lack_of_room: Option<String>,
+    /// The receipt of the last rejoin.
+    pub(crate) receipt: Option<Receipt>,
 }
 
 /// Separates the method in the evidence of a job from what the owner must know or do.

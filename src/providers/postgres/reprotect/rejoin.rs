@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::catch_up::replication_problem;
 use super::settings::PostgresRejoin;
 use crate::postgres::agent::client::{change, checks, status};
-use crate::postgres::agent::protocol::{JobState, NOTE_SEPARATOR, Operation, ServerState, Status};
+use crate::postgres::agent::protocol::{Checks, JobState, NOTE_SEPARATOR, Operation, ServerState, Status};
 use crate::postgres::client::connect;
 use crate::postgres::manager::{RoleChange, check_if_reachable};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
@@ -17,6 +17,8 @@ use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::failure::one_line;
 use crate::sdk::readiness::database::Question;
 use crate::sdk::readiness::finding_from_failure;
+use crate::sdk::rejoin::receipt::{self, Proof, Receipt};
+use crate::sdk::rejoin::room;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
 
@@ -42,6 +44,9 @@ impl Rejoin {
         let deadline = call_deadline(&context.context, READ_TIMEOUT);
         let (subject, peer) = (&context.subject, &self.params.peer);
         let finding = match checks(&self.clients, self.params.agent.as_ref()?, deadline).await.transpose()? {
+            Ok(Checks { lack_of_room: Some(problem), problems, .. }) if !problems.contains_key(peer) => {
+                return Some(room::finding(subject, one_line(&problem)));
+            }
             Ok(checks) => match checks.unknown.get(peer) {
                 Some(reason) => Finding::unknown(subject, Aspect::Permitted, one_line(reason)),
                 None => Finding::from_problem(
@@ -53,6 +58,14 @@ impl Rejoin {
             Err(failure) => finding_from_failure(subject, failure),
         };
         Some(Question::ServesOldPrimary.mark(finding))
+    }
+
+    /// Returns the agent's receipt for a saved copy. An agent of an earlier release has none.
+    async fn receipt(&self, context: &ActionContext, stranded: &StrandedWrites) -> Option<Receipt> {
+        stranded.saved_to.as_ref()?;
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        let checks = checks(&self.clients, self.params.agent.as_ref()?, deadline).await.ok()??;
+        checks.receipt.filter(|receipt| receipt.stranded() == stranded)
     }
 
     /// Fails if the server answers and has a manager.
@@ -146,8 +159,10 @@ impl TryAction for Rejoin {
                     }
                     _ => (String::new(), ""),
                 };
-                let mut outputs = stranded.outputs("transactions");
-                outputs.insert("note".to_owned(), one_line(note));
+                let outputs = match self.receipt(context, &stranded).await {
+                    Some(receipt) => receipt.outputs("transactions", note),
+                    None => receipt::outputs(&stranded, &Proof::default(), "transactions", note),
+                };
                 let evidence = one_line(&format!("it streams from the primary; {method}{stranded}"));
                 Verified::Yes { evidence, outputs }
             }

@@ -9,12 +9,12 @@ use crate::postgres::agent::client::AgentAddress;
 use crate::postgres::settings::{URL_SCHEMES, check_connection};
 use crate::sdk::action::parameters::display_url;
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
-use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::action::touches::server;
 use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
+use crate::sdk::rejoin::receipt::Receipt;
 use crate::{Output, Parameters};
 use kernel::model::{EffectKind, HumanDuration, ResourceKind, Touch};
 
@@ -99,15 +99,7 @@ pub struct PostgresRejoin {
 
 impl PostgresRejoin {
     /// The outputs available to later steps.
-    pub const OUTPUTS: &'static [Output] = &[
-        StrandedWrites::OUTPUTS[0],
-        StrandedWrites::OUTPUTS[1],
-        Output {
-            name: "note",
-            meaning: "how to start the saved copy, and the replication slots that were lost; may be empty",
-            sample: "Lost replication slots: warehouse",
-        },
-    ];
+    pub const OUTPUTS: &'static [Output] = Receipt::OUTPUTS;
 }
 
 impl RequiredPermissions for PostgresRejoin {

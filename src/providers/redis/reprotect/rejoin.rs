@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use redis::aio::MultiplexedConnection;
 use redis::cmd;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::io::AsyncReadExt;
 
 use super::history::{History, Surplus};
@@ -29,6 +29,9 @@ use crate::sdk::failure::WriteFailure;
 use crate::sdk::host::private_file;
 use crate::sdk::host::saved_file::save;
 use crate::sdk::readiness::database::{Question, ask};
+use crate::sdk::rejoin::receipt::{Proof, Receipt};
+use crate::sdk::rejoin::room;
+use crate::sdk::rejoin::steps::{Comparison, OldData, Replacement, preserve, replace};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Finding, Observed, Verified};
 
@@ -36,6 +39,9 @@ use kernel::model::{Applied, Finding, Observed, Verified};
 const MAX_TAIL_BYTES: u64 = 32 << 20;
 /// Maximum number of deleted keys that are looked up on the master.
 const MAX_LOOKUPS: usize = 10_000;
+/// The start of the key on the master that holds a receipt, for a daemon that takes over.
+const RECEIPT_PREFIX: &str = "failoverd:saved:";
+const RECEIPT_SECONDS: u64 = 30 * 24 * 3600;
 
 /// Makes a server a replica without losing its writes.
 pub(crate) struct Rejoin {
@@ -167,44 +173,6 @@ impl Rejoin {
         Ok(Some(writes.count - deleted + lookup.await.map_or(deleted, |remaining| remaining.min(deleted))))
     }
 
-    /// Stops writes on the server and saves those that the master lacks.
-    async fn save_stranded(&self, context: &ActionContext) -> ActionResult<StrandedWrites> {
-        let deadline = call_deadline(context, WRITE_TIMEOUT);
-        let (mut server, role, _) = self.fetch_state(deadline).await?;
-        self.fetch_histories(&mut server, deadline).await?;
-        write_block::set(context, &mut server, deadline).await?;
-        local_writes::refuse(context, &mut server, deadline).await?;
-        let has_local_writes = local_writes::may_exist(&mut server, deadline).await?;
-        let (mut own, mut master) = self.fetch_histories(&mut server, deadline).await?;
-        if !has_local_writes && own.surplus_over(&master) == Surplus::Nothing {
-            return Ok(StrandedWrites::NONE);
-        }
-        if matches!(role, Role::Replica { link, .. } if link != "connected" || !has_local_writes) {
-            // A replica that has lost its master refuses PSYNC.
-            detach(context, &mut server, deadline).await?;
-            (own, master) = self.fetch_histories(&mut server, deadline).await?;
-        }
-        let surplus = if has_local_writes { Surplus::Unknown } else { own.surplus_over(&master) };
-        let mut count = None;
-        // Leave time for the remaining work.
-        let deadline = call_deadline(context, context.remaining().mul_f32(0.9));
-        let saved =
-            tokio::time::timeout_at(deadline.into(), self.save_surplus(context, &own, &surplus, &mut count)).await;
-        match saved.unwrap_or_else(|_| Err(ActionError::refused("the step's timeout is too short"))) {
-            Ok(path) => Ok(StrandedWrites { count, saved_to: path.map(|path| path.display().to_string()) }),
-            Err(ActionError::NotSent(failure)) if failure.kind != FailureKind::Again => {
-                if self.params.discard {
-                    return Ok(StrandedWrites { count, saved_to: None });
-                }
-                Err(ActionError::refused(format!(
-                    "the writes that only this server has cannot be saved: {failure}; fix that and retry, or discard \
-                     them with `failoverd reprotect SERVICE --discard`"
-                )))
-            }
-            Err(error) => Err(error),
-        }
-    }
-
     /// Returns the name under which the result is stored. It identifies the server process and the master's history,
     /// not the run, so that a run that replaces an interrupted one reports the same writes.
     async fn result_key(&self, context: &ActionContext) -> Result<String, Failure> {
@@ -215,40 +183,154 @@ impl Rejoin {
     }
 
     /// Stops writes on the server, saves those that the master lacks, and stores the result.
-    pub(crate) async fn save_and_record(&self, context: &ActionContext) -> ActionResult<StrandedWrites> {
+    pub(crate) async fn save_and_record(&self, context: &ActionContext) -> ActionResult<Receipt> {
+        preserve(&mut Resync::new(self, context).await?, self.params.discard).await
+    }
+
+    /// Returns the stored receipt for this server and master.
+    pub(crate) async fn fetch_recorded(&self, context: &ActionContext) -> Result<Option<Receipt>, Failure> {
         let key = self.result_key(context).await?;
-        let mut stranded = self.save_stranded(context).await?;
-        if stranded == StrandedWrites::NONE {
+        let mut json = self.clients.last_change(&key);
+        if let (None, Ok(directory)) = (&json, self.directory()) {
+            json = tokio::fs::read_to_string(directory.join(format!("{key}.json"))).await.ok();
+        }
+        if json.is_none() {
+            let deadline = call_deadline(context, READ_TIMEOUT);
+            let mut master = connect(&self.params.master, deadline).await?;
+            json = match query(&mut master, cmd("GET").arg(format!("{RECEIPT_PREFIX}{key}")), deadline).await {
+                Err(failure) if matches!(failure.kind, FailureKind::Denied | FailureKind::Refused) => None,
+                result => result?,
+            };
+        }
+        Ok(json.and_then(|json| serde_json::from_str(&json).ok()))
+    }
+
+    /// Returns a finding if a snapshot of the server would not fit on the daemon's disk.
+    async fn check_room(&self, subject: &str, deadline: Instant) -> Option<Finding> {
+        let mut server = connect(&self.params.url, deadline).await.ok()?;
+        let info: String = query(&mut server, cmd("INFO").arg("memory"), deadline).await.ok()?;
+        let bytes = info_field(&info, "used_memory_dataset")?.parse().ok()?;
+        room::check(subject, self.directory().ok()?, bytes, deadline).await
+    }
+}
+
+/// One attempt to replace the server's data with the master's.
+struct Resync<'a> {
+    rejoin: &'a Rejoin,
+    context: &'a ActionContext,
+    /// The connection from before the fence: if the server restarts, the swap fails.
+    server: MultiplexedConnection,
+    has_local_writes: bool,
+    count: Option<u64>,
+}
+
+impl<'a> Resync<'a> {
+    async fn new(rejoin: &'a Rejoin, context: &'a ActionContext) -> Result<Self, Failure> {
+        let server = connect(&rejoin.params.url, call_deadline(context, READ_TIMEOUT)).await?;
+        Ok(Self { rejoin, context, server, has_local_writes: false, count: None })
+    }
+}
+
+impl OldData for Resync<'_> {
+    const UNIT: &'static str = "writes";
+
+    async fn fence_and_compare(&mut self) -> ActionResult<Comparison> {
+        let (rejoin, context, server) = (self.rejoin, self.context, &mut self.server);
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        rejoin.fetch_histories(server, deadline).await?;
+        write_block::set(context, server, deadline).await?;
+        local_writes::refuse(context, server, deadline).await?;
+        self.has_local_writes = local_writes::may_exist(server, deadline).await?;
+        let (own, master) = rejoin.fetch_histories(server, deadline).await?;
+        if !self.has_local_writes && own.surplus_over(&master) == Surplus::Nothing {
             // Sentinel may have erased what an earlier step has saved.
-            stranded = self.recorded(&key).await.unwrap_or(stranded);
+            return Ok(rejoin
+                .fetch_recorded(context)
+                .await?
+                .map_or(Comparison::NothingToSave, Comparison::AlreadySaved));
         }
-        self.record(context, &key, &stranded).await;
-        Ok(stranded)
+        let role = fetch_role(server, deadline).await?;
+        if matches!(role, Role::Replica { link, .. } if link != "connected" || !self.has_local_writes) {
+            // A replica that has lost its master refuses PSYNC.
+            detach(context, server, deadline).await?;
+        }
+        Ok(Comparison::MayDiffer)
     }
 
-    /// Returns the stored result for this server and master.
-    pub(crate) async fn fetch_recorded(&self, context: &ActionContext) -> Result<Option<StrandedWrites>, Failure> {
-        let key = self.result_key(context).await?;
-        Ok(self.recorded(&key).await)
+    async fn save(&mut self) -> ActionResult<Option<String>> {
+        let (rejoin, context) = (self.rejoin, self.context);
+        let (own, master) = rejoin.fetch_histories(&mut self.server, call_deadline(context, READ_TIMEOUT)).await?;
+        let surplus = if self.has_local_writes { Surplus::Unknown } else { own.surplus_over(&master) };
+        // Leave time for the remaining work.
+        let deadline = call_deadline(context, context.remaining().mul_f32(0.9));
+        let save = rejoin.save_surplus(context, &own, &surplus, &mut self.count);
+        match tokio::time::timeout_at(deadline.into(), save).await {
+            Ok(Ok(path)) => Ok(path.map(|path| path.display().to_string())),
+            // A stream that cannot be read would fail in the same way again.
+            Ok(Err(ActionError::NotSent(failure))) if failure.kind == FailureKind::Unknown => {
+                Err(ActionError::refused(failure.reason))
+            }
+            Ok(Err(error)) => Err(error),
+            Err(_) => Err(ActionError::refused("the step's timeout is too short")),
+        }
     }
 
-    /// Stores the result for `verify`: in memory, and next to the saved file in case the daemon restarts.
-    async fn record(&self, context: &ActionContext, key: &str, stranded: &StrandedWrites) {
-        let Ok(json) = serde_json::to_string(stranded) else { return };
-        self.clients.remember_change(key, &json);
-        if let (Some(_), Ok(directory)) = (&stranded.saved_to, self.directory()) {
+    fn count(&self) -> Option<u64> {
+        self.count
+    }
+
+    async fn prove(&mut self, place: &str) -> Result<Proof, Failure> {
+        Proof::of_local(place).await
+    }
+
+    async fn record(&mut self, receipt: &Receipt) -> ActionResult<()> {
+        let (rejoin, context) = (self.rejoin, self.context);
+        let (key, json) = (rejoin.result_key(context).await?, json!(receipt).to_string());
+        if *receipt.stranded() == StrandedWrites::NONE {
+            // The receipt of an earlier step stands.
+            if rejoin.fetch_recorded(context).await?.is_none() {
+                rejoin.clients.remember_change(&key, &json);
+            }
+            return Ok(());
+        }
+        rejoin.clients.remember_change(&key, &json);
+        let deadline = call_deadline(context, WRITE_TIMEOUT);
+        let set = cmd("SET").arg(format!("{RECEIPT_PREFIX}{key}")).arg(&json).arg("EX").arg(RECEIPT_SECONDS).to_owned();
+        if let Ok(directory) = rejoin.directory() {
             let path = directory.join(format!("{key}.json"));
-            let write = move || private_file::replace(&path, json.as_bytes());
-            let _best_effort = run_blocking(call_deadline(context, READ_TIMEOUT), write).await;
+            let _best_effort = run_blocking(deadline, move || private_file::replace(&path, json.as_bytes())).await;
         }
+        let mut master = connect(&rejoin.params.master, deadline).await?;
+        let permit = context.acquire_permit()?;
+        // A master may refuse writes until it has this replica.
+        if let Err(failure) = execute(permit, &mut master, &set, deadline).await {
+            tracing::warn!("only this daemon knows that {receipt}: {failure}");
+        }
+        Ok(())
+    }
+}
+
+impl Replacement for Resync<'_> {
+    async fn prepare(&mut self) -> ActionResult<()> {
+        let (server, deadline) = (&mut self.server, call_deadline(self.context, WRITE_TIMEOUT));
+        epoch::check(self.context, server, deadline).await?;
+        self.rejoin.check_master(deadline).await?;
+        if !write_block::is_set(server, deadline).await? || local_writes::are_accepted(server, deadline).await? {
+            return Err(ActionError::refused("the server takes writes again, so it is not overwritten"));
+        }
+        Ok(())
     }
 
-    async fn recorded(&self, key: &str) -> Option<StrandedWrites> {
-        let json = match self.clients.last_change(key) {
-            Some(json) => json,
-            None => tokio::fs::read_to_string(self.directory().ok()?.join(format!("{key}.json"))).await.ok()?,
-        };
-        serde_json::from_str(&json).ok()
+    async fn swap(&mut self, _receipt: &Receipt) -> ActionResult<()> {
+        let ((host, port), deadline) = (self.rejoin.master_address()?, call_deadline(self.context, WRITE_TIMEOUT));
+        if self.has_local_writes {
+            // A partial resynchronization would keep them.
+            detach(self.context, &mut self.server, deadline).await?;
+        }
+        let follow = cmd("REPLICAOF").arg(&host).arg(port).to_owned();
+        let permit = self.context.acquire_permit()?;
+        execute(permit, &mut self.server, &follow, deadline).await?;
+        Ok(())
     }
 }
 
@@ -287,6 +369,7 @@ impl TryAction for Rejoin {
         let mut check = Check::new(&self.params.url, deadline);
         check.successor = Some(&self.params.master);
         findings.extend(ask(&mut check, &context.subject, &[Question::ServesOldPrimary]).await);
+        findings.extend(self.check_room(&context.subject, deadline).await);
         Ok(findings)
     }
 
@@ -312,24 +395,8 @@ impl TryAction for Rejoin {
         let has_local_writes = local_writes::may_exist(&mut server, deadline).await?;
         if !is_following || has_local_writes {
             self.check_master(deadline).await?;
-            let stranded = self.save_and_record(context).await?;
+            let stranded = replace(&mut Resync::new(self, context).await?, self.params.discard).await?;
             let (host, port) = self.master_address()?;
-            let deadline = call_deadline(context, WRITE_TIMEOUT);
-            // This is the connection from before the fence: if the server has restarted since, the command fails.
-            epoch::check(context, &mut server, deadline).await?;
-            self.check_master(deadline).await?;
-            if !write_block::is_set(&mut server, deadline).await?
-                || local_writes::are_accepted(&mut server, deadline).await?
-            {
-                return Err(ActionError::refused("the server takes writes again, so it is not overwritten"));
-            }
-            if has_local_writes {
-                // A partial resynchronization would keep them.
-                detach(context, &mut server, deadline).await?;
-            }
-            let follow = cmd("REPLICAOF").arg(&host).arg(port).to_owned();
-            let permit = context.acquire_permit()?;
-            execute(permit, &mut server, &follow, deadline).await?;
             evidence = format!("{stranded}; REPLICAOF {host} {port} was accepted");
         }
         let deadline = call_deadline(context, WRITE_TIMEOUT);
@@ -363,7 +430,7 @@ impl TryAction for Rejoin {
         }
         Ok(match self.fetch_recorded(context).await? {
             Some(stranded) => {
-                Verified::Yes { evidence: format!("{evidence}; {stranded}"), outputs: stranded.outputs("writes") }
+                Verified::Yes { evidence: format!("{evidence}; {stranded}"), outputs: stranded.outputs("writes", "") }
             }
             None => Verified::yes(evidence),
         })

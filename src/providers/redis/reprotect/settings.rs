@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::sdk::action::parameters::display_url;
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
-use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::action::touches::server;
 use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
+use crate::sdk::rejoin::receipt::Receipt;
 use crate::{Output, Parameters};
 use kernel::model::{EffectKind, HumanDuration, ResourceKind, Touch};
 
@@ -129,7 +129,7 @@ pub struct RedisRejoin {
 
 impl RedisRejoin {
     /// The outputs available to later steps.
-    pub const OUTPUTS: &'static [Output] = StrandedWrites::OUTPUTS;
+    pub const OUTPUTS: &'static [Output] = Receipt::OUTPUTS;
 }
 
 impl RequiredPermissions for RedisRejoin {

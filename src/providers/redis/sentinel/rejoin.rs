@@ -15,6 +15,7 @@ use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::SecretText;
 use crate::sdk::readiness::finding_from_failure;
+use crate::sdk::rejoin::receipt::{self, Proof};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Finding, Observed, Outputs, Verified};
 
@@ -147,7 +148,8 @@ impl TryAction for SaveStranded {
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let (masters, mut stranded) = (self.masters(context).await?, StrandedWrites::NONE);
         for (index, action) in masters.into_iter().enumerate() {
-            stranded = action.save_and_record(&member_context(context, index)).await?.after(Some(stranded));
+            stranded =
+                action.save_and_record(&member_context(context, index)).await?.stranded().clone().after(Some(stranded));
         }
         Ok(Applied::Accepted { evidence: stranded.to_string() })
     }
@@ -156,9 +158,12 @@ impl TryAction for SaveStranded {
         let mut stranded = StrandedWrites::NONE;
         for (_, action) in self.0.members(context).await? {
             if let Some(saved) = action.fetch_recorded(context).await? {
-                stranded = saved.after(Some(stranded));
+                stranded = saved.stranded().clone().after(Some(stranded));
             }
         }
-        Ok(Verified::Yes { evidence: stranded.to_string(), outputs: stranded.outputs("writes") })
+        Ok(Verified::Yes {
+            evidence: stranded.to_string(),
+            outputs: receipt::outputs(&stranded, &Proof::default(), "writes", ""),
+        })
     }
 }

@@ -8,10 +8,8 @@ use tokio::io::{AsyncRead, AsyncWriteExt};
 
 use crate::sdk::clients::Failure;
 use crate::sdk::failure::WriteFailure;
+use crate::sdk::rejoin::room::RESERVE_BYTES;
 use crate::sdk::traits::Permit;
-
-/// The space that must stay free, because the journal may be on the same disk.
-const RESERVE_BYTES: u64 = 256 << 20;
 
 /// Copies exactly `length` bytes to a new file that only its owner can read, and syncs it to disk.
 pub(crate) fn save(

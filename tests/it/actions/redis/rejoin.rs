@@ -87,6 +87,9 @@ async fn stranded_commands_are_counted_and_saved_or_a_person_decides() -> Result
     let mut next_run = rejoin(&old, &new, dir.path(), false);
     next_run.context.run = Some("RUN-20261101-002".into());
     assert_eq!(next_run.verify_with_outputs().await?.1, outputs, "in another run, after a daemon restart");
+    let next_leader = rejoin(&old, &new, &dir.path().join("another-disk"), false);
+    assert_eq!(next_leader.verify_with_outputs().await?.1, outputs);
+    assert_eq!(outputs["saved_bytes"], saved.len().to_string());
     assert_eq!(old.call::<Vec<String>>(&["CONFIG", "GET", "min-replicas-to-write"]).await?[1], "0");
     Ok(())
 }
@@ -132,7 +135,7 @@ async fn writable_replica_is_fenced_saved_and_made_a_true_copy() -> Result<()> {
 
     let outputs = outputs(&rejoin(&replica, &master, dir.path(), false)).await?;
     assert!(String::from_utf8_lossy(&std::fs::read(&outputs["saved_to"])?).contains("order-1"));
-    assert_eq!(replica.call::<u64>(&["DBSIZE"]).await?, 0);
+    assert_eq!(replica.call::<u64>(&["EXISTS", "order-1"]).await?, 0);
     assert_eq!(replica.call::<Vec<String>>(&["CONFIG", "GET", "min-replicas-max-lag"]).await?[1], "10");
     Ok(())
 }

@@ -7,6 +7,7 @@ pub(super) mod fence;
 mod inherit;
 mod primary;
 pub(super) mod promote;
+mod receipt;
 pub(super) mod rejoin;
 pub(super) mod restore;
 mod retired;

@@ -12,6 +12,7 @@ use serde_json::Value;
 use super::create_replica::{is_replicating, presign_for_source};
 use super::fence::{is_fenced, unfenced_groups};
 use super::inherit::{Role, with_portable_settings, with_regional_settings, with_safeguards};
+use super::receipt::{DISCARDED, Deletion, storage_bytes};
 use super::retired::{Replaced, Retired, identity, name};
 use crate::aws;
 use crate::aws::rds::RdsRejoin;
@@ -32,11 +33,9 @@ use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::hex;
 use crate::sdk::readiness::finding_from_failure;
+use crate::sdk::rejoin::receipt::Receipt;
 use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Outputs, Verified};
-
-/// The value of the tag [`SAVED_TAG`] if no snapshot was taken.
-const DISCARDED: &str = "discarded";
 
 /// The time that the outputs wait for the list of proxies.
 const PROXY_TIMEOUT: Duration = Duration::from_secs(4);
@@ -137,7 +136,10 @@ impl Rejoin {
                 if retired.is_open() {
                     return Ok(Next::Done { replica, blocker: Some("its fence was lifted".to_owned()) });
                 }
-                let blocker = retired.deletion_blocker(deadline).await?;
+                let blocker = match retired.deletion_blocker(deadline).await? {
+                    None => Deletion { replaced: retired, deadline }.blocker().await?,
+                    blocker => blocker,
+                };
                 Ok(if blocker.is_some() { Next::Done { replica, blocker } } else { next })
             }
             _ => Ok(next),
@@ -258,9 +260,13 @@ impl Rejoin {
             Next::Discard(former) => {
                 self.pass_safeguards(context, former, &instances.source, deadline).await?;
                 self.deleted.get_or_init(|| former.clone());
-                self.delete(context, former, deadline).await
+                let receipt = Deletion { replaced: self.replaced(former, &instances), deadline }.receipt().await?;
+                self.delete(context, former, &receipt, deadline).await
             }
-            Next::DeleteRetired { retired, .. } => self.delete(context, retired, deadline).await,
+            Next::DeleteRetired { retired, .. } => {
+                let receipt = Deletion { replaced: self.replaced(retired, &instances), deadline }.receipt().await?;
+                self.delete(context, retired, &receipt, deadline).await
+            }
             Next::AttachRole { role, replica } => self.attach_role(context, role, replica, deadline).await,
             // It takes effect at the next reboot, at the latest that of a promotion.
             Next::SetParameterGroup(group) => {
@@ -277,6 +283,7 @@ impl Rejoin {
         &self,
         context: &ActionContext,
         db_instance: &DbInstance,
+        _receipt: &Receipt,
         deadline: Instant,
     ) -> ActionResult<Progress> {
         let request = self.client(deadline).await?.delete_db_instance();
@@ -498,6 +505,8 @@ impl Rejoin {
         let mut outputs = Outputs::new();
         if !places.is_empty() {
             outputs.insert("saved_to".to_owned(), format!("{} in {}", places.join(" and "), self.params.region));
+            let bytes = storage_bytes(instances.retired.present().unwrap_or(replica).allocated_storage());
+            outputs.extend(bytes.map(|bytes| ("saved_bytes".to_owned(), bytes.to_string())));
         }
         if !follow_up.is_empty() {
             outputs.insert("follow_up".to_owned(), follow_up.join(". "));

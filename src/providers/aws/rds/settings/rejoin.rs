@@ -29,6 +29,9 @@ const SAVED_TO: Output = Output {
     sample: "sample-snapshot",
 };
 
+const SAVED_BYTES: Output =
+    Output { name: "saved_bytes", meaning: "the allocated storage of what was saved", sample: "21474836480" };
+
 const FOLLOW_UP: Output = Output {
     name: "follow_up",
     meaning: "what is left for a person: the instance that is kept, what uses it, and settings that were not carried over",
@@ -103,7 +106,7 @@ pub struct RdsRejoin {
 
 impl RdsRejoin {
     /// The outputs available to later steps.
-    pub const OUTPUTS: &'static [Output] = &[SAVED_TO, FOLLOW_UP];
+    pub const OUTPUTS: &'static [Output] = &[SAVED_TO, FOLLOW_UP, SAVED_BYTES];
 
     fn may_delete(&self) -> bool {
         self.delete_retired || self.discard

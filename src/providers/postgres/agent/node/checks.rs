@@ -9,6 +9,7 @@ use rustix::fs::{Access, access};
 use super::server::{QUERY_TIMEOUT, Server};
 use super::slots;
 use super::state::Slot;
+use super::stranded;
 use crate::postgres::agent::protocol::Checks;
 use crate::postgres::client::connect;
 use crate::postgres::client::programs::{Program, Target};
@@ -38,6 +39,7 @@ pub(super) async fn run(server: &Server) -> Checks {
         }
     }
     checks.unsynchronized_slots.extend(missing);
+    checks.lack_of_room = tokio::time::timeout(TIMEOUT, stranded::lack_of_room(server)).await.unwrap_or_default();
     checks
 }
 

@@ -9,6 +9,7 @@ mod rejoin;
 mod server;
 mod settings;
 mod slots;
+mod source;
 mod state;
 mod stranded;
 mod synchronous;
@@ -97,7 +98,7 @@ impl Node {
 
     /// Tries what a rejoin needs, without changing anything.
     pub async fn checks(&self) -> Checks {
-        checks::run(&self.server).await
+        Checks { receipt: self.state.get().receipt, ..checks::run(&self.server).await }
     }
 
     /// Watches the server for as long as the future is polled.

@@ -7,11 +7,11 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use super::peers::Role;
 use super::server::{AUTO_CONF, Server, action_context, to_failure};
+use super::source::Source;
 use super::state::StateFile;
 use super::stranded::{self, Surplus};
-use super::wal::{self, ControlData, Span};
+use super::wal::{self, ControlData};
 use super::{checks, progress, slots};
 use crate::postgres::agent::protocol::{FenceState, JobState, NOTE_SEPARATOR, ServerState};
 use crate::postgres::client::connect;
@@ -21,14 +21,13 @@ use crate::postgres::follow::Follow;
 use crate::postgres::follow::config_backup::ConfigBackup;
 use crate::postgres::follow::data_dir::{DirState, io_failure, run_blocking};
 use crate::postgres::follow::disks;
-use crate::postgres::quote::quote_literal;
 use crate::postgres::replication::held::OWN_TIMELINES;
-use crate::postgres::replication::timeline::history_query;
 use crate::sdk::action::phases::READ_TIMEOUT;
-use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::config::SecretText;
-use crate::sdk::traits::ActionContext;
+use crate::sdk::rejoin::receipt::{Proof, Receipt};
+use crate::sdk::rejoin::steps::{Comparison, OldData, Replacement, replace};
+use crate::sdk::traits::{ActionContext, ActionResult};
 
 const JOB_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Time allowed for a clean shutdown.
@@ -37,50 +36,6 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time that a running standby gets to resume by itself. It retries every 5 s by default.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(6);
-
-/// The primary to follow.
-struct Source {
-    system_identifier: String,
-    spans: Vec<Span>,
-    timeline: u32,
-    position: u64,
-    /// See [`OWN_TIMELINES`].
-    own_timelines: Vec<u32>,
-    /// The name of its oldest WAL file, without the timeline.
-    oldest_segment: String,
-    /// The slot that the local server is set to use, if the primary has it. Left unused, it would retain WAL for ever.
-    slot: Option<String>,
-}
-
-impl Source {
-    async fn fetch(url: &SecretText, server: &Server) -> Result<Self, Failure> {
-        let slot = quote_literal(&server.setting("primary_slot_name").await.unwrap_or_default());
-        let deadline = Instant::now() + READ_TIMEOUT;
-        let session = connect(url, None, deadline).await?;
-        if session.is_in_recovery(deadline).await? {
-            return Err(Failure::retryable("the server to follow is not a primary"));
-        }
-        let Role { is_writable, timeline } = Role::fetch(&session, deadline).await?;
-        if !is_writable {
-            return Err(Failure::retryable("the server to follow is a primary that is fenced"));
-        }
-        let oldest = "SELECT min(substr(name, 9)) FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}$'";
-        let slot = format!(
-            "SELECT slot_name FROM pg_replication_slots WHERE slot_name = {slot} AND wal_status IS DISTINCT FROM 'lost'"
-        );
-        let own_timelines =
-            session.query_value(&format!("SELECT concat(current_setting('{OWN_TIMELINES}', true))"), deadline).await?;
-        Ok(Self {
-            own_timelines: own_timelines.split(' ').filter_map(|number| number.parse().ok()).collect(),
-            position: session.query_count("SELECT (pg_current_wal_lsn() - '0/0')::text", deadline).await?,
-            slot: session.query(&slot, deadline).await?.first.into_iter().flatten().flatten().next(),
-            system_identifier: session.system_identifier(deadline).await?,
-            spans: wal::spans(timeline, &session.query_value(&history_query(timeline), deadline).await?),
-            timeline,
-            oldest_segment: session.query_value(oldest, deadline).await?,
-        })
-    }
-}
 
 /// The way in which the data directory is brought in line with the primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -176,20 +131,22 @@ impl Rejoin<'_> {
         // Read after the standby, so that one that follows cannot be ahead.
         let source = Source::fetch(self.url, self.server).await?;
         checks::try_replication(self.server, self.url, READ_TIMEOUT).await?;
-        let method = match self.server.data_dir.state() {
+        let has_data = match self.server.data_dir.state() {
             Ok(DirState::Present { .. }) => {
                 self.check_identity(&source).await?;
                 if is_standby && self.resumes_by_itself(&source).await? {
                     return Ok("it has resumed by itself".to_owned());
                 }
-                self.stop_and_save(&source, position).await?
+                true
             }
-            Ok(DirState::Swapping { .. }) => Method::Copy,
-            Err(_) if self.is_empty() => Method::Copy,
+            Ok(DirState::Swapping { .. }) => false,
+            Err(_) if self.is_empty() => false,
             Err(failure) => return Err(failure),
         };
-        let method = self.follow(method, &source).await?;
-        self.finish(method, &source).await
+        let mut data =
+            DataDirectory { job: self, source: &source, has_data, position, survey: None, method: Method::Copy };
+        replace(&mut data, self.discard).await.map_err(to_failure)?;
+        self.finish(data.method, &source).await
     }
 
     /// Returns the end of the WAL that a running standby has.
@@ -280,8 +237,12 @@ impl Rejoin<'_> {
         Ok(())
     }
 
-    /// Stops the server and saves its stranded writes. Returns the method that its state calls for.
-    async fn stop_and_save(&self, source: &Source, standby_position: Option<u64>) -> Result<Method, Failure> {
+    /// Stops the server, and returns what it has and the method that its state calls for.
+    async fn stop_and_compare(
+        &self,
+        source: &Source,
+        standby_position: Option<u64>,
+    ) -> Result<(Survey, Method), Failure> {
         let server = self.server;
         self.report("stopping the server");
         self.state.update(|state| state.fence = Some(FenceState::Superseded));
@@ -304,8 +265,8 @@ impl Rejoin<'_> {
         if self.state.get().slots.is_empty() && method != Method::Repoint {
             self.state.update(|state| state.slots = slots::read(server));
         }
-        self.save(surplus, format!("{control:?} {surplus:?}")).await?;
-        Ok(if self.state.get().is_dirty { Method::Copy } else { method })
+        let survey = Survey { surplus, version: format!("{control:?} {surplus:?}") };
+        Ok((survey, if self.state.get().is_dirty { Method::Copy } else { method }))
     }
 
     async fn compare(
@@ -338,45 +299,6 @@ impl Rejoin<'_> {
         (surplus, method)
     }
 
-    /// Saves a copy of the data directory if it may hold commits of its own, unless this `version` of it is saved.
-    async fn save(&self, surplus: Surplus, version: String) -> Result<(), Failure> {
-        let state = self.state.get();
-        if state.saved_version.as_ref() == Some(&version) {
-            return Ok(());
-        }
-        let count = match surplus {
-            Surplus::Nothing => Some(0),
-            Surplus::Commits(count) => Some(count),
-            Surplus::Unknown => None,
-        };
-        let mut saved_to = None;
-        // The changes that a logical slot has not delivered can be decoded only from this data.
-        let has_lost_slots =
-            state.saved_version.is_none() && !slots::missing_logical(&state.slots, self.url).await?.is_empty();
-        if count != Some(0) || has_lost_slots {
-            let path = stranded::partial_path(self.server);
-            match self.with_progress("saving a copy of the data directory", path, stranded::save(self.server)).await {
-                Ok(path) => saved_to = Some(path.display().to_string()),
-                Err(failure) if count == Some(0) => tracing::warn!("the logical slots are not saved: {failure}"),
-                Err(failure) if self.discard => tracing::warn!("discarding the stranded writes: {failure}"),
-                Err(failure) => {
-                    let count = count.map_or_else(|| "some".to_owned(), |count| count.to_string());
-                    return Err(Failure::refused(format!(
-                        "{count} stranded transactions cannot be saved; retry, or discard them with `failoverd \
-                         reprotect SERVICE --discard`: {failure}"
-                    )));
-                }
-            }
-        }
-        self.state.update(|state| {
-            state.saved_version = Some(version);
-            if let Some(job) = &mut state.job {
-                job.stranded = Some(StrandedWrites { count, saved_to }.after(job.stranded.take()));
-            }
-        });
-        Ok(())
-    }
-
     /// Reads both servers again, since saving may have taken hours. Returns the primary as it is now.
     async fn check_before_overwrite(&self, compared: &Source) -> Result<Source, Failure> {
         let source = Source::fetch(self.url, self.server).await?;
@@ -391,7 +313,6 @@ impl Rejoin<'_> {
 
     /// Turns the stopped server into a standby that streams. If `method` does not get there, makes a new copy.
     async fn follow(&self, method: Method, source: &Source) -> Result<Method, Failure> {
-        self.check_before_overwrite(source).await?;
         let failure = match self.attempt(method, source).await? {
             Attempt::Streams => return Ok(method),
             Attempt::Unusable(failure) if self.state.get().is_new_copy => return Err(failure),
@@ -531,6 +452,90 @@ impl Rejoin<'_> {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
         Err(Failure::retryable("the standby does not stream from the primary; see the PostgreSQL log"))
+    }
+}
+
+/// What a stopped server has.
+struct Survey {
+    surplus: Surplus,
+    /// Changes whenever the data does.
+    version: String,
+}
+
+/// The data directory on its way through the steps of a rejoin.
+struct DataDirectory<'a> {
+    job: &'a Rejoin<'a>,
+    source: &'a Source,
+    has_data: bool,
+    /// The end of the WAL, if the server ran as a standby.
+    position: Option<u64>,
+    survey: Option<Survey>,
+    method: Method,
+}
+
+impl OldData for DataDirectory<'_> {
+    async fn fence_and_compare(&mut self) -> ActionResult<Comparison> {
+        if !self.has_data {
+            return Ok(Comparison::NothingToSave);
+        }
+        let (survey, method) = self.job.stop_and_compare(self.source, self.position).await?;
+        let state = self.job.state.get();
+        let is_saved = state.saved_version.as_ref() == Some(&survey.version);
+        (self.survey, self.method) = (Some(survey), method);
+        if is_saved && let Some(receipt) = state.receipt {
+            return Ok(Comparison::AlreadySaved(receipt));
+        }
+        // The changes that a logical slot has not delivered can be decoded only from this data.
+        let has_lost_slots =
+            state.saved_version.is_none() && !slots::missing_logical(&state.slots, self.job.url).await?.is_empty();
+        Ok(if self.count() != Some(0) || has_lost_slots { Comparison::MayDiffer } else { Comparison::NothingToSave })
+    }
+
+    async fn save(&mut self) -> ActionResult<Option<String>> {
+        let (path, copy) = (stranded::partial_path(self.job.server), stranded::save(self.job.server));
+        match self.job.with_progress("saving a copy of the data directory", path, copy).await {
+            Ok(path) => Ok(Some(path.display().to_string())),
+            Err(failure) if self.count() == Some(0) => {
+                tracing::warn!("the logical slots are not saved: {failure}");
+                Ok(None)
+            }
+            Err(failure) => Err(Failure::refused(failure.reason).into()),
+        }
+    }
+
+    fn count(&self) -> Option<u64> {
+        match self.survey.as_ref()?.surplus {
+            Surplus::Nothing => Some(0),
+            Surplus::Commits(count) => Some(count),
+            Surplus::Unknown => None,
+        }
+    }
+
+    async fn prove(&mut self, place: &str) -> Result<Proof, Failure> {
+        stranded::prove(self.job.server, place).await
+    }
+
+    async fn record(&mut self, receipt: &Receipt) -> ActionResult<()> {
+        let Some(survey) = &self.survey else { return Ok(()) };
+        self.job.state.update(|state| {
+            (state.saved_version, state.receipt) = (Some(survey.version.clone()), Some(receipt.clone()));
+            if let Some(job) = &mut state.job {
+                job.stranded = Some(receipt.stranded().clone().after(job.stranded.take()));
+            }
+        });
+        Ok(())
+    }
+}
+
+impl Replacement for DataDirectory<'_> {
+    async fn prepare(&mut self) -> ActionResult<()> {
+        self.job.check_before_overwrite(self.source).await?;
+        Ok(())
+    }
+
+    async fn swap(&mut self, _receipt: &Receipt) -> ActionResult<()> {
+        self.method = self.job.follow(self.method, self.source).await?;
+        Ok(())
     }
 }
 

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::postgres::agent::protocol::{FenceState, Job, JobState};
 use crate::sdk::host::private_file;
+use crate::sdk::rejoin::receipt::Receipt;
 use crate::sdk::sync::lock;
 
 /// An error opening the agent's state.
@@ -32,6 +33,8 @@ pub(super) struct State {
     pub(super) job: Option<Job>,
     /// Identifies the content of the data directory that the job has saved.
     pub(super) saved_version: Option<String>,
+    /// The receipt for that version.
+    pub(super) receipt: Option<Receipt>,
     /// True if a job has begun to change the data directory and has not finished.
     pub(super) is_dirty: bool,
     /// True if the data is a new copy that has not streamed yet. Another copy would fail in the same way.

@@ -11,7 +11,10 @@ use super::server::Server;
 use super::wal::{ControlData, Span, count_commits, format_lsn};
 use crate::postgres::follow::data_dir::{io_failure, run_blocking};
 use crate::postgres::follow::disks;
+use crate::sdk::action::phases::READ_TIMEOUT;
 use crate::sdk::clients::Failure;
+use crate::sdk::rejoin::receipt::Proof;
+use crate::sdk::rejoin::room;
 
 const SCAN_TIMEOUT: Duration = Duration::from_secs(3600);
 const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
@@ -144,6 +147,24 @@ pub(super) async fn save(server: &Server) -> Result<PathBuf, Failure> {
         Ok(()) => Ok(target),
         Err(failure) => remove_tree(partial).await.and(Err(failure)),
     }
+}
+
+/// Checks that PostgreSQL recognizes a saved copy.
+pub(super) async fn prove(server: &Server, copy: &str) -> Result<Proof, Failure> {
+    let program = server.settings.bin_directory.join("pg_controldata");
+    let process = server.run(program, vec!["-D".into(), copy.into()], READ_TIMEOUT).await?;
+    // The copy of a damaged directory is as good as it can be.
+    if !process.well && server.run_tool("pg_controldata", &["-D"], READ_TIMEOUT).await?.well {
+        return Err(Failure::refused(process.describe()));
+    }
+    let copy = PathBuf::from(copy);
+    Ok(Proof { bytes: Some(run_blocking(move || Ok(room::size_on_disk(&copy))).await?), host: None })
+}
+
+/// Returns the reason that a copy would not fit on its disk.
+pub(super) async fn lack_of_room(server: &Server) -> Option<String> {
+    let (data, directory) = (server.data_dir.path().to_owned(), directory(server));
+    run_blocking(move || Ok(room::problem(&directory, room::size_on_disk(&data)))).await.ok()?
 }
 
 /// Copies the content of a directory. It may be a mount point, and hold parts of an earlier copy of the primary.

@@ -181,6 +181,17 @@ async fn retired_instance_is_kept_while_its_users_cannot_be_read() -> Result<()>
 }
 
 #[tokio::test]
+async fn retired_instance_is_kept_if_its_snapshot_is_gone() -> Result<()> {
+    let moto = after_failover().await?;
+    fence(&moto).run().await?;
+    rejoin(&moto, json!({})).run().await?;
+    moto.inject_fault(Fault::error(404, "DBSnapshotNotFound").action("DescribeDBSnapshots")).await?;
+    let (evidence, outputs) = rejoin(&moto, json!({ "delete_retired": true })).verify_with_outputs().await?;
+    ensure!(evidence.contains("is kept, because its snapshot") && outputs.contains_key("saved_bytes"), "{evidence}");
+    Ok(())
+}
+
+#[tokio::test]
 async fn discard_deletes_no_instance_that_is_in_use() -> Result<()> {
     let moto = after_failover().await?;
     moto.create_replica("eu-west-1", "shop-reader", EAST, "shop").await?;
