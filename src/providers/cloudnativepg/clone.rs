@@ -7,19 +7,22 @@
 use std::time::{Duration, Instant};
 
 use kube::ResourceExt as _;
-use kube::api::{DeleteParams, DynamicObject, Patch};
+use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams};
 use kube::core::ApiResource;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::resource::{FENCED_INSTANCES, Handle, RETAINED_VOLUMES, State, clusters};
+use super::resource::{FENCED_INSTANCES, Handle, RETAINED_BYTES, RETAINED_VOLUMES, State, clusters};
 use super::settings::{CloudnativepgRejoin, MANIFEST_SUFFIX};
 use crate::kubernetes::api::cluster::MAX_CHANGED_OBJECTS;
 use crate::kubernetes::api::markers;
 use crate::kubernetes::api::object::{ObjectRef, items, resource, value_at};
+use crate::kubernetes::scaling::quantity::json_quantity;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Failure, FailureKind};
-use crate::sdk::failure::WriteFailure;
+use crate::sdk::failure::{WriteFailure, one_line};
+use crate::sdk::rejoin::receipt::{Proof, Receipt};
+use crate::sdk::rejoin::steps::{Comparison, OldData, Replacement, replace};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
 use kernel::model::Readiness;
 
@@ -37,6 +40,12 @@ struct Record {
     manifest: DynamicObject,
     /// The UIDs of the claims to delete. No other claim is deleted, also if the record is stale.
     claims: Vec<String>,
+    /// The UID of the Cluster that is replaced.
+    #[serde(default)]
+    replaces: Option<String>,
+    /// The names of the Services that it owned.
+    #[serde(default)]
+    services: Vec<String>,
 }
 
 fn config_maps() -> ApiResource {
@@ -45,6 +54,14 @@ fn config_maps() -> ApiResource {
 
 fn claims() -> ApiResource {
     resource("", "v1", "PersistentVolumeClaim", "persistentvolumeclaims")
+}
+
+fn services() -> ApiResource {
+    resource("", "v1", "Service", "services")
+}
+
+fn jobs() -> ApiResource {
+    resource("batch", "v1", "Job", "jobs")
 }
 
 fn record_ref(handle: &Handle) -> ObjectRef {
@@ -58,6 +75,20 @@ async fn find_record(handle: &Handle, context: &ActionContext) -> Result<Option<
 /// True if an attempt has stored its record and has not finished.
 pub(super) async fn is_interrupted(handle: &Handle, context: &ActionContext) -> Result<bool, Failure> {
     Ok(find_record(handle, context).await?.is_some())
+}
+
+fn parse_record(stored: &DynamicObject) -> Option<Record> {
+    serde_json::from_str(stored.data["data"][RECORD_KEY].as_str()?).ok()
+}
+
+/// True if an attempt has created this Cluster, and ended before it had handed the Services over.
+pub(super) async fn is_unfinished(handle: &Handle, context: &ActionContext, state: &State) -> Result<bool, Failure> {
+    let record = find_record(handle, context).await?.as_ref().and_then(parse_record);
+    Ok(record.is_some_and(|record| is_successor(&state.0, &record)))
+}
+
+fn is_successor(cluster: &DynamicObject, record: &Record) -> bool {
+    record.replaces.is_some() && cluster.uid() != record.replaces
 }
 
 /// Lists the objects of a kind that the operator has made for the cluster.
@@ -78,7 +109,7 @@ async fn delete(
         return Ok(());
     }
     let (object_ref, uid) = (ObjectRef::from_object(object), object.uid().unwrap_or_default());
-    let params = if kind.kind == "Cluster" { DeleteParams::orphan() } else { DeleteParams::default() };
+    let params = if kind.kind == "Cluster" { DeleteParams::orphan() } else { DeleteParams::background() };
     match handle.api.delete_with(context, kind, &object_ref, &uid, params, call_deadline(context, WRITE_TIMEOUT)).await
     {
         Err(ActionError::Write(WriteFailure(failure))) if failure.kind == FailureKind::Missing => Ok(()),
@@ -144,70 +175,147 @@ fn clone_manifest(state: &State, primary: &str) -> DynamicObject {
     manifest
 }
 
-/// Makes the volumes of the primary instance outlive their claims, and returns their names.
-async fn retain_volumes(
+/// Returns the Services that the operator has made for the Cluster.
+async fn owned_services(
     handle: &Handle,
     context: &ActionContext,
     state: &State,
-    all_claims: &[DynamicObject],
-) -> ActionResult<Vec<String>> {
-    let primary = state.text("/status/currentPrimary");
-    let is_primary =
-        |claim: &DynamicObject| claim.labels().get("cnpg.io/instanceName").is_some_and(|name| name == primary);
-    let is_known = all_claims.iter().any(is_primary);
-    let mut volumes = Vec::new();
-    for claim in all_claims {
-        if let Some(volume) = value_at(claim, "/spec/volumeName").as_str().filter(|_| !is_known || is_primary(claim)) {
-            volumes.push(volume.to_owned());
-        }
-    }
-    let kind = resource("", "v1", "PersistentVolume", "persistentvolumes");
-    let patch = Patch::Merge(json!({
-        "metadata": { "annotations": markers::annotations(context) },
-        "spec": { "persistentVolumeReclaimPolicy": "Retain" },
-    }));
-    for name in &volumes {
-        let volume = ObjectRef { namespace: None, name: name.clone() };
-        handle.api.patch_object(context, &kind, &volume, &patch, call_deadline(context, WRITE_TIMEOUT)).await?;
-    }
-    Ok(volumes)
+) -> Result<Vec<DynamicObject>, Failure> {
+    let (mut owned, uid) = (list(handle, context, &services()).await?, state.0.uid().unwrap_or_default());
+    owned.retain(|service| service.owner_references().iter().any(|owner| owner.uid == uid));
+    Ok(owned)
 }
 
-/// Retains the volumes, stores the record, and deletes the Cluster without the objects that it owns.
-pub(super) async fn begin(
+/// Tries, without changing anything, the requests that follow the deletion of the Cluster.
+pub(super) async fn rehearse(
+    handle: &Handle,
+    context: &ActionContext,
+    state: &State,
+    primary: &str,
+) -> Result<(), Failure> {
+    let deadline = call_deadline(context, READ_TIMEOUT);
+    handle.api.dry_run_create(&clusters(), &clone_manifest(state, primary), deadline).await?;
+    list(handle, context, &jobs()).await?;
+    if let Some(service) = owned_services(handle, context, state).await?.first() {
+        let (service, patch) = (ObjectRef::from_object(service), owner_patch(&state.0));
+        handle.api.dry_run_patch(&services(), &service, &PatchParams::default(), &patch, deadline).await?;
+    }
+    Ok(())
+}
+
+/// The volumes of a Cluster on their way through the steps of a rejoin.
+struct Volumes<'a> {
+    handle: &'a Handle,
+    context: &'a ActionContext,
+    state: &'a State,
+    primary: &'a str,
+    claims: Vec<DynamicObject>,
+    /// The volumes as the API server has returned them from the patch.
+    retained: Vec<DynamicObject>,
+}
+
+impl Volumes<'_> {
+    fn names(&self) -> String {
+        self.retained.iter().map(DynamicObject::name_any).collect::<Vec<_>>().join(", ")
+    }
+}
+
+impl OldData for Volumes<'_> {
+    /// The fence is a step of its own, and a server that it has stopped cannot be compared.
+    async fn fence_and_compare(&mut self) -> ActionResult<Comparison> {
+        Ok(Comparison::MayDiffer)
+    }
+
+    /// Makes the volumes of the primary instance outlive their claims.
+    async fn save(&mut self) -> ActionResult<Option<String>> {
+        let (context, primary) = (self.context, self.state.text("/status/currentPrimary"));
+        let is_primary =
+            |claim: &DynamicObject| claim.labels().get("cnpg.io/instanceName").is_some_and(|name| name == primary);
+        let is_known = self.claims.iter().any(is_primary);
+        let kind = resource("", "v1", "PersistentVolume", "persistentvolumes");
+        let patch = Patch::Merge(json!({
+            "metadata": { "annotations": markers::annotations(context) },
+            "spec": { "persistentVolumeReclaimPolicy": "Retain" },
+        }));
+        for claim in &self.claims {
+            if let Some(name) = value_at(claim, "/spec/volumeName").as_str()
+                && (!is_known || is_primary(claim))
+            {
+                let volume = ObjectRef { namespace: None, name: name.to_owned() };
+                let deadline = call_deadline(context, WRITE_TIMEOUT);
+                self.retained.push(self.handle.api.patch_object(context, &kind, &volume, &patch, deadline).await?);
+            }
+        }
+        Ok((!self.retained.is_empty()).then(|| describe_volumes(&self.names())))
+    }
+
+    fn count(&self) -> Option<u64> {
+        None
+    }
+
+    async fn prove(&mut self, _place: &str) -> Result<Proof, Failure> {
+        let is_lost = |volume: &&DynamicObject| {
+            value_at(volume, "/spec/persistentVolumeReclaimPolicy") != "Retain"
+                || volume.metadata.deletion_timestamp.is_some()
+        };
+        if let Some(volume) = self.retained.iter().find(is_lost) {
+            return Err(Failure::refused(format!(
+                "the PersistentVolume {} would be deleted with its claim",
+                volume.name_any()
+            )));
+        }
+        let capacities = self.retained.iter().map(|volume| json_quantity(value_at(volume, "/spec/capacity/storage")));
+        Ok(Proof { bytes: capacities.sum::<Option<f64>>().map(|bytes| bytes as u64), host: None })
+    }
+
+    async fn record(&mut self, receipt: &Receipt) -> ActionResult<()> {
+        let (handle, context, state) = (self.handle, self.context, self.state);
+        let mut manifest = clone_manifest(state, self.primary);
+        let names = if receipt.stranded().saved_to.is_some() { self.names() } else { String::new() };
+        manifest.annotations_mut().insert(RETAINED_VOLUMES.to_owned(), names);
+        if let Some(bytes) = receipt.bytes() {
+            manifest.annotations_mut().insert(RETAINED_BYTES.to_owned(), bytes.to_string());
+        }
+        let services = owned_services(handle, context, state).await?.iter().map(DynamicObject::name_any).collect();
+        let claims = self.claims.iter().filter_map(DynamicObject::uid).collect();
+        let record = Record { manifest, claims, replaces: state.0.uid(), services };
+        if let Some(earlier) = find_record(handle, context).await? {
+            delete(handle, context, &config_maps(), &earlier).await?;
+        }
+        let mut stored = DynamicObject::new(&record_ref(handle).name, &config_maps())
+            .data(json!({ "data": { RECORD_KEY: json!(record).to_string() } }));
+        stored.metadata.namespace.clone_from(&handle.object_ref.namespace);
+        handle.api.create_object(context, &config_maps(), &stored, call_deadline(context, WRITE_TIMEOUT)).await?;
+        Ok(())
+    }
+}
+
+impl Replacement for Volumes<'_> {
+    async fn prepare(&mut self) -> ActionResult<()> {
+        Ok(rehearse(self.handle, self.context, self.state, self.primary).await?)
+    }
+
+    async fn swap(&mut self, _receipt: &Receipt) -> ActionResult<()> {
+        delete(self.handle, self.context, &clusters(), &self.state.0).await?;
+        finish(self.handle, self.context).await
+    }
+}
+
+/// Describes the place of a saved copy.
+pub(super) fn describe_volumes(names: &str) -> String {
+    format!("the PersistentVolumes {}", one_line(names))
+}
+
+/// Replaces a Cluster by a clone of `primary`.
+pub(super) async fn run(
     handle: &Handle,
     context: &ActionContext,
     state: &State,
     primary: &str,
     discard: bool,
 ) -> ActionResult<()> {
-    let all_claims = list(handle, context, &claims()).await?;
-    let volumes = match retain_volumes(handle, context, state, &all_claims).await {
-        Ok(volumes) => volumes,
-        Err(ActionError::Write(WriteFailure(failure)))
-            if !matches!(failure.kind, FailureKind::Again | FailureKind::Unknown) =>
-        {
-            if !discard {
-                return Err(ActionError::refused(format!(
-                    "the volumes with the writes that only this cluster has cannot be retained: {failure}; fix that \
-                     and retry, or give them up with `failoverd reprotect SERVICE --discard`"
-                )));
-            }
-            Vec::new()
-        }
-        Err(error) => return Err(error),
-    };
-    let mut manifest = clone_manifest(state, primary);
-    manifest.annotations_mut().insert(RETAINED_VOLUMES.to_owned(), volumes.join(", "));
-    let record = Record { manifest, claims: all_claims.iter().filter_map(|claim| claim.uid()).collect() };
-    if let Some(earlier) = find_record(handle, context).await? {
-        delete(handle, context, &config_maps(), &earlier).await?;
-    }
-    let mut stored = DynamicObject::new(&record_ref(handle).name, &config_maps())
-        .data(json!({ "data": { RECORD_KEY: json!(record).to_string() } }));
-    stored.metadata.namespace.clone_from(&handle.object_ref.namespace);
-    handle.api.create_object(context, &config_maps(), &stored, call_deadline(context, WRITE_TIMEOUT)).await?;
-    delete(handle, context, &clusters(), &state.0).await
+    let claims = list(handle, context, &claims()).await?;
+    replace(&mut Volumes { handle, context, state, primary, claims, retained: Vec::new() }, discard).await.map(drop)
 }
 
 /// Deletes the instances of a Cluster that is gone. Returns true once nothing is left of them.
@@ -215,6 +323,12 @@ async fn remove_instances(handle: &Handle, context: &ActionContext, record: &Rec
     // The operator would replace the pods of a Cluster that still exists.
     if handle.api.find(&clusters(), &handle.object_ref, call_deadline(context, READ_TIMEOUT)).await?.is_some() {
         return Ok(false);
+    }
+    // The job of an unfinished clone has the name that the next one needs.
+    for job in list(handle, context, &jobs()).await? {
+        if job.labels().contains_key("cnpg.io/instanceName") {
+            delete(handle, context, &jobs(), &job).await?;
+        }
     }
     let pods = resource("", "v1", "Pod", "pods");
     let mut instances = list(handle, context, &pods).await?;
@@ -236,25 +350,49 @@ async fn remove_instances(handle: &Handle, context: &ActionContext, record: &Rec
     Ok(instances.is_empty() && left.is_empty())
 }
 
-/// Waits until the old cluster is gone, and creates the new one from the record.
-pub(super) async fn finish(handle: &Handle, context: &ActionContext) -> ActionResult<()> {
-    let missing =
-        || Failure::refused(format!("the ConfigMap {} with its manifest is missing or damaged", record_ref(handle)));
-    let stored = find_record(handle, context).await?.ok_or_else(missing)?;
-    let text = stored.data["data"][RECORD_KEY].as_str().unwrap_or_default();
-    let mut record: Record = serde_json::from_str(text).map_err(|_| missing())?;
-    if ObjectRef::from_object(&record.manifest) != handle.object_ref {
-        return Err(missing().into());
-    }
+/// Waits until the old cluster is gone, and creates the new one.
+async fn create(handle: &Handle, context: &ActionContext, record: &Record) -> ActionResult<DynamicObject> {
     let give_up = call_deadline(context, DELETION_TIMEOUT.min(context.remaining() / 2));
-    while !remove_instances(handle, context, &record).await? {
+    while !remove_instances(handle, context, record).await? {
         if Instant::now() >= give_up {
             return Err(Failure::retryable("the old Cluster, its pods or its claims are still being deleted").into());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    record.manifest.annotations_mut().extend(markers::annotations(context));
-    handle.api.create_object(context, &clusters(), &record.manifest, call_deadline(context, WRITE_TIMEOUT)).await?;
+    let mut manifest = record.manifest.clone();
+    manifest.annotations_mut().extend(markers::annotations(context));
+    handle.api.create_object(context, &clusters(), &manifest, call_deadline(context, WRITE_TIMEOUT)).await
+}
+
+fn owner_patch(cluster: &DynamicObject) -> Patch<Value> {
+    let ApiResource { api_version, kind, .. } = clusters();
+    let (name, uid) = (cluster.name_any(), cluster.uid());
+    let owner = json!({ "apiVersion": api_version, "kind": kind, "name": name, "uid": uid, "controller": true });
+    Patch::Merge(json!({ "metadata": { "ownerReferences": [owner] } }))
+}
+
+/// Creates the new Cluster from the record, and gives it the Services of the old one. The operator starts no instance
+/// while one of them has no owner, and a new load balancer would have another address.
+pub(super) async fn finish(handle: &Handle, context: &ActionContext) -> ActionResult<()> {
+    let missing =
+        || Failure::refused(format!("the ConfigMap {} with its manifest is missing or damaged", record_ref(handle)));
+    let stored = find_record(handle, context).await?.ok_or_else(missing)?;
+    let record = parse_record(&stored).ok_or_else(missing)?;
+    if ObjectRef::from_object(&record.manifest) != handle.object_ref {
+        return Err(missing().into());
+    }
+    let cluster = match handle.api.find(&clusters(), &handle.object_ref, call_deadline(context, READ_TIMEOUT)).await? {
+        Some(cluster) if is_successor(&cluster, &record) => cluster,
+        _ => create(handle, context, &record).await?,
+    };
+    for service in list(handle, context, &services()).await? {
+        // The record of an earlier release names none.
+        let was_owned = record.replaces.is_none() || record.services.contains(&service.name_any());
+        if was_owned && service.owner_references().is_empty() {
+            let (service, deadline) = (ObjectRef::from_object(&service), call_deadline(context, WRITE_TIMEOUT));
+            handle.api.patch_object(context, &services(), &service, &owner_patch(&cluster), deadline).await?;
+        }
+    }
     delete(handle, context, &config_maps(), &stored).await
 }
 

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::clone;
 use super::readiness::Check;
-use super::resource::{Handle, RETAINED_VOLUMES, State, clusters, without_own_fence};
+use super::resource::{Handle, RETAINED_BYTES, RETAINED_VOLUMES, State, clusters, without_own_fence};
 use super::settings::CloudnativepgRejoin;
 use crate::kubernetes::api::cluster::Cluster;
 use crate::kubernetes::api::conflict_retry::Versioned;
@@ -18,11 +18,11 @@ use crate::postgres::reprotect::catch_up::{CatchUp, replication_problem};
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::clients::{Clients, Failure};
-use crate::sdk::failure::one_line;
 use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
+use crate::sdk::rejoin::receipt::{self, Proof};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ParameterError, ReadyContext, TryAction};
-use kernel::model::{Applied, Finding, Observed, Verified};
+use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// Selects a replica's system identifier, its timeline, and the position from which it asks for WAL.
 const RECEIVED_QUERY: &str = "SELECT system_identifier, greatest(timeline_id, min_recovery_end_timeline), \
@@ -93,6 +93,9 @@ impl Rejoin {
         markers::check_epoch(context, &state.0)?;
         state.check_can_follow(&primary)?;
         if state.is_replica() {
+            if clone::is_unfinished(&self.handle, context, &state).await? {
+                return Ok((name, Work::FinishClone));
+            }
             if state.primary() != name || state.has_own_fence() {
                 return Ok((name, Work::Repoint(state)));
             }
@@ -131,7 +134,13 @@ impl TryAction for Rejoin {
         let successor = self.primary.fetch(&context.context).await.map_err(unusable)?;
         let deadline = call_deadline(&context.context, READ_TIMEOUT);
         let mut check = Check { handle: &self.handle, state: &state, successor: Some(&successor), deadline };
-        Ok(ask(&mut check, &context.subject, &[Question::ServesOldPrimary]).await)
+        let mut findings = ask(&mut check, &context.subject, &[Question::ServesOldPrimary]).await;
+        if let Err(failure) = clone::rehearse(&self.handle, &context.context, &state, successor.name()).await {
+            // Only findings about permissions count before the roles have changed.
+            let finding = finding_from_failure(&format!("{} (can be cloned)", context.subject), failure);
+            findings.push(Finding { aspect: Aspect::Permitted, ..finding });
+        }
+        Ok(findings)
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
@@ -139,7 +148,7 @@ impl TryAction for Rejoin {
             (name, Work::Nothing) => return Ok(Observed::InProgress { evidence: format!("its primary is {name}") }),
             (_, Work::Repoint(state)) => format!("its primary is {}", state.primary()),
             (_, Work::Clone(_)) => "it has to be cloned anew".to_owned(),
-            (_, Work::FinishClone) => "it was deleted, and has to be created again".to_owned(),
+            (_, Work::FinishClone) => "its replacement by a clone was interrupted".to_owned(),
         };
         Ok(Observed::NotDone { evidence, before: Value::Null })
     }
@@ -152,10 +161,7 @@ impl TryAction for Rejoin {
                 let replica = json!({ "primary": primary, "source": primary, "promotionToken": null });
                 self.handle.patch(context, &state, &without_own_fence(&state), Some(replica)).await?;
             }
-            Work::Clone(state) => {
-                clone::begin(&self.handle, context, &state, &primary, self.params.discard).await?;
-                clone::finish(&self.handle, context).await?;
-            }
+            Work::Clone(state) => clone::run(&self.handle, context, &state, &primary, self.params.discard).await?,
             Work::FinishClone => clone::finish(&self.handle, context).await?,
         }
         Ok(Applied::Accepted { evidence: format!("it is a replica cluster of {primary}") })
@@ -179,9 +185,12 @@ impl TryAction for Rejoin {
         };
         let stranded = state.annotation(RETAINED_VOLUMES).map_or(StrandedWrites::NONE, |volumes| StrandedWrites {
             count: None,
-            saved_to: (!volumes.is_empty()).then(|| format!("the PersistentVolumes {}", one_line(volumes))),
+            saved_to: (!volumes.is_empty()).then(|| clone::describe_volumes(volumes)),
         });
-        Ok(Verified::Yes { evidence: format!("{evidence}; {stranded}"), outputs: stranded.outputs("transactions") })
+        let bytes =
+            stranded.saved_to.as_ref().and(state.annotation(RETAINED_BYTES)).and_then(|bytes| bytes.parse().ok());
+        let outputs = receipt::outputs(&stranded, &Proof { bytes, host: None }, "transactions", "");
+        Ok(Verified::Yes { evidence: format!("{evidence}; {stranded}"), outputs })
     }
 
     fn verify_interval(&self) -> Duration {

@@ -29,6 +29,8 @@ pub(super) const OWN_FENCE: &str = "failoverd/fenced";
 pub(super) const STALE_TOKEN: &str = "failoverd/stale-demotion-token";
 /// The annotation of a clone that names the retained volumes of the cluster that it replaced.
 pub(super) const RETAINED_VOLUMES: &str = "failoverd/retained-volumes";
+/// The annotation with the capacity of those volumes.
+pub(super) const RETAINED_BYTES: &str = "failoverd/retained-bytes";
 
 pub(super) fn clusters() -> ApiResource {
     resource("postgresql.cnpg.io", "v1", "Cluster", "clusters")

@@ -7,11 +7,11 @@ use crate::kubernetes::settings::{check_namespaced_name, in_cluster};
 use crate::sdk::action::objects::ObjectSelection;
 use crate::sdk::action::parameters::{display_url, validate_service};
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement, Verb};
-use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::{KubernetesCluster, SecretText};
+use crate::sdk::rejoin::receipt::Receipt;
 use crate::{Output, Parameters};
 use kernel::model::{EffectKind, HumanDuration, Touch};
 
@@ -357,7 +357,7 @@ in_cluster! {
 
 impl CloudnativepgRejoin {
     /// The outputs available to later steps.
-    pub const OUTPUTS: &'static [Output] = StrandedWrites::OUTPUTS;
+    pub const OUTPUTS: &'static [Output] = Receipt::OUTPUTS;
 
     fn namespace(&self) -> Vec<ObjectSelection> {
         self.resource().namespace()
@@ -374,6 +374,8 @@ impl RequiredPermissions for CloudnativepgRejoin {
             .conditional("for `primary`"),
         Requirement::kubernetes(&[Verb::List, Verb::Delete], "pods", Self::namespace),
         Requirement::kubernetes(&[Verb::List, Verb::Delete], "persistentvolumeclaims", Self::namespace),
+        Requirement::kubernetes(&[Verb::List, Verb::Delete], "jobs.batch", Self::namespace),
+        Requirement::kubernetes(&[Verb::List, Verb::Patch], "services", Self::namespace),
         Requirement::kubernetes(&[Verb::Patch], "persistentvolumes", |params: &Self| everywhere(&params.cluster())),
         Requirement::kubernetes(&[Verb::Create], "configmaps", Self::namespace),
         Requirement::kubernetes(&[Verb::Get, Verb::Delete], "configmaps", |params: &Self| {

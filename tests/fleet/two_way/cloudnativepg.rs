@@ -64,20 +64,42 @@ async fn create(client: &Client, group: &str, kind: &str, mut object: Value) -> 
     Ok(())
 }
 
-/// Returns a minimal definition of `Cluster`. Its rule stands in for the operator's admission webhook.
+/// What the operator's admission webhook refuses (`internal/webhook/v1/cluster_webhook.go`), as rules and messages.
+const WEBHOOK_RULES: [(&str, &str); 6] = [
+    (
+        "!has(self.spec.replica.promotionToken) || self.spec.replica.primary == self.metadata.name",
+        "a replica cluster cannot have a promotion token",
+    ),
+    (
+        "!has(self.spec.replica.promotionToken) || !has(self.spec.replica.minApplyDelay)",
+        "a delay excludes a promotion token",
+    ),
+    ("!has(self.spec.replica.enabled)", "enabled excludes primary"),
+    (
+        "self.spec.externalClusters.exists(other, other.name == self.spec.replica.source)",
+        "the source is no external cluster",
+    ),
+    (
+        "self.spec.externalClusters.exists(other, other.name == self.spec.replica.primary)",
+        "the primary is no external cluster",
+    ),
+    (
+        "self.spec.replica.primary == oldSelf.spec.replica.primary || !self.?status.switchReplicaClusterStatus.inProgress.orValue(false)",
+        "the role cannot change during a demotion",
+    ),
+];
+
+/// Returns a minimal definition of `Cluster`.
 fn definition() -> Value {
-    let open = json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true });
-    let text = json!({ "type": "string", "maxLength": 1000 });
-    let mut spec = open.clone();
-    spec["properties"]["replica"] = json!({
-        "type": "object",
-        "required": ["source"],
-        "properties": { "primary": text, "source": text, "self": text, "promotionToken": text, "enabled": { "type": "boolean" } },
-        "x-kubernetes-validations": [{
-            "rule": "!has(self.promotionToken) || self.primary != self.source",
-            "message": "a replica cluster cannot have a promotion token",
-        }],
-    });
+    let object = |properties: Value| json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true, "properties": properties });
+    let (text, switch) = (json!({ "type": "string", "maxLength": 1000 }), json!({ "type": "boolean" }));
+    let replica =
+        json!({ "primary": text, "source": text, "promotionToken": text, "minApplyDelay": text, "enabled": switch });
+    let others = json!({ "type": "array", "maxItems": 10, "items": object(json!({ "name": text })) });
+    let spec = object(json!({ "replica": object(replica), "externalClusters": others }));
+    let status = object(json!({ "switchReplicaClusterStatus": object(json!({ "inProgress": switch })) }));
+    let rules = WEBHOOK_RULES.map(|(rule, message)| json!({ "rule": rule, "message": message }));
+    let schema = json!({ "type": "object", "properties": { "spec": spec, "status": status }, "x-kubernetes-validations": rules });
     json!({
         "metadata": { "name": "clusters.postgresql.cnpg.io" },
         "spec": {
@@ -86,7 +108,7 @@ fn definition() -> Value {
             "names": { "kind": "Cluster", "plural": "clusters" },
             "versions": [{
                 "name": "v1", "served": true, "storage": true, "subresources": { "status": {} },
-                "schema": { "openAPIV3Schema": { "type": "object", "properties": { "spec": spec, "status": open } } },
+                "schema": { "openAPIV3Schema": schema },
             }],
         },
     })
@@ -117,6 +139,21 @@ impl Operator {
         Ok(())
     }
 
+    /// Like `serviceReconciler` in `internal/controller/cluster_create.go`, goes no further if the Service is not the
+    /// Cluster's. Nor if it is gone, because clients would have lost its address.
+    async fn reconcile_service(&self, client: &Client, cluster: &DynamicObject) -> Result<()> {
+        let name = format!("{}-rw", self.name);
+        if let Some(service) = api(client, "", "Service").get_opt(&name).await? {
+            let owner = service.owner_references().iter().find(|owner| owner.controller == Some(true));
+            ensure!(owner.map(|owner| owner.uid.clone()) == cluster.uid(), "the Service is not owned by the Cluster");
+            return Ok(());
+        }
+        ensure!(self.uid.is_none(), "the Service was deleted");
+        let owner = json!({ "apiVersion": "postgresql.cnpg.io/v1", "kind": "Cluster", "name": self.name, "uid": cluster.uid(), "controller": true });
+        let metadata = json!({ "name": name, "labels": { "cnpg.io/cluster": self.name }, "ownerReferences": [owner] });
+        create(client, "", "Service", json!({ "metadata": metadata, "spec": { "ports": [{ "port": 5432 }] } })).await
+    }
+
     /// Creates the instance of a new Cluster. Fails if that would destroy data that was not retained.
     async fn bootstrap(&mut self, client: &Client, cluster: &DynamicObject) -> Result<()> {
         let instance = format!("{}-1", self.name);
@@ -125,6 +162,7 @@ impl Operator {
                 api(client, "", "PersistentVolumeClaim").get_opt(&instance).await?.is_none(),
                 "the old claim exists"
             );
+            ensure!(api(client, "batch", "Job").get_opt(&instance).await?.is_none(), "the old job exists");
             let volume = api(client, "", "PersistentVolume").get(&format!("pv-{old}")).await?;
             ensure!(volume.data["spec"]["persistentVolumeReclaimPolicy"] == "Retain", "the old volume was deleted");
             let spec = &cluster.data["spec"];
@@ -141,6 +179,16 @@ impl Operator {
         create(client, "", "PersistentVolume", json!({ "metadata": { "name": volume }, "spec": spec })).await?;
         let spec = json!({ "accessModes": modes, "resources": { "requests": size }, "volumeName": volume });
         create(client, "", "PersistentVolumeClaim", json!({ "metadata": metadata, "spec": spec })).await?;
+        // It stays, like the job of a clone that never finished.
+        let template =
+            json!({ "spec": { "restartPolicy": "Never", "containers": [{ "name": "copy", "image": "none" }] } });
+        create(
+            client,
+            "batch",
+            "Job",
+            json!({ "metadata": metadata, "spec": { "suspend": true, "template": template } }),
+        )
+        .await?;
         // The controller that removes this finalizer does not run here.
         let unprotected = Patch::Merge(json!({ "metadata": { "finalizers": null } }));
         api(client, "", "PersistentVolumeClaim").patch(&instance, &PatchParams::default(), &unprotected).await?;
@@ -187,6 +235,7 @@ impl Operator {
             return self.set_running(false).await;
         };
         if cluster.uid() != self.uid {
+            self.reconcile_service(client, &cluster).await?;
             return self.bootstrap(client, &cluster).await;
         }
         let (replica, status) = (&cluster.data["spec"]["replica"], &cluster.data["status"]);

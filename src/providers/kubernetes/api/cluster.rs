@@ -250,6 +250,28 @@ impl Cluster {
         patched.map_err(|failure| with_permission_hint("patch", kind, failure))
     }
 
+    /// Fails if an object could not be created once its name is free. The API server checks the name last.
+    #[cfg(feature = "cloudnativepg")]
+    #[allow(clippy::disallowed_methods, reason = "a dry run changes nothing")]
+    pub(crate) async fn dry_run_create(
+        &self,
+        kind: &ApiResource,
+        object: &DynamicObject,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let (object_ref, params) =
+            (&ObjectRef::from_object(object), &PostParams { dry_run: true, field_manager: None });
+        let request = |client| async move {
+            dynamic_api(client, kind, object_ref.namespace.as_deref()).create(params, object).await
+        };
+        match self.read(&describe_request("dry-run create", kind, object_ref), deadline, request).await {
+            Err(failure) if failure.code.as_deref() != Some("AlreadyExists") => {
+                Err(with_permission_hint("create", kind, failure))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Creates an object. Fails with 409 if it exists.
     #[allow(clippy::disallowed_methods, reason = "sent through `write`")]
     pub(crate) async fn create_object(
