@@ -166,7 +166,7 @@ sql east "CREATE SUBSCRIPTION warehouse CONNECTION '$(url east)' PUBLICATION ord
 sql east "ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (west)'"
 cluster east reload
 
-python3 - >notices.txt 2>/dev/null <<'END' &
+python3 - >>notices.txt 2>/dev/null <<'END' &
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 class Handler(BaseHTTPRequestHandler):
@@ -186,7 +186,6 @@ daemon = { name = "dr", mode = "alert-only", failure_domain = "eu-central-1", st
 policy = { startup_grace = "2s", cool_down = "1s", failover_limit = 20, flap_damping = { enabled = false } }
 defaults.probe.interval = "600ms"
 readiness.places = { "127.0.0.1" = "anywhere" }
-readiness.accepts = ["replication_slots"]
 vantage_tls = { ca_file = "$WORK/ca.pem", certificate_file = "$WORK/dr.pem", key_file = "$WORK/dr.key" }
 anchors.tcp = ["127.0.0.1:8080"]
 notify.pager.webhook.url = "http://127.0.0.1:8080/pager"
@@ -210,6 +209,8 @@ check_roles east "at the start"
 eventually is east 'SELECT count(*) > 0 FROM orders' t 5440
 cli readiness --now >readiness.log 2>&1 || true
 grep -q warehouse readiness.log || fail "readiness does not name the subscriber's slot"
+script -qc "failoverd switchover shop -c failoverd.toml" /dev/null <<<n >prompt.log
+grep -q 'warning: .*warehouse' prompt.log || fail "the prompt does not name the subscriber's slot"
 
 # Consumes the slot that PostgreSQL 17 can keep, and checks that the standby has it.
 has_synchronized_slot() {
@@ -223,7 +224,7 @@ for side in west east; do
   check_roles $side "after a switchover"
 done
 grep -q rewound agent-east.log || fail "east was not rewound"
-grep -q 'Lost replication slots: warehouse' agent-east.log || fail "the lost slot is not named"
+eventually grep -q 'Lost replication slots: warehouse' notices.txt
 
 for method in rewound 'new copy'; do
   for side in east west; do
@@ -239,10 +240,12 @@ for method in rewound 'new copy'; do
       sql "$survivor" CHECKPOINT
     fi
     : >"agent-$side.log"
+    : >notices.txt
     start_agent $side
     check_roles "$survivor" "after a failover ($method)"
     eventually grep -q "is a standby: .*$method" "agent-$side.log"
-    read -ra start_copy < <(grep -oP '\x60\K\S+/pg_ctl start[^\x60]+' "agent-$side.log")
+    eventually grep -q '^/pager .*pg_ctl start' notices.txt
+    read -ra start_copy < <(grep '^/pager' notices.txt | grep -oP '\x60\K\S+/pg_ctl start[^\x60]+' | tail -n 1)
     as_postgres $side "${start_copy[@]}" -o '-k /run/postgresql' >copy.log 2>&1 || fail "the saved copy does not start"
     is $side 'SELECT count(*) FROM orders WHERE id = -1' 1 5433 || fail "the saved copy lacks the stranded row"
     as_postgres $side "$bin/pg_ctl" stop -D "${start_copy[-1]}" >>copy.log
@@ -251,7 +254,13 @@ for method in rewound 'new copy'; do
   done
 done
 
+first_incident=$(cli incidents | grep -o 'INC-[0-9-]*' | sort | sed -n 1p)
+cli report "$first_incident" >report.log
+grep -q 'Lost replication slots: warehouse' report.log || fail "the report does not name the lost slot"
+
 lose west
+cluster east restart
+eventually is east 'SELECT pg_is_in_recovery()' f
 ! write east 3 || fail "a commit did not wait for the standby"
 eventually write east 3
 start_agent west
