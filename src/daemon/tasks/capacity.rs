@@ -14,7 +14,7 @@ use providers::sdk::clients::Clients;
 const INTERVAL: Duration = Duration::from_secs(300);
 const MAX_CONCURRENCY: usize = 4;
 /// The kinds of action that measure something, besides those that scale.
-const MEASURING_KINDS: [&str; 2] = ["rds.promote_read_replica", "route53.upsert_alias"];
+const MEASURING_KINDS: [&str; 3] = ["mysql.promote", "rds.promote_read_replica", "route53.upsert_alias"];
 
 fn measures(spec: &ActionSpec) -> bool {
     spec.effect == EffectKind::Scale || MEASURING_KINDS.contains(&spec.kind.as_str())

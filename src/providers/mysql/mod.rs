@@ -51,7 +51,7 @@ actions! {
 pub(crate) fn build(action: MysqlAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, ParameterError> {
     Ok(match action {
         MysqlAction::Fence(params) => Box::new(actions::fence::Fence(params)),
-        MysqlAction::Promote(params) => Box::new(actions::promote::Promote(params)),
+        MysqlAction::Promote(params) => Box::new(actions::promote::Promote { params, clients }),
         MysqlAction::CatchUp(params) => Box::new(actions::catch_up::CatchUp(params)),
         MysqlAction::Follow(params) => Box::new(actions::rejoin::Rejoin::follow(params, clients)),
         MysqlAction::Rejoin(params) => Box::new(actions::rejoin::Rejoin::new(params, clients)),

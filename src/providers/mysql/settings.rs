@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::sdk::action::parameters::{display_url, validate_service};
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
-use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::action::touches::{database, server};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::{Secret, SecretText, secret_validators};
 use crate::sdk::net::dns::parse_host_and_port;
+use crate::sdk::rejoin::receipt::Receipt;
 use crate::{Output, Parameters};
 use kernel::model::{EffectKind, HumanDuration, ResourceKind, Syntax, Touch};
 
@@ -74,7 +74,8 @@ impl Parameters for MysqlFence {
 }
 
 /// `mysql.promote` applies all that a replica has received, removes its replication channel, and makes it writable.
-/// It also lifts a fence. Done when the server has committed a test write.
+/// It also lifts a fence, and enables the events that ran on the primary. Done when the server has committed a test
+/// write.
 ///
 /// It is refused if the relay log cannot be applied, and on a server that Group Replication, InnoDB ReplicaSet or
 /// Galera manages. If commits would wait for a semi-synchronous replica that is not there, that is turned off. The
@@ -85,7 +86,7 @@ impl Parameters for MysqlFence {
 pub struct MysqlPromote {
     /// URL of the replica: `mysql://…`. If it contains a password, use a secret reference: `{ file = "…" }`.
     pub url: SecretText,
-    /// URL of its source. Only readiness uses it, to find errant transactions on the replica.
+    /// URL of its source. It shows which events to enable, and lets readiness find errant transactions on the replica.
     #[serde(default)]
     pub source: Option<SecretText>,
     /// Name of the promoted service, for the guard "one promotion per service and epoch" (default: `mysql`).
@@ -101,7 +102,7 @@ impl RequiredPermissions for MysqlPromote {
         Requirement::call(|params| Endpoint::Url(params.url.clone())),
         Requirement::manual(
             "the privileges of `mysql.fence`, `RELOAD`, `REPLICATION_SLAVE_ADMIN` (MariaDB: `REPLICATION SLAVE ADMIN`), \
-             and `ALL` on `failoverd.*`",
+             and `ALL` on `failoverd.*`; for scheduled events, `EVENT` and `SET_ANY_DEFINER` (MariaDB: `ALL`)",
         ),
     ];
 }
@@ -276,9 +277,9 @@ impl Parameters for MysqlFollow {
     }
 }
 
-/// `mysql.rejoin` is `mysql.follow` for a former primary. If the server has transactions that the source lacks, they
-/// are counted, all its data is saved, and it is rebuilt from the source. It is also rebuilt if the source has purged
-/// the binary logs that it needs. If the data cannot be saved, the action is refused, unless `discard = true`.
+/// `mysql.rejoin` is `mysql.follow` for a former primary. The server is rebuilt from the source if it has transactions
+/// that the source lacks, cannot replicate from where it is, or has restarted without a durable binary log. All its data
+/// is saved first. If that fails, the action is refused, unless `discard = true`.
 ///
 /// MySQL is saved on its own machine and rebuilt with the clone plugin, which is installed when it is first needed.
 /// The server then restarts. MariaDB is saved on the daemon's machine and rebuilt with `mariadb-dump` and `mariadb`,
@@ -311,7 +312,7 @@ pub struct MysqlRejoin {
 
 impl MysqlRejoin {
     /// The outputs available to later steps.
-    pub const OUTPUTS: &'static [Output] = StrandedWrites::OUTPUTS;
+    pub const OUTPUTS: &'static [Output] = Receipt::OUTPUTS;
 }
 
 impl RequiredPermissions for MysqlRejoin {

@@ -403,8 +403,25 @@ rise = 2
             let stranded = lost.len() + isolated.len();
             ensure!(saved_writes(&rejoin) >= stranded, "{stranded} writes were stranded, but: {rejoin}");
         }
+        if rejoin.contains("saved to") {
+            self.check_copy_is_listed(old, &rejoin).await?;
+        }
         let (acknowledged, lost, isolated) = (acks.len(), lost.len(), isolated.len());
         Ok(Round { failover, reprotect, predicted_loss, acknowledged, lost, isolated, rejoin })
+    }
+
+    /// Fails unless `services --json` lists the copy that the evidence of a rejoin names.
+    async fn check_copy_is_listed(&self, region: usize, evidence: &str) -> Result<()> {
+        let output = self.command(&["services", "shop", "--json"]).run(TIMEOUT).await?;
+        let services: serde_json::Value = serde_json::from_str(&output.stdout)?;
+        let copy =
+            services[0]["saved_copies"].as_array().and_then(|copies| copies.last()).context("no copy is listed")?;
+        ensure!(copy["place"].as_str().is_some_and(|place| evidence.contains(place)), "{copy}: {evidence}");
+        ensure!(
+            copy["region"] == REGIONS[region] && copy["bytes"].as_u64() > Some(0) && copy["age"].is_string(),
+            "{copy}"
+        );
+        Ok(())
     }
 
     /// Runs `failoverd switchover`, and returns the longest time in which no write was acknowledged. Fails if one is

@@ -7,6 +7,7 @@ use kernel::model::{Facts, Role, Verified};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use providers::sdk::action::progress::with_progress;
+use providers::sdk::clients::Home;
 use serde_json::{Value, json};
 
 use super::{
@@ -15,7 +16,7 @@ use super::{
 };
 use crate::fleet::inject::proxy::Mode;
 use crate::fleet::servers::mysql::{Mysql, PASSWORD, Product};
-use crate::fleet::{eventually, scratch_dir};
+use crate::fleet::{eventually, merged, scratch_dir, wait_until};
 use crate::probes::{build_probe, expect_facts};
 
 fn action(verb: &str, params: Value) -> ActionUnderTest {
@@ -185,51 +186,149 @@ async fn mariadb_is_promoted_rebuilt_and_fenced() -> Result<()> {
     );
     let fence = action("fence", json!({ "url": server.url(), "starts_read_only": true }));
     assert_eq!(fence.not_ready_reasons().await, "");
-    server.sql("GRANT ALL ON *.* TO app").await?;
-    assert_contains(&fence.not_ready_reasons().await, "does not stop 'app'@'%'");
+    for (grant, revoke, name) in [
+        ("GRANT ALL ON *.* TO app", "REVOKE READ_ONLY ADMIN ON *.* FROM app", "'app'@'%'"),
+        ("CREATE ROLE a, b; GRANT ALL ON *.* TO a; GRANT a TO b; GRANT b TO app", "DROP ROLE b", "'app'@'%'"),
+        ("GRANT a TO PUBLIC", "DROP ROLE a", "'PUBLIC'"),
+        ("CREATE PROCEDURE shop.buy() INSERT INTO writes VALUES (0)", "DROP PROCEDURE shop.buy", "calls of shop.buy"),
+    ] {
+        server.sql(grant).await?;
+        assert_contains(&fence.not_ready_reasons().await, &format!("does not stop {name}"));
+        server.sql(revoke).await?;
+        assert_eq!(fence.not_ready_reasons().await, "");
+    }
+    Ok(())
+}
+
+/// Returns a primary, and a replica that needs a purged binary log and has a row that no log shows.
+async fn pair_with_purged_log(product: Product) -> Result<[Mysql; 2]> {
+    let [primary, replica] = Mysql::pair(product).await?;
+    replica
+        .sql("STOP REPLICA; SET GLOBAL read_only = 0; SET sql_log_bin = 0; INSERT INTO shop.writes VALUES (771)")
+        .await?;
+    replica.sql("SET GLOBAL read_only = 1").await?;
+    primary.write(1).await?;
+    primary.sql("FLUSH BINARY LOGS").await?;
+    eventually(WAIT_TIMEOUT, "the old binary logs to be purged", async || {
+        primary.write(2).await.ok();
+        primary.sql("PURGE BINARY LOGS BEFORE NOW() + INTERVAL 1 DAY").await?;
+        ensure!(primary.sql("SHOW BINARY LOGS").await?.len() == 1, "they are in use");
+        Ok(())
+    })
+    .await?;
+    replica.sql("START REPLICA").await?;
+    wait_until_broken(&replica).await?;
+    let follow = action("follow", json!({ "url": replica.url(), "source": primary.url() }));
+    assert_contains(&expect_refused(follow.apply().await, false)?, "purged");
+    Ok([primary, replica])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb_keeps_its_data_until_a_copy_has_loaded() -> Result<()> {
+    let ([primary, replica], dir) = (pair_with_purged_log(Product::Mariadb).await?, scratch_dir("stranded")?);
+    let rejoin = || action("rejoin", json!({ "url": replica.url(), "source": primary.url(), "save_to": dir.path() }));
+    for server in [&primary, &replica] {
+        let sql = "CREATE TABLE gone (id INT); CREATE VIEW broken AS SELECT id FROM gone; DROP TABLE gone";
+        server.sql(&format!("SET sql_log_bin = 0; USE shop; {sql}")).await?;
+    }
+    assert_contains(&rejoin().not_ready_reasons().await, "shop.broken is invalid");
+    assert_contains(&expect_refused(rejoin().apply().await, false)?, "shop.broken is invalid");
+    assert_eq!(replica.ids().await?, [771]);
+
+    // This row can be dumped, but not loaded.
+    primary.sql("DROP VIEW shop.broken; CREATE TABLE shop.checked (id INT CHECK (id > 0))").await?;
+    primary.sql("SET check_constraint_checks = 0; INSERT INTO shop.checked VALUES (0)").await?;
+    assert_contains(&expect_refused(rejoin().apply().await, false)?, "has its own data again");
+    assert_eq!(replica.ids().await?, [771]);
+
+    primary.sql("DROP TABLE shop.checked").await?;
+    rejoin().run().await?;
+    assert_eq!(replica.ids().await?, [1, 2]);
+    // Each of these actions has a memory of its own, like another daemon.
+    let (_, outputs) = rejoin().verify_with_outputs().await?;
+    assert_contains(&outputs["note"], "may have had writes");
+    let saved = std::fs::read(&outputs["saved_to"])?;
+    assert_contains(&String::from_utf8_lossy(&saved), "(771)");
+    assert_eq!(outputs["saved_bytes"], saved.len().to_string());
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make faults"]
 async fn replica_whose_binary_log_was_purged_is_rebuilt() -> Result<()> {
-    for product in [Product::Mariadb, Product::Mysql84] {
-        let [primary, replica] = Mysql::pair(product).await?;
-        replica.sql("STOP REPLICA").await?;
-        primary.write(1).await?;
-        primary.sql("FLUSH BINARY LOGS").await?;
-        eventually(WAIT_TIMEOUT, "the old binary logs to be purged", async || {
-            primary.write(2).await.ok();
-            primary.sql("PURGE BINARY LOGS BEFORE NOW() + INTERVAL 1 DAY").await?;
-            ensure!(primary.sql("SHOW BINARY LOGS").await?.len() == 1, "they are in use");
-            Ok(())
-        })
-        .await?;
-        replica.sql("START REPLICA").await?;
-        wait_until_broken(&replica).await?;
-        let urls = json!({ "url": replica.url(), "source": primary.url() });
-        assert_contains(&expect_refused(action("follow", urls.clone()).apply().await, false)?, "purged");
-        let rejoin = action("rejoin", urls);
-        // A copy that fails half way is not repeated, and what it leaves is never promoted.
-        fail_copy(&rejoin, &primary, &replica).await?;
-        assert_eq!(facts(&replica).await.offset, None);
-        assert_contains(
-            &expect_impossible(action("promote", json!({ "url": replica.url() })).observe().await)?,
-            "a part of the data",
-        );
-        if product == Product::Mariadb {
-            primary.sql("DROP VIEW shop.broken").await?;
-        } else {
-            replica.sql("SET GLOBAL clone_max_data_bandwidth = 0").await?;
-        }
-
-        let (sender, reports) = mpsc::channel();
-        with_progress(move |report| drop(sender.send(report)), rejoin.run()).await?;
-        assert_contains(&reports.try_iter().collect::<String>(), "copying the source");
-        assert_eq!(rejoin.verify_with_outputs().await?.1["stranded"], "0");
-        assert_eq!(replica.ids().await?, [1, 2]);
-    }
+    let ([primary, replica], dir) = (pair_with_purged_log(Product::Mysql84).await?, scratch_dir("stranded")?);
+    let rejoin = action("rejoin", json!({ "url": replica.url(), "source": primary.url(), "save_to": dir.path() }));
+    // A copy that fails half way is not repeated, and what it leaves is never promoted.
+    fail_clone(&rejoin, &replica).await?;
+    assert_eq!(facts(&replica).await.offset, None);
+    let promote = action("promote", json!({ "url": replica.url() }));
+    assert_contains(&expect_impossible(promote.observe().await)?, "a part of the data");
+    replica.sql("SET GLOBAL clone_max_network_bandwidth = 0").await?;
+    rejoin.run().await?;
+    assert_contains(&rejoin.verify_with_outputs().await?.1["saved_to"], "failoverd-stranded-");
+    assert_eq!(replica.ids().await?, [1, 2]);
     Ok(())
+}
+
+async fn enabled_events(server: &Mysql) -> Result<String> {
+    let sql = "SELECT CONCAT(EVENT_NAME, ' by ', DEFINER) FROM information_schema.EVENTS WHERE STATUS = 'ENABLED'";
+    Ok(server.sql(sql).await?.iter().filter_map(|row| row.get::<String, _>(0)).collect())
+}
+
+/// Fails over from a primary that crashes with `sync_binlog = 0`, and switches back.
+async fn events_follow_the_primary(product: Product) -> Result<()> {
+    const FEE: &str = "fee by app@%";
+    let ([mut east, west], dir) = (Mysql::pair(product).await?, scratch_dir("stranded")?);
+    let clients = Arc::new(clients().with_home(Home { capacity: Some(dir.path().into()), ..Home::default() }));
+    let urls = |server: &Mysql, source: &Mysql| json!({ "url": server.url(), "source": source.url() });
+    let rejoin = async |server: &Mysql, source: &Mysql| {
+        let rejoin = action("rejoin", merged(urls(server, source), json!({ "save_to": dir.path() })));
+        rejoin.run().await?;
+        anyhow::Ok(rejoin.verify_with_outputs().await?.1)
+    };
+    let stopped = if product == Product::Mariadb { "" } else { FEE };
+    east.sql("SET GLOBAL event_scheduler = ON").await?;
+    for (name, status) in [("fee", "ENABLE"), ("retired", "DISABLE"), ("forgotten", "DISABLE ON SLAVE")] {
+        east.sql(&format!("CREATE DEFINER = app EVENT shop.{name} ON SCHEDULE EVERY 1 DAY {status} DO DO 1")).await?;
+    }
+    action("catch_up", urls(&west, &east)).verify().await?;
+    let promote = ActionUnderTest::new("mysql.promote", urls(&west, &east), &clients);
+    promote.measure().await?;
+    east.kill9();
+    promote.run().await?;
+    assert_eq!(enabled_events(&west).await?, FEE);
+
+    east.start().await?;
+    assert_contains(&rejoin(&east, &west).await?["note"], "restarted with sync_binlog = 0");
+    assert_eq!(enabled_events(&east).await?, stopped);
+
+    let fence = action("fence", json!({ "url": west.url() }));
+    let before = fence.run().await?;
+    assert_eq!(enabled_events(&west).await?, stopped);
+    fence.compensate(&before).await?;
+    assert_eq!(enabled_events(&west).await?, FEE);
+    fence.run().await?;
+    action("catch_up", urls(&east, &west)).verify().await?;
+    action("promote", urls(&east, &west)).run().await?;
+    assert_eq!(enabled_events(&east).await?, FEE);
+    let scheduler = "SELECT 1 FROM information_schema.PROCESSLIST WHERE USER = 'event_scheduler'";
+    wait_until(WAIT_TIMEOUT, "the scheduler to run", async || {
+        east.sql(scheduler).await.is_ok_and(|rows| !rows.is_empty())
+    })
+    .await?;
+    assert_eq!(rejoin(&west, &east).await?["stranded"], "0");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb_events_follow_the_primary_and_an_unsynced_log_is_not_trusted() -> Result<()> {
+    events_follow_the_primary(Product::Mariadb).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make faults"]
+async fn mysql_events_follow_the_primary_and_an_unsynced_log_is_not_trusted() -> Result<()> {
+    events_follow_the_primary(Product::Mysql84).await
 }
 
 async fn writable_replica_then_empty_primary(product: Product) -> Result<()> {
@@ -288,18 +387,14 @@ async fn wait_until_broken(replica: &Mysql) -> Result<()> {
 }
 
 /// Runs a rejoin whose copy ends after the replica's data is gone.
-async fn fail_copy(rejoin: &ActionUnderTest, primary: &Mysql, replica: &Mysql) -> Result<()> {
-    if primary.product == Product::Mariadb {
-        primary
-            .sql("USE shop; CREATE TABLE gone (id INT); CREATE VIEW broken AS SELECT id FROM gone; DROP TABLE gone")
-            .await?;
-        return expect_refused(rejoin.apply().await, false).map(drop);
-    }
+async fn fail_clone(rejoin: &ActionUnderTest, replica: &Mysql) -> Result<()> {
     replica.sql("SET GLOBAL super_read_only = 0; INSTALL PLUGIN clone SONAME 'mysql_clone.so'").await?;
-    replica.sql("SET GLOBAL clone_max_data_bandwidth = 1").await?;
+    replica.sql("SET GLOBAL clone_max_network_bandwidth = 1").await?;
     let (sender, reports) = mpsc::channel::<String>();
     let kill = eventually(WAIT_TIMEOUT, "the clone to copy", async || {
-        ensure!(reports.try_iter().any(|report| report.ends_with(" MiB") && !report.contains(": 0 of")));
+        ensure!(
+            reports.try_iter().any(|report| report.starts_with("copying the source:") && !report.contains(": 0 of"))
+        );
         let rows = replica.sql("SELECT PID FROM performance_schema.clone_status").await?;
         replica.sql(&format!("KILL QUERY {}", rows[0].get::<u64, _>(0).context("no ID")?)).await
     });
@@ -345,7 +440,8 @@ async fn hold_fence_and_broken_link(product: Product) -> Result<()> {
 
     // Only the replica uses the proxy from here on.
     let direct = primary.app_url(true).replace("//app:", "//dr:").replace("?prefer_socket=false", "");
-    let rejoin = action("rejoin", json!({ "url": replica.url(), "source": direct })).at_epoch(8);
+    let dir = scratch_dir("stranded")?;
+    let rejoin = action("rejoin", json!({ "url": replica.url(), "source": direct, "save_to": dir.path() })).at_epoch(8);
     primary.entry.set(Mode::Refuse).await?;
     replica.sql("STOP REPLICA; START REPLICA").await?;
     wait_until_broken(&replica).await?;
@@ -358,12 +454,9 @@ async fn hold_fence_and_broken_link(product: Product) -> Result<()> {
     replica.sql("SET GLOBAL read_only = 0; SET sql_log_bin = 0; INSERT INTO shop.writes VALUES (2); SET GLOBAL read_only = 1").await?;
     primary.write(2).await?;
     wait_until_broken(&replica).await?;
-    assert_contains(&expect_refused(rejoin.apply().await, false)?, "--discard");
-    action("rejoin", json!({ "url": replica.url(), "source": direct, "discard": true }))
-        .at_epoch(8)
-        .run()
-        .await
-        .map(drop)
+    rejoin.run().await?;
+    assert_contains(&rejoin.verify_with_outputs().await?.1["note"], "its applier has stopped");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

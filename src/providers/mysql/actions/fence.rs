@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use crate::mysql::actions::readiness::Check;
 use crate::mysql::client::{Session, connect};
+use crate::mysql::server::events::Events;
 use crate::mysql::server::layout::fetch_unmanaged;
 use crate::mysql::server::privileges::{self, Need};
 use crate::mysql::server::state::State;
@@ -50,6 +51,7 @@ impl TryAction for Fence {
         // A hold may be ended without a guard, so it is turned into a fence.
         if state.is_fenced()
             && !read_only::is_held(&mut session, &state).await?
+            && Events::passing_the_fence(&mut session).await?.is_none()
             && (!needs_storing || session.query(PERSISTED_QUERY).await.is_ok_and(|rows| !rows.is_empty()))
         {
             return Ok(Observed::Done { evidence });
@@ -85,6 +87,9 @@ impl TryAction for Fence {
         }
         epoch::check(context, &mut session).await?;
         read_only::lift(context, &mut session, &state).await?;
+        if let Ok(events) = Events::fetch(&mut session).await {
+            events.resume(context, &mut session, None).await?;
+        }
         Ok(Applied::Accepted { evidence: "the fence was lifted".into() })
     }
 }

@@ -1,17 +1,22 @@
 //! `mysql.promote`. Each of its statements can be repeated, so an attempt that was interrupted is simply made again.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
 use crate::mysql::actions::readiness::Check;
-use crate::mysql::client::{Session, connect};
+use crate::mysql::client::{Session, connect, connect_by};
 use crate::mysql::rebuild;
+use crate::mysql::server::events::{Events, Schedule};
 use crate::mysql::server::layout::{fetch_unmanaged, replica_problem, require_gtids};
 use crate::mysql::server::state::{Channel, SEMI_SYNC_SOURCE, State};
 use crate::mysql::server::{epoch, read_only, relay_log};
 use crate::mysql::settings::MysqlPromote;
-use crate::sdk::failure::Failure;
+use crate::sdk::action::last_known;
+use crate::sdk::action::parameters::display_url;
+use crate::sdk::clients::Clients;
+use crate::sdk::failure::{Failure, one_line};
 use crate::sdk::readiness::database::{Question, ask};
 use crate::sdk::readiness::finding_from_failure;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
@@ -21,29 +26,65 @@ use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
 const REPLICA_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Makes a replica a writable primary.
-pub(crate) struct Promote(pub(crate) MysqlPromote);
+pub(crate) struct Promote {
+    pub(crate) params: MysqlPromote,
+    pub(crate) clients: Arc<Clients>,
+}
 
 impl Promote {
     async fn connect(&self, context: &ActionContext) -> Result<(Session, State), Failure> {
-        let mut session = connect(context, &self.0.url, self.0.ca_file.as_deref()).await?;
+        let mut session = connect(context, &self.params.url, self.params.ca_file.as_deref()).await?;
         let state = fetch_unmanaged(&mut session).await?;
         Ok((session, state))
     }
 
     /// Reads the server `source`, if that responds within `patience`. A promotion does not need it to.
-    async fn connect_source(&self, context: &ActionContext, patience: Duration) -> Option<(Session, State)> {
-        let context = ActionContext { deadline: Instant::now() + patience, ..context.clone() };
-        let mut session = connect(&context, self.0.source.as_ref()?, self.0.ca_file.as_deref()).await.ok()?;
+    async fn connect_source(&self, patience: Duration) -> Option<(Session, State)> {
+        let deadline = Instant::now() + patience;
+        let mut session =
+            connect_by(deadline, self.params.source.as_ref()?, self.params.ca_file.as_deref()).await.ok()?;
         let state = State::fetch(&mut session).await.ok()?;
         Some((session, state))
     }
 
+    /// Returns the events that run on `source`, or that did when it last answered. `None` if it is not the primary.
+    async fn schedule(&self) -> Option<Schedule> {
+        let name = format!("events of {}", display_url(self.params.source.as_ref()?));
+        let Some((mut session, state)) = self.connect_source(REPLICA_PATIENCE).await else {
+            return last_known::load(&self.clients, &name).await;
+        };
+        let schedule = match Events::fetch(&mut session).await {
+            _ if state.channel().is_some() => None,
+            Ok(events) => Some(events.into_schedule(state.is_fenced())),
+            Err(_) => return last_known::load(&self.clients, &name).await,
+        };
+        if let Err(failure) = last_known::store(&self.clients, &name, serde_json::json!(schedule)).await {
+            tracing::warn!("{failure}");
+        }
+        schedule
+    }
+
+    /// True if an attempt has ended between the promotion and its events.
+    async fn has_events_to_resume(&self, session: &mut Session) -> bool {
+        let Ok(events) = Events::fetch(session).await else { return false };
+        events.needs_schedule() && events.can_resume(self.schedule().await.as_ref())
+    }
+
+    /// Starts the events on the writable server.
+    async fn resume_events(&self, context: &ActionContext, session: &mut Session) -> ActionResult<()> {
+        let events = Events::fetch(session).await?;
+        if events.needs_schedule() {
+            events.resume(context, session, self.schedule().await.as_ref()).await?;
+        }
+        Ok(())
+    }
+
     /// True for a primary whose replica is about to connect again, as it does after the primary's restart.
-    async fn expects_replica(&self, context: &ActionContext, state: &State) -> bool {
+    async fn expects_replica(&self, state: &State) -> bool {
         if state.channel().is_some() {
             return false;
         }
-        let other = self.connect_source(context, REPLICA_PATIENCE).await;
+        let other = self.connect_source(REPLICA_PATIENCE).await;
         other.is_some_and(|(_, other)| other.channel_from(state).is_some_and(Channel::is_receiver_started))
     }
 }
@@ -92,7 +133,7 @@ impl TryAction for Promote {
         let subject = ready.subject.as_str();
         let connected = self.connect(&ready.context).await;
         let (mut session, state) = connected.map_err(|failure| finding_from_failure(subject, failure))?;
-        let mut primary = self.connect_source(&ready.context, ready.context.remaining() / 2).await;
+        let mut primary = self.connect_source(ready.context.remaining() / 2).await;
         let problem = replica_problem(&state).or_else(|| source_problem(&state, &primary.as_ref()?.1));
         let source = state.channel().map_or_else(|| "nobody".to_owned(), |channel| channel.source());
         let mut findings = vec![
@@ -100,6 +141,10 @@ impl TryAction for Promote {
             Finding::from_problem(subject, Aspect::Fresh, state.channel().and_then(|channel| channel.problem()))
                 .with_measurement("transactions to apply", state.backlog().count()),
         ];
+        // This also runs after a change of roles, when the last measurement is of a replica.
+        if primary.is_some() {
+            self.schedule().await;
+        }
         let mut check = Check::new(&mut session, &state);
         check.source = primary.as_mut().map(|(session, _)| session);
         findings.extend(
@@ -110,7 +155,7 @@ impl TryAction for Promote {
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let (mut session, state) = self.connect(context).await?;
-        if state.channel().is_none() && state.is_writable() {
+        if state.channel().is_none() && state.is_writable() && !self.has_events_to_resume(&mut session).await {
             return Ok(Observed::Done { evidence: state.describe() });
         }
         check_promotable(&mut session, &state).await?;
@@ -126,7 +171,7 @@ impl TryAction for Promote {
         // The applier's commits would wait too.
         let lacks_replicas = state.status.number("rpl_semi_sync_source_clients") < state.required_acknowledgements();
         let would_wait =
-            state.variables.is_on(SEMI_SYNC_SOURCE) && lacks_replicas && !self.expects_replica(context, &state).await;
+            state.variables.is_on(SEMI_SYNC_SOURCE) && lacks_replicas && !self.expects_replica(&state).await;
         if let Some(sql) = state.set_statement(SEMI_SYNC_SOURCE, false).filter(|_| would_wait) {
             session.execute(context, &sql).await?;
             notes += "; semi-synchronous replication was turned off, because no replica is connected";
@@ -141,6 +186,11 @@ impl TryAction for Promote {
         match epoch::record(context, &mut session).await {
             Err(denied @ ActionError::Denied(_)) => return Err(denied),
             Err(error) => notes += &format!("; the epoch was not stored: {error}"),
+            Ok(()) => {}
+        }
+        match self.resume_events(context, &mut session).await {
+            Err(denied @ ActionError::Denied(_)) => return Err(denied),
+            Err(error) => notes += &format!("; its events were not enabled: {error}"),
             Ok(()) => {}
         }
         if state.channel().is_none() {
@@ -161,6 +211,19 @@ impl TryAction for Promote {
             // It has restarted with `read_only` in its option file.
             return Ok(Verified::Lost { reason: state.describe() });
         }
-        Ok(read_only::prove_writable(&mut session, &state).await?)
+        let mut verified = read_only::prove_writable(&mut session, &state).await?;
+        if let Verified::Yes { evidence, .. } = &mut verified
+            && let Ok(events) = Events::fetch(&mut session).await
+            && !events.waiting().is_empty()
+        {
+            *evidence +=
+                &format!("; these events wait for ALTER EVENT … ENABLE: {}", one_line(&events.waiting().join(", ")));
+        }
+        Ok(verified)
+    }
+
+    async fn try_measure(&self) -> ActionResult<()> {
+        self.schedule().await;
+        Ok(())
     }
 }

@@ -5,16 +5,28 @@ use crate::mysql::client::error::ClientError;
 use crate::mysql::client::row::Row;
 use crate::mysql::client::{Flavor, Session, quote};
 use crate::mysql::rebuild::link::Link;
+use crate::mysql::server::binary_log;
 use crate::mysql::server::privileges::{self, Need};
 use crate::mysql::server::read_only;
 use crate::mysql::server::state::State;
 use crate::sdk::failure::{Failure, one_line};
 use crate::sdk::readiness::database::{Answer, DatabaseCheck, Question};
 
-/// The accounts that pass MariaDB's `read_only`, other than ours and those for administration on the machine itself.
-const EXEMPT_ACCOUNTS_QUERY: &str = "SELECT DISTINCT GRANTEE FROM information_schema.USER_PRIVILEGES \
-    WHERE PRIVILEGE_TYPE = 'READ_ONLY ADMIN' AND REPLACE(GRANTEE, '''', '') NOT IN (CURRENT_USER(), 'mysql@localhost', \
-    'debian-sys-maint@localhost', 'root@localhost', 'root@127.0.0.1', 'root@::1', CONCAT('root@', @@hostname)) LIMIT 5";
+/// Defines `exempt`: the accounts and roles that pass MariaDB's `read_only`, directly or through a role. Bit 33 of
+/// `access` is `READ_ONLY ADMIN`, which an account from an older version can have without it.
+/// <https://mariadb.com/kb/en/mysql-global_priv-table/>
+const WITH_EXEMPT: &str = "WITH RECURSIVE exempt AS (SELECT User, Host FROM mysql.global_priv \
+    WHERE CAST(JSON_VALUE(Priv, '$.access') AS UNSIGNED) & (1 << 33) OR BINARY CONCAT(QUOTE(User), '@', QUOTE(Host)) IN \
+    (SELECT GRANTEE FROM information_schema.USER_PRIVILEGES WHERE PRIVILEGE_TYPE = 'READ_ONLY ADMIN') UNION \
+    SELECT m.User, m.Host FROM mysql.roles_mapping AS m JOIN exempt AS e ON m.Role = e.User AND e.Host = '')";
+/// Leaves out our account, and those for administration on the machine itself. Every account has the role `PUBLIC`.
+const EXEMPT_ACCOUNTS: &str = "SELECT CONCAT(QUOTE(User), '@', QUOTE(Host)) FROM exempt WHERE (Host <> '' OR User = 'PUBLIC') \
+    AND BINARY CONCAT(User, '@', Host) NOT IN (CURRENT_USER(), 'mysql@localhost', 'debian-sys-maint@localhost', \
+    'root@localhost', 'root@127.0.0.1', 'root@::1', CONCAT('root@', @@hostname)) LIMIT 5";
+/// Selects the routines that write with the privileges of such a definer, whoever calls them.
+const EXEMPT_ROUTINES: &str = "SELECT CONCAT(db, '.', name) FROM mysql.proc JOIN exempt \
+    ON definer IN (CONCAT(User, '@', Host), User) WHERE security_type = 'DEFINER' AND db NOT IN ('mysql', 'sys') \
+    AND LOWER(CONVERT(body_utf8 USING utf8mb4)) REGEXP '\\b(insert|update|delete|replace)\\s' LIMIT 5";
 /// The settings that refuse the writes of clients, and that a promotion leaves as they are.
 const WRITE_BLOCKERS_QUERY: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN \
     ('innodb_read_only', 'innodb_force_recovery', 'offline_mode', 'transaction_read_only', 'tx_read_only')";
@@ -32,7 +44,6 @@ const REPLICA_FILTERS: [&str; 10] = [
 ];
 /// The beginnings of the names of the tables that every RDS replica ignores.
 const RDS_LOCAL_TABLES: [&str; 3] = ["mysql.rds", "mysql.plugin", "innodb_memcache."];
-const SCHEMAS_WITHOUT_DATA: [&str; 4] = ["", "information_schema", "performance_schema", "sys"];
 
 /// A server, with what the step knows of the other one.
 pub(super) struct Check<'a> {
@@ -56,10 +67,10 @@ impl<'a> Check<'a> {
             return Ok(Answer::No(problem));
         }
         let on_source = match &mut self.source {
-            Some(source) => binary_log_filter(source).await?,
+            Some(source) => binary_log::filter(source).await?,
             None => None,
         };
-        let problem = match (on_source, binary_log_filter(self.session).await?) {
+        let problem = match (on_source, binary_log::filter(self.session).await?) {
             (Some(filter), _) => {
                 format!("its primary has {filter}, so some writes never reach it; remove that, and copy the data again")
             }
@@ -97,15 +108,24 @@ impl<'a> Check<'a> {
         })
     }
 
-    /// Names the accounts that could write despite the fence.
-    async fn exemption_problem(&mut self) -> Result<Option<String>, Failure> {
+    /// Looks for what could write despite the fence.
+    async fn fence_holds(&mut self) -> Result<Answer, Failure> {
         if self.state.flavor == Flavor::Mysql {
-            return Ok(None);
+            return Ok(Answer::Yes);
         }
-        let rows = self.session.query(EXEMPT_ACCOUNTS_QUERY).await?;
-        let accounts = rows.iter().map(Row::first).collect::<Vec<_>>().join(", ");
-        Ok((!rows.is_empty())
-            .then(|| format!("the fence does not stop {accounts}; revoke READ_ONLY ADMIN, which is part of ALL")))
+        let names = |rows: Vec<Row>| one_line(&rows.iter().map(Row::first).collect::<Vec<_>>().join(", "));
+        let accounts = names(self.session.query(&format!("{WITH_EXEMPT} {EXEMPT_ACCOUNTS}")).await?);
+        if !accounts.is_empty() {
+            return Ok(Answer::No(format!(
+                "the fence does not stop {accounts}; revoke READ_ONLY ADMIN, which is part of ALL, also from its roles"
+            )));
+        }
+        let routines = names(self.session.query(&format!("{WITH_EXEMPT} {EXEMPT_ROUTINES}")).await?);
+        if routines.is_empty() {
+            return Ok(Answer::Yes);
+        }
+        let problem = format!("the fence does not stop calls of {routines}; use a definer without READ_ONLY ADMIN");
+        Ok(Answer::NoUnlessAccepted { name: "privileged_routines", problem })
     }
 }
 
@@ -121,24 +141,6 @@ pub(super) fn filter_problem(state: &State) -> Option<String> {
     Some(format!("it has the filter {filter}, so it lacks data although it has the GTIDs; use a complete replica"))
 }
 
-/// Returns the option that keeps writes out of the server's binary log. No variable shows it.
-async fn binary_log_filter(session: &mut Session) -> Result<Option<String>, Failure> {
-    let mut rows = match session.query("SHOW MASTER STATUS").await {
-        // MySQL 8.4 has removed that spelling.
-        Err(ClientError::Server { code: 1064, .. }) => session.query("SHOW BINARY LOG STATUS").await?,
-        result => result?,
-    };
-    let status = rows.pop().unwrap_or_default();
-    let (included, ignored) = (status.text("binlog_do_db"), status.text("binlog_ignore_db"));
-    Ok(if !included.is_empty() {
-        Some(format!("binlog_do_db = {}", one_line(included)))
-    } else if ignored.split(',').any(|schema| !SCHEMAS_WITHOUT_DATA.contains(&schema)) {
-        Some(format!("binlog_ignore_db = {}", one_line(ignored)))
-    } else {
-        None
-    })
-}
-
 impl DatabaseCheck for Check<'_> {
     async fn answer(&mut self, question: Question) -> Result<Answer, Failure> {
         Ok(Answer::unless(match question {
@@ -152,7 +154,7 @@ impl DatabaseCheck for Check<'_> {
                 None => return Ok(Answer::NotApplicable),
             },
             Question::Complete => return self.is_complete().await,
-            Question::FenceHolds => self.exemption_problem().await?,
+            Question::FenceHolds => return self.fence_holds().await,
             Question::RestartKeepsRole => {
                 read_only::restart_problem(self.session, self.state, self.starts_read_only).await?
             }

@@ -68,13 +68,22 @@ pub(crate) async fn connect(
     url: &SecretText,
     ca_file: Option<&Path>,
 ) -> Result<Session, Failure> {
+    connect_by(call_deadline(context, Duration::MAX), url, ca_file).await
+}
+
+/// Like [`connect`], for statements that must end by `deadline`.
+pub(crate) async fn connect_by(
+    deadline: Instant,
+    url: &SecretText,
+    ca_file: Option<&Path>,
+) -> Result<Session, Failure> {
     let open = async {
         let address = Address::load(url, ca_file).await.map_err(ClientError::from)?;
         let ips = Resolver::system().lookup(&address.host, LOOKUP_TIMEOUT).await;
         let ips = ips.map_err(|error| Failure::retryable(format!("mysql: cannot connect: {error}")))?;
-        Ok::<_, Failure>(Session::open(&address, &ips, call_deadline(context, Duration::MAX)).await?)
+        Ok::<_, Failure>(Session::open(&address, &ips, deadline).await?)
     };
-    match tokio::time::timeout_at(call_deadline(context, READ_TIMEOUT).into(), Box::pin(open)).await {
+    match tokio::time::timeout_at(deadline.min(Instant::now() + READ_TIMEOUT).into(), Box::pin(open)).await {
         Ok(result) => result.map_err(|failure| Failure { kind: failure.kind.before_sending(), ..failure }),
         Err(_) => Err(Failure::retryable("mysql: cannot connect in time")),
     }
@@ -83,6 +92,11 @@ pub(crate) async fn connect(
 /// Quotes a string literal for a [`Session`], in which a backslash is an ordinary character.
 pub(crate) fn quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
+}
+
+/// Quotes the name of a schema, a table or an event.
+pub(crate) fn quote_identifier(name: &str) -> String {
+    format!("`{}`", name.replace('`', "``"))
 }
 
 impl Session {

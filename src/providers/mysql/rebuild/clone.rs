@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use super::link::{ClientCertificate, Link};
 use crate::mysql::client::address::SslMode;
+use crate::mysql::client::error::ClientError;
 use crate::mysql::client::{Session, quote};
 use crate::sdk::action::progress;
-use crate::sdk::failure::{FailureKind, WriteFailure};
+use crate::sdk::failure::{Failure, FailureKind, WriteFailure};
+use crate::sdk::rejoin::receipt::Proof;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
 
 const PLUGIN_QUERY: &str = "SELECT 1 FROM information_schema.PLUGINS WHERE PLUGIN_NAME = 'clone'";
@@ -20,6 +22,8 @@ pub(super) const INCOMPLETE_QUERY: &str = "SELECT 1 FROM performance_schema.clon
     AND p.STAGE = 'DROP DATA' AND p.STATE <> 'Not Started'";
 const PROGRESS_QUERY: &str = "SELECT SUM(DATA) DIV 1048576 AS done, SUM(ESTIMATE) DIV 1048576 AS total \
     FROM performance_schema.clone_progress";
+const RESULT_QUERY: &str = "SELECT STATE, (SELECT SUM(DATA) FROM performance_schema.clone_progress) AS bytes \
+    FROM performance_schema.clone_status";
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// A part of the error of a clone that could not log in to its donor. It has changed nothing.
 const CONNECT_FAILED: &str = "Connect failed";
@@ -96,6 +100,19 @@ pub(crate) async fn save(
         never = reports => match never {},
     }
     Ok(format!("{}:{path}", server.address.host))
+}
+
+/// Checks that the server reports its last clone as complete.
+pub(crate) async fn prove(server: &mut Session) -> Result<Proof, Failure> {
+    let status = match server.query(RESULT_QUERY).await {
+        // The user may not read that, so the success of the statement has to do.
+        Err(ClientError::Server { code: 1142, .. }) => return Ok(Proof::default()),
+        rows => rows?.pop().unwrap_or_default(),
+    };
+    if status.text("state") != "Completed" {
+        return Err(Failure::refused("performance_schema.clone_status does not show the copy as completed"));
+    }
+    Ok(Proof { bytes: Some(status.number("bytes")), host: None })
 }
 
 /// Replaces the data of a fenced server with that of `source`. The server then restarts, or shuts down.

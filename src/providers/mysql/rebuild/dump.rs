@@ -10,12 +10,15 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufRea
 use tokio::process::{Child, Command};
 
 use crate::mysql::client::address::SslMode;
-use crate::mysql::client::{Flavor, Session, quote};
+use crate::mysql::client::row::Row;
+use crate::mysql::client::{Flavor, Session, quote, quote_identifier};
+use crate::mysql::server::events::{self, Events};
 use crate::mysql::server::gtid::Gtids;
 use crate::sdk::action::progress;
-use crate::sdk::failure::Failure;
+use crate::sdk::failure::{Failure, one_line};
 use crate::sdk::host::process::{DEFAULT_PATH, isolated_command};
-use crate::sdk::traits::{ActionContext, ActionResult};
+use crate::sdk::rejoin::room::RESERVE_BYTES;
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
 
 const DUMP: &str = "mariadb-dump";
 const CLIENT: &str = "mariadb";
@@ -35,14 +38,17 @@ const DUMP_OPTIONS: [&str; 10] = [
 const POSITION_PREFIX: &[u8] = b"-- SET GLOBAL gtid_slave_pos='";
 const USER_SCHEMAS: &str = "SELECT SCHEMA_NAME FROM information_schema.SCHEMATA \
     WHERE SCHEMA_NAME NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')";
+/// `mariadb-dump` ends at such a view. The server opens a view only for a column such as `TABLE_ROWS`.
+const INVALID_VIEWS: &str = "SELECT CONCAT(TABLE_SCHEMA, '.', TABLE_NAME), TABLE_ROWS FROM information_schema.TABLES \
+    WHERE TABLE_TYPE = 'VIEW' AND TABLE_COMMENT LIKE '%references invalid%' \
+    AND TABLE_SCHEMA NOT IN ('sys', 'information_schema', 'performance_schema')";
+const SIZE_QUERY: &str = "SELECT SUM(DATA_LENGTH) AS bytes FROM information_schema.TABLES";
 /// An empty schema that exists while the server's data is being replaced.
 pub(super) const INCOMPLETE_MARKER: &str = "failoverd_incomplete_copy";
 /// Progress is reported in steps of this size.
 const PROGRESS_MIB: u64 = 8;
 /// A longer line is passed on in pieces.
 const CHUNK_BYTES: u64 = 1 << 20;
-/// The space that must stay free, because the journal may be on the same disk.
-const RESERVE_BYTES: u64 = 256 << 20;
 const MAX_STDERR_BYTES: u64 = 64 << 10;
 
 fn find_program(name: &str) -> Result<PathBuf, Failure> {
@@ -56,6 +62,28 @@ fn find_program(name: &str) -> Result<PathBuf, Failure> {
 /// Fails unless both programs are installed.
 pub(crate) fn check_programs() -> Result<(), Failure> {
     find_program(DUMP).and(find_program(CLIENT)).map(drop)
+}
+
+/// Fails if a view would end the dump of a source.
+pub(crate) async fn check_views(source: &mut Session) -> Result<(), Failure> {
+    let Some(view) = source.query(INVALID_VIEWS).await?.pop() else { return Ok(()) };
+    Err(Failure::refused(format!(
+        "the view {} is invalid, so the primary cannot be copied; repair or drop it",
+        view.first()
+    )))
+}
+
+/// Returns roughly the size of a dump.
+pub(crate) async fn estimate_bytes(server: &mut Session) -> Result<u64, Failure> {
+    Ok(server.query(SIZE_QUERY).await?.pop().unwrap_or_default().number("bytes"))
+}
+
+/// Dumps all of the source but its rows, to find what would end the copy while the server still has its data.
+pub(crate) async fn rehearse(source: &Session) -> Result<(), Failure> {
+    let mut command = command(DUMP, source)?;
+    command.arg("--no-data");
+    let result = dump(command, &mut tokio::io::sink(), None).await;
+    result.map(drop).map_err(|error| Failure::refused(format!("the primary cannot be copied: {error}")))
 }
 
 /// Returns a command that connects like `session`. The password is in its environment, which other users cannot read.
@@ -132,17 +160,23 @@ async fn dump(mut command: Command, sink: &mut (impl AsyncWrite + Unpin), disk: 
 /// Dumps a fenced server to a file on the daemon's machine that only its owner can read, and returns the path.
 pub(crate) async fn save(
     context: &ActionContext,
-    server: &Session,
+    server: &mut Session,
     directory: Option<&Path>,
     name: &str,
 ) -> ActionResult<String> {
     let directory = directory.ok_or_else(|| Failure::refused("there is no directory for them"))?;
     let (path, partial) = (directory.join(format!("{name}.sql")), directory.join(format!("{name}.sql.partial")));
-    let command = command(DUMP, server)?;
+    let (mut command, mut header) = (command(DUMP, server)?, String::new());
+    // Nobody can repair a view on a fenced server, and it holds no rows.
+    for view in server.query(INVALID_VIEWS).await?.iter().map(Row::first) {
+        command.arg(format!("--ignore-table={view}"));
+        header += &format!("-- Left out, because it is invalid: the view {}\n", one_line(view));
+    }
     let write = async {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).await?;
         let file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&partial).await?;
         let mut file = BufWriter::new(file);
+        file.write_all(header.as_bytes()).await?;
         dump(command, &mut file, Some(directory)).await?;
         file.get_ref().sync_all().await?;
         fs::rename(&partial, &path).await?;
@@ -157,25 +191,63 @@ pub(crate) async fn save(
     Ok(path.display().to_string())
 }
 
+/// Drops the user's schemas, and marks the server as incomplete. Like the dump, this must not reach the binary log.
+async fn clear(context: &ActionContext, server: &mut Session) -> ActionResult<()> {
+    // The session then waits for the whole copy.
+    let mut sql = "SET SESSION sql_log_bin = 0, foreign_key_checks = 0, wait_timeout = 604800".to_owned();
+    sql += &format!("; CREATE DATABASE IF NOT EXISTS {INCOMPLETE_MARKER}");
+    let schemas = server.query(USER_SCHEMAS).await?;
+    for schema in schemas.iter().filter(|schema| schema.first() != INCOMPLETE_MARKER) {
+        sql += &format!("; DROP DATABASE {}", quote_identifier(schema.first()));
+    }
+    server.execute(context, &sql).await
+}
+
+fn loader(server: &Session, input: Stdio) -> Result<Command, Failure> {
+    let mut loader = command(CLIENT, server)?;
+    loader.args(["--binary-mode", "--max-allowed-packet=1G", "--init-command=SET SESSION sql_log_bin = 0"]);
+    loader.stdin(input).stdout(Stdio::null());
+    Ok(loader)
+}
+
+/// Loads the saved dump again.
+async fn restore(context: &ActionContext, server: &mut Session, saved: fs::File) -> ActionResult<()> {
+    progress::report("loading its former data again");
+    let input = saved.into_std().await.into();
+    let mut loader = loader(server, input)?;
+    clear(context, server).await?;
+    let load = context.acquire_permit()?.spend(async move { finish(loader.spawn()?, CLIENT).await });
+    let result: io::Result<()> = load.await;
+    Ok(result.map_err(|error| Failure::refused(error.to_string()))?)
+}
+
+/// Suspends the events that a dump has brought, and starts the scheduler again.
+async fn settle_events(context: &ActionContext, server: &mut Session, was_scheduler_on: bool) -> ActionResult<()> {
+    // They cannot be read if the scheduler is disabled, and then none runs.
+    if let Ok(events) = Events::fetch(server).await {
+        events.suspend(context, server).await?;
+    }
+    if was_scheduler_on {
+        server.execute(context, "SET GLOBAL event_scheduler = ON").await?;
+    }
+    Ok(())
+}
+
 /// Replaces the data of a fenced server with that of `source`, which had `known` before. The server's GTIDs are
-/// replaced last.
+/// replaced last. If the copy fails, the server gets the dump `saved` back.
 pub(crate) async fn copy(
     context: &ActionContext,
     server: &mut Session,
     source: &Session,
     known: &Gtids,
+    saved: Option<&str>,
 ) -> ActionResult<()> {
-    let (dumper, mut loader) = (command(DUMP, source)?, command(CLIENT, server)?);
-    // Like the dump, this must not reach the binary log. The session then waits for the whole copy.
-    let mut sql = "SET SESSION sql_log_bin = 0, foreign_key_checks = 0, wait_timeout = 604800".to_owned();
-    sql += &format!("; CREATE DATABASE IF NOT EXISTS {INCOMPLETE_MARKER}");
-    let schemas = server.query(USER_SCHEMAS).await?;
-    for schema in schemas.iter().filter(|schema| schema.first() != INCOMPLETE_MARKER) {
-        sql += &format!("; DROP DATABASE `{}`", schema.first().replace('`', "``"));
+    let (dumper, mut loader) = (command(DUMP, source)?, loader(server, Stdio::piped())?);
+    let was_scheduler_on = events::is_scheduler_on(server).await?;
+    if was_scheduler_on {
+        server.execute(context, "SET GLOBAL event_scheduler = OFF").await?;
     }
-    server.execute(context, &sql).await?;
-    loader.args(["--binary-mode", "--max-allowed-packet=1G", "--init-command=SET SESSION sql_log_bin = 0"]);
-    loader.stdin(Stdio::piped()).stdout(Stdio::null());
+    clear(context, server).await?;
     let load = async move {
         let mut child = loader.spawn()?;
         let mut input = BufWriter::new(child.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?);
@@ -186,9 +258,32 @@ pub(crate) async fn copy(
     };
     let load = context.acquire_permit()?.spend(load);
     let result: io::Result<Gtids> = load.await;
-    // Each copy reads all of the live primary, so the step does not repeat it.
-    let position = result.map_err(|error| Failure::refused(format!("the copy of the source failed: {error}")))?;
+    let unmark = format!("SET SESSION sql_log_bin = 0; DROP DATABASE {INCOMPLETE_MARKER}");
+    let position = match result {
+        Ok(position) => position,
+        Err(error) => {
+            let mut reason = one_line(&format!("the copy of the source failed: {error}"));
+            if let Some(path) = saved
+                && let Ok(file) = fs::File::open(path).await
+            {
+                match restore(context, server, file).await {
+                    Ok(()) => {
+                        settle_events(context, server, was_scheduler_on).await?;
+                        server.execute(context, &unmark).await?;
+                        reason += "; the server has its own data again";
+                    }
+                    Err(error) => reason += &format!("; its own data could not be loaded again: {error}"),
+                }
+            }
+            // Each copy reads all of the live primary, so the step does not repeat it.
+            return Err(ActionError::refused(reason));
+        }
+    };
+    if let Ok(events) = Events::fetch(server).await {
+        events.disable_waiting(context, server).await?;
+    }
     let (state, position) = (quote(&known.union(&position).last_per_server()), quote(&position.last_per_domain()));
     let sql = format!("RESET MASTER; SET GLOBAL gtid_binlog_state = {state}; SET GLOBAL gtid_slave_pos = {position}");
-    server.execute(context, &format!("{sql}; DROP DATABASE {INCOMPLETE_MARKER}")).await
+    settle_events(context, server, was_scheduler_on).await?;
+    server.execute(context, &format!("{sql}; {unmark}")).await
 }

@@ -3,7 +3,9 @@
 pub(super) mod clone;
 pub(super) mod dump;
 pub(super) mod link;
+pub(super) mod pair;
 pub(super) mod record;
+pub(super) mod steps;
 
 use crate::mysql::client::error::ClientError;
 use crate::mysql::client::{Flavor, Session};

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use super::events::Events;
 use super::state::{SEMI_SYNC_SOURCE, State};
 use crate::mysql::client::error::ClientError;
 use crate::mysql::client::{Flavor, Session};
@@ -14,6 +15,8 @@ use kernel::model::{Role, Verified};
 const GRACE: Duration = Duration::from_millis(400);
 const CLIENT_SESSIONS: &str = "SELECT ID FROM information_schema.PROCESSLIST WHERE ID <> CONNECTION_ID() \
     AND USER NOT IN ('system user', 'event_scheduler') AND COMMAND IN ('Query', 'Execute', 'Sleep', 'Prepare', 'Fetch')";
+const RUNNING_EVENTS: &str = "SELECT ID FROM information_schema.PROCESSLIST WHERE COMMAND = 'Connect' \
+    AND USER NOT IN ('system user', 'event_scheduler', 'unauthenticated user')";
 /// Select the switches that were not set by the server's options.
 const MYSQL_SET_BY_SQL: &str = "SELECT VARIABLE_NAME FROM performance_schema.variables_info \
     WHERE VARIABLE_NAME IN ('read_only', 'super_read_only') AND VARIABLE_SOURCE IN ('DYNAMIC', 'PERSISTED')";
@@ -51,7 +54,25 @@ pub(crate) async fn set(context: &ActionContext, session: &mut Session, state: &
         result = result.and(helper.execute(context, &format!("SET GLOBAL {variable} = 1")).await);
     }
     result?;
-    session.execute(context, &statements(state, true)).await
+    session.execute(context, &statements(state, true)).await?;
+    if let Some(events) = Events::passing_the_fence(session).await? {
+        events.suspend(context, session).await?;
+        kill(context, session, RUNNING_EVENTS, id).await?;
+    }
+    Ok(())
+}
+
+/// Ends the sessions that `query` selects, but for `spared`.
+async fn kill(context: &ActionContext, session: &mut Session, query: &str, spared: u32) -> ActionResult<()> {
+    let rows = session.query(query).await?;
+    let ids: Vec<u64> = rows.iter().map(|row| row.number("id")).filter(|id| *id != u64::from(spared)).collect();
+    for id in ids {
+        match session.execute(context, &format!("KILL CONNECTION {id}")).await {
+            Err(ActionError::Write(WriteFailure(failure))) if CANNOT_KILL.contains(&failure.code.as_deref()) => {}
+            result => result?,
+        }
+    }
+    Ok(())
 }
 
 /// Ends all client sessions but `spared`, again and again. A MySQL commit that waits for a semi-synchronous replica
@@ -64,14 +85,7 @@ async fn end_sessions(
     disabled: &mut Option<String>,
 ) -> ActionResult<Infallible> {
     loop {
-        let rows = session.query(CLIENT_SESSIONS).await?;
-        let ids: Vec<u64> = rows.iter().map(|row| row.number("id")).filter(|id| *id != u64::from(spared)).collect();
-        for id in ids {
-            match session.execute(context, &format!("KILL CONNECTION {id}")).await {
-                Err(ActionError::Write(WriteFailure(failure))) if CANNOT_KILL.contains(&failure.code.as_deref()) => {}
-                result => result?,
-            }
-        }
+        kill(context, session, CLIENT_SESSIONS, spared).await?;
         tokio::time::sleep(GRACE).await;
         let state = State::fetch(session).await?;
         let is_waiting =
