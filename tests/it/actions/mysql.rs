@@ -242,6 +242,8 @@ async fn mariadb_keeps_its_data_until_a_copy_has_loaded() -> Result<()> {
     assert_eq!(replica.ids().await?, [771]);
 
     primary.sql("DROP TABLE shop.checked").await?;
+    // Somebody frees the disk before the retry.
+    std::fs::remove_dir_all(dir.path())?;
     rejoin().run().await?;
     assert_eq!(replica.ids().await?, [1, 2]);
     // Each of these actions has a memory of its own, like another daemon.

@@ -27,8 +27,6 @@ pub(crate) struct Record {
     /// The reason for the rebuild.
     #[serde(default)]
     pub(crate) reason: String,
-    #[serde(default)]
-    pub(crate) saved_by: Option<RunId>,
     /// The run that completed the rejoin. A later one does not report the same writes again.
     pub(crate) reported_by: Option<RunId>,
 }

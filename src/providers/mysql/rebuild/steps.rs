@@ -66,14 +66,13 @@ impl OldData for Rebuild<'_> {
             pair.server.execute(self.context, "STOP REPLICA; RESET REPLICA ALL").await?;
             pair.refresh().await?;
         }
+        // Since an earlier attempt, somebody may have written to the server or deleted its copy.
+        if !is_incomplete {
+            return Ok(Comparison::MayDiffer);
+        }
         let earlier = pair.records(self.clients).await?.load(&mut pair.source).await?;
-        let errant = self.errant();
-        // Between two runs, somebody may have written to the server.
-        let is_current = |record: &Record| {
-            let is_unchanged =
-                record.gtids == errant.to_string() && (is_incomplete || record.saved_by == self.context.run);
-            record.reported_by.is_none() && (is_emptied || is_unchanged)
-        };
+        let errant = self.errant().to_string();
+        let is_current = |record: &Record| record.reported_by.is_none() && (is_emptied || record.gtids == errant);
         Ok(match earlier.filter(is_current) {
             Some(record) => Comparison::AlreadySaved(record.stranded),
             None if is_emptied => Comparison::NothingToSave,
@@ -114,7 +113,6 @@ impl OldData for Rebuild<'_> {
             gtids: self.errant().to_string(),
             stranded: receipt.clone(),
             reason: self.reason.to_owned(),
-            saved_by: self.context.run.clone(),
             reported_by: None,
         };
         // The connections may have been idle for hours, and the source may be a replica by now.
@@ -151,7 +149,7 @@ impl Replacement for Rebuild<'_> {
         let (context, Pair { server, own, source, primary }) = (self.context, &mut *self.pair);
         *self.pair = match own.flavor {
             Flavor::Mariadb => {
-                // The dump of a server that was incomplete may be so too.
+                // Only a dump that this attempt has taken of a complete server is loaded again.
                 let saved =
                     if is_incomplete(server, own).await? { None } else { receipt.stranded().saved_to.as_deref() };
                 dump::copy(context, server, source, &primary.executed, saved).await?;
