@@ -87,9 +87,7 @@ impl TryAction for Fence {
         }
         epoch::check(context, &mut session).await?;
         read_only::lift(context, &mut session, &state).await?;
-        if let Ok(events) = Events::fetch(&mut session).await {
-            events.resume(context, &mut session, None).await?;
-        }
+        Events::fetch(&mut session).await?.resume(context, &mut session, None).await?;
         Ok(Applied::Accepted { evidence: "the fence was lifted".into() })
     }
 }

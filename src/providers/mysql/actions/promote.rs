@@ -64,8 +64,12 @@ impl Promote {
         schedule
     }
 
-    /// True if an attempt has ended between the promotion and its events.
-    async fn has_events_to_resume(&self, session: &mut Session) -> bool {
+    /// True if an attempt has ended between the promotion and its events. A server that somebody else has promoted must
+    /// count as done, because the guard against a copy that was detached long ago depends on that.
+    async fn has_events_to_resume(&self, context: &ActionContext, session: &mut Session) -> bool {
+        if epoch::read(session).await.ok().flatten() != Some(context.epoch.0) {
+            return false;
+        }
         let Ok(events) = Events::fetch(session).await else { return false };
         events.needs_schedule() && events.can_resume(self.schedule().await.as_ref())
     }
@@ -155,7 +159,7 @@ impl TryAction for Promote {
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let (mut session, state) = self.connect(context).await?;
-        if state.channel().is_none() && state.is_writable() && !self.has_events_to_resume(&mut session).await {
+        if state.channel().is_none() && state.is_writable() && !self.has_events_to_resume(context, &mut session).await {
             return Ok(Observed::Done { evidence: state.describe() });
         }
         check_promotable(&mut session, &state).await?;

@@ -35,6 +35,7 @@ const UNIT: &str = "transactions";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The time that a replica gets to connect to its source.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(20);
+
 /// The treatment of a server that cannot simply replicate from the source.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Divergence {

@@ -223,10 +223,7 @@ async fn restore(context: &ActionContext, server: &mut Session, saved: fs::File)
 
 /// Suspends the events that a dump has brought, and starts the scheduler again.
 async fn settle_events(context: &ActionContext, server: &mut Session, was_scheduler_on: bool) -> ActionResult<()> {
-    // They cannot be read if the scheduler is disabled, and then none runs.
-    if let Ok(events) = Events::fetch(server).await {
-        events.suspend(context, server).await?;
-    }
+    Events::fetch(server).await?.suspend(context, server).await?;
     if was_scheduler_on {
         server.execute(context, "SET GLOBAL event_scheduler = ON").await?;
     }
@@ -279,9 +276,7 @@ pub(crate) async fn copy(
             return Err(ActionError::refused(reason));
         }
     };
-    if let Ok(events) = Events::fetch(server).await {
-        events.disable_waiting(context, server).await?;
-    }
+    Events::fetch(server).await?.disable_waiting(context, server).await?;
     let (state, position) = (quote(&known.union(&position).last_per_server()), quote(&position.last_per_domain()));
     let sql = format!("RESET MASTER; SET GLOBAL gtid_binlog_state = {state}; SET GLOBAL gtid_slave_pos = {position}");
     settle_events(context, server, was_scheduler_on).await?;

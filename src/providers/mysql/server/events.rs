@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::mysql::client::error::ClientError;
 use crate::mysql::client::row::Row;
 use crate::mysql::client::{Flavor, Session, quote, quote_identifier};
 use crate::sdk::failure::Failure;
@@ -18,6 +19,9 @@ const QUERY: &str = "SELECT @@global.event_scheduler AS scheduler, UNIX_TIMESTAM
     SELECT EVENT_SCHEMA, EVENT_NAME, DEFINER, STATUS, ORIGINATOR = @@global.server_id AS is_own, \
     FLOOR(UNIX_TIMESTAMP(LAST_ALTERED)) AS altered, \
     CONVERT_TZ(EXECUTE_AT, TIME_ZONE, @@session.time_zone) <= NOW() AS is_past FROM information_schema.EVENTS";
+
+/// `ER_EVENTS_DB_ERROR`: the server has started without its events, so none runs.
+const SCHEDULER_DISABLED: u16 = 1577;
 
 /// The events that ran on a primary.
 #[derive(Serialize, Deserialize)]
@@ -95,7 +99,10 @@ pub(crate) struct Events {
 
 impl Events {
     pub(crate) async fn fetch(session: &mut Session) -> Result<Self, Failure> {
-        let mut tables = session.query_all(QUERY).await?.into_iter();
+        let mut tables = match session.query_all(QUERY).await {
+            Err(ClientError::Server { code: SCHEDULER_DISABLED, .. }) => Vec::new().into_iter(),
+            result => result?.into_iter(),
+        };
         let server = tables.next().and_then(|mut rows| rows.pop()).unwrap_or_default();
         let all = tables.next().unwrap_or_default().iter().map(|row| Event::parse(row, session.flavor)).collect();
         Ok(Self { read_at: server.number("now"), is_scheduler_on: server.text("scheduler") == "ON", all })
