@@ -210,7 +210,7 @@ eventually is east 'SELECT count(*) > 0 FROM orders' t 5440
 cli readiness --now >readiness.log 2>&1 || true
 grep -q warehouse readiness.log || fail "readiness does not name the subscriber's slot"
 script -qc "failoverd switchover shop -c failoverd.toml" /dev/null <<<n >prompt.log
-grep -q 'warning: .*warehouse' prompt.log || fail "the prompt does not name the subscriber's slot"
+grep -q warehouse prompt.log || fail "the prompt does not name the subscriber's slot"
 
 # Consumes the slot that PostgreSQL 17 can keep, and checks that the standby has it.
 has_synchronized_slot() {

@@ -70,7 +70,8 @@ pub(crate) async fn switchover(context: &Context, args: &SwitchoverArgs) -> Resu
     }
 }
 
-/// Returns the readiness findings that do not stop the switchover, such as a replication slot that it loses.
+/// Returns the readiness findings that do not stop the switchover, such as a replication slot that it loses. They are
+/// those of the failovers from the active region, because readiness defers the checks of a switchover plan.
 async fn known_costs(context: &Context, args: &SwitchoverArgs) -> Result<BTreeSet<String>, Failure> {
     let (status, readiness) = (context.client.status().await?, context.client.readiness().await?);
     let is_moved = |placement: &&PlacementView| match &args.service {
@@ -80,14 +81,12 @@ async fn known_costs(context: &Context, args: &SwitchoverArgs) -> Result<BTreeSe
                 && !args.of.except.contains(&placement.service.to_string())
         }
     };
+    let moved: BTreeSet<_> = status.placements.iter().filter(is_moved).map(|placement| &placement.service).collect();
     let plans: BTreeSet<_> = status
-        .placements
+        .scenarios
         .iter()
-        .filter(is_moved)
-        .filter_map(|placement| {
-            let to = args.to.as_deref().unwrap_or(placement.target.as_str());
-            placement.standbys.iter().find(|standby| standby.region.as_str() == to)?.switchover.as_ref()
-        })
+        .filter(|scenario| scenario.service.as_ref().is_some_and(|service| moved.contains(service)))
+        .filter_map(|scenario| scenario.plan.as_ref())
         .collect();
     let findings = readiness.plans.iter().filter(|plan| plans.contains(&plan.plan)).flat_map(|plan| plan.findings());
     let costs = findings.filter_map(|(_, finding)| match &finding.verdict {
