@@ -104,7 +104,7 @@ pub const ROUTES: &[Route] = &[
     ),
     route::<EvidenceView>("GET", "/v1/evidence", &[], "The recovery-time matrix, error budgets and drills."),
     route::<Vec<SavedCopy>>("GET", "/v1/saved-copies", &[], "The newest 20 copies that reprotects have saved of each service."),
-route::<Scorecard>(
+    route::<Scorecard>(
         "GET",
         "/v1/scorecard",
         &["limit", "before"],

@@ -10,7 +10,8 @@ use crate::cli::render::operate::services::{render_services, summarize_services}
 /// Returns a [`Failure`] if the service is unknown or the request fails.
 pub(crate) async fn services(context: &Context, name: Option<&str>) -> Result<(), Failure> {
     let view = context.client.status().await?;
-    let copies = context.client.saved_copies().await?;
+    // The table has no use for them, and must also work while the event loop is stuck.
+    let copies = if context.json { context.client.saved_copies().await? } else { Vec::new() };
     let mut services = summarize_services(&view, &copies);
     if let Some(name) = name {
         services.retain(|summary| summary.service.as_str() == name);
