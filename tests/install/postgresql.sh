@@ -226,6 +226,8 @@ done
 grep -q rewound agent-east.log || fail "east was not rewound"
 eventually grep -q 'Lost replication slots: warehouse' notices.txt
 
+# The switchover has lost the first slot, so the failover needs one of its own.
+sql east "SELECT pg_create_logical_replication_slot('search', 'pgoutput')" >/dev/null
 for method in rewound 'new copy'; do
   for side in east west; do
     survivor=${other[$side]}
@@ -256,7 +258,7 @@ done
 
 first_incident=$(cli incidents | grep -o 'INC-[0-9-]*' | sort | sed -n 1p)
 cli report "$first_incident" >report.log
-grep -q 'Lost replication slots: warehouse' report.log || fail "the report does not name the lost slot"
+grep -q 'Lost replication slots: search' report.log || fail "the report does not name the lost slot"
 
 lose west
 cluster east restart
