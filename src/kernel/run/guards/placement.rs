@@ -38,7 +38,7 @@ fn progress_beside_old_primary(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: 
         let has_arrived = inputs.ledger.roles.get(other.service()).is_some_and(|roles| roles.active == leg.pair.to);
         has_arrived || other.active_move(inputs.ledger).is_some_and(RunLedger::has_routed)
     };
-    // Such a manager also tells the clients where the primary is.
+    // Sentinel sends the clients to the server that it has promoted, so that counts as moved traffic.
     if Observed::new(inputs, now, leg).targets().all(Detector::is_promoted_for_good)
         || run.has_routed()
         || leg.sharing(inputs.settings, inputs).any(has_routed)
