@@ -18,4 +18,5 @@ pub(crate) mod placement;
 pub(crate) mod policy;
 pub(crate) mod replication;
 pub(crate) mod roles;
+pub(crate) mod sizes;
 pub(crate) mod state;

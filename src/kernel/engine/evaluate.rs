@@ -26,6 +26,7 @@ use crate::run::budgets::check_budgets;
 use crate::run::drills::schedule::run_scheduled_drills;
 use crate::run::drive::{drive, resume_drill};
 use crate::run::pace::set_paces;
+use crate::run::resize::supervise::supervise_resizes;
 use crate::run::roles::give_way::give_way_to_drain;
 use crate::run::roles::schedule::run_scheduled_switchovers;
 use crate::run::roles::supervise::supervise;
@@ -90,6 +91,7 @@ impl Engine {
             }
             self.evaluate_scope(now, Scope::All);
         }
+        supervise_resizes(&mut self.run_context(), now);
     }
 
     fn is_in_scope(&self, scope: Scope, index: ScenarioIndex, scenario: &ScenarioSettings) -> bool {

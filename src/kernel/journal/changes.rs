@@ -1,4 +1,4 @@
-//! The changes of roles, maintenance windows, regional events, tokens and sign-ins.
+//! The changes of roles, sizes, maintenance windows, regional events, tokens and sign-ins.
 //!
 //! Each is stored as a command record, which every release can copy: `command` holds the change as JSON, and `result`
 //! names its kind. Only this module knows that encoding. A record that does not parse is illegal, so a new variant
@@ -8,11 +8,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::journal::events::{Change, EventChange};
 use crate::journal::maintenance::MaintenanceChange;
-use crate::journal::roles::{DAEMON_ACTOR, ServiceRoles};
+use crate::journal::roles::{DAEMON_ACTOR, ResizeChange, ServiceRoles};
 use crate::model::token::TokenChange;
 use crate::model::{Entry, Epoch, IncidentId, PlanName, ScenarioName, ServiceName, TargetRole};
 
 const ROLES: &str = "roles recorded";
+const SIZES: &str = "sizes recorded";
 const MAINTENANCE: &str = "maintenance recorded";
 const EVENT: &str = "event recorded";
 const TOKEN: &str = "token recorded";
@@ -22,6 +23,7 @@ const TOKEN: &str = "token recorded";
 #[serde(untagged)]
 pub(crate) enum StateChange {
     Roles(RoleChange),
+    Sizes(ResizeChange),
     Maintenance(MaintenanceChange),
     Event(EventChange),
     Token(TokenChange),
@@ -35,6 +37,7 @@ impl StateChange {
     pub(crate) fn to_entry(&self, by: &str) -> Entry {
         let kind = match self {
             Self::Roles(_) => ROLES,
+            Self::Sizes(_) => SIZES,
             Self::Maintenance(_) => MAINTENANCE,
             Self::Event(_) => EVENT,
             Self::Token(_) => TOKEN,
@@ -49,6 +52,7 @@ impl StateChange {
         let Entry::Command { command, result, .. } = entry else { return Ok(None) };
         Ok(Some(match result.as_str() {
             ROLES => Self::Roles(serde_json::from_str(command)?),
+            SIZES => Self::Sizes(serde_json::from_str(command)?),
             MAINTENANCE => Self::Maintenance(serde_json::from_str(command)?),
             EVENT => Self::Event(serde_json::from_str(command)?),
             TOKEN => Self::Token(serde_json::from_str(command)?),
@@ -59,7 +63,7 @@ impl StateChange {
 
 /// Returns the audit record of an operator's command. A result that reads like the kind of a change is quoted.
 pub(crate) fn audit_entry(by: String, command: String, result: String) -> Entry {
-    let is_reserved = [ROLES, MAINTENANCE, EVENT, TOKEN].contains(&result.as_str());
+    let is_reserved = [ROLES, SIZES, MAINTENANCE, EVENT, TOKEN].contains(&result.as_str());
     Entry::Command { by, command, result: if is_reserved { format!("{result:?}") } else { result } }
 }
 

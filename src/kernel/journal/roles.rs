@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::model::response::saved_copy::SavedCopy;
-use crate::model::{Epoch, IncidentId, RegionName, RunId, ServiceName, WallTime};
+use crate::model::{Epoch, IncidentId, PlanName, RegionName, RunId, ServiceName, Sizing, WallTime};
 
 /// The actor that is recorded for what the daemon does by itself.
 pub(crate) const DAEMON_ACTOR: &str = "failoverd";
@@ -207,4 +207,31 @@ pub(crate) struct SwitchoverRequest {
     /// The dependencies that were requested with it, each with the region that it must reach first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) after: Vec<(ServiceName, RegionName)>,
+}
+
+/// A change of a region's size that has yet to be made.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct PendingResize {
+    pub(crate) sizing: Sizing,
+    /// The plan that has its steps.
+    pub(crate) plan: PlanName,
+    /// The time since which new clients have been sent only to the regions that serve.
+    pub(crate) routed_since: Option<WallTime>,
+    /// The number of failed attempts since the region last returned.
+    pub(crate) failures: u32,
+    pub(crate) failed_at: Option<WallTime>,
+    pub(crate) has_paged: bool,
+}
+
+impl PendingResize {
+    pub(crate) fn new(sizing: Sizing, plan: PlanName) -> Self {
+        Self { sizing, plan, routed_since: None, failures: 0, failed_at: None, has_paged: false }
+    }
+}
+
+/// Replaces the pending resizes of a service.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct ResizeChange {
+    pub(crate) service: ServiceName,
+    pub(crate) pending: Vec<PendingResize>,
 }

@@ -47,6 +47,10 @@ pub(crate) fn add_journal_alerts(inputs: NotifyInputs<'_>, now: Now, open: &mut 
     open.extend(over_budget.map(|scenario| AlertKey::new(AlertCause::Budget, scenario)));
     let conflicts = ledger.roles.iter().filter(|(_, roles)| roles.conflict.is_some());
     open.extend(conflicts.map(|(service, _)| AlertKey::new(AlertCause::Conflict, service)));
+    for (service, pending) in &ledger.resizes {
+        let paged = pending.iter().filter(|resize| resize.has_paged);
+        open.extend(paged.map(|resize| AlertKey::new(AlertCause::Run, resize.sizing.run_key(service))));
+    }
     open.extend(ledger.paused.is_some().then(|| AlertCause::Paused.into()));
 }
 

@@ -20,11 +20,11 @@ pub(crate) use detection_time::fall_budget;
 pub use detection_time::{MAX_IN_FLIGHT, detection_budget};
 pub use failover_target::{home_region, left_region, shared_regions, target_region, with_target_scenarios};
 pub use recovery_schedule::{DelayedRecovery, ScheduledRecovery, delayed_recoveries, schedule_recoveries};
-pub(crate) use recovery_time::indexed_recovery_budget;
 pub use recovery_time::{
     RecoveryBudget, default_estimate, precheck_budget, recovery_budget, recovery_budgets, resolver_time,
     resolver_time_of,
 };
+pub(crate) use recovery_time::{indexed_recovery_budget, longest_ttl};
 pub use region::{RegionOutlook, TightestService, Wave, outlooks, region_outlooks};
 pub use shared_databases::SharedDatabases;
 pub use step_graph::{CriticalPath, Cycle, ancestors, ancestors_by_distance, critical_path, topological_order};

@@ -126,6 +126,11 @@ pub fn resolver_time_of(settings: &Settings, scenario: &ScenarioSettings) -> Dur
     scenario.plan.as_ref().and_then(|plan| settings.plan(plan)).map(resolver_time).unwrap_or_default()
 }
 
+/// Returns the longest time for which resolvers keep a record that the plan changes.
+pub(crate) fn longest_ttl(plan: &Plan) -> Duration {
+    plan.steps.iter().filter_map(record_ttl).max().unwrap_or_default()
+}
+
 fn record_ttl(step: &Step) -> Option<Duration> {
     let spec = step.work.action().filter(|spec| DNS_ACTIONS.contains(&spec.kind.as_str()))?;
     // The address of a proxied record does not change.

@@ -15,6 +15,7 @@ use crate::run::guards::evidence::pass_evidence_gate;
 use crate::run::guards::gate::{GateResult, pass_gate, watch_guards};
 use crate::run::guards::precheck::drive_precheck;
 use crate::run::overdue::check_overdue;
+use crate::run::resize::outcome::resize_failure;
 use crate::run::roles::outcome::activate_target;
 use crate::run::shared_move::coordinate::{Barriers, abort_together, take_result};
 use crate::run::state::activity::{Activity, ActivityState, CALL_GRACE};
@@ -80,6 +81,9 @@ fn drive_once(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, barriers: 
     let run = cx.journal.run(&driver.run);
     let has_verdict = run.judged.is_some();
     if run.is_complete() && !run.is_drill() {
+        if let Some(by) = resize_failure(run) {
+            return cx.commit(now, Entry::RunAborting { run: driver.run.clone(), by, compensate: false });
+        }
         // Announce each task to its owner, even if no other step is left.
         let is_unannounced =
             |index: &StepIndex| run.is_follow_up_task(*index) && driver.steps[*index].state == ActivityState::Idle;

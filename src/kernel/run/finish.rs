@@ -2,19 +2,27 @@
 
 use crate::decide::new_side::new_side_incident;
 use crate::decide::placement::choices::describe_alternatives;
+use crate::decide::sizes::pending::resize_after_run;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::{Applied, EffectKind, Entry, Importance, NoticeKind, Now, RunResult};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
+use crate::run::resize::outcome::record_resize;
 use crate::run::roles::outcome::{describe_end, record_results};
 use crate::run::state::driver::Driver;
 use crate::run::steps::end::describe_time;
 
 pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result: RunResult) {
-    record_results(cx, now, &driver.run, result);
-    if !cx.commit(now, Entry::RunEnded { run: driver.run.clone(), result }) {
+    let is_resize = cx.journal.run(&driver.run).trigger.is_resize();
+    if is_resize {
+        record_resize(cx, now, &driver.run);
+    } else {
+        record_results(cx, now, &driver.run, result);
+    }
+    if !cx.commit(now, Entry::RunEnded { run: driver.run.clone(), result }) || is_resize {
         return;
     }
+    resize_after_run(&mut cx.decide_context(), now, &driver.run, result);
     let Some(run) = cx.journal.ledger().runs.get(&driver.run) else { return };
     let recovered = run.recovered_at().unwrap_or(now.wall);
     let subject = match result {

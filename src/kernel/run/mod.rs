@@ -10,6 +10,7 @@ pub(crate) mod guards;
 mod overdue;
 pub(crate) mod pace;
 pub mod parameters;
+pub(crate) mod resize;
 pub(crate) mod roles;
 pub(crate) mod runs;
 pub(crate) mod shared_move;

@@ -25,6 +25,10 @@ const MAX_STALL: Duration = Duration::from_secs(30);
 pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) {
     driver.overdue.wake = None;
     let Some(run) = cx.journal.ledger().runs.get(&driver.run) else { return };
+    if run.trigger.is_resize() {
+        // It pages by its number of attempts.
+        return;
+    }
     if run.is_reprotect() {
         return check_progress(cx, now, driver);
     }

@@ -43,6 +43,8 @@ pub(crate) struct Runs {
 
     pub(super) drill_schedule: DrillScheduler,
     pub(super) next_switchover: NextSwitchover,
+    /// The time at which a pending resize is due. Each evaluation derives it anew.
+    pub(super) next_resize: Option<MonoTime>,
     /// Metadata about action kinds.
     pub(super) facts: ActionFacts,
     /// The changes that require several approvers.
@@ -62,6 +64,7 @@ impl Runs {
             budgets: Budgets::unknown(),
             drill_schedule: DrillScheduler::new(last_record_at),
             next_switchover: NextSwitchover::Unknown,
+            next_resize: None,
             facts: ActionFacts::default(),
             approvals: ApprovalRequirements::default(),
         }
@@ -70,7 +73,8 @@ impl Runs {
     /// Returns the times at which a timer expires.
     pub(crate) fn wakeups(&self) -> impl Iterator<Item = MonoTime> {
         let switchover = if let NextSwitchover::At(_, wake) = self.next_switchover { Some(wake) } else { None };
-        self.drivers.iter().filter_map(Driver::earliest_wake).chain(self.drill_schedule.wake).chain(switchover)
+        let starts = [self.drill_schedule.wake, switchover, self.next_resize];
+        self.drivers.iter().filter_map(Driver::earliest_wake).chain(starts.into_iter().flatten())
     }
 
     /// Returns the driver of a run, if the run is active.
@@ -181,7 +185,7 @@ impl Runs {
             self.resources = TouchIndex::default();
         }
         let mut touches = self.facts.touched_by(&run.plan);
-        touches.retain(|(step, _)| delegated.iter().all(|shared| shared.step != *step));
+        touches.retain(|(step, _)| !run.defers(*step) && delegated.iter().all(|shared| shared.step != *step));
         let mut shared = Vec::new();
         for (step, touch) in &touches {
             let earlier = self.resources.overlapping(touch);

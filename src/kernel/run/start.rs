@@ -2,7 +2,7 @@
 
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
 use crate::decide::placement::control::take_control;
-use crate::decide::roles::all_active::open_healthy_regions;
+use crate::decide::roles::all_active::{open_healthy_regions, size_for_load};
 use crate::decide::roles::fault::lossless_plan;
 use crate::decide::roles::shared::lead_of;
 use crate::decide::roles::stored::{Leg, is_standby_run};
@@ -55,7 +55,8 @@ pub(crate) fn bind_plan(settings: &Settings, name: Option<&PlanName>, arguments:
 
 /// Starts a run.
 pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, new: NewRun<'_>) -> Option<RunId> {
-    let NewRun { scenario, incident, trigger, mut plan, kind } = new;
+    let NewRun { scenario, incident, trigger, plan, kind } = new;
+    let mut plan = size_for_load(cx.inputs(), now, scenario, &plan).unwrap_or(plan);
     if admitted.leads() {
         open_healthy_regions(cx.inputs(), now, scenario, &mut plan);
     }
@@ -104,6 +105,10 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
     if is_drill {
         let subject = format!("run {run} started, {trigger}");
         cx.notify_run(now, NoticeKind::Drill, Importance::Info, &run, subject);
+        return Some(run);
+    }
+    if trigger.is_resize() {
+        // Only its result is news.
         return Some(run);
     }
     let started = cx.journal.run(&run);

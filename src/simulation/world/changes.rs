@@ -43,7 +43,7 @@ impl StepImpact {
         databases: &Databases,
     ) -> Self {
         let outputs = sample_outputs(spec);
-        if run.is_drill() {
+        if run.is_drill() || run.trigger.is_resize() {
             return Self { outputs, ..Self::default() };
         }
         let addresses: Vec<_> = touches(spec, &[]).iter().filter_map(server_address).collect();

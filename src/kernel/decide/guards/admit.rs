@@ -38,6 +38,8 @@ pub(crate) enum Occasion {
     LiftFence,
     /// An operator makes the active region the primary again.
     Reinstate,
+    /// The daemon gives a region the size that its role calls for.
+    Resize,
     Drill,
 }
 
@@ -87,6 +89,7 @@ impl Occasion {
             Self::AutomaticReprotect  => &[Acts, Idle, Ours,  Window, Cluster],
             Self::LiftFence           => &[Acts, Idle, Ours,  Window, Cluster],
             Self::Reinstate           => &[Acts, Idle, Alone],
+            Self::Resize              => &[Acts, Idle, Ours,  Window, Cluster],
             Self::Drill               => &[Acts, Idle,                Cluster, Target, Loss],
         }
     }

@@ -8,6 +8,7 @@ use crate::decide::placement::control::{can_adopt, take_control, unknown_epoch};
 use crate::decide::placement::next_move::{Conflict, Move};
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::stored::{Leg, roles_after_move, store_roles, wake_at};
+use crate::decide::sizes::pending::resize_after_move;
 use crate::event::Effect;
 use crate::journal::roles::ServiceRoles;
 use crate::model::{Alert, AlertCause, AlertKey, Importance, Notice, NoticeKind, Now};
@@ -115,7 +116,11 @@ fn record(cx: &mut DecideContext<'_>, now: Now, first: Leg<'_>, finding: Finding
         }
     };
     let roles = match finding {
-        Finding::Moved(leg) => roles_after_move(cx.inputs(), now, leg, None),
+        Finding::Moved(leg) => {
+            // The old region may be healthy and still have clients, as in a switchover.
+            resize_after_move(cx, now, leg, leg.pair.switchover.as_ref().or(leg.scenario.plan.as_ref()));
+            roles_after_move(cx.inputs(), now, leg, None)
+        }
         Finding::Conflict(conflict) => ServiceRoles { conflict: Some(conflict), ..before },
         Finding::Confirmed | Finding::Resolved => ServiceRoles { conflict: None, ..before },
     };

@@ -24,7 +24,7 @@ use crate::model::{
 };
 use crate::plan::moves::{effect, gates, may_prepare_target, moves};
 use crate::run::context::RunContext;
-use crate::run::roles::reprotect::admit_fence;
+use crate::run::roles::reprotect::admit_beside;
 use crate::run::start::{NewRun, start_plan};
 
 /// The result of the divergence check.
@@ -187,7 +187,7 @@ pub(crate) fn fence_returned(
     if !has_promoted || is_contradicted || cx.journal.ledger().active_run_of(&lane).is_some() {
         return;
     }
-    let Some(admitted) = admit_fence(cx.inputs(), now, Occasion::FenceReturned, scenario) else { return };
+    let Some(admitted) = admit_beside(cx.inputs(), now, Occasion::FenceReturned, scenario) else { return };
     let service = if active.is_some() { lane } else { scenario.service.clone() };
     let scenario = &ScenarioSettings { service, ..scenario.clone() };
     let trigger = Trigger::TwoPrimaries { old };

@@ -3,6 +3,7 @@
 use crate::decide::drills::record_drill_verdict;
 use crate::decide::placement::choices::stuck_run;
 use crate::decide::roles::stored::{Leg, is_standby_run, store_pending};
+use crate::decide::sizes::pending::remove_resize;
 use crate::engine::commands::lookup::require_active_run;
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Refusal, RefusalCode, refuse};
@@ -104,6 +105,9 @@ pub(crate) fn abort(
     by: Authorized<'_>,
     run: Option<RunId>,
 ) -> Result<Answer, Refusal> {
+    if let Some(answer) = run.as_ref().and_then(|id| give_up_resize(cx, now, by, id)) {
+        return answer;
+    }
     let id = require_active_run(cx.journal.ledger(), run)?;
     let run = cx.journal.run(&id);
     if run.aborting.is_some() {
@@ -162,11 +166,34 @@ fn join_messages(refused: &[Refusal]) -> String {
     refused.iter().map(|refusal| refusal.message.as_str()).collect::<Vec<_>>().join("; ")
 }
 
+/// Ends a pending resize for good. `id` may be any of its attempts, because most of the time none is active. Returns
+/// `None` for any other run.
+fn give_up_resize(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    id: &RunId,
+) -> Option<Result<Answer, Refusal>> {
+    let ledger = cx.journal.ledger();
+    let attempt = ledger.runs.get(id)?;
+    let (sizing, service) = (attempt.resize()?, cx.decider.scenario(&attempt.scenario)?.service.clone());
+    ledger.resizes.get(&service)?.iter().find(|resize| resize.sizing == sizing)?;
+    if let Some(active) = ledger.active_run_of(&attempt.service).filter(|active| active.aborting.is_none()) {
+        let entry = Entry::RunAborting { run: active.id.clone(), by: by.to_string(), compensate: false };
+        if let Err(refusal) = cx.commit_or_refuse(now, entry) {
+            return Some(Err(refusal));
+        }
+    }
+    remove_resize(&mut cx.decide_context(), now, &service, &sizing);
+    let text = format!("run {id} is not tried again: {service} stays as it is in {}", sizing.region);
+    Some(Ok(Answer::for_run(text, id.clone())))
+}
+
 /// Ends a fence or a reprotect without lifting the fence. The reprotect then waits for `failoverd reprotect`.
 fn stop_reprotecting(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, id: RunId) -> Result<Answer, Refusal> {
     let run = cx.journal.run(&id);
     let leg = cx.decider.scenario_index(&run.scenario).and_then(|index| Leg::at(cx.settings, index));
-    if let Some(leg) = leg.filter(|_| run.is_reprotect()) {
+    if let Some(leg) = leg.filter(|_| run.is_reprotect() && !run.trigger.is_resize()) {
         let pending = leg.pending(cx.journal.ledger()).cloned();
         let pending = pending.map(|pending| PendingRegion { consent: pending.consent.after_abort(), ..pending });
         require_recorded(store_pending(&mut cx.decide_context(), now, leg, pending))?;

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::journal::events::EventLedger;
 use crate::journal::lookup::{Group, Grouping, LazyLookup, Lookup};
 use crate::journal::maintenance::MaintenanceLog;
-use crate::journal::roles::ServiceRoles;
+use crate::journal::roles::{PendingResize, ServiceRoles};
 use crate::journal::sign_ins::SignIns;
 use crate::journal::state::compacted::CompactedMap;
 use crate::journal::state::error::RecordError;
@@ -100,6 +100,9 @@ pub struct Ledger {
     /// The roles of each service with several regions. A service without an entry runs in its first region.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) roles: BTreeMap<ServiceName, ServiceRoles>,
+    /// The changes of size that each service still needs.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) resizes: BTreeMap<ServiceName, Vec<PendingResize>>,
     /// The roles of targets that runs have changed.
     #[serde(default, skip_serializing_if = "TargetRoles::is_empty")]
     pub(crate) targets: TargetRoles,

@@ -8,7 +8,7 @@ use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{
     Applied, Decision, EffectKind, Entry, HoldReason, IncidentId, Objectives, Plan, PlanName, ProbeName, RunId,
-    RunKind, RunResult, ScenarioName, ServiceName, StepEnd, Trigger, WallTime, Work,
+    RunKind, RunResult, ScenarioName, ServiceName, Sizing, StepEnd, Trigger, WallTime, Work,
 };
 use crate::plan::moves::{effect, includes_moves, is_move, moves};
 
@@ -77,6 +77,22 @@ impl RunLedger {
 
     pub(crate) fn is_reprotect(&self) -> bool {
         matches!(self.trigger, Trigger::Reprotect { .. })
+    }
+
+    /// Returns the change that the run makes, if it is a resize.
+    pub(crate) fn resize(&self) -> Option<Sizing> {
+        if self.trigger.is_resize() { self.plan.steps.first()?.terms.sizing() } else { None }
+    }
+
+    /// True if the run leaves this step to a resize.
+    pub(crate) fn defers(&self, index: StepIndex) -> bool {
+        !self.trigger.is_resize() && self.plan.steps[index].terms.sizing().is_some_and(|step| step.change.is_deferred())
+    }
+
+    /// Returns the steps with which the run itself makes a change of size.
+    pub(crate) fn sizing_steps(&self, sizing: &Sizing) -> Vec<StepIndex> {
+        let is_part = |index: &StepIndex| self.plan.steps[*index].terms.is_part_of(sizing) && !self.defers(*index);
+        self.step_indexes().filter(is_part).collect()
     }
 
     /// True if a step waits for an operator.

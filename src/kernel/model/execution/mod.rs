@@ -7,6 +7,7 @@ pub mod plan;
 pub mod readiness;
 pub mod reference;
 pub mod schedule;
+pub mod sizing;
 pub mod step;
 pub mod target;
 pub mod terms;

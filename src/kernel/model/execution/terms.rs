@@ -8,9 +8,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::reference;
+use super::sizing::Sizing;
 use super::target::StepRoles;
 use crate::model::detection::condition::Condition;
 use crate::model::ids::{ProbeName, StepName};
+
+/// The entry of [`Terms::values`] that holds the step's [`Sizing`]. No parameter can have this name. An earlier release
+/// would drop a field of its own, and then reject the plan's hash.
+const SIZING: &str = "@sizing";
 
 /// The terms under which a step runs. If they are not met, the step is skipped and the run records why.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -39,6 +44,20 @@ pub struct Terms {
 }
 
 impl Terms {
+    /// Returns the part that the step has in giving a region its size.
+    pub fn sizing(&self) -> Option<Sizing> {
+        Sizing::deserialize(self.values.get(SIZING)?).ok()
+    }
+
+    /// Marks the step as one that gives a region its size.
+    pub fn set_sizing(&mut self, sizing: &Sizing) {
+        self.values.insert(SIZING.to_owned(), serde_json::json!(sizing));
+    }
+
+    pub(crate) fn is_part_of(&self, sizing: &Sizing) -> bool {
+        self.sizing().as_ref() == Some(sizing)
+    }
+
     /// Returns true for the default terms: the step always runs, as part of the recovery.
     pub fn is_default(&self) -> bool {
         *self == Self::default()

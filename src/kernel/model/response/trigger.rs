@@ -113,6 +113,19 @@ impl Trigger {
         matches!(self, Self::Manual { by, .. } if by == Self::FENCE_LIFTER)
     }
 
+    /// The requester of a run that gives a region its size.
+    const RESIZER: &str = "failoverd, to resize";
+
+    /// Returns the trigger of that run. Like a reprotect, it is no move and is never undone.
+    pub(crate) fn resize() -> Self {
+        Self::Reprotect { by: Self::RESIZER.to_owned() }
+    }
+
+    /// True for a run that only changes the compute of one region.
+    pub fn is_resize(&self) -> bool {
+        matches!(self, Self::Reprotect { by } if by == Self::RESIZER)
+    }
+
     /// True for a failback that the scenario's `failback_after` started.
     pub(crate) fn is_automatic_failback(&self) -> bool {
         matches!(self, Self::Failback { by, .. } if by == Self::POLICY)
@@ -154,6 +167,7 @@ impl fmt::Display for Trigger {
             Self::Failback { by, .. } => write!(f, "failback by hand: {by}"),
             Self::TwoPrimaries { old } => write!(f, "{old} accepts writes again"),
             Self::Switchover { by } => write!(f, "switchover by {by}"),
+            Self::Reprotect { .. } if self.is_resize() => f.write_str("automatic, to resize"),
             Self::Reprotect { by } => write!(f, "reprotect by {by}"),
             Self::Drill { by, terms } => write!(f, "drill on {} by {by}", terms.target),
         }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::model::execution::readiness::UNOBSERVABLE;
 use crate::model::{
-    Aspect, EffectKind, Finding, OnError, Plan, PlanReadiness, Readiness, Step, StepCheck, StepName, StepReadiness,
-    Work,
+    Aspect, EffectKind, Finding, OnError, Plan, PlanReadiness, Readiness, SizeChange, Step, StepCheck, StepName,
+    StepReadiness, Work,
 };
 use crate::plan::ancestors;
 use crate::report::view::VantageView;
@@ -107,7 +107,8 @@ pub fn discount_outage_findings(plan: &Plan, steps: &mut [StepReadiness]) {
     }
     let is_on_lost_side = |step: &Step| {
         let fences = step.work.action().is_some_and(|spec| spec.effect == EffectKind::Fence);
-        step.terms.only_in == Some(crate::model::RunKind::Graceful) || (fences && is_dispensable(step))
+        let stops = step.terms.sizing().is_some_and(|sizing| sizing.change == SizeChange::Stop);
+        step.terms.only_in == Some(crate::model::RunKind::Graceful) || ((fences || stops) && is_dispensable(step))
     };
     for step in steps.iter_mut().filter(|readiness| plan.step(&readiness.step).is_some_and(is_on_lost_side)) {
         if step.looked.findings().iter().any(|finding| finding.verdict != Readiness::Ready) {

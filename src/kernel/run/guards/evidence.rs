@@ -1,4 +1,5 @@
-//! Checks the evidence for a fence, its lifting or a reprotect again, immediately before each of its changes (S19).
+//! Checks the evidence for a fence, its lifting, a reprotect or a resize again, immediately before each of its changes
+//! (S19).
 
 use std::time::Duration;
 
@@ -10,6 +11,8 @@ use crate::decide::policy::effective_mode;
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::source::{check_overwrite, discards};
 use crate::decide::roles::stored::{Leg, active_legs};
+use crate::decide::sizes::region::observe_region;
+use crate::decide::sizes::turn::{Turn, turn};
 use crate::detect::detector::Detector;
 use crate::event::Effect;
 use crate::journal::roles::DAEMON_ACTOR;
@@ -17,7 +20,7 @@ use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{EffectKind, Entry, Health, Mode, MonoTime, Now, ProbeName, Trigger};
+use crate::model::{EffectKind, Entry, Health, Mode, MonoTime, Now, ProbeName, SizeChange, Trigger};
 use crate::notify::context::Emitter;
 use crate::plan::moves::effect;
 use crate::run::context::RunContext;
@@ -40,10 +43,17 @@ pub(crate) fn pass_evidence_gate(
     if matches!(effect(&run.plan.steps[index]), Some(EffectKind::Verify | EffectKind::Notify)) {
         return GateResult::Open;
     }
+    let leg = Leg::named(cx.settings, inputs, &run.scenario);
+    // Of the resizes, only those of a standby could take a region from its clients.
+    if run
+        .resize()
+        .is_some_and(|sizing| leg.is_none() || !matches!(sizing.change, SizeChange::Stop | SizeChange::Shrink))
+    {
+        return GateResult::Open;
+    }
     let activity = &mut driver.steps[index];
     let previous = activity.gate.take();
     let since = previous.as_ref().map_or(now.mono, |wait| wait.since);
-    let leg = Leg::named(cx.settings, inputs, &run.scenario);
     let probes = leg.map(|leg| deciding_probes(inputs, now, leg)).unwrap_or_default();
     let requested = unanswered(&probes, since);
     let why = match leg {
@@ -101,6 +111,13 @@ fn check_evidence(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &RunLedger) -
     if mode == Mode::AlertOnly && !is_caused(Harm::AdmitsEverything) {
         return Err("the mode is alert-only".to_owned());
     }
+    let no_evidence = || format!("nothing shows that {} serves in place of {}", leg.pair.from, leg.pair.to);
+    if let Some(sizing) = run.resize() {
+        return match observe_region(inputs, now, leg.service(), &sizing.region) {
+            Some(region) if turn(inputs, leg.service(), &sizing, &region) == Turn::Allowed => Ok(()),
+            _ => Err(no_evidence()),
+        };
+    }
     let moves = plan_moves(inputs, now, &active_legs(inputs.settings, inputs, leg.service()));
     if run.trigger.is_lifting_fence() {
         let is_writable = |active: &Leg<'_>| {
@@ -127,6 +144,6 @@ fn check_evidence(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &RunLedger) -
         Some(Move::Fence | Move::Rejoin) => Ok(()),
         Some(Move::Page(conflict)) => Err(describe_conflict(inputs, now, leg, conflict)),
         None if !run.is_reprotect() && moves.iter().any(leaves_region) => Ok(()),
-        _ => Err(format!("nothing shows that {} serves in place of {}", leg.pair.from, leg.pair.to)),
+        _ => Err(no_evidence()),
     }
 }

@@ -10,6 +10,7 @@ use crate::decide::roles::stored::{
     Leg, active_legs, is_standby_run, roles_after_move, store_abandoned, store_pending, store_roles,
 };
 use crate::decide::roles::target::open_incident;
+use crate::decide::sizes::pending::resize_after_move;
 use crate::event::Effect;
 use crate::journal::changes::RoleChange;
 use crate::journal::roles::PendingRegion;
@@ -49,6 +50,8 @@ pub(crate) fn activate_target(cx: &mut RunContext<'_>, now: Now, id: &RunId) {
     let is_own_plan = run.is_switchover() || leg.scenario.plan.as_ref() == Some(&run.plan.name);
     if !is_standby_run(inputs, run) && (is_own_plan || run.moves()) {
         let roles = roles_after_move(inputs, now, leg, Some(run));
+        let plan = if is_own_plan { Some(run.plan.name.clone()) } else { leg.pair.switchover.clone() };
+        resize_after_move(&mut cx.decide_context(), now, leg, plan.as_ref());
         nothing_depends_on(store_roles(&mut cx.decide_context(), now, leg.service(), roles));
     }
 }

@@ -41,8 +41,8 @@ impl Reinstatement {
             (_, Some(EffectKind::Fence)) => observed.target() == Database::Standby,
             // The health check guards only a change of the traffic.
             (Work::VerifyProbe { .. }, _) => observed.traffic(&leg.pair.from) == Traffic::Here,
-            // The active region has never shrunk.
-            _ => growth.contains(&step.name),
+            // The active region has never shrunk, and a resize starts what the move has stopped.
+            _ => growth.contains(&step.name) || step.terms.sizing().is_some(),
         });
         plan.name = RunLedger::reinstatement_name(&plan.name);
         plan.point_of_no_return = None;

@@ -71,8 +71,8 @@ pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, n
     }
 }
 
-/// Admits a fence, which may run beside the service's own run.
-pub(crate) fn admit_fence(
+/// Admits a fence or a resize, which may run beside the service's own run.
+pub(crate) fn admit_beside(
     inputs: Inputs<'_>,
     now: Now,
     occasion: Occasion,
@@ -109,7 +109,7 @@ fn fence_due(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, pending: &PendingRegion
     let moved_at = inputs.ledger.roles.get(leg.service()).and_then(|roles| roles.moved_at).map(|at| now.mono_of(at));
     let fenced_at = last_run_end(inputs, now, &leg.fence_lane()).filter(|at| Some(*at) >= failed_at.max(moved_at));
     let due = fenced_at.filter(|_| pending.fences > 0).map_or(MonoTime::ZERO, |at| at + backoff(pending.fences));
-    admit_fence(inputs, now, Occasion::Fence, leg.scenario).map(|_| due)
+    admit_beside(inputs, now, Occasion::Fence, leg.scenario).map(|_| due)
 }
 
 /// Returns the time at which the reprotect starts by itself, or `None` if it does not.
@@ -189,7 +189,7 @@ pub(crate) fn fence_old_side(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
 
 /// Starts the fence plan of `leg` in its own lane. `active` is the service's active leg between the same regions.
 fn run_fence(cx: &mut RunContext<'_>, now: Now, active: Leg<'_>, leg: Leg<'_>) {
-    let Some(admitted) = admit_fence(cx.inputs(), now, Occasion::Fence, active.scenario) else { return };
+    let Some(admitted) = admit_beside(cx.inputs(), now, Occasion::Fence, active.scenario) else { return };
     let plan = bind_plan(cx.settings, leg.pair.fence.as_ref(), &Arguments::new());
     let (Some(plan), Some(pair)) = (plan, leg.scenario.replication.first()) else { return };
     let scenario = &ScenarioSettings { service: leg.fence_lane(), ..leg.scenario.clone() };

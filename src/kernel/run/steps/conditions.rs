@@ -21,6 +21,9 @@ pub(crate) fn step_disposition(monitor: &Monitor, now: MonoTime, run: &RunLedger
     if terms.drill == DrillPart::LeftOut {
         return StepDisposition::Skip("the drill: it is in `skip`".to_owned());
     }
+    if run.defers(index) {
+        return StepDisposition::Skip("the plan: it gets a run of its own, once clients have moved".to_owned());
+    }
     if let Some(only) = terms.only_in.filter(|only| *only != run.kind) {
         return StepDisposition::Skip(format!("the plan: it is for {only} runs, and this one is {}", run.kind));
     }

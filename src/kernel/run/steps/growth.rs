@@ -1,9 +1,10 @@
 //! Growth that cannot finish in an outage. Some capacity is better than none, so traffic moves to what is healthy.
 
+use crate::decide::roles::all_active::is_drain;
 use crate::journal::state::run::StepState;
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
-use crate::model::{EffectKind, Importance, NoticeKind, Now, OnError, Phase, Verdict, Verified};
+use crate::model::{EffectKind, Importance, NoticeKind, Now, OnError, Phase, SizeChange, Verdict, Verified};
 use crate::notify::context::Emitter;
 use crate::plan::application::{application_probes, is_growth};
 use crate::plan::moves::effect;
@@ -25,6 +26,11 @@ pub(crate) fn stall_reason(cx: &RunContext<'_>, now: Now, driver: &Driver, index
             let is_late = now.mono >= activity.started? + share_of_rto(run, index);
             (Verified::is_stalled(evidence) || is_late).then(|| evidence.to_owned())
         }
+        // The API of a region may be down while its application serves.
+        (_, ActivityState::Backoff { .. }) if run.plan.steps[index].terms.sizing().is_some() => {
+            let is_late = now.mono >= activity.started? + share_of_rto(run, index);
+            is_late.then(|| activity.last_error.clone().unwrap_or_else(|| "it has not begun".to_owned()))
+        }
         _ => None,
     }
 }
@@ -35,9 +41,15 @@ pub(crate) fn can_serve_short(cx: &RunContext<'_>, now: Now, driver: &Driver, in
     let step = &run.plan.steps[index];
     let Some(scenario) = cx.decider.scenario(&run.scenario) else { return false };
     let is_up = |probe| cx.monitor.index_of(probe).is_some_and(|at| cx.monitor.verdict(at, now.mono) == Verdict::Up);
-    run.has_outage()
-        && step.on_error == OnError::Park
-        && !cx.is_suspended(&run.id)
+    if !run.has_outage() || cx.is_suspended(&run.id) {
+        return false;
+    }
+    if is_drain(scenario) {
+        // The other regions serve already.
+        return step.on_error == OnError::Continue
+            && step.terms.sizing().is_some_and(|sizing| sizing.change == SizeChange::Grow);
+    }
+    step.on_error == OnError::Park
         // Until then the growth holds nothing up, and may still succeed.
         && run.promotions().all(|promotion| run.is_done(promotion))
         && is_growth(cx.settings, scenario, &step.name)

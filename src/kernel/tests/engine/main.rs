@@ -36,6 +36,7 @@ mod quorum_fallback;
 mod regional_events;
 mod reload;
 mod replica_veto;
+mod resizes;
 mod restart;
 mod retries;
 mod returning_region;

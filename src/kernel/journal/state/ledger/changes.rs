@@ -4,6 +4,7 @@ use super::Ledger;
 use crate::journal::changes::{RoleChange, StateChange};
 use crate::journal::events::EventChange;
 use crate::journal::lookup::Group;
+use crate::journal::roles::ResizeChange;
 use crate::journal::state::error::RecordError;
 use crate::model::{Entry, RunId, WallTime};
 
@@ -11,6 +12,7 @@ impl Ledger {
     pub(super) fn apply_command(&mut self, at: WallTime, by: &str, entry: &Entry) -> Result<(), RecordError> {
         match StateChange::decode(entry).map_err(RecordError::UnreadableChange)? {
             Some(StateChange::Roles(change)) => self.change_roles(at, change),
+            Some(StateChange::Sizes(change)) => self.change_resizes(change),
             Some(StateChange::Maintenance(change)) => self.maintenance.apply(at, change),
             Some(StateChange::Event(change)) => self.change_event(at, by, change),
             Some(StateChange::Token(change)) => self.sign_ins.apply(&mut self.tokens, at, change),
@@ -18,6 +20,14 @@ impl Ledger {
         }
         self.sign_ins.record_name(by);
         Ok(())
+    }
+
+    fn change_resizes(&mut self, ResizeChange { service, pending }: ResizeChange) {
+        if pending.is_empty() {
+            self.resizes.remove(&service);
+        } else {
+            self.resizes.insert(service, pending);
+        }
     }
 
     fn change_event(&mut self, at: WallTime, by: &str, EventChange { event, change }: EventChange) {

@@ -1,0 +1,143 @@
+//! Records the changes of size that a move, a reprotect, a drain or a restore calls for.
+
+use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::roles::all_active::{drains, is_drain, is_drained, sized_region};
+use crate::decide::roles::stored::Leg;
+use crate::journal::changes::StateChange;
+use crate::journal::roles::{DAEMON_ACTOR, PendingResize, ResizeChange};
+use crate::journal::state::run::{RunLedger, StepState};
+use crate::journal::writer::nothing_depends_on;
+use crate::model::SizeChange::{Grow, Release, Shrink, Start, Stop};
+use crate::model::{Applied, Now, PlanName, RunId, RunResult, ServiceName, Settings, Sizing};
+use crate::notify::context::Emitter;
+
+/// Edits the pending resizes of a service, and records them if they have changed.
+pub(crate) fn update_resizes(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    service: &ServiceName,
+    edit: impl FnOnce(&mut Vec<PendingResize>),
+) {
+    let stored = cx.journal.ledger().resizes.get(service).map(Vec::as_slice).unwrap_or_default();
+    let mut pending = stored.to_vec();
+    edit(&mut pending);
+    if pending != stored {
+        let change = StateChange::Sizes(ResizeChange { service: service.clone(), pending });
+        nothing_depends_on(cx.commit(now, change.to_entry(DAEMON_ACTOR)));
+    }
+}
+
+/// Records resizes, each in the place of an earlier one of the same change and region.
+pub(crate) fn store_resizes(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    service: &ServiceName,
+    resizes: impl IntoIterator<Item = PendingResize>,
+) {
+    update_resizes(cx, now, service, |pending| {
+        for resize in resizes {
+            match pending.iter_mut().find(|earlier| earlier.sizing == resize.sizing) {
+                Some(earlier) => *earlier = resize,
+                None => pending.push(resize),
+            }
+        }
+    });
+}
+
+pub(crate) fn remove_resize(cx: &mut DecideContext<'_>, now: Now, service: &ServiceName, sizing: &Sizing) {
+    update_resizes(cx, now, service, |pending| pending.retain(|resize| resize.sizing != *sizing));
+}
+
+/// Returns the resize if the plan has steps for it.
+fn from_plan(settings: &Settings, plan: Option<&PlanName>, sizing: Sizing) -> Option<PendingResize> {
+    let plan = settings.plan(plan?)?;
+    plan.steps.iter().any(|step| step.terms.is_part_of(&sizing)).then(|| PendingResize::new(sizing, plan.name.clone()))
+}
+
+/// Records what a move along `leg` calls for, with the steps of `plan`. The move's own run may have done some of it.
+pub(crate) fn resize_after_move(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>, plan: Option<&PlanName>) {
+    let (settings, from, to) = (cx.settings, &leg.pair.from, &leg.pair.to);
+    let reprotect = leg.reversed(settings, cx.inputs()).and_then(|back| back.pair.reprotect.as_ref());
+    let resizes = [
+        from_plan(settings, plan, Stop.in_region(from)),
+        from_plan(settings, plan, Grow.in_region(to)),
+        from_plan(settings, plan, Start.in_region(to)),
+        from_plan(settings, reprotect, Shrink.in_region(from)),
+        from_plan(settings, reprotect, Release.in_region(to)),
+    ];
+    store_resizes(cx, now, leg.service(), resizes.into_iter().flatten());
+}
+
+/// Records what a run that has ended leaves to do, and removes what it has done.
+pub(crate) fn resize_after_run(cx: &mut DecideContext<'_>, now: Now, id: &RunId, result: RunResult) {
+    let (inputs, run) = (cx.inputs(), cx.journal.run(id));
+    if run.is_drill() || run.plan.steps.iter().all(|step| step.terms.sizing().is_none()) {
+        return;
+    }
+    let mut pending = inputs.ledger.resizes.get(&run.service).cloned().unwrap_or_default();
+    let wanted = match (Leg::named(inputs.settings, inputs, &run.scenario), result) {
+        (Some(leg), RunResult::Done) if run.is_reprotect() => {
+            Vec::from_iter(from_plan(inputs.settings, Some(&run.plan.name), Shrink.in_region(&leg.pair.to)))
+        }
+        (Some(leg), RunResult::Aborted) if leg.is_active(inputs.ledger) => after_given_up_move(inputs, leg, run),
+        (None, RunResult::Done) if inputs.decider.scenario(&run.scenario).is_some_and(is_drain) => {
+            // The shares have changed, so the wait for clients begins again.
+            pending.retain(|resize| !resize.sizing.change.is_deferred());
+            after_new_shares(inputs, run)
+        }
+        _ => Vec::new(),
+    };
+    for resize in wanted {
+        if pending.iter().all(|earlier| earlier.sizing != resize.sizing) {
+            pending.push(resize);
+        }
+    }
+    pending.retain_mut(|resize| {
+        let steps = run.sizing_steps(&resize.sizing);
+        if steps.is_empty() || result == RunResult::Aborted {
+            return true;
+        }
+        resize.failures += 1;
+        resize.failed_at = Some(now.wall);
+        !steps.iter().all(|step| run.is_done(*step))
+    });
+    let service = run.service.clone();
+    update_resizes(cx, now, &service, |stored| *stored = pending);
+}
+
+/// Returns what brings the workloads of the active region back, after a move that was not undone.
+fn after_given_up_move(inputs: Inputs<'_>, leg: Leg<'_>, run: &RunLedger) -> Vec<PendingResize> {
+    let (active, target) = (&leg.pair.from, &leg.pair.to);
+    let back = leg.reversed(inputs.settings, inputs).and_then(|back| back.scenario.plan.as_ref());
+    let may_remain = |sizing: Sizing| {
+        let mut steps = run.sizing_steps(&sizing).into_iter().map(|index| &run.steps[index]);
+        steps.any(|step| step.attempts > 0 && !matches!(step.state, StepState::Undone(Applied::Accepted { .. })))
+    };
+    let mut resizes = Vec::new();
+    if may_remain(Start.in_region(target)) {
+        resizes.extend(from_plan(inputs.settings, back, Stop.in_region(target)));
+    }
+    if may_remain(Stop.in_region(active)) {
+        resizes.extend(from_plan(inputs.settings, back, Start.in_region(active)));
+        resizes.extend(from_plan(inputs.settings, leg.pair.reprotect.as_ref(), Release.in_region(active)));
+    }
+    resizes
+}
+
+/// Returns what the serving regions need after a drain or a restore.
+fn after_new_shares(inputs: Inputs<'_>, run: &RunLedger) -> Vec<PendingResize> {
+    let drains = drains(inputs, &run.service);
+    let from_any_restore = |sizing: Sizing| {
+        drains.iter().find_map(|drain| from_plan(inputs.settings, drain.failback.as_ref(), sizing.clone()))
+    };
+    let serving = drains.iter().filter(|drain| !is_drained(inputs, drain));
+    let mut resizes = Vec::new();
+    for region in serving.filter_map(|drain| sized_region(inputs, drain)) {
+        resizes.extend(from_plan(inputs.settings, Some(&run.plan.name), Grow.in_region(&region)));
+        if run.is_failback() {
+            resizes.extend(from_any_restore(Shrink.in_region(&region)));
+        }
+        resizes.extend(from_any_restore(Release.in_region(&region)));
+    }
+    resizes
+}

@@ -1,0 +1,104 @@
+//! What the journal and the probes say about a region whose size is to change.
+
+use crate::decide::context::Inputs;
+use crate::decide::placement::state::{Database, Traffic};
+use crate::decide::roles::all_active::{drains, is_drained, sized_region};
+use crate::decide::roles::observed::Observed;
+use crate::decide::roles::stored::{Leg, active_legs};
+use crate::model::indexes::ScenarioIndex;
+use crate::model::{Health, MonoTime, Now, RegionName, ScenarioSettings, ServiceName, Truth};
+
+/// The part that a region has in its service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RegionRole {
+    Active,
+    Standby,
+    /// It has yet to become a standby.
+    Returning,
+    /// It has a share of the traffic of a service that is active in all regions.
+    Sharing,
+    Drained,
+}
+
+pub(crate) struct RegionState {
+    /// The scenario whose mode, guards and probes apply to a change of this region.
+    pub(crate) scenario: ScenarioIndex,
+    pub(crate) role: RegionRole,
+    /// Whether new clients are sent only to the regions that serve.
+    pub(crate) is_routed: Truth,
+    /// Whether the databases of the active region take writes.
+    pub(crate) is_writable: Truth,
+    /// True if no region that serves is failing.
+    pub(crate) is_service_healthy: bool,
+    /// The last time at which one of the region's probes came up; `None` if none is up.
+    pub(crate) up_since: Option<MonoTime>,
+}
+
+/// Returns `None` if the service no longer has this region.
+pub(crate) fn observe_region(
+    inputs: Inputs<'_>,
+    now: Now,
+    service: &ServiceName,
+    region: &RegionName,
+) -> Option<RegionState> {
+    let legs = active_legs(inputs.settings, inputs, service);
+    if legs.is_empty() {
+        among_all_active(inputs, now, service, region)
+    } else {
+        among_legs(inputs, now, &legs, region)
+    }
+}
+
+fn among_legs(inputs: Inputs<'_>, now: Now, legs: &[Leg<'_>], region: &RegionName) -> Option<RegionState> {
+    let leg = *legs.iter().find(|leg| leg.pair.to == *region || leg.pair.from == *region)?;
+    let role = match leg.pending(inputs.ledger) {
+        _ if leg.pair.from == *region => RegionRole::Active,
+        Some(_) => RegionRole::Returning,
+        None => RegionRole::Standby,
+    };
+    let observed = Observed::new(inputs, now, leg);
+    let others: Vec<Traffic> = legs.iter().map(|other| observed.traffic(&other.pair.to)).collect();
+    let is_routed = match observed.traffic(&leg.pair.from) {
+        active if active == Traffic::Elsewhere || others.contains(&Traffic::Here) => Truth::False,
+        active if active == Traffic::Unknown || observed.traffic(region) == Traffic::Unknown => Truth::Unknown,
+        _ => Truth::True,
+    };
+    let is_writable = match observed.source() {
+        Database::Unknown => Truth::Unknown,
+        database if database.can_serve() => Truth::True,
+        _ => Truth::False,
+    };
+    let leaving = if role == RegionRole::Active { leg } else { leg.reversed(inputs.settings, inputs)? };
+    Some(RegionState {
+        scenario: leg.index,
+        role,
+        is_routed,
+        is_writable,
+        is_service_healthy: is_healthy(inputs, now, leg.scenario),
+        up_since: up_since(inputs, leaving.scenario),
+    })
+}
+
+/// Such a service has neither a database nor probes of its traffic.
+fn among_all_active(inputs: Inputs<'_>, now: Now, service: &ServiceName, region: &RegionName) -> Option<RegionState> {
+    let drains = drains(inputs, service);
+    let own = drains.iter().find(|drain| sized_region(inputs, drain).as_ref() == Some(region))?;
+    Some(RegionState {
+        scenario: inputs.decider.scenario_index(&own.name)?,
+        role: if is_drained(inputs, own) { RegionRole::Drained } else { RegionRole::Sharing },
+        is_routed: Truth::True,
+        is_writable: Truth::True,
+        is_service_healthy: drains.iter().all(|drain| is_drained(inputs, drain) || is_healthy(inputs, now, drain)),
+        up_since: up_since(inputs, own),
+    })
+}
+
+fn is_healthy(inputs: Inputs<'_>, now: Now, loss: &ScenarioSettings) -> bool {
+    inputs.monitor.outage(&loss.when, now.mono).truth == Truth::False
+}
+
+fn up_since(inputs: Inputs<'_>, loss: &ScenarioSettings) -> Option<MonoTime> {
+    let probes = loss.when.down_probes();
+    let detectors = probes.iter().filter_map(|probe| inputs.monitor.detector(probe));
+    detectors.filter(|detector| detector.health() == Some(Health::Up)).map(|detector| detector.since()).max()
+}

@@ -1,0 +1,73 @@
+//! Marks the steps that give a region its size, so that the daemon can repeat them outside their plan.
+
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::model::ids::{RegionName, ServiceName};
+
+/// The parameter of a drain or a restore that holds the load of each serving region, in percent of its normal load.
+pub const LOAD_PARAMETER: &str = "load_percent";
+
+/// Returns the load of each of `serving` regions, in percent of its load while all `regions` serve.
+pub fn load_percent(regions: usize, serving: usize) -> usize {
+    (100 * regions).div_ceil(serving.max(1))
+}
+
+/// The part that a step has in giving a region its size.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Sizing {
+    /// What the step does.
+    pub change: SizeChange,
+    /// The region that it changes.
+    #[schemars(with = "String")]
+    pub region: RegionName,
+}
+
+impl Sizing {
+    /// Returns the service name under which the change runs. A service has one run at a time, and a move must not wait.
+    pub(crate) fn run_key(&self, service: &ServiceName) -> ServiceName {
+        ServiceName::new(format!("{service}@{}-{}", self.change, self.region))
+    }
+}
+
+/// A change of a region's compute.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum SizeChange {
+    /// Adds the capacity for the region's load.
+    Grow,
+    /// Starts a workload that runs in the active region only.
+    Start,
+    /// Stops such a workload.
+    Stop,
+    /// Removes the capacity that the region no longer needs.
+    Shrink,
+    /// Gives the autoscaler its owner's limits back.
+    Release,
+}
+
+impl SizeChange {
+    /// True if the change must wait until clients have moved. The run of its plan leaves it to a resize.
+    pub(crate) fn is_deferred(self) -> bool {
+        matches!(self, Self::Shrink | Self::Release)
+    }
+
+    pub(crate) fn in_region(self, region: &RegionName) -> Sizing {
+        Sizing { change: self, region: region.clone() }
+    }
+}
+
+impl fmt::Display for SizeChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Grow => "grow",
+            Self::Start => "start",
+            Self::Stop => "stop",
+            Self::Shrink => "shrink",
+            Self::Release => "release",
+        })
+    }
+}

@@ -1,0 +1,109 @@
+//! Records and reports how a resize has ended.
+
+use crate::decide::sizes::pending::{remove_resize, store_resizes};
+use crate::decide::sizes::region::observe_region;
+use crate::journal::roles::PendingResize;
+use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::{
+    Alert, AlertCause, AlertKey, Importance, Notice, NoticeKind, Now, RunId, ScenarioSettings, SizeChange, Sizing,
+    StepEnd,
+};
+use crate::notify::context::Emitter;
+use crate::run::context::RunContext;
+
+/// The number of failed attempts after which a change pages: one that the service needs, and one that only saves money.
+const URGENT_FAILURES: u32 = 2;
+const TOLERATED_FAILURES: u32 = 5;
+
+/// Returns the cause for which a resize whose steps have all ended does not count as done.
+pub(crate) fn resize_failure(run: &RunLedger) -> Option<String> {
+    run.resize()?;
+    run.step_indexes().find_map(|index| match &run.steps[index].state {
+        StepState::Ended(StepEnd::Failed { reason }) => Some(run.failure_actor(index, reason)),
+        _ => None,
+    })
+}
+
+/// Removes the resize of a run that has ended, or leaves it for another attempt.
+pub(crate) fn record_resize(cx: &mut RunContext<'_>, now: Now, id: &RunId) {
+    let run = cx.journal.run(id);
+    let Some((sizing, index)) = run.resize().zip(cx.decider.scenario_index(&run.scenario)) else { return };
+    let scenario = &cx.settings.scenarios[index];
+    let mut pending = cx.journal.ledger().resizes.get(&scenario.service).into_iter().flatten();
+    let Some(resize) = pending.find(|resize| resize.sizing == sizing).cloned() else { return };
+    match run.aborting.clone() {
+        Some(_) if run.is_superseded() => {}
+        Some((reason, _)) => record_failure(cx, now, scenario, id, resize, &reason),
+        None => {
+            if run.has_changes() || resize.failed_at.is_some() {
+                let subject = format!("{}: {} (run {id})", scenario.service, describe_success(&sizing));
+                let alert = resize.has_paged.then(|| Alert::resolved(alert_key(scenario, &sizing)));
+                notify(cx, now, scenario, Importance::Info, alert, subject);
+            }
+            remove_resize(&mut cx.decide_context(), now, &scenario.service, &sizing);
+        }
+    }
+}
+
+fn record_failure(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    scenario: &ScenarioSettings,
+    id: &RunId,
+    mut resize: PendingResize,
+    reason: &str,
+) {
+    let (service, sizing) = (&scenario.service, &resize.sizing);
+    // The loss of a region has paged already.
+    let is_region_up = cx.journal.run(id).has_changes()
+        || observe_region(cx.inputs(), now, service, &sizing.region).is_some_and(|region| region.up_since.is_some());
+    let limit = if sizing.change.is_deferred() { TOLERATED_FAILURES } else { URGENT_FAILURES };
+    let subject = format!("{service}: {}: {reason}. It is tried again (run {id})", describe_failure(sizing));
+    resize.failures += 1;
+    if is_region_up && resize.failures >= limit && !resize.has_paged {
+        let subject = format!("{subject}. Remove the cause, or leave it as it is with `failoverd abort {id}`");
+        notify(cx, now, scenario, Importance::Page, Some(Alert::firing(alert_key(scenario, sizing))), subject);
+        resize.has_paged = true;
+    } else if resize.failed_at.is_none() {
+        notify(cx, now, scenario, Importance::Info, None, subject);
+    }
+    resize.failed_at = Some(now.wall);
+    store_resizes(&mut cx.decide_context(), now, service, [resize]);
+}
+
+fn describe_success(Sizing { change, region }: &Sizing) -> String {
+    match change {
+        SizeChange::Grow => format!("{region} has grown to its full size"),
+        SizeChange::Start => format!("the active-only workloads run in {region}"),
+        SizeChange::Stop => format!("the active-only workloads are stopped in {region}"),
+        SizeChange::Shrink => format!("{region} has shrunk"),
+        SizeChange::Release => format!("the autoscalers in {region} may scale in again"),
+    }
+}
+
+fn describe_failure(Sizing { change, region }: &Sizing) -> String {
+    match change {
+        SizeChange::Grow => format!("{region} is smaller than its load needs"),
+        SizeChange::Start => format!("the active-only workloads have not started in {region}"),
+        SizeChange::Stop => format!("the active-only workloads may still run in {region}"),
+        SizeChange::Shrink => format!("{region} has not shrunk"),
+        SizeChange::Release => format!("the autoscalers in {region} may still have a raised minimum"),
+    }
+}
+
+fn alert_key(scenario: &ScenarioSettings, sizing: &Sizing) -> AlertKey {
+    AlertKey::new(AlertCause::Run, sizing.run_key(&scenario.service))
+}
+
+fn notify(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    scenario: &ScenarioSettings,
+    importance: Importance,
+    alert: Option<Alert>,
+    subject: String,
+) {
+    let notice = cx.notice(now, NoticeKind::Protection, importance, None, subject);
+    let notice = notice.about_scenario(&scenario.name, &scenario.severity);
+    cx.effects.notify(Notice { alert: alert.map(Box::new), ..notice });
+}

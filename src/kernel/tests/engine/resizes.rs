@@ -1,0 +1,272 @@
+//! The size of each region follows the placement, whoever moves the traffic and whatever fails.
+
+use failoverd_kernel::Command;
+use failoverd_kernel::model::SizeChange::{Grow, Release, Shrink, Start, Stop};
+use failoverd_kernel::model::*;
+use serde_json::json;
+
+use crate::harness::{Harness, Reply};
+use crate::settings::*;
+
+const TTL: u64 = 300;
+
+fn sizing_step(change: SizeChange, region: &str, after: &[&str]) -> Step {
+    let mut step = step(&format!("{change}-{region}"), after, EffectKind::Scale);
+    step.terms.set_sizing(&Sizing { change, region: region.into() });
+    Step { on_error: OnError::Continue, ..step }
+}
+
+fn plan_of(name: &str, steps: Vec<Step>) -> Plan {
+    Plan { name: name.into(), steps, point_of_no_return: None, parameters: Vec::new(), rto: None }
+}
+
+fn add_direction(settings: &mut Settings, from: &str, to: &str) {
+    let (name, reprotect) = (format!("{from}-to-{to}"), format!("reprotect-{to}"));
+    let params = json!({ "dns": { "update": { "ttl": format!("{TTL}s") } } });
+    let update = ActionSpec { params, ..action("dns.update", EffectKind::Route, Repeat::ByObservation) };
+    let moves = vec![
+        sizing_step(Stop, from, &[]),
+        sizing_step(Start, to, &[&format!("stop-{from}")]),
+        sizing_step(Grow, to, &[]),
+        step_with_work(&format!("route-{to}"), &[&format!("grow-{to}"), &format!("start-{to}")], Work::Action(update)),
+    ];
+    settings.plans.push(plan_of(&name, moves));
+    settings.plans.push(plan_of(&reprotect, vec![sizing_step(Shrink, to, &[]), sizing_step(Release, from, &[])]));
+    let regions = RegionPair {
+        from: from.into(),
+        to: to.into(),
+        is_initial: from == "a",
+        switchover: None,
+        fence: None,
+        reprotect: Some(reprotect.as_str().into()),
+        reprotect_when: None,
+    };
+    settings.scenarios.push(ScenarioSettings {
+        requires: vec![probe_is(to, Health::Up)],
+        replication: Vec::new(),
+        rpo: None,
+        regions: Some(Box::new(regions)),
+        ..scenario(&name, down(from), &name)
+    });
+}
+
+/// Returns a service that runs in `a`. The health probe of each region has its name.
+fn two_regions() -> Harness {
+    let mut harness = Harness::new(settings_with(|settings| {
+        settings.probes = ["a", "b", "route-a", "route-b"].map(probe).to_vec();
+        let placement = Placement {
+            regions: vec!["a".into(), "b".into()],
+            traffic_probes: [("a".into(), "route-a".into()), ("b".into(), "route-b".into())].into(),
+            switchover: None,
+        };
+        let placement = Some(Box::new(placement));
+        settings.services = vec![ServiceSettings { name: "shop".into(), slo: None, after: Vec::new(), placement }];
+        (settings.scenarios, settings.plans) = (Vec::new(), Vec::new());
+        add_direction(settings, "a", "b");
+        add_direction(settings, "b", "a");
+    }));
+    route(&mut harness, &["a"]);
+    harness.run_for(20);
+    harness
+}
+
+fn route(harness: &mut Harness, open: &[&str]) {
+    for region in ["a", "b"] {
+        let role = if open.contains(&region) { Role::Primary } else { Role::Replica };
+        harness.set_observation(&format!("route-{region}"), up_with(Facts { role: Some(role), ..Facts::default() }));
+    }
+}
+
+/// Returns the changes that are made within the next seconds.
+fn changes_within(harness: &mut Harness, seconds: u64) -> String {
+    harness.calls.clear();
+    harness.run_for(seconds);
+    harness.changes()
+}
+
+fn moved_by_hand() -> Harness {
+    let mut harness = two_regions();
+    route(&mut harness, &["b"]);
+    assert_eq!(changes_within(&mut harness, 20), "grow-b stop-a start-b");
+    harness
+}
+
+fn unanswered() -> Reply {
+    Reply::Return(CallOutcome::Observed(Observed::Impossible { reason: "the API is down".into() }))
+}
+
+fn pages_about<'a>(harness: &'a Harness, text: &str) -> Vec<&'a Notice> {
+    let is_page = |notice: &&Notice| notice.importance == Importance::Page && notice.subject.contains(text);
+    harness.notices.iter().filter(is_page).collect()
+}
+
+#[test]
+fn old_region_shrinks_after_its_clients_and_limits_return_after_the_load() {
+    let mut harness = moved_by_hand();
+    assert_eq!(changes_within(&mut harness, TTL + 100), "");
+    harness.restart(usize::MAX);
+    assert_eq!(changes_within(&mut harness, 60), "shrink-a");
+    assert_eq!(changes_within(&mut harness, 400), "");
+    assert_eq!(changes_within(&mut harness, 60), "release-b");
+    let runs = harness.runs().len();
+    harness.run_for(600);
+    assert_eq!(harness.runs().len(), runs);
+}
+
+#[test]
+fn nothing_shrinks_while_traffic_is_unknown_and_the_wait_restarts_when_it_returns() {
+    let mut harness = moved_by_hand();
+    harness.set_observation("route-a", unknown_probe());
+    assert!(!changes_within(&mut harness, 2 * TTL).contains("shrink"));
+    route(&mut harness, &["a", "b"]);
+    assert_eq!(changes_within(&mut harness, 30), "");
+    route(&mut harness, &["b"]);
+    assert_eq!(changes_within(&mut harness, TTL), "");
+    assert_eq!(changes_within(&mut harness, 150), "shrink-a");
+}
+
+#[test]
+fn region_that_is_active_again_does_not_shrink() {
+    let mut harness = moved_by_hand();
+    route(&mut harness, &["a"]);
+    assert_eq!(changes_within(&mut harness, 4 * TTL), "grow-a stop-b start-a shrink-b release-a");
+}
+
+#[test]
+fn old_region_keeps_its_size_until_the_new_one_has_grown() {
+    let mut harness = two_regions();
+    harness.script_always("grow-b", Phase::Observe, &unanswered());
+    route(&mut harness, &["b"]);
+    assert_eq!(changes_within(&mut harness, 4 * TTL), "stop-a start-b");
+    let [page] = pages_about(&harness, "b is smaller than its load needs")[..] else { panic!("{:?}", harness.notices) };
+    let key = page.alert().key;
+    assert!(harness.engine.open_alerts(harness.now).contains(&key));
+    harness.clear_script("grow-b", Phase::Observe);
+    assert_eq!(changes_within(&mut harness, 310), "grow-b release-b shrink-a");
+    assert!(!harness.engine.open_alerts(harness.now).contains(&key));
+}
+
+#[test]
+fn failed_shrink_is_repeated_until_an_operator_gives_it_up() {
+    let mut harness = moved_by_hand();
+    harness.script_always("shrink-a", Phase::Observe, &unanswered());
+    harness.run_for(2 * TTL);
+    assert_eq!(harness.result(), Some(RunResult::Aborted));
+    assert_eq!(pages_about(&harness, "a has not shrunk").len(), 1);
+    let run = Some(harness.latest_run().id.clone());
+    harness.command(Command::Abort { run, all: false }).expect("it is given up");
+    harness.clear_script("shrink-a", Phase::Observe);
+    assert_eq!(changes_within(&mut harness, 3 * TTL), "release-b");
+}
+
+#[test]
+fn workers_of_a_lost_region_are_stopped_as_soon_as_it_returns() {
+    let mut harness = two_regions();
+    harness.script_always("stop-a", Phase::Observe, &unanswered());
+    harness.fail_probes(&["a"]);
+    assert_eq!(changes_within(&mut harness, 18), "grow-b start-b route-b");
+    route(&mut harness, &["b"]);
+    harness.run_for(1_000);
+    assert!(harness.runs().len() < 15, "the attempts back off");
+    assert!(pages_about(&harness, "may still run").is_empty());
+    harness.clear_script("stop-a", Phase::Observe);
+    harness.set_observation("a", up());
+    assert!(changes_within(&mut harness, 5).contains("stop-a"));
+}
+
+#[test]
+fn resize_that_hangs_does_not_delay_a_failover() {
+    let mut harness = moved_by_hand();
+    harness.script_always("shrink-a", Phase::Verify, &Reply::Hang);
+    assert_eq!(changes_within(&mut harness, TTL + 120), "shrink-a");
+    harness.fail_probes(&["b"]);
+    assert!(changes_within(&mut harness, 18).ends_with("route-a"));
+}
+
+#[test]
+fn workers_start_again_when_a_move_is_not_undone() {
+    let mut harness = two_regions();
+    harness.script_always("route-b", Phase::Observe, &unanswered());
+    harness.script_always("stop-a", Phase::Compensate, &Reply::Return(refused(false)));
+    harness.fail_probes(&["a"]);
+    assert!(changes_within(&mut harness, 18).contains("stop-a"));
+    harness.command(Command::Abort { run: None, all: false }).expect("it is aborted");
+    harness.run_for(5);
+    assert!(harness.changes().ends_with("start-a"), "{}", harness.changes());
+}
+
+#[test]
+fn alert_only_resizes_nothing() {
+    let mut harness = two_regions();
+    harness.reload(Settings { mode: Mode::AlertOnly, ..harness.engine.settings().clone() });
+    route(&mut harness, &["b"]);
+    assert_eq!(changes_within(&mut harness, 4 * TTL), "");
+}
+
+/// Returns a service that is active in `a`, `b` and `c`.
+fn all_active() -> Harness {
+    const REGIONS: [&str; 3] = ["a", "b", "c"];
+    let with_load = |plan: Plan| {
+        let name = execution::sizing::LOAD_PARAMETER.to_owned();
+        let (kind, value) = (ParameterKind::Integer, Some(100.into()));
+        Plan {
+            parameters: vec![Parameter { name, kind, one_of: Vec::new(), description: String::new(), value }],
+            ..plan
+        }
+    };
+    Harness::settled(settings_with(|settings| {
+        (settings.cool_down, settings.failover_limit) = (HumanDuration::secs(5), 100);
+        (settings.probes, settings.scenarios, settings.plans) = (REGIONS.map(probe).to_vec(), Vec::new(), Vec::new());
+        for region in REGIONS {
+            let (close, open) = (format!("close-{region}"), format!("open-{region}"));
+            let others = || REGIONS.into_iter().filter(|other| *other != region);
+            let slow = |step: Step| Step { timeout: HumanDuration::secs(3_600), ..step };
+            let mut drain: Vec<Step> = others().map(|other| slow(sizing_step(Grow, other, &[]))).collect();
+            let after = drain.iter().map(|step| step.name.clone()).collect();
+            drain.push(Step { after, ..step(&close, &[], EffectKind::Route) });
+            let mut restore = vec![sizing_step(Grow, region, &[]), step(&open, &[], EffectKind::Route)];
+            restore.extend(others().map(|other| sizing_step(Shrink, other, &[])));
+            settings.plans.extend([with_load(plan_of(&close, drain)), with_load(plan_of(&open, restore))]);
+            settings.scenarios.push(ScenarioSettings {
+                failback: Some(open.as_str().into()),
+                failback_after: Some(HumanDuration::secs(10)),
+                requires: Vec::new(),
+                replication: Vec::new(),
+                ..scenario(region, down(region), &close)
+            });
+        }
+    }))
+}
+
+/// Changes the health of a region, and returns the runs that follow, each with its load.
+fn loads_after(harness: &mut Harness, region: &str, observation: Observation) -> Vec<String> {
+    let earlier = harness.runs().len();
+    harness.set_observation(region, observation);
+    harness.run_for(400);
+    let plans = harness.runs().into_iter().skip(earlier).map(|run| &run.plan);
+    plans.map(|plan| format!("{} {}", plan.name, plan.parameters[0].value.clone().unwrap_or_default())).collect()
+}
+
+#[test]
+fn serving_regions_carry_the_load_of_all_that_are_drained() {
+    let mut harness = all_active();
+    assert_eq!(loads_after(&mut harness, "a", failing_probe()), ["close-a 150"]);
+    assert_eq!(loads_after(&mut harness, "b", failing_probe()), ["close-b 300"]);
+    assert_eq!(loads_after(&mut harness, "a", up()), ["open-a 150", "shop@shrink-a 150", "shop@shrink-c 150"]);
+    assert_eq!(
+        loads_after(&mut harness, "b", up()),
+        ["open-b 100", "shop@shrink-a 100", "shop@shrink-b 100", "shop@shrink-c 100"]
+    );
+}
+
+#[test]
+fn drain_does_not_wait_beyond_the_rto_for_a_growth() {
+    let unknown = Reply::Return(CallOutcome::Observed(Observed::Unknown { reason: "the API is down".into() }));
+    for (phase, reply) in [(Phase::Verify, Reply::Hang), (Phase::Observe, unknown)] {
+        let mut harness = all_active();
+        harness.script_replies("grow-b", phase, vec![reply; 2_000]);
+        harness.fail_probes(&["a"]);
+        assert!(changes_within(&mut harness, 600).contains("close-a"), "{phase:?}");
+        assert_eq!(pages_about(&harness, "less capacity than planned").len(), 1);
+    }
+}
