@@ -70,7 +70,9 @@ confirm_for = "100ms"
 pub async fn open_aws_page(moto: &Moto, page: &str, values: &[(&str, &str)], extra: &str) -> Result<(Shop, String)> {
     let zone = moto.create_zone("shop.example").await?;
     moto.change_records(&zone, &[("CREATE", &record_xml(RECORD, "A", 60, ADDRESSES[0]))]).await?;
-    let addresses = format!("values = {{ us-east-1 = [{:?}], us-west-2 = [{:?}] }}", ADDRESSES[0], ADDRESSES[1]);
+    // A region shrinks only after the TTL.
+    let [east, west] = ADDRESSES;
+    let addresses = format!("values = {{ us-east-1 = [{east:?}], us-west-2 = [{west:?}] }}\nttl = \"1s\"");
     let mut values: Vec<(&str, &str)> = values.to_vec();
     let balancers = if page == "rds.md" { NAMED_BALANCERS } else { BALANCERS };
     values.extend([("Z123", zone.as_str()), (balancers, addresses.as_str())]);

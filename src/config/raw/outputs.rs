@@ -45,10 +45,10 @@ pub struct HealthSwitches {
     #[serde(default)]
     pub listen: Option<String>,
     /// Directory in which the state of the switches is stored. It must be on a disk that outlives the daemon (default
-    /// `/var/lib/failoverd/health`).
+    /// `/var/lib/failoverd/health`; with a declared `traffic.health_switch`, `health` beside the SQLite state).
     #[serde(default)]
     pub directory: Option<PathBuf>,
-    /// The switches. A `health_switch.set` step turns one of them on or off.
+    /// The switches. A `health_switch.set` step turns one of them on or off. Those of declared services need no entry.
     #[serde(default)]
     pub switches: BTreeMap<String, HealthSwitch>,
 }

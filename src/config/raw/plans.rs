@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{ConditionConfig, DrillTable, SwitchTable};
-use kernel::model::{HumanDuration, OnError, ParameterKind, Retry, RunKind, StepEndKind, StepRoles};
+use kernel::model::{HumanDuration, OnError, ParameterKind, Retry, RunKind, Sizing, StepEndKind, StepRoles};
 use providers::{ActionConfig, Family, with_actions};
 
 /// A plan: steps, and the order in which they run.
@@ -151,6 +151,10 @@ pub struct Step {
     /// Runs the step after the recovery. It does not count for the RTO.
     #[serde(default)]
     pub post_recovery: bool,
+    /// Marks a step that gives a region of a declared service its size. The daemon repeats it until it is done, also
+    /// after a move by hand. A `shrink` or `release` does not run with its plan, but after clients have moved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sizing: Option<Sizing>,
     /// What happens if this fence fails. `required` (default): the steps after it wait until the fence is confirmed.
     /// `best-effort`: the run continues without it.
     #[serde(default)]

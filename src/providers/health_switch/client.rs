@@ -70,7 +70,8 @@ pub fn is_valid_name(name: &str) -> bool {
     valid_chars && !name.is_empty() && name.len() <= 100 && !name.starts_with('.')
 }
 
-fn switch_path(directory: &Path, name: &str) -> PathBuf {
+/// Returns the file that holds the state of a switch, once a run has set it.
+pub fn switch_path(directory: &Path, name: &str) -> PathBuf {
     directory.join(format!("{name}.json"))
 }
 

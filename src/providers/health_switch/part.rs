@@ -9,8 +9,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::part::{Change, Part, PartStep, Site, Stage, check_distinct};
 
 /// One health switch for each region, which the DNS provider's health checks read. That of the active region is turned
-/// on, and then the others are turned off, as by `health_switch.set`. Define the switches in
-/// `[health_switch.switches]`.
+/// on, and then the others are turned off, as by `health_switch.set`. They are served at `health_switch.listen`.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct HealthSwitchPart {

@@ -79,14 +79,14 @@ pub enum Purpose {
     Switchover,
     /// `to` is active, and `from` has returned as a primary: `Fence`.
     Fence,
-    /// `to` is active, and `from` is not its standby: `Fence`, `Rejoin`, `Shrink`. `from` may be a former primary,
-    /// empty, or a standby of another region.
+    /// `to` is active, and `from` is not its standby: `Fence`, `Rejoin`, `Shrink`, `Release`. `from` may be a former
+    /// primary, empty, or a standby of another region.
     Reprotect,
     /// The service is active in all regions, and `from` is lost: `Grow` for each other region, which is then
     /// both `from` and `to`; then `Share(0)`, or `Route` if only one region is left.
     Drain,
-    /// The service is active in all regions, and `from` has returned: `Share` in rising steps, then `Shrink` for each
-    /// other region. `to` is the same as `from`.
+    /// The service is active in all regions, and `from` has returned: `Grow`, `Share` in rising steps, then `Shrink` and
+    /// `Release` for each other region. `to` is the same as `from`.
     Restore,
 }
 
@@ -105,12 +105,14 @@ pub enum Stage {
     Rejoin,
     /// Compute: grows `to` to this percentage of the size that `from` had while it was healthy.
     Grow(u32),
-    /// Compute: shrinks `from` to its standby size.
+    /// Compute: shrinks `from` to its standby size. A move asks for it to stop what runs in the active region only.
     Shrink,
     /// Traffic: sends all clients to `to`.
     Route,
     /// Traffic: gives `from` this percentage of its normal share, and leaves the other regions as they are.
     Share(u32),
+    /// Compute: lets the autoscaler of `to` scale in again.
+    Release,
 }
 
 /// A part in one region.

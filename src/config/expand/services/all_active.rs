@@ -2,12 +2,14 @@
 
 use serde_json::{Value, json};
 
+use super::compute::Resize;
 use super::output::Output;
 use super::parts::Move;
 use super::plan::{After, Plan, join};
 use super::service::Service;
 use crate::config::raw::declaration::{Restore, UserStage};
-use kernel::model::HumanDuration;
+use kernel::model::execution::sizing::{LOAD_PARAMETER, load_percent};
+use kernel::model::{HumanDuration, SizeChange};
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::validators::validate_nonzero;
 use providers::sdk::part::{Purpose, Stage, Tier};
@@ -70,27 +72,47 @@ impl<'a> Loss<'a> {
     /// Returns a plan in which both `{region}` and `{from}` are the lost region.
     fn plan(&self, purpose: Purpose, verb: &str, description: &str) -> Plan<'a> {
         let name = format!("{}-{verb}-{}", self.service.name, self.service.regions()[self.lost]);
-        Plan::new(self.service, name, description, Move { purpose, from: self.lost, to: self.lost })
+        let mut plan = Plan::new(self.service, name, description, Move { purpose, from: self.lost, to: self.lost });
+        if self.service.regions().len() > 2 && self.service.has(Tier::Compute) {
+            let about =
+                "The load of each serving region, in percent of its normal load. By default the daemon sets it.";
+            let parameter = json!({ "type": "integer", "default": self.usual_load(purpose), "description": about });
+            plan.table["parameters"] = json!({ LOAD_PARAMETER: parameter });
+        }
+        plan
     }
 
-    /// Resizes the compute of the other regions that are healthy. One that cannot be resized does not stop the run.
-    fn resize_others(&self, plan: &mut Plan<'a>, stage: Stage, after: &[String]) -> After {
-        let resize = |region: usize| {
-            let change = Move { from: region, to: region, ..plan.change };
-            let suffix = format!("-{}", self.service.regions()[region]);
-            let defaults = json!({ "when": self.is_up(region), "on_error": "continue" });
-            plan.with_defaults(&defaults, |plan| plan.stage_as(Tier::Compute, stage, (change, &suffix), after))
+    /// Returns the load of each serving region after the plan, in percent, if no further region is drained.
+    fn usual_load(&self, purpose: Purpose) -> u32 {
+        let regions = self.service.regions().len();
+        let serving = if purpose == Purpose::Drain { regions - 1 } else { regions };
+        u32::try_from(load_percent(regions, serving)).unwrap_or(u32::MAX)
+    }
+
+    /// Resizes the compute of a region if it is healthy. A failure does not stop the run.
+    fn resize(&self, plan: &mut Plan<'a>, change: SizeChange, region: usize, after: &[String]) -> After {
+        let parts: Vec<_> = self.service.parts_of(Tier::Compute).collect();
+        let resize = Resize {
+            change,
+            parts: &parts,
+            regions: Move { from: region, to: region, ..plan.change },
+            percent: self.usual_load(plan.change.purpose),
+            suffix: &format!("-{}", self.service.regions()[region]),
         };
-        join(&[&self.others().flat_map(resize).collect()])
+        let defaults = json!({ "when": self.is_up(region), "on_error": "continue" });
+        plan.with_defaults(&defaults, |plan| resize.add_to(plan, after))
+    }
+
+    fn resize_others(&self, plan: &mut Plan<'a>, change: SizeChange, after: &[String]) -> After {
+        join(&[&self.others().flat_map(|region| self.resize(plan, change, region, after)).collect()])
     }
 
     fn drain(&self) -> Plan<'a> {
-        let (service, count) = (self.service, self.service.regions().len());
+        let service = self.service;
         let description = format!("Takes {} out of the traffic of {}.", service.regions()[self.lost], service.name);
         let mut plan = self.plan(Purpose::Drain, "drain", &description);
         let prepared = plan.user_stage(UserStage::BeforePromotion, &[]);
-        let percent = u32::try_from((100 * count).div_ceil(count - 1)).unwrap_or(u32::MAX);
-        let grown = self.resize_others(&mut plan, Stage::Grow(percent), &prepared);
+        let grown = self.resize_others(&mut plan, SizeChange::Grow, &prepared);
         let ready = plan.user_stage(UserStage::BeforeTraffic, &grown);
         let drained = match self.others().collect::<Vec<_>>()[..] {
             // The only other region may still be drained from an earlier outage, so it gets its full share too.
@@ -112,8 +134,10 @@ impl<'a> Loss<'a> {
         let timeout = HumanDuration(restore.hold.get().saturating_add(HOLD_ALLOWANCE.get()));
         let hold =
             json!({ "verify": { "probe": { "for": restore.hold } }, "timeout": timeout, "estimate": restore.hold });
+        // Its autoscaler may have scaled in while it had no traffic.
+        let grown = self.resize(&mut plan, SizeChange::Grow, self.lost, &[]);
         let restored = plan.with_defaults(&json!({ "on_error": "compensate" }), |plan| {
-            let mut after = After::new();
+            let mut after = grown;
             for percent in restore.shares.iter().copied().chain([100]) {
                 let change = plan.change;
                 let shifted =
@@ -125,7 +149,8 @@ impl<'a> Loss<'a> {
             }
             after
         });
-        let shrunk = self.resize_others(&mut plan, Stage::Shrink, &restored);
+        let shrunk = self.resize_others(&mut plan, SizeChange::Shrink, &restored);
+        self.resize_others(&mut plan, SizeChange::Release, &shrunk);
         plan.user_stage(UserStage::AfterRejoin, &shrunk);
         plan
     }

@@ -4,6 +4,8 @@
 //! its origin, so that their diagnostics point at the line that the user wrote.
 
 mod all_active;
+mod compute;
+mod health_switches;
 mod one_active;
 mod output;
 mod pacing;
@@ -32,6 +34,7 @@ pub(super) fn expand(tree: &mut Value, report: &mut Report<'_>) -> Order {
     let mut output = Output::default();
     let mut regions = Map::new();
     let mut invalid = Vec::new();
+    let mut switches = Map::new();
     for (name, table) in root.get_mut("services").and_then(Value::as_object_mut).into_iter().flatten() {
         let Some(table) = table.as_object_mut().filter(|table| table.keys().any(|key| is_declaration_key(key))) else {
             continue;
@@ -61,10 +64,12 @@ pub(super) fn expand(tree: &mut Value, report: &mut Report<'_>) -> Order {
         }
         service.parts.iter().for_each(|part| part.validate_identity(report));
         add_default_regions(&service, &mut regions);
+        health_switches::collect(&service, &mut switches, report);
     }
     if context.regions.is_empty() && !regions.is_empty() && root.get("regions").is_none_or(Value::is_object) {
         root.insert("regions".into(), regions.into());
     }
+    health_switches::merge_into(root, switches, report);
     ignore_overrides(root, &invalid, report);
     output.merge_into(root)
 }

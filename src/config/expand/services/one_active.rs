@@ -2,12 +2,14 @@
 
 use serde_json::{Value, json};
 
+use super::compute::{Workloads, hand_over, resize};
 use super::output::Output;
 use super::parts::Move;
 use super::plan::{After, Plan, join};
 use super::service::Service;
 use crate::config::raw::FenceNeed;
 use crate::config::raw::declaration::{StandbyHealthy, UserStage};
+use kernel::model::SizeChange;
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::part::{Purpose, Stage, Tier};
 
@@ -49,7 +51,8 @@ impl<'a> Direction<'a> {
     }
 
     fn standby_healthy(&self) -> StandbyHealthy {
-        let is_pilot_light = self.service.parts_of(Tier::Compute).any(|part| part.is_idle_as_standby(self.to));
+        let change = Move { purpose: Purpose::Failover, from: self.from, to: self.to };
+        let is_pilot_light = Workloads::of(self.service, change).is_pilot_light(self.to);
         let default = if is_pilot_light { StandbyHealthy::AfterGrowth } else { StandbyHealthy::Always };
         self.service.declaration.standby_healthy.unwrap_or(default)
     }
@@ -109,11 +112,16 @@ impl<'a> Direction<'a> {
         let prepared = plan.user_stage(UserStage::BeforePromotion, &[]);
         let fenced = self.fence_lost_region(&mut plan, &prepared);
         let writable = promote(&mut plan, &fenced);
-        let grown = plan.stage(Tier::Compute, Stage::Grow(100), &[]);
+        let workloads = Workloads::of(self.service, plan.change);
+        let mut grown = resize(&mut plan, SizeChange::Grow, &workloads.overlapping, &[]);
+        if !workloads.exclusive.is_empty() {
+            grown.extend(hand_over(&mut plan, &workloads.exclusive, &prepared));
+        }
         let ready = plan.user_stage(UserStage::BeforeTraffic, &join(&[&writable, &grown]));
         let healthy = plan.verify_health("healthy", self.to, json!({}), &ready);
         let routed = plan.stage(Tier::Traffic, Stage::Route, &healthy);
         plan.with_defaults(&json!({ "post_recovery": true }), |plan| plan.user_stage(UserStage::Afterwards, &routed));
+        plan.with_defaults(&in_background(), |plan| hand_over(plan, &workloads.background, &routed));
         // One drill runs at a time, so with more than two regions only one target gets the schedule.
         plan.add_drills(self.to == (self.from + 1) % self.service.regions().len());
         plan
@@ -138,21 +146,28 @@ impl<'a> Direction<'a> {
         let (from, to) = self.names();
         let description = format!("Moves {} from {from} to {to} without losing a write.", self.service.name);
         let mut plan = self.plan(Purpose::Switchover, &format!("switchover-{from}-to-{to}"), &description);
-        let needs_promotion = self.standby_healthy() == StandbyHealthy::AfterPromotion;
-        let mut serving = plan.stage(Tier::Compute, Stage::Grow(100), &[]);
-        if !needs_promotion {
+        let workloads = Workloads::of(self.service, plan.change);
+        let is_healthy_late =
+            self.standby_healthy() == StandbyHealthy::AfterPromotion || !workloads.exclusive.is_empty();
+        let mut serving = resize(&mut plan, SizeChange::Grow, &workloads.overlapping, &[]);
+        if !is_healthy_late {
             serving = plan.verify_health("healthy", self.to, json!({}), &serving);
         }
         let prepared = plan.user_stage(UserStage::BeforePromotion, &serving);
-        let close = plan.stage(Tier::Database, Stage::CatchUp, &prepared);
-        let fenced = plan.stage(Tier::Database, Stage::Fence, &close);
+        // Workers finish their jobs while the database still takes writes.
+        let idle = resize(&mut plan, SizeChange::Stop, &workloads.background, &prepared);
+        let close = plan.stage(Tier::Database, Stage::CatchUp, &idle);
+        let stopped = resize(&mut plan, SizeChange::Stop, &workloads.exclusive, &close);
+        let fenced = plan.stage(Tier::Database, Stage::Fence, &stopped);
         let writable = promote(&mut plan, &fenced);
-        let mut ready = plan.user_stage(UserStage::BeforeTraffic, &writable);
-        if needs_promotion {
+        let started = resize(&mut plan, SizeChange::Start, &workloads.exclusive, &writable);
+        let mut ready = plan.user_stage(UserStage::BeforeTraffic, &started);
+        if is_healthy_late {
             ready = plan.verify_health("healthy", self.to, json!({}), &ready);
         }
         let routed = plan.stage(Tier::Traffic, Stage::Route, &ready);
         plan.with_defaults(&json!({ "post_recovery": true }), |plan| plan.user_stage(UserStage::Afterwards, &routed));
+        plan.with_defaults(&in_background(), |plan| resize(plan, SizeChange::Start, &workloads.background, &routed));
         plan
     }
 
@@ -177,13 +192,20 @@ impl<'a> Direction<'a> {
             plan.allow_discard();
         }
         let following = plan.stage(Tier::Database, Stage::Rejoin, &fenced);
-        // A region that stays too large costs money, but protects the service as well.
+        let parts: Vec<_> = self.service.parts_of(Tier::Compute).collect();
         let shrunk = plan.with_defaults(&json!({ "on_error": "continue" }), |plan| {
-            plan.stage(Tier::Compute, Stage::Shrink, &following)
+            let shrunk = resize(plan, SizeChange::Shrink, &parts, &following);
+            resize(plan, SizeChange::Release, &parts, &following);
+            shrunk
         });
         plan.user_stage(UserStage::AfterRejoin, &shrunk);
         plan
     }
+}
+
+/// Returns the keys of a step that the recovery does not wait for. The engine repeats it if it fails.
+fn in_background() -> Value {
+    json!({ "post_recovery": true, "on_error": "continue" })
 }
 
 fn promote(plan: &mut Plan<'_>, after: &[String]) -> After {

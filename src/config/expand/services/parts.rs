@@ -48,7 +48,7 @@ pub(super) struct PartInRegion {
     pub probe_name: String,
     pub origin: Arc<dyn Origin>,
     region: String,
-    table: Value,
+    pub table: Value,
     settings: Box<AnySettings>,
     /// `role_arn`, `external_id` and `profile`, as far as they are set.
     identity: Map<String, Value>,
@@ -139,7 +139,18 @@ impl DeclaredPart {
 
     /// True for a compute part that runs nothing while the region is a standby.
     pub(super) fn is_idle_as_standby(&self, region: usize) -> bool {
-        self.regions[region].table.get("standby").and_then(Value::as_u64) == Some(0)
+        self.regions[region].table["standby"] == 0 || self.active_only() == Some(true)
+    }
+
+    /// Returns what a compute part says about running in one region at a time; `None` if it says nothing.
+    pub(super) fn active_only(&self) -> Option<bool> {
+        let written = self.regions.iter().filter_map(|part| part.table["active_only"].as_bool()).max();
+        if self.is_scheduled() { Some(true) } else { written }
+    }
+
+    /// True for a compute part that runs jobs on a schedule, and so serves no client.
+    pub(super) fn is_scheduled(&self) -> bool {
+        self.regions.iter().any(|part| part.table.get("cronjob").is_some())
     }
 
     /// Returns the part's probe in a region, without the `region` key.
@@ -214,10 +225,10 @@ impl DeclaredPart {
 }
 
 /// Returns the region whose resources a stage changes.
-fn acted_on(stage: Stage, change: Move) -> usize {
+pub(super) fn acted_on(stage: Stage, change: Move) -> usize {
     match stage {
         Stage::Fence | Stage::Rejoin | Stage::Shrink | Stage::Share(_) => change.from,
-        Stage::CatchUp | Stage::Promote | Stage::Verify | Stage::Grow(_) | Stage::Route => change.to,
+        Stage::CatchUp | Stage::Promote | Stage::Verify | Stage::Grow(_) | Stage::Release | Stage::Route => change.to,
     }
 }
 

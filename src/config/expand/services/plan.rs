@@ -39,6 +39,10 @@ impl<'a> Plan<'a> {
         Self { name, table: json!({ "description": description }), steps: Vec::new(), change, service }
     }
 
+    pub(super) fn region_name(&self, region: usize) -> &'a str {
+        &self.service.regions()[region]
+    }
+
     fn scope(&self) -> Scope<'a> {
         let regions = self.service.regions();
         Scope { region: &regions[self.change.to], from: Some(&regions[self.change.from]) }
@@ -69,9 +73,19 @@ impl<'a> Plan<'a> {
         (change, suffix): (Move, &str),
         after: &[String],
     ) -> After {
-        let service = self.service;
-        let last_steps =
-            service.parts_of(tier).filter_map(|part| self.part_steps(part, stage, (change, suffix), after));
+        let parts: Vec<&DeclaredPart> = self.service.parts_of(tier).collect();
+        self.stage_of(&parts, stage, (change, suffix), after)
+    }
+
+    /// Like [`Self::stage_as`], for some parts only.
+    pub(super) fn stage_of(
+        &mut self,
+        parts: &[&DeclaredPart],
+        stage: Stage,
+        (change, suffix): (Move, &str),
+        after: &[String],
+    ) -> After {
+        let last_steps = parts.iter().filter_map(|part| self.part_steps(part, stage, (change, suffix), after));
         or_unchanged(last_steps.collect(), after)
     }
 
@@ -114,11 +128,9 @@ impl<'a> Plan<'a> {
         let first = self.steps.len();
         let last_steps = build(self);
         for step in &mut self.steps[first..] {
-            for (key, value) in defaults.as_object().into_iter().flatten() {
-                if !is_decided(&step.table, key) {
-                    step.table.insert(key.clone(), value.clone());
-                }
-            }
+            let mut missing = defaults.as_object().cloned().unwrap_or_default();
+            missing.retain(|key, _| !is_decided(&step.table, key));
+            step.table.extend(missing);
         }
         last_steps
     }

@@ -4,12 +4,15 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
+use kernel::model::Reference;
 use providers::sdk::config::diagnostics::report::{Origin, Report};
 use providers::sdk::config::diagnostics::suggest;
 use providers::sdk::config::path::{Path, Segment};
 
 const REGION: &str = "region";
 const FROM: &str = "from";
+/// The key whose table by region may leave a region out. That region is the daemon's own cluster.
+const KUBECONFIG: &str = "kubeconfig";
 
 /// A value of a declaration, as the user wrote it.
 #[derive(Clone, Debug)]
@@ -55,10 +58,22 @@ fn resolve(value: &Value, scope: Scope<'_>) -> Value {
         Value::Array(items) => items.iter().map(|item| resolve(item, scope)).collect(),
         Value::Object(table) => match table.get(scope.region) {
             Some(entry) => resolve(entry, scope),
-            None => table.iter().map(|(key, entry)| (fill(key, scope), resolve(entry, scope))).collect(),
+            None => {
+                let entries = table.iter().filter(|(key, entry)| !is_left_out(key, entry, scope.region));
+                entries.map(|(key, entry)| (fill(key, scope), resolve(entry, scope))).collect()
+            }
         },
         other => other.clone(),
     }
+}
+
+/// True for a `kubeconfig` by region that does not name this region.
+fn is_left_out(key: &str, value: &Value, region: &str) -> bool {
+    is_kubeconfig_by_region(key, value) && value.get(region).is_none()
+}
+
+fn is_kubeconfig_by_region(key: &str, value: &Value) -> bool {
+    key == KUBECONFIG && value.is_object() && Reference::from_value(value).is_none()
 }
 
 /// Iterates over the `{word}`s of a text, each with the offset of its brace. `{{word}}` belongs to a message template,
@@ -103,8 +118,10 @@ impl Validator<'_> {
                 items.iter().enumerate().for_each(|(index, item)| self.validate(item, &at.index(index), report));
             }
             Value::Object(table) => {
-                if self.regions.iter().any(|region| table.contains_key(region)) {
-                    self.validate_table_by_region(table, at, report);
+                let is_kubeconfig =
+                    matches!(at.0.last(), Some(Segment::Key(key)) if is_kubeconfig_by_region(key, value));
+                if is_kubeconfig || self.regions.iter().any(|region| table.contains_key(region)) {
+                    self.validate_table_by_region(table, usize::from(is_kubeconfig), at, report);
                 }
                 table.iter().for_each(|(key, entry)| self.validate(entry, &at.key(key), report));
             }
@@ -112,7 +129,13 @@ impl Validator<'_> {
         }
     }
 
-    fn validate_table_by_region(&self, table: &Map<String, Value>, at: &Path, report: &mut Report<'_>) {
+    fn validate_table_by_region(
+        &self,
+        table: &Map<String, Value>,
+        may_lack: usize,
+        at: &Path,
+        report: &mut Report<'_>,
+    ) {
         let names = || self.regions.iter().map(String::as_str);
         let is_unknown = |key: &&String| !self.regions.contains(key) && !self.known.contains_key(*key);
         let unknown: Vec<&String> = table.keys().filter(is_unknown).collect();
@@ -120,7 +143,8 @@ impl Validator<'_> {
             let message = format!("`{key}` is not a region of this service");
             report.error_at_key("unknown_name", &at.key(key), message, suggest::fix(key, "region", names()));
         }
-        if let Some(missing) = names().find(|region| unknown.is_empty() && !table.contains_key(*region)) {
+        if let Some(missing) = names().filter(|region| unknown.is_empty() && !table.contains_key(*region)).nth(may_lack)
+        {
             let message = format!("this table by region has no value for `{missing}`");
             report.error("missing_region", at, message, format!("add `{missing} = …`"));
         }

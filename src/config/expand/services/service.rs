@@ -196,8 +196,21 @@ impl<'a> Service<'a> {
             let probes = (0..self.regions().len()).map(|region| part.probe(region));
             self.reject_equal(&probes.collect::<Vec<_>>(), &part.at, "database", report);
         }
+        for part in self.parts_of(Tier::Compute).filter(|part| part.active_only() == Some(true)) {
+            self.validate_active_only(part, report);
+        }
         for part in self.parts_of(Tier::Traffic) {
             self.validate_traffic(part, report);
+        }
+    }
+
+    fn validate_active_only(&self, part: &DeclaredPart, report: &mut Report<'_>) {
+        if self.is_active_in_all() {
+            let message = "this workload runs in one region, but the service is active in all of them";
+            report.error("contradiction", &part.at, message, "declare it in a service that has one active region");
+        } else if part.regions.iter().any(|region| region.table["standby"].as_u64().is_some_and(|size| size > 0)) {
+            let message = "with `active_only`, nothing runs in a standby region";
+            report.error("contradiction", &part.at.key("standby"), message, "leave `standby` out");
         }
     }
 

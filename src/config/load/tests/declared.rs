@@ -165,7 +165,7 @@ fn lost_region_is_drained_and_returns_gradually() {
     assert_eq!(scenario.requires[0].to_string(), "any of (web-health-a is up, web-health-c is up)");
     let drain = plan(&loaded, "web-drain-b");
     assert_order(drain, &["grow-kubernetes-c", "route-route53"]);
-    assert!(target(drain, "grow-kubernetes-c").contains("150%"), "{}", target(drain, "grow-kubernetes-c"));
+    assert!(target(drain, "grow-kubernetes-c").contains("‹load_percent›%"), "{}", target(drain, "grow-kubernetes-c"));
     assert!(target(drain, "route-route53").ends_with("to b 0"));
     let pair = load_clean(&WEB.replace(", \"c\"]", "]"));
     assert!(target(plan(&pair, "web-drain-b"), "route-route53").ends_with("to a 100, b 0"));

@@ -43,8 +43,8 @@ fn aws_service_loads_and_warns_only_of_an_rpo_that_cloudwatch_cannot_prove() {
     let instances = "instance = { us-east-1 = 'shop', us-west-2 = 'shop-west' }";
     let loaded = load_parts(&format!("rpo = '10s'\ndatabase.rds = {{ {instances} }}\n{rest}"));
     assert!(loaded.warnings.to_string().contains("CloudWatch cannot prove"), "{}", loaded.warnings);
-    assert_eq!(kinds(&loaded, REPROTECT), "rds.fence rds.rejoin autoscaling.set_desired");
-    let [_, (_, rejoin), (_, shrink)] = &actions(&loaded, REPROTECT)[..] else { unreachable!() };
+    assert_eq!(kinds(&loaded, REPROTECT), "rds.fence rds.rejoin autoscaling.set_desired autoscaling.set_desired");
+    let [_, (_, rejoin), (_, shrink), _] = &actions(&loaded, REPROTECT)[..] else { unreachable!() };
     assert_eq!((&rejoin["instance"], &rejoin["source"]), (&json!("shop-west"), &json!("shop")));
     assert_eq!(
         (&shrink["region"], &shrink["desired"], &shrink["exact"]),

@@ -10,7 +10,7 @@ use kernel::ActionFacts;
 use kernel::model::execution::drill::is_or_comes_from;
 use kernel::model::{
     Arguments, BlackoutWindow, DrillPart, DrillSettings, DrillTerms, Drills, EffectKind, Health, HumanDuration, Plan,
-    ScenarioSettings, Schedule,
+    ScenarioSettings, Schedule, SizeChange, Step,
 };
 use kernel::run::drills::substitutes::{real_plans, touches_production};
 use providers::registry::touches;
@@ -95,7 +95,7 @@ fn mark_steps(report: &mut Report<'_>, at: &Path, table: &DrillTable, plan: &mut
     for step in &mut plan.steps {
         if is_or_comes_from(&step.name, CLEANUP) && table.cleanup.is_some() {
             step.terms.drill = DrillPart::Cleanup;
-        } else if table.skip.iter().any(|skipped| is_or_comes_from(&step.name, skipped)) {
+        } else if table.skip.iter().any(|skipped| is_or_comes_from(&step.name, skipped)) || is_left_out(table, step) {
             step.terms.drill = DrillPart::LeftOut;
         }
     }
@@ -103,6 +103,14 @@ fn mark_steps(report: &mut Report<'_>, at: &Path, table: &DrillTable, plan: &mut
         let message = format!("`{name}` is skipped, but has a stand-in");
         report.error("contradiction", &at.key("skip").index(index), message, "leave one of them out");
     }
+}
+
+/// True for a step that would stop an active-only workload or run it twice, unless the drill names it.
+fn is_left_out(table: &DrillTable, step: &Step) -> bool {
+    let name = step.name.to_string();
+    step.terms.sizing().is_some_and(|sizing| matches!(sizing.change, SizeChange::Stop | SizeChange::Start))
+        && !table.steps.contains_key(&name)
+        && !table.as_is.contains(&name)
 }
 
 pub(super) fn parse_schedule(report: &mut Report<'_>, at: &Path, text: &str) -> Option<Schedule> {

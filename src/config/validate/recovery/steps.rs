@@ -59,6 +59,11 @@ impl StepBuilder<'_, '_> {
         let effect = work.action().map(|spec| spec.effect);
         validate_fence(report, at, table, effect);
         validate_on_error(report, at, table, &work);
+        if table.sizing.is_some() && matches!(effect, Some(EffectKind::Fence | EffectKind::Promote | EffectKind::Route))
+        {
+            let message = "a step that fences, promotes or moves traffic must not be repeated outside its plan";
+            report.error("moves_service", &at.key("sizing"), message, "leave it out");
+        }
         let continues_on_error = effect == Some(EffectKind::Notify) || table.fence == Some(FenceNeed::BestEffort);
         Step {
             name: name.into(),
@@ -186,7 +191,7 @@ impl StepBuilder<'_, '_> {
         if let Some(config) = &table.when {
             self.collect_guards(report, &at.key("when"), config, &mut when);
         }
-        Terms {
+        let mut terms = Terms {
             when,
             only_in: table.only_in,
             post_recovery: table.post_recovery,
@@ -194,7 +199,11 @@ impl StepBuilder<'_, '_> {
             values: table.scope.values.clone(),
             drill: kernel::model::DrillPart::default(),
             roles: table.roles.clone(),
+        };
+        if let Some(sizing) = &table.sizing {
+            terms.set_sizing(sizing);
         }
+        terms
     }
 
     fn collect_guards(&mut self, report: &mut Report<'_>, at: &Path, config: &WhenConfig, when: &mut Vec<StepGuard>) {

@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use super::AutoscalingSetDesired;
 use super::set_desired::SetDesired;
 use crate::aws;
+use crate::sdk::action::autoscaler::release::{ReleaseMinimum, ScaleToMinimum};
 use crate::sdk::action::autoscaler::{Autoscaler, AutoscalerState, Bounds, LIMITS_TAG, WithAutoscalerLimits};
 use crate::sdk::action::capacity_mirror::Scaling;
 use crate::sdk::action::count::Like;
@@ -28,6 +29,15 @@ impl Scaling for AutoscalingSetDesired {
             count,
             exact: self.exact,
         }))
+    }
+
+    fn autoscaled(&self, at_least: i32, clients: &Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+        let autoscaler = Group(SetDesired { params: self.clone(), desired: at_least, clients: Arc::clone(clients) });
+        if !self.exact {
+            return Ok(Box::new(ReleaseMinimum { autoscaler, at_least }));
+        }
+        let (params, clients) = (self.clone(), Arc::clone(clients));
+        Ok(Box::new(ScaleToMinimum { autoscaler, at_least, scale_to: move |count| params.action(count, &clients) }))
     }
 
     fn source(&self, like: &Like) -> String {

@@ -20,8 +20,11 @@ pub struct AutoscalingPart {
     /// Minimum size in an active region, if no fixed size is set. It is also used if the other region was never
     /// measured.
     at_least: Option<u32>,
-    /// Number of instances in a standby region (default: 1).
+    /// Number of instances in a standby region (default: 1, or its autoscaler's minimum in any region but the first).
     standby: Option<u32>,
+    /// Whether it must run in one region at a time, as a queue worker may. It is then stopped in the old region before
+    /// it starts in the new one (default: only in a failover, if it has `standby = 0` and the first compute part has not).
+    active_only: Option<bool>,
     /// Whether to leave the minimum and maximum of the group as they are (default: false).
     keep_limits: Option<bool>,
     /// Share of the instances, from 1 to 100, at which the group has grown enough for traffic to move (default: 100).
@@ -33,10 +36,16 @@ pub struct AutoscalingPart {
 impl Part for AutoscalingPart {
     fn steps(stage: Stage, change: &Change<'_, Self>) -> Vec<PartStep> {
         let site = change.scaled_site(stage);
-        let (part, grows) = (site.settings, stage != Stage::Shrink);
+        let (part, grows) = (site.settings, matches!(stage, Stage::Grow(_)));
         let source = Like::region(change.from.region, &change.from.settings.group);
-        let sizes = Sizes { active: part.desired, standby: part.standby, at_least: part.at_least };
-        sizes.steps(change.purpose, stage, source, |desired, exact| {
+        let sizes = Sizes {
+            active: part.desired,
+            standby: part.standby,
+            at_least: part.at_least,
+            active_only: part.active_only,
+            keep_limits: part.keep_limits,
+        };
+        sizes.steps(stage, change, source, |desired, exact| {
             json!({ "autoscaling": { "set_desired": {
                 "region": site.region, "group": part.group, "desired": desired, "exact": exact,
                 "keep_limits": part.keep_limits,

@@ -14,6 +14,7 @@ use super::update_service::UpdateService;
 use crate::aws;
 use crate::aws::client::read_request::ReadRequest;
 use crate::aws::client::signed::{Request, SignedRequest};
+use crate::sdk::action::autoscaler::release::{ReleaseMinimum, ScaleToMinimum};
 use crate::sdk::action::autoscaler::{Autoscaler, AutoscalerState, Bounds, LIMITS_TAG, WithAutoscalerLimits};
 use crate::sdk::action::capacity_mirror::Scaling;
 use crate::sdk::action::count::Like;
@@ -33,6 +34,16 @@ impl Scaling for EcsUpdateService {
             count,
             exact: self.exact,
         }))
+    }
+
+    fn autoscaled(&self, at_least: i32, clients: &Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+        let autoscaler =
+            ScalableTarget(UpdateService { params: self.clone(), desired: None, clients: Arc::clone(clients) });
+        if !self.exact {
+            return Ok(Box::new(ReleaseMinimum { autoscaler, at_least }));
+        }
+        let (params, clients) = (self.clone(), Arc::clone(clients));
+        Ok(Box::new(ScaleToMinimum { autoscaler, at_least, scale_to: move |count| params.action(count, &clients) }))
     }
 
     fn source(&self, like: &Like) -> String {

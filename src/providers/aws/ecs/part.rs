@@ -22,8 +22,11 @@ pub struct EcsPart {
     /// Minimum size in an active region, if no fixed size is set. It is also used if the other region was never
     /// measured.
     at_least: Option<u32>,
-    /// Number of tasks in a standby region (default: 1).
+    /// Number of tasks in a standby region (default: 1, or its autoscaler's minimum in any region but the first).
     standby: Option<u32>,
+    /// Whether it must run in one region at a time, as a queue worker may. It is then stopped in the old region before
+    /// it starts in the new one (default: only in a failover, if it has `standby = 0` and the first compute part has not).
+    active_only: Option<bool>,
     /// Whether to leave the minimum and maximum of its Application Auto Scaling target as they are (default: false).
     keep_limits: Option<bool>,
     /// Share of the tasks, from 1 to 100, at which the service has grown enough for traffic to move (default: 100).
@@ -35,11 +38,17 @@ pub struct EcsPart {
 impl Part for EcsPart {
     fn steps(stage: Stage, change: &Change<'_, Self>) -> Vec<PartStep> {
         let site = change.scaled_site(stage);
-        let (part, from, grows) = (site.settings, change.from.settings, stage != Stage::Shrink);
+        let (part, from, grows) = (site.settings, change.from.settings, matches!(stage, Stage::Grow(_)));
         let names = [&from.cluster, &from.service].map(|name| name.rsplit('/').next().unwrap_or_default());
         let source = Like::region(change.from.region, &names.join("/"));
-        let sizes = Sizes { active: part.desired_count, standby: part.standby, at_least: part.at_least };
-        sizes.steps(change.purpose, stage, source, |count, exact| {
+        let sizes = Sizes {
+            active: part.desired_count,
+            standby: part.standby,
+            at_least: part.at_least,
+            active_only: part.active_only,
+            keep_limits: part.keep_limits,
+        };
+        sizes.steps(stage, change, source, |count, exact| {
             json!({ "ecs": { "update_service": {
                 "region": site.region, "cluster": part.cluster, "service": part.service,
                 "desired_count": count, "exact": exact, "keep_limits": part.keep_limits,

@@ -9,7 +9,7 @@ use crate::kubernetes::KubernetesSuspend;
 use crate::kubernetes::api::cluster::Cluster;
 use crate::kubernetes::api::conflict_retry::Versioned;
 use crate::kubernetes::api::markers;
-use crate::kubernetes::api::object::ObjectRef;
+use crate::kubernetes::api::object::{ObjectRef, abbreviate_list, items, value_at};
 use crate::kubernetes::gitops::argo_cd;
 use crate::kubernetes::gitops::drift::SKIP_RECONCILE;
 use crate::kubernetes::gitops::reconciler::{check_revert, fetch_reconciler, is_suspended};
@@ -74,7 +74,7 @@ impl TryAction for Suspend {
         let mut findings = vec![Finding::from_observed(&context.subject, self.observe(&context.context).await)];
         let deadline = call_deadline(&context.context, READ_TIMEOUT);
         // A read failure is already reported by the first finding.
-        if self.suspended
+        if (self.suspended || self.kind == Controller::CRON_JOB)
             && let Ok((_, object)) = fetch_reconciler(&self.cluster, self.kind, &self.object_ref, deadline).await
         {
             findings.extend(if self.kind == Controller::APPLICATION {
@@ -92,10 +92,14 @@ impl TryAction for Suspend {
         markers::check_epoch(context, &object)?;
         let current = is_suspended(&object);
         let evidence = self.describe(current);
-        Ok(if current == self.suspended {
-            Observed::Done { evidence }
-        } else {
+        let jobs = items(value_at(&object, "/status/active")).iter();
+        let jobs: Vec<String> = jobs.filter_map(|job| job["name"].as_str().map(str::to_owned)).collect();
+        Ok(if current != self.suspended {
             Observed::NotDone { evidence, before: json!({ "suspended": current }) }
+        } else if current && !jobs.is_empty() {
+            Observed::InProgress { evidence: format!("{evidence}, but Jobs still run: {}", abbreviate_list(&jobs)) }
+        } else {
+            Observed::Done { evidence }
         })
     }
 

@@ -11,7 +11,7 @@ use kube::core::ApiResource;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::hpa::{LIMITS_ANNOTATION, limits_conflict};
+use super::hpa::{Hpa, LIMITS_ANNOTATION, limits_conflict};
 
 use super::target::{AUTOSCALED, ScaleTarget};
 use crate::kubernetes::access_review;
@@ -20,6 +20,7 @@ use crate::kubernetes::api::conflict_retry::Versioned;
 use crate::kubernetes::api::markers;
 use crate::kubernetes::api::object::{ObjectRef, resource, value_at};
 use crate::kubernetes::gitops::reconciler::check_revert;
+use crate::sdk::action::autoscaler::release::OwnerMinimum;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::traits::{Action, ActionContext, ActionResult, AnyAction, Denied, ReadyContext};
@@ -64,6 +65,17 @@ impl Limits {
 
     fn fields(self) -> [(&'static str, Option<i64>); 3] {
         [("minReplicaCount", self.min), ("maxReplicaCount", self.max), ("idleReplicaCount", self.idle)]
+    }
+
+    /// Returns the limits with the original minimum. A raised maximum stays, and so does the end of a pause.
+    fn released(self, original: Self, at_least: i64) -> Self {
+        if self == original || self.paused_at.is_some() {
+            self
+        } else if original.idle.or(original.min).unwrap_or(0) >= at_least {
+            Self { min: original.min, idle: original.idle, ..self }
+        } else {
+            Self { min: self.min.min(original.min.max(Some(at_least))), ..self }
+        }
     }
 
     /// Returns limits that preserve `count` replicas. With `exact`, restores the original limits as far as `count`
@@ -130,44 +142,70 @@ fn is_tolerable(failure: &Failure) -> bool {
     failure.kind == FailureKind::Denied || failure.code.as_deref() == Some(DISCOVERY_FAILED)
 }
 
+async fn find_scaled_object(scale: &ScaleTarget, deadline: Instant) -> Result<Option<ScaledObject>, Failure> {
+    let ScaleTarget { cluster, kind, object_ref, .. } = scale;
+    let list = async {
+        let installed = cluster
+            .serves(&scaled_object_resource().api_version, deadline.min(Instant::now() + DISCOVERY_TIMEOUT))
+            .await;
+        if !installed.map_err(|failure| failure.with_code(Some(DISCOVERY_FAILED)))? {
+            return Ok(Vec::new());
+        }
+        cluster
+            .list(&scaled_object_resource(), object_ref.namespace.as_deref(), None, MAX_LISTED_OBJECTS, deadline)
+            .await
+    };
+    let objects = match list.await {
+        Err(Failure { kind: FailureKind::Missing, .. }) => return Ok(None),
+        objects => objects?,
+    };
+    let targets_workload = |object: &DynamicObject| {
+        let target = value_at(object, "/spec/scaleTargetRef");
+        let target_kind = target["kind"].as_str().unwrap_or("Deployment");
+        target_kind.eq_ignore_ascii_case(&kind.kind) && target["name"] == *object_ref.name
+    };
+    Ok(objects.into_iter().find(targets_workload).map(ScaledObject::new))
+}
+
+/// The autoscaler of a workload, whichever kind it is.
+pub(super) struct HpaOrKeda(pub(super) Hpa);
+
+impl OwnerMinimum for HpaOrKeda {
+    async fn owner_minimum(&self, deadline: Instant) -> Result<Option<i32>, Failure> {
+        match find_scaled_object(&self.0.0, deadline).await {
+            Ok(Some(ScaledObject { original, .. })) => {
+                Ok(original.paused_at.or(original.min).and_then(|count| count.try_into().ok()))
+            }
+            Err(failure) if !is_tolerable(&failure) => Err(failure),
+            Ok(None) | Err(_) => self.0.owner_minimum(deadline).await,
+        }
+    }
+}
+
+/// What a step does to the limits of a ScaledObject.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LimitsGoal {
+    /// They keep the step's count.
+    KeepCount,
+    /// The owner's minimum returns, but no lower than the step's count.
+    Release,
+}
+
 /// Wraps a scale action so that it also updates the workload's ScaledObject, if there is one.
 pub(crate) struct WithKeda {
     pub(crate) action: Box<dyn AnyAction>,
     pub(crate) scale: ScaleTarget,
+    pub(crate) goal: LimitsGoal,
 }
 
 impl WithKeda {
-    async fn find_scaled_object(&self, deadline: Instant) -> Result<Option<ScaledObject>, Failure> {
-        let ScaleTarget { cluster, kind, object_ref, .. } = &self.scale;
-        let list = async {
-            let installed = cluster
-                .serves(&scaled_object_resource().api_version, deadline.min(Instant::now() + DISCOVERY_TIMEOUT))
-                .await;
-            if !installed.map_err(|failure| failure.with_code(Some(DISCOVERY_FAILED)))? {
-                return Ok(Vec::new());
-            }
-            cluster
-                .list(&scaled_object_resource(), object_ref.namespace.as_deref(), None, MAX_LISTED_OBJECTS, deadline)
-                .await
-        };
-        let objects = match list.await {
-            Err(Failure { kind: FailureKind::Missing, .. }) => return Ok(None),
-            objects => objects?,
-        };
-        let targets_workload = |object: &DynamicObject| {
-            let target = value_at(object, "/spec/scaleTargetRef");
-            let target_kind = target["kind"].as_str().unwrap_or("Deployment");
-            target_kind.eq_ignore_ascii_case(&kind.kind) && target["name"] == *object_ref.name
-        };
-        Ok(objects.into_iter().find(targets_workload).map(ScaledObject::new))
-    }
-
     fn desired_limits(&self, scaled_object: &ScaledObject) -> Limits {
         let ScaleTarget { replicas, exact, keep_limits, .. } = self.scale;
-        if keep_limits {
-            scaled_object.limits
-        } else {
-            scaled_object.limits.adjusted_for(scaled_object.original, replicas, exact)
+        let ScaledObject { limits, original, .. } = *scaled_object;
+        match self.goal {
+            _ if keep_limits => limits,
+            LimitsGoal::KeepCount => limits.adjusted_for(original, replicas, exact),
+            LimitsGoal::Release => limits.released(original, replicas),
         }
     }
 
@@ -176,7 +214,7 @@ impl WithKeda {
         if self.scale.keep_limits {
             return Ok(None);
         }
-        let scaled_object = self.find_scaled_object(call_deadline(context, READ_TIMEOUT)).await?;
+        let scaled_object = find_scaled_object(&self.scale, call_deadline(context, READ_TIMEOUT)).await?;
         Ok(scaled_object
             .map(|scaled_object| (self.desired_limits(&scaled_object), scaled_object))
             .filter(|(desired, scaled_object)| *desired != scaled_object.limits)
@@ -186,7 +224,7 @@ impl WithKeda {
     /// True if the scale may proceed despite missing permissions. Starting pods is still useful, but a stop that KEDA
     /// may undo is not a fence.
     fn can_proceed_after(&self, failure: &Failure) -> bool {
-        failure.kind == FailureKind::Denied && self.scale.replicas > 0
+        failure.kind == FailureKind::Denied && self.scale.replicas > 0 && self.goal == LimitsGoal::KeepCount
     }
 
     async fn write_limits(
@@ -214,7 +252,7 @@ impl WithKeda {
         let is_paused =
             markers::annotation(&scaled_object.object.metadata, "autoscaling.keda.sh/paused") == Some("true");
         let (min, max) = desired.range();
-        let unmet = if is_paused && desired.paused_at.is_none() {
+        let unmet = if self.goal == LimitsGoal::Release || (is_paused && desired.paused_at.is_none()) {
             None
         } else if min == 0 && (max > 0 || self.scale.replicas > 0) {
             Some(format!("it scales to and from zero by itself ({desired}): remove `keep_limits`"))
@@ -299,7 +337,7 @@ impl Action for WithKeda {
 
     async fn compensate(&self, context: &ActionContext, before: &Value) -> Result<Applied, Denied> {
         if let Ok([previous, written]) = <[Limits; 2]>::deserialize(&before["keda"]) {
-            match self.find_scaled_object(call_deadline(context, READ_TIMEOUT)).await {
+            match find_scaled_object(&self.scale, call_deadline(context, READ_TIMEOUT)).await {
                 Ok(Some(scaled_object)) if scaled_object.limits == written => {
                     if let Err(error) = self.write_limits(context, &scaled_object, previous).await {
                         return Ok(error.into_failure()?.into_applied());
@@ -318,7 +356,8 @@ impl Action for WithKeda {
 
     async fn ready(&self, context: &ReadyContext) -> Vec<Finding> {
         let deadline = call_deadline(&context.context, READ_TIMEOUT);
-        let (mut findings, scaled_object) = tokio::join!(self.action.ready(context), self.find_scaled_object(deadline));
+        let (mut findings, scaled_object) =
+            tokio::join!(self.action.ready(context), find_scaled_object(&self.scale, deadline));
         let is_unreadable = |finding: &Finding| finding.aspect == Aspect::Exists && finding.verdict != Readiness::Ready;
         match scaled_object {
             Ok(Some(scaled_object)) => findings.extend(self.check_readiness(&scaled_object, deadline).await),
@@ -348,6 +387,18 @@ impl Action for WithKeda {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn release_lowers_the_minimum_and_keeps_room_for_the_load() {
+        let range = |min, max| Limits { min: Some(min), max: Some(max), ..Limits::default() };
+        let paused = Limits { paused_at: Some(0), ..range(1, 9) };
+        for (original, at_least, expected) in
+            [(range(0, 9), 0, "0-9"), (range(2, 4), 0, "2-6"), (range(2, 9), 3, "3-9"), (paused, 0, "1-9")]
+        {
+            let released = original.adjusted_for(original, 6, false).released(original, at_least);
+            assert_eq!(released.to_string(), expected, "{original:?}");
+        }
+    }
 
     #[test]
     fn limits_preserve_count_and_restore_original() {

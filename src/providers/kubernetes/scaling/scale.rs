@@ -8,7 +8,7 @@ use kube::api::{DynamicObject, Patch};
 use serde_json::Value;
 
 use super::hpa::Hpa;
-use super::keda::WithKeda;
+use super::keda::{HpaOrKeda, LimitsGoal, WithKeda};
 use super::target::{AUTOSCALED, ScaleTarget, replica_count};
 use super::{hpa, quota};
 use crate::kubernetes::api::cluster::Cluster;
@@ -19,6 +19,7 @@ use crate::kubernetes::api::read_only::as_observed;
 use crate::kubernetes::gitops::reconciler::check_revert;
 use crate::kubernetes::{KubernetesScale, pods};
 use crate::sdk::action::autoscaler::WithAutoscalerLimits;
+use crate::sdk::action::autoscaler::release::{ReleaseMinimum, ScaleToMinimum};
 use crate::sdk::action::capacity_mirror::Scaling;
 use crate::sdk::action::count::Like;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
@@ -204,7 +205,17 @@ impl Scaling for KubernetesScale {
         if !self.keep_limits {
             action = Box::new(WithAutoscalerLimits { action, autoscaler: Hpa(target()?), count, exact: self.exact });
         }
-        Ok(Box::new(RetryOnConflict(WithKeda { action, scale: target()? })))
+        Ok(Box::new(RetryOnConflict(WithKeda { action, scale: target()?, goal: LimitsGoal::KeepCount })))
+    }
+
+    fn autoscaled(&self, at_least: i32, clients: &Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+        let target = || ScaleTarget::new(self, at_least, clients).map_err(|error| error.to_string());
+        if !self.exact {
+            let action = Box::new(ReleaseMinimum { autoscaler: Hpa(target()?), at_least });
+            return Ok(Box::new(RetryOnConflict(WithKeda { action, scale: target()?, goal: LimitsGoal::Release })));
+        }
+        let (autoscaler, params, clients) = (HpaOrKeda(Hpa(target()?)), self.clone(), Arc::clone(clients));
+        Ok(Box::new(ScaleToMinimum { autoscaler, at_least, scale_to: move |count| params.action(count, &clients) }))
     }
 
     fn source(&self, like: &Like) -> String {

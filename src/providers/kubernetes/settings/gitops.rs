@@ -13,6 +13,9 @@ in_cluster! {
     /// `kubernetes.suspend` stops Argo CD or Flux from setting back what later steps change, and `kubernetes.resume`
     /// lets it work again. Done when the object has the setting. Each undoes the other.
     ///
+    /// They also stop and start a CronJob. Its suspension is done once its Jobs have ended. When it is resumed,
+    /// Kubernetes runs the last missed schedule at once, unless that is older than its `startingDeadlineSeconds`.
+    ///
     /// Flux gets `spec.suspend`. Argo CD (2.7 or later) gets the annotation `argocd.argoproj.io/skip-reconcile`. A
     /// sync that has begun is not stopped. Kubernetes does not guarantee that the setting stays. An ApplicationSet
     /// removes the annotation, unless its `preservedFields.annotations` lists it. A parent that has `suspend` in Git
@@ -20,7 +23,7 @@ in_cluster! {
     /// <https://argo-cd.readthedocs.io/en/stable/user-guide/skip_reconcile/>
     /// <https://fluxcd.io/flux/components/kustomize/kustomizations/#suspend>
     pub struct KubernetesSuspend {
-        /// Argo CD Application: `namespace/name`. Give this, `kustomization` or `helm_release`.
+        /// Argo CD Application: `namespace/name`. Give this, `kustomization`, `helm_release` or `cronjob`.
         #[serde(default)]
         pub application: Option<String>,
         /// Flux Kustomization: `namespace/name`.
@@ -29,10 +32,13 @@ in_cluster! {
         /// Flux HelmRelease: `namespace/name`.
         #[serde(default)]
         pub helm_release: Option<String>,
+        /// CronJob: `namespace/name`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub cronjob: Option<String>,
     }
 }
 
-/// A kind of GitOps object that reconciles other objects with Git.
+/// A kind of object that creates or changes others, and that can be suspended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Controller {
     /// The configuration key.
@@ -72,6 +78,8 @@ impl Controller {
         group: "helm.toolkit.fluxcd.io",
         versions: &["v2", "v2beta2", "v2beta1"],
     };
+    pub(crate) const CRON_JOB: Self =
+        Self { key: "cronjob", product: "Kubernetes", kind: "CronJob", group: "batch", versions: &["v1", "v1beta1"] };
 
     fn resource(self) -> String {
         format!("{}s.{}", self.kind.to_lowercase(), self.group)
@@ -84,11 +92,12 @@ impl Controller {
 }
 
 impl KubernetesSuspend {
-    fn candidates(&self) -> [(Controller, Option<&str>); 3] {
+    fn candidates(&self) -> [(Controller, Option<&str>); 4] {
         [
             (Controller::APPLICATION, self.application.as_deref()),
             (Controller::KUSTOMIZATION, self.kustomization.as_deref()),
             (Controller::HELM_RELEASE, self.helm_release.as_deref()),
+            (Controller::CRON_JOB, self.cronjob.as_deref()),
         ]
     }
 

@@ -61,8 +61,9 @@ impl KubernetesScale {
     /// Returns the parameters of the workload whose capacity is mirrored.
     pub(crate) fn source_workload(&self, like: &Like) -> Self {
         let source_name = |name: &Option<String>| name.as_ref().map(|name| like.name.as_ref().unwrap_or(name).clone());
+        let kubeconfig = like.kubeconfig.as_ref().or(self.kubeconfig.as_ref());
         Self {
-            kubeconfig: like.kubeconfig.clone().or_else(|| self.kubeconfig.clone()),
+            kubeconfig: kubeconfig.filter(|path| !path.as_os_str().is_empty()).cloned(),
             context: Some(like.like.clone()).filter(|context| !context.is_empty()),
             deployment: source_name(&self.deployment),
             statefulset: source_name(&self.statefulset),

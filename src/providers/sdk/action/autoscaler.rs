@@ -1,7 +1,9 @@
 //! Adjusts the limits of an autoscaler, which would otherwise remove a step's new capacity before the traffic arrives.
 //!
 //! A step that scales up raises the limits and records the original ones in a note on the target. An undo, or a later
-//! step that scales down, restores them.
+//! step that scales down, restores them. So does a step whose count is `autoscaled_from`.
+
+pub(crate) mod release;
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -57,13 +59,18 @@ pub struct AutoscalerState<H> {
 
 impl<H> AutoscalerState<H> {
     /// Returns the limits that the owner configured. The note is stale once anyone else has changed the limits.
-    fn owner_bounds(&self) -> Bounds {
+    pub(crate) fn owner_bounds(&self) -> Bounds {
         let parse_bounds = |word: &str| {
             let (min, max) = word.split_once('-')?;
             Some(Bounds { min: min.parse().ok()?, max: max.parse().ok()? })
         };
         let noted: Vec<Bounds> = self.note.iter().flat_map(|note| note.split(' ')).filter_map(parse_bounds).collect();
         noted.first().copied().filter(|_| noted.contains(&self.bounds)).unwrap_or(self.bounds)
+    }
+
+    /// Returns the note for a change of the limits to `to`.
+    pub(crate) fn note_for(&self, to: Bounds) -> String {
+        format!("{} {} {to}", self.owner_bounds(), self.bounds)
     }
 
     fn desired_bounds(&self, count: i32, exact: bool) -> Bounds {
@@ -154,7 +161,7 @@ impl<A: Autoscaler> WithAutoscalerLimits<A> {
         state: &AutoscalerState<A::Handle>,
         to: Bounds,
     ) -> Result<Result<(), Failure>, Denied> {
-        let note = format!("{} {} {to}", state.owner_bounds(), state.bounds);
+        let note = state.note_for(to);
         self.autoscaler.set(context, &state.handle, to, &note, call_deadline(context, WRITE_TIMEOUT)).await
     }
 

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::count::{Count, Like};
+use super::count::{Autoscaled, Count, Like, Share};
 use super::phases::{READ_TIMEOUT, call_deadline, percent_of, run_blocking};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::hex;
@@ -32,6 +32,14 @@ pub trait Scaling: Send + Sync + 'static {
     /// # Errors
     /// Fails if the parameters contradict each other.
     fn action(&self, count: i32, clients: &Arc<Clients>) -> Result<Box<dyn AnyAction>, String>;
+
+    /// Builds the action for [`Count::Autoscaled`].
+    ///
+    /// # Errors
+    /// Fails if the parameters contradict each other, or the resource cannot have an autoscaler.
+    fn autoscaled(&self, _at_least: i32, _clients: &Arc<Clients>) -> Result<Box<dyn AnyAction>, String> {
+        Err("this resource has no autoscaler".to_owned())
+    }
 
     /// Returns a human-readable name of the measured resource, unique per resource.
     fn source(&self, like: &Like) -> String;
@@ -60,8 +68,13 @@ pub fn build_scaling_action(
     clients: Arc<Clients>,
 ) -> Result<Box<dyn AnyAction>, ParameterError> {
     let build = |count| scaling.action(count, &clients).map_err(|reason| ParameterError::Provider(reason.into()));
+    let checked = |count: u32| i32::try_from(count).map_err(|_| ParameterError::CountTooLarge(count.into()));
     match count {
-        Count::Fixed(count) => build(i32::try_from(count).map_err(|_| ParameterError::CountTooLarge(count.into()))?),
+        Count::Fixed(count) => build(checked(count)?),
+        Count::Share(Share { percent, of }) => build(checked(of.saturating_mul(percent).div_ceil(100))?),
+        Count::Autoscaled(Autoscaled { autoscaled_from }) => scaling
+            .autoscaled(checked(autoscaled_from)?, &clients)
+            .map_err(|reason| ParameterError::Provider(reason.into())),
         Count::Like(like) => {
             Ok(Box::new(MirroredCapacity { prototype: build(1)?, like: *like, scaling: Box::new(scaling), clients }))
         }
@@ -94,6 +107,9 @@ struct Takeover {
     base: i32,
     /// The size that the step set.
     count: i32,
+    /// The region's load in percent of its normal one, while it carries a part of a drained region's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    load_percent: Option<u32>,
 }
 
 impl Takeover {
@@ -101,6 +117,11 @@ impl Takeover {
     /// last measurement. The measurements may have missed the growth. Capacity that was added only for another region's
     /// load does not count, or the sizes would multiply with each round.
     fn adjust(self, measured: Option<(i32, i64)>) -> (i32, i64) {
+        if let Some(((peak, hour), percent)) = measured.zip(self.load_percent) {
+            let normal = (u64::from(peak.unsigned_abs()) * 100).div_ceil(percent.max(100).into());
+            let base = if peak > self.count { i32::try_from(normal).unwrap_or(peak) } else { self.base };
+            return (base, hour.max(self.hour));
+        }
         match measured {
             Some((peak, hour)) if peak > self.count || hour > self.hour + 24 => (peak, hour),
             Some((_, hour)) => (self.base, hour.max(self.hour)),
@@ -181,14 +202,29 @@ impl MirroredCapacity {
             })
     }
 
+    /// Returns the target's own peak if it is stopped. A move that was given up has then left no other size to copy.
+    async fn peak_before_stop(&self, context: &ActionContext) -> Option<i32> {
+        let own = self.scaling.as_source().filter(|_| self.like.both_ways && context.run.is_some())?;
+        let (file, deadline) = (self.peaks_file(&own)?, call_deadline(context, FALLBACK_READ_TIMEOUT));
+        let peak = run_blocking(deadline, move || load_peaks(&file).into_values().max()).await.ok()??;
+        (self.scaling.wanted_there(&own, &self.clients, deadline).await.ok()? == 0).then_some(peak)
+    }
+
     /// Stores the growth for a step in the other direction. Without it, that step still has the measurements.
-    async fn record_takeover(&self, context: &ActionContext, takeover: Takeover) {
+    async fn record_takeover(&self, context: &ActionContext, base: i32, count: i32) {
         let Some(file) = self.scaling.as_source().and_then(|own| self.peaks_file(&own)) else { return };
+        let is_own_source = self.peaks_file(&self.like).as_ref() == Some(&file);
+        let load_percent = self.like.percent.filter(|percent| is_own_source && *percent > 100);
         let store = move || {
-            // The peaks still contain an earlier, larger growth from the same size.
-            let earlier = load_takeover(&file).filter(|earlier| earlier.base == takeover.base);
-            let takeover =
-                Takeover { count: earlier.map_or(0, |earlier| earlier.count).max(takeover.count), ..takeover };
+            // The peaks still contain an earlier, larger growth from the same size, or the load of a drained region.
+            let earlier = match load_takeover(&file) {
+                Some(earlier) if earlier.load_percent.is_some() => {
+                    load_peaks(&file).into_values().fold(earlier.count, Ord::max)
+                }
+                Some(earlier) if earlier.base == base => earlier.count,
+                _ => 0,
+            };
+            let takeover = Takeover { hour: current_hour(), base, count: earlier.max(count), load_percent };
             file.parent().map_or(Ok(()), std::fs::create_dir_all)?;
             private_file::replace(&takeover_file(&file), &serde_json::to_vec(&takeover)?)
         };
@@ -204,10 +240,15 @@ impl MirroredCapacity {
             Some(remembered) => remembered,
             None => {
                 let peak = self.peak(context).await.map(|(peak, _)| peak);
-                let peak = peak.or_else(|failure| self.like.at_least.map(|_| 0).ok_or(failure))?;
+                let peak = match peak {
+                    Ok(peak) => peak,
+                    Err(failure) => {
+                        self.peak_before_stop(context).await.or(self.like.at_least.map(|_| 0)).ok_or(failure)?
+                    }
+                };
                 let count = scaled_count(&self.like, peak);
                 if self.like.both_ways && context.run.is_some() && peak > 0 {
-                    self.record_takeover(context, Takeover { hour: current_hour(), base: peak, count }).await;
+                    self.record_takeover(context, peak, count).await;
                 }
                 count
             }
@@ -316,11 +357,19 @@ mod tests {
 
     #[test]
     fn takeover_replaces_measurements_up_to_its_count_for_a_day() {
-        let takeover = Takeover { hour: 100, base: 4, count: 8 };
+        let takeover = Takeover { hour: 100, base: 4, count: 8, load_percent: None };
         for (measured, peak) in
             [(None, 4), (Some((1, 100)), 4), (Some((8, 110)), 4), (Some((9, 110)), 9), (Some((2, 125)), 2)]
         {
             assert_eq!(takeover.adjust(measured).0, peak, "{measured:?}");
+        }
+    }
+
+    #[test]
+    fn load_of_a_drained_region_never_counts_as_the_normal_load() {
+        let takeover = Takeover { hour: 100, base: 4, count: 6, load_percent: Some(150) };
+        for (measured, peak) in [((6, 101), 4), ((6, 200), 4), ((9, 101), 6)] {
+            assert_eq!(takeover.adjust(Some(measured)).0, peak, "{measured:?}");
         }
     }
 

@@ -12,7 +12,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_at_least_one, validate_not_empty};
 
-/// A number, or as many as another region had.
+/// A number, as many as another region had, or as many as an autoscaler wants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(untagged)]
 pub enum Count {
@@ -20,6 +20,29 @@ pub enum Count {
     Fixed(u32),
     /// As many as another region had.
     Like(Box<Like>),
+    /// A share of a number.
+    Share(Share),
+    /// As many as the autoscaler wants.
+    Autoscaled(Autoscaled),
+}
+
+/// A share of a number, for a plan that has the share as a parameter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Share {
+    /// The share. The result is rounded up.
+    pub percent: u32,
+    /// The number.
+    pub of: u32,
+}
+
+/// Gives the autoscaler the minimum that it had before a step raised it. With `exact`, it gets its maximum back too, and
+/// the target is scaled to that minimum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Autoscaled {
+    /// Lower limit for that minimum. With `exact`, it is also the size of a target without an autoscaler.
+    pub autoscaled_from: u32,
 }
 
 /// The most that another region had in the 24 hours before it was last seen running.
@@ -38,6 +61,7 @@ pub struct Like {
     #[serde(default)]
     pub at_least: Option<u32>,
     /// For Kubernetes: path of that region's kubeconfig, if it differs. `like = ""` then means its current context.
+    /// `""` is the default kubeconfig, or the pod's service account.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kubeconfig: Option<PathBuf>,
     /// Whether the two regions take over from each other in turn (default: false). The other region is then also read
@@ -54,10 +78,10 @@ impl Like {
 }
 
 impl Count {
-    /// Returns the reference to another region's capacity, or `None` for a fixed number.
+    /// Returns the reference to another region's capacity, if the count is one.
     pub fn like(&self) -> Option<&Like> {
         match self {
-            Self::Fixed(_) => None,
+            Self::Fixed(_) | Self::Share(_) | Self::Autoscaled(_) => None,
             Self::Like(like) => Some(like),
         }
     }
@@ -79,6 +103,8 @@ impl fmt::Display for Count {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Fixed(count) => count.fmt(f),
+            Self::Share(Share { percent, of }) => write!(f, "{percent}% of {of}"),
+            Self::Autoscaled(_) => f.write_str("its owner's minimum of"),
             Self::Like(like) => {
                 let source = if like.like.is_empty() { "the other cluster" } else { &like.like };
                 write!(f, "{}% of {source}'s", like.percent.unwrap_or(100))
@@ -112,6 +138,35 @@ impl<'de> Visitor<'de> for CountVisitor {
     }
 
     fn visit_map<M: MapAccess<'de>>(self, table: M) -> Result<Count, M::Error> {
-        Deserialize::deserialize(MapAccessDeserializer::new(table)).map(Count::Like)
+        let CountTable { like, percent, name, at_least, kubeconfig, both_ways, of, autoscaled_from } =
+            Deserialize::deserialize(MapAccessDeserializer::new(table))?;
+        let has_keys_of_like = name.is_some() || at_least.is_some() || kubeconfig.is_some() || both_ways;
+        match (like, of, autoscaled_from) {
+            (Some(like), None, None) => {
+                Ok(Count::Like(Box::new(Like { like, percent, name, at_least, kubeconfig, both_ways })))
+            }
+            (None, Some(of), None) if !has_keys_of_like => {
+                Ok(Count::Share(Share { of, percent: percent.ok_or_else(|| Error::missing_field("percent"))? }))
+            }
+            (None, None, Some(autoscaled_from)) if !has_keys_of_like && percent.is_none() => {
+                Ok(Count::Autoscaled(Autoscaled { autoscaled_from }))
+            }
+            (None, None, None) => Err(Error::missing_field("like")),
+            _ => Err(Error::custom("write `like` with its keys, `percent` with `of`, or `autoscaled_from` alone")),
+        }
     }
+}
+
+/// The keys of all counts that are tables.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct CountTable {
+    like: Option<String>,
+    percent: Option<u32>,
+    name: Option<String>,
+    at_least: Option<u32>,
+    kubeconfig: Option<PathBuf>,
+    both_ways: bool,
+    of: Option<u32>,
+    autoscaled_from: Option<u32>,
 }

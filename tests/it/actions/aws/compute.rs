@@ -249,6 +249,49 @@ async fn group_limits_are_raised_and_restored() -> Result<()> {
 }
 
 #[tokio::test]
+async fn group_and_service_go_back_to_their_autoscalers() -> Result<()> {
+    let moto = Moto::start().await?;
+    create_scaling_group(&moto).await?;
+    create_ecs_service(&moto).await?;
+    for delay in ["autoscaling_launch", "ecs_deploy"] {
+        moto.set_delay(delay, Duration::ZERO).await?;
+    }
+    let group = ("AutoScalingGroupName", "web");
+    let policy = [group, ("PolicyName", "in"), ("AdjustmentType", "ChangeInCapacity"), ("ScalingAdjustment", "-1")];
+    moto.query("autoscaling", WEST, "PutScalingPolicy", &policy).await?;
+    moto.query("autoscaling", WEST, "UpdateAutoScalingGroup", &[group, ("MinSize", "2")]).await?;
+    let scaling = async |call: &str, input| {
+        moto.json("application-autoscaling", WEST, &format!("AnyScaleFrontendService.{call}"), input).await
+    };
+    let target = json!({
+        "ServiceNamespace": "ecs", "ResourceId": "service/shop/api", "ScalableDimension": "ecs:service:DesiredCount",
+        "MinCapacity": 2, "MaxCapacity": 4,
+    });
+    scaling("RegisterScalableTarget", target).await?;
+
+    let clients = aws_clients(moto.port());
+    for (count, exact, expected) in [
+        (json!({ "percent": 150, "of": 4 }), false, "6 6 6"),
+        (json!({ "autoscaled_from": 3 }), false, "3 6 6"),
+        (json!({ "autoscaled_from": 0 }), false, "2 6 6"),
+        (json!({ "autoscaled_from": 1 }), true, "2 2 4"),
+    ] {
+        let params = json!({ "region": WEST, "group": "web", "desired": count, "exact": exact });
+        ActionUnderTest::new("autoscaling.set_desired", params, &clients).run().await?;
+        assert_eq!(group_sizes(&moto).await?, expected);
+
+        let params =
+            json!({ "region": WEST, "cluster": "shop", "service": "api", "desired_count": count, "exact": exact });
+        ActionUnderTest::new("ecs.update_service", params, &clients).run().await?;
+        let limits =
+            &scaling("DescribeScalableTargets", json!({ "ServiceNamespace": "ecs" })).await?["ScalableTargets"][0];
+        let tasks = &describe_ecs_service(&moto).await?["desiredCount"];
+        assert_eq!(format!("{} {tasks} {}", limits["MinCapacity"], limits["MaxCapacity"]), expected);
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn instance_weight_counts_toward_capacity() -> Result<()> {
     let moto = Moto::start().await?;
     create_scaling_group(&moto).await?;
