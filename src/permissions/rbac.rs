@@ -3,11 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
+use std::path::Path;
 
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{KubernetesGrant, Permissions};
+use kernel::model::{EffectKind, Settings};
+use providers::registry::possible_actions;
+use providers::sdk::action::requirements::Verb;
 use providers::sdk::config::KubernetesCluster;
 
 /// The RBAC subject that receives the permissions.
@@ -25,6 +29,16 @@ pub enum Subject {
 }
 
 impl Subject {
+    /// Returns the name of the roles and bindings. Two daemons in one cluster must not replace each other's.
+    fn role_name(&self) -> String {
+        match self {
+            Self::Account { namespace, name } if namespace == NAME && name == NAME => NAME.to_owned(),
+            Self::Account { namespace, name } => format!("{NAME}:{namespace}:{name}"),
+            // The name is a segment of a URL's path.
+            Self::Group(name) => format!("{NAME}:{}", name.replace(['/', '%'], "-")),
+        }
+    }
+
     fn to_json(&self) -> Value {
         match self {
             Self::Account { namespace, name } => {
@@ -35,6 +49,7 @@ impl Subject {
     }
 }
 
+const NAME: &str = "failoverd";
 const API_GROUP: &str = "rbac.authorization.k8s.io";
 
 /// The RBAC manifests for one cluster.
@@ -76,6 +91,33 @@ pub fn clusters(permissions: &Permissions, subject: &Subject) -> Vec<ClusterPerm
     permissions.clusters().into_iter().map(|cluster| for_cluster(permissions, cluster, subject)).collect()
 }
 
+/// Returns the cluster that has the compute or the databases of a region, if there is exactly one.
+pub(crate) fn cluster_of_region<'a>(
+    settings: &Settings,
+    clusters: &'a [ClusterPermissions],
+    region: &str,
+) -> Option<&'a ClusterPermissions> {
+    let mut positions = BTreeSet::new();
+    for scenario in &settings.scenarios {
+        let leads_there = scenario.regions.as_ref().is_some_and(|pair| pair.to.as_str() == region);
+        let Some(plan) = scenario.plan.as_ref().and_then(|plan| settings.plan(plan)) else { continue };
+        for step in &plan.steps {
+            let Some(spec) = step.work.action() else { continue };
+            let acts_there = step.terms.sizing().is_some_and(|sizing| sizing.region.as_str() == region)
+                || (leads_there && spec.effect == EffectKind::Promote);
+            if !acts_there {
+                continue;
+            }
+            for action in possible_actions(spec, &plan.parameters).unwrap_or_default() {
+                let changes = action.needs().kubernetes.into_iter().filter(|need| need.verb == Verb::Patch);
+                positions
+                    .extend(changes.filter_map(|need| clusters.iter().position(|known| known.is(&need.on.cluster))));
+            }
+        }
+    }
+    positions.first().filter(|_| positions.len() == 1).map(|position| &clusters[*position])
+}
+
 fn for_cluster(permissions: &Permissions, cluster: KubernetesCluster, subject: &Subject) -> ClusterPermissions {
     let mut by_namespace: BTreeMap<Option<String>, Rules> = BTreeMap::new();
     for permission in permissions.kubernetes.iter().filter(|permission| permission.cluster == cluster) {
@@ -99,7 +141,7 @@ fn for_cluster(permissions: &Permissions, cluster: KubernetesCluster, subject: &
             Some(_) => ("Role", "RoleBinding"),
             None => ("ClusterRole", "ClusterRoleBinding"),
         };
-        let mut metadata = json!({ "name": "failoverd" });
+        let mut metadata = json!({ "name": subject.role_name() });
         if let Some(namespace) = &namespace {
             metadata["namespace"] = json!(namespace);
         }
@@ -107,7 +149,7 @@ fn for_cluster(permissions: &Permissions, cluster: KubernetesCluster, subject: &
         manifests.push(json!({ "apiVersion": version, "kind": role, "metadata": metadata, "rules": rule_values }));
         manifests.push(json!({
             "apiVersion": version, "kind": binding, "metadata": metadata,
-            "roleRef": { "apiGroup": API_GROUP, "kind": role, "name": "failoverd" },
+            "roleRef": { "apiGroup": API_GROUP, "kind": role, "name": subject.role_name() },
             "subjects": [subject.to_json()],
         }));
         reasons.extend(rules.into_iter().map(|((group, resource, names), (verbs, needed_by))| Reason {
@@ -123,6 +165,10 @@ fn for_cluster(permissions: &Permissions, cluster: KubernetesCluster, subject: &
 }
 
 impl ClusterPermissions {
+    fn is(&self, cluster: &KubernetesCluster) -> bool {
+        self.context == cluster.context && self.kubeconfig.as_deref().map(Path::new) == cluster.kubeconfig.as_deref()
+    }
+
     /// Returns the manifests as one YAML stream, for `kubectl apply -f -`.
     pub fn yaml(&self) -> String {
         self.documents().iter().map(|document| format!("---\n{document}")).collect()

@@ -4,6 +4,7 @@ import atexit
 import base64
 import json
 import os
+import pathlib
 import subprocess
 import tempfile
 import time
@@ -35,29 +36,32 @@ def network():
     return pid, ["nsenter", "-t", pid, "-n"]
 
 
-def pods(name):
+def pods(name, prepare=lambda pod: None):
+    """Starts the pods. `prepare` gets each one before its containers start."""
     spec = get("statefulset", name)["spec"]
     _, switch = network()
     run(*switch, "ip", "link", "add", "name", "br", "up", "type", "bridge")
     places = range(spec["replicas"])
     (WORK / "hosts").write_text("".join(f"10.9.0.{n + 1} {name}-{n}.{spec['serviceName']}.default.svc\n" for n in places))
-    made = [Pod(f"{name}-{n}", n, spec["template"]["spec"], switch) for n in places]
+    made = [Pod(f"{name}-{n}", n, spec["template"]["spec"], switch, prepare) for n in places]
     for pod in made:
         until(pod.check_ready)
     return made
 
 
 class Pod:
-    def __init__(self, name, place, spec, switch):
+    def __init__(self, name, place, spec, switch, prepare):
         self.name, self.spec, self.address = name, spec, f"10.9.0.{place + 1}"
         self.user = spec["securityContext"]["runAsUser"]
         pid, self.inside = network()
+        self.network, self.mounts = f"/proc/{pid}/ns/net", {}
         run(*switch, "ip", "link", "add", f"v{place}", "up", "master", "br", "type", "veth", "peer", "eth0", "netns", pid)
         run(*self.inside, "ip", "-b", "-", given=f"addr add {self.address}/24 dev eth0\nlink set eth0 up\nlink set lo up\n")
         modes = {volume["name"]: "2777" if "configMap" in volume else "3777" for volume in spec["volumes"]}
         for volume, mode in {**modes, "state": "0777"}.items():  # as from the local-path provisioner
             run("install", "-d", "-m", mode, "-g", self.user, WORK / name / volume)
         self.project()
+        prepare(self)
         for container in spec.get("initContainers", []):
             run(*self.command(container))
         first = len(processes)
@@ -114,8 +118,13 @@ class Pod:
             words += ["--ro-bind", file, to]
         for mount in container.get("volumeMounts", []):
             words += ["--ro-bind" if mount.get("readOnly") else "--bind", WORK / self.name / mount["name"], mount["mountPath"]]
+        for to, folder in self.mounts.items():
+            for parent in reversed(pathlib.PurePath(to).parents):
+                words += ["--dir", parent]
+            words += ["--ro-bind", folder, to]
         words += ["--remount-ro", "/", "setpriv", "--reuid", self.user, "--regid", self.user, "--clear-groups", "--no-new-privs"]
         words += ["env", "-i", "PATH=/opt:/usr/bin", "AWS_EC2_METADATA_DISABLED=true", "KUBERNETES_SERVICE_HOST=127.0.0.1"]
+        words += ["KUBERNETES_SERVICE_PORT=443"]
         words += map("=".join, env.items())
         return [str(word).replace("$(POD)", self.name) for word in [*self.inside, *words, *(instead or container["command"])]]
 

@@ -203,6 +203,9 @@ def sidecar(terminal: Terminal) -> None:
     }
     (WORK / "shop.yaml").write_text(fill(*blocks("sidecar", "yaml"), values))
     run(*blocks("sidecar", "sh")[0].splitlines()[0].split())
+    run("kubectl", "create", "namespace", "restricted")
+    run("kubectl", "label", "namespace", "restricted", "pod-security.kubernetes.io/warn=restricted")
+    run("kubectl", "apply", "-n", "restricted", "-f", "shop.yaml", "--dry-run=server", "--warnings-as-errors")
     patch = {"spec": {"template": {"spec": {"containers": [{"name": "shop", **application}]}}}}
     run("kubectl", "patch", "statefulset", "shop", "-p", json.dumps(patch))
     [pod] = kubelet.pods("shop")

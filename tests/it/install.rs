@@ -51,6 +51,12 @@ async fn helm_and_init_with_a_real_api_server() -> Result<()> {
 }
 
 #[tokio::test]
+async fn chart_moves_a_service_between_its_own_cluster_and_another() -> Result<()> {
+    let kube = Kube::real().await?;
+    run_script("two_clusters.py", |script| script.env("KUBECONFIG", kube.kubeconfig())).await
+}
+
+#[tokio::test]
 async fn tutorial_fails_over_and_back_without_root() -> Result<()> {
     run_script("manual.py", |script| script.arg("getting-started")).await
 }

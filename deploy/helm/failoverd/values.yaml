@@ -10,10 +10,10 @@ watch:
 # Your configuration: --set-file config=failoverd.toml. A change is taken without a restart.
 # The chart sets daemon.state, daemon.socket and metrics.listen itself.
 config: ""
-# What `failoverd rbac --service-account NAMESPACE/RELEASE --document` prints: --set-file rbac=rbac.yaml
+# What `failoverd rbac --document=REGION` prints for this cluster: --set-file rbac=rbac.yaml
 rbac: ""
 
-# Secrets that are mounted as /etc/failoverd-secrets/SECRET/KEY, for { file = "…" }.
+# Secrets that are mounted as /etc/failoverd-secrets/SECRET/KEY, for { file = "…" } and for the `kubeconfig` of another cluster.
 secrets: []
 # As in a container, for { env = "…" }.
 env: []

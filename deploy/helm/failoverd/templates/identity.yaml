@@ -22,7 +22,17 @@ data: {{ toJson .data }}
 data: {ca.pem: {{ b64enc $ca.Cert }}, ca.key: {{ b64enc $ca.Key }}}
 {{- end }}
 {{- end }}
-{{- with .Values.rbac }}
+{{- /* Without --service-account, `failoverd rbac` uses the name failoverd everywhere. Each release gets its own. */}}
+{{- $name := printf "failoverd:%s:%s" .Release.Namespace .Release.Name }}
+{{- $account := dict "kind" "ServiceAccount" "namespace" .Release.Namespace "name" .Release.Name }}
+{{- $unnamed := dict "kind" "ServiceAccount" "namespace" "failoverd" "name" "failoverd" }}
+{{- range regexSplit "(?m)^---[ \t\r]*$" .Values.rbac -1 }}
+{{- with fromYaml . }}
+{{- if .Error }}{{ fail (print "rbac is not what `failoverd rbac --document` prints: " .Error) }}{{ end }}
+{{- if and (contains "Role" .kind) (eq .metadata.name "failoverd") }}{{ $_ := set .metadata "name" $name }}{{ end }}
+{{- if eq (dig "roleRef" "name" "" .) "failoverd" }}{{ $_ := set .roleRef "name" $name }}{{ end }}
+{{- if deepEqual .subjects (list $unnamed) }}{{ $_ := set . "subjects" (list $account) }}{{ end }}
 ---
-{{ . }}
+{{ toYaml . }}
+{{- end }}
 {{- end }}

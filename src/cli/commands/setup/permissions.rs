@@ -12,7 +12,7 @@ use crate::cli::exit::{Failure, print, print_json, print_verbatim};
 use crate::cli::options::Global;
 use crate::cli::reference::{new_table, table_text};
 use crate::permissions::iam::{MAX_POLICY_CHARS, Policy, policies};
-use crate::permissions::rbac::{ClusterPermissions, Subject, clusters};
+use crate::permissions::rbac::{ClusterPermissions, Subject, cluster_of_region, clusters};
 use crate::permissions::{ACCOUNT, Manifest, Options, Permissions};
 use providers::kubernetes::KubernetesApply;
 use providers::kubernetes::actions::manifests;
@@ -53,7 +53,7 @@ pub struct RbacArgs {
     /// Group that gets the permissions instead of a service account, for an identity from outside of the cluster
     #[arg(long, value_name = "NAME")]
     pub group: Option<String>,
-    /// Print only the manifests of this cluster, in the form that kubectl accepts [default: the only one]
+    /// Print only the manifests of this context or region, in the form that kubectl accepts [default: the only one]
     #[arg(long, value_name = "CONTEXT", require_equals = true, conflicts_with = "json")]
     pub document: Option<Option<String>>,
 }
@@ -105,7 +105,7 @@ fn load_permissions(
     global: &Global,
     file: Option<&PathBuf>,
     aws: Option<&IamArgs>,
-) -> Result<(Permissions, crate::config::raw::File), Failure> {
+) -> Result<(Permissions, crate::config::Loaded), Failure> {
     let mut global = global.clone();
     if let Some(file) = file {
         global.config = Some(file.clone());
@@ -114,7 +114,7 @@ fn load_permissions(
     let loaded = load_or_report(&global, &load_options(&global, false))?;
     let (account, role, keys) = aws.cloned().map(|args| (args.account, args.role, args.keys)).unwrap_or_default();
     let options = Options { account, role, keys, manifests: &read_manifests };
-    Ok((Permissions::from_config(&loaded, &options), loaded.file))
+    Ok((Permissions::from_config(&loaded, &options), loaded))
 }
 
 /// Runs `failoverd iam`.
@@ -122,9 +122,9 @@ fn load_permissions(
 /// # Errors
 /// Returns a [`Failure`] if the configuration has errors or there is no such policy.
 pub fn iam(global: &Global, args: &IamArgs) -> Result<(), Failure> {
-    let (permissions, file) = load_permissions(global, args.file.as_ref(), Some(args))?;
+    let (permissions, loaded) = load_permissions(global, args.file.as_ref(), Some(args))?;
     if args.cloudformation {
-        return print_json(&crate::permissions::cloudformation::template(&permissions, &file));
+        return print_json(&crate::permissions::cloudformation::template(&permissions, &loaded.file));
     }
     let policies = policies(&permissions);
     if global.json {
@@ -145,7 +145,7 @@ pub fn iam(global: &Global, args: &IamArgs) -> Result<(), Failure> {
 /// # Errors
 /// Returns a [`Failure`] if the configuration has errors or there is no such cluster.
 pub fn rbac(global: &Global, args: &RbacArgs) -> Result<(), Failure> {
-    let (permissions, _) = load_permissions(global, args.file.as_ref(), None)?;
+    let (permissions, loaded) = load_permissions(global, args.file.as_ref(), None)?;
     let (namespace, name) = args.service_account.clone();
     let subject = args.group.clone().map_or(Subject::Account { namespace, name }, Subject::Group);
     let clusters = clusters(&permissions, &subject);
@@ -155,8 +155,12 @@ pub fn rbac(global: &Global, args: &RbacArgs) -> Result<(), Failure> {
     if let Some(context) = &args.document {
         let names: Vec<String> = clusters.iter().map(cluster_name).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
-        let index = select_index(context.as_deref(), &names, "cluster")?;
-        return print_verbatim(&clusters[index].yaml());
+        let by_region = || cluster_of_region(&loaded.settings, &clusters, context.as_deref()?);
+        let cluster = match select_index(context.as_deref(), &names, "cluster") {
+            Ok(index) => &clusters[index],
+            Err(failure) => by_region().ok_or(failure)?,
+        };
+        return print_verbatim(&cluster.yaml());
     }
     print(&render_clusters(&permissions, &clusters))
 }
