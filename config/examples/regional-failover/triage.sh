@@ -6,11 +6,11 @@ mkdir -p /var/lib/failoverd/triage
 file="/var/lib/failoverd/triage/${FAILOVERD_RUN:-manual}.txt"
 save() {
     echo "== $*"
-    timeout 3 kubectl --context primary-cluster --namespace corporate-intel "$@" 2>&1 || true
+    timeout 3 kubectl --context primary-cluster --namespace insights "$@" 2>&1 || true
 }
 {
-    save logs -l app=corporate-intel --tail=100 --prefix --all-containers
-    save get pods -l app=corporate-intel -o wide
+    save logs -l app=insights --tail=100 --prefix --all-containers
+    save get pods -l app=insights -o wide
     save get events --all-namespaces --sort-by=.lastTimestamp
     save get nodes
     save get --raw '/readyz?verbose'

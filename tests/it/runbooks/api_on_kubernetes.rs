@@ -24,16 +24,16 @@ const EAST: &str = "us-east-1";
 /// The region of the SNS topics.
 const WEST: &str = "us-west-2";
 const NAMESPACE: &str = "default";
-const API: &str = "atlantic-api";
-const HOST: &str = "atlantic.c9aky.us-east-1.rds.amazonaws.com";
+const API: &str = "cardapp-api";
+const HOST: &str = "cardapp.c9aky.us-east-1.rds.amazonaws.com";
 /// Long enough for a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
-const VENDORS: [&str; 3] = ["stripe", "marqeta", "onfido"];
+const VENDORS: [&str; 3] = ["charges", "issuer", "kyc"];
 /// The time at which the keys leaked.
 const LEAKED_AT: &str = "2026-02-05T10:14:00Z";
 
-/// The fixture that all Atlantic tests share.
-struct Atlantic {
+/// The fixture that all Cardapp tests share.
+struct Cardapp {
     example: ExampleEnv,
     api: LocalApp,
     slack: LocalApp,
@@ -47,7 +47,7 @@ struct Atlantic {
     _mail: TcpSink,
 }
 
-impl Atlantic {
+impl Cardapp {
     async fn start() -> Result<Self> {
         let (moto, db, redis, api, slack, status_page, monitoring) = tokio::try_join!(
             Moto::start(),
@@ -67,9 +67,9 @@ impl Atlantic {
         psql(&db.url(), "INSERT INTO audit_logs SELECT 'AKIA-OTHER', now() FROM generate_series(1, 5)")?;
         let mail = TcpSink::bind().await?;
         let mut example = ExampleEnv::load("api-on-kubernetes")?;
-        example.replace("https://api.atlantic.example", &api.url_for(""))?;
-        example.replace("https://admin.atlantic.example", &api.url_for("/admin"))?;
-        example.replace("smtp.atlantic.example:587", mail.address())?;
+        example.replace("https://api.cardapp.example", &api.url_for(""))?;
+        example.replace("https://admin.cardapp.example", &api.url_for("/admin"))?;
+        example.replace("smtp.cardapp.example:587", mail.address())?;
         example.replace("https://status.example.net", &status_page.url_for(""))?;
         example.write_file("/etc/failoverd/database.url", &db.url_with_host(HOST))?;
         example.write_file("/etc/failoverd/redis.url", &redis.url())?;
@@ -101,13 +101,13 @@ impl Atlantic {
     async fn deploy_api(&mut self, kube: &Kube, replicas: i32) -> Result<()> {
         kube.create_deployment(NAMESPACE, API, replicas).await?;
         kube.wait_ready(NAMESPACE, API, replicas, TIMEOUT).await?;
-        self.example.kubeconfig(&[("atlantic", kube)])
+        self.example.kubeconfig(&[("cardapp", kube)])
     }
 
     /// Creates the Multi-AZ instance.
     async fn create_database(&self) -> Result<()> {
-        create_db_at_port(&self.moto, EAST, "atlantic", self.db.port()).await?;
-        let change = [("DBInstanceIdentifier", "atlantic"), ("MultiAZ", "true"), ("ApplyImmediately", "true")];
+        create_db_at_port(&self.moto, EAST, "cardapp", self.db.port()).await?;
+        let change = [("DBInstanceIdentifier", "cardapp"), ("MultiAZ", "true"), ("ApplyImmediately", "true")];
         self.moto.query("rds", EAST, "ModifyDBInstance", &change).await.map(drop)
     }
 
@@ -170,40 +170,40 @@ fn prompted_steps(finished: &FinishedRun) -> Vec<&str> {
 /// A.2: the primary dies, and its standby takes over behind the same endpoint.
 #[tokio::test]
 async fn database_fails_over_to_standby() -> Result<()> {
-    let mut atlantic = Atlantic::start().await?;
-    atlantic.create_database().await?;
-    atlantic.moto.cli(WEST, &["sns", "create-topic", "--name", "on-call"]).await?;
+    let mut cardapp = Cardapp::start().await?;
+    cardapp.create_database().await?;
+    cardapp.moto.cli(WEST, &["sns", "create-topic", "--name", "on-call"]).await?;
     let kube = Kube::fake().await?;
-    atlantic.deploy_api(&kube, 2).await?;
-    atlantic.example.write_config().await?;
-    atlantic.example.dry_run("database-failover", &[]).await?;
-    let _daemon = atlantic.example.start().await?;
+    cardapp.deploy_api(&kube, 2).await?;
+    cardapp.example.write_config().await?;
+    cardapp.example.dry_run("database-failover", &[]).await?;
+    let _daemon = cardapp.example.start().await?;
 
     // Twenty sessions waiting for a lock cause a notification, but no action.
     let mut sessions = Vec::new();
     for _ in 0..21 {
         let mut psql = command(bin_dir().join("psql"));
-        psql.args(["-XAtq", "-d", &atlantic.db.url(), "-c", "BEGIN; LOCK users; SELECT pg_sleep(60)"]);
+        psql.args(["-XAtq", "-d", &cardapp.db.url(), "-c", "BEGIN; LOCK users; SELECT pg_sleep(60)"]);
         let log = tempfile::NamedTempFile::new()?;
         sessions.push((crate::fleet::child::Proc::start("psql", psql, log.path())?, log));
     }
     eventually(TIMEOUT, "the chat to be told of blocked sessions", async || {
-        ensure!(atlantic.slack_received("database-blocked"), "not yet");
+        ensure!(cardapp.slack_received("database-blocked"), "not yet");
         Ok(())
     })
     .await?;
     drop(sessions);
     psql(
-        &atlantic.db.url(),
+        &cardapp.db.url(),
         "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE query LIKE '%pg_sleep%' AND pid <> pg_backend_pid()",
     )?;
-    ensure!(atlantic.moto.calls_of("RebootDBInstance").await?.is_empty(), "a failover ends what blocks, and all else");
+    ensure!(cardapp.moto.calls_of("RebootDBInstance").await?.is_empty(), "a failover ends what blocks, and all else");
 
-    let pager = atlantic.moto.create_inbox(WEST, "on-call").await?;
-    atlantic.api.set(Some(MockResponse::status(500)));
-    atlantic.db.kill9();
+    let pager = cardapp.moto.create_inbox(WEST, "on-call").await?;
+    cardapp.api.set(Some(MockResponse::status(500)));
+    cardapp.db.kill9();
     // RDS restarts the instance behind its endpoint, with all committed data.
-    let (moto, db, api) = (&atlantic.moto, &mut atlantic.db, &atlantic.api);
+    let (moto, db, api) = (&cardapp.moto, &mut cardapp.db, &cardapp.api);
     let recovery = async {
         eventually(TIMEOUT, "the reboot", async || {
             ensure!(!moto.calls_of("RebootDBInstance").await?.is_empty(), "not yet");
@@ -214,24 +214,24 @@ async fn database_fails_over_to_standby() -> Result<()> {
         api.set(None);
         anyhow::Ok(())
     };
-    let (finished, recovered) = tokio::join!(atlantic.example.approve("database-down"), recovery);
+    let (finished, recovered) = tokio::join!(cardapp.example.approve("database-down"), recovery);
     recovered?;
     assert_done_except(&finished?, &[])?;
 
-    let instance = atlantic.describe_instance("atlantic").await?;
+    let instance = cardapp.describe_instance("cardapp").await?;
     assert_eq!(
         (&instance["AvailabilityZone"], &instance["DBInstanceStatus"]),
         (&json!("us-east-1b"), &json!("available"))
     );
-    assert_eq!(psql(&atlantic.db.url(), "INSERT INTO users VALUES (2); SELECT count(*) FROM users")?, "2");
+    assert_eq!(psql(&cardapp.db.url(), "INSERT INTO users VALUES (2); SELECT count(*) FROM users")?, "2");
     pager.wait_for(TIMEOUT, "database-down").await?;
     eventually(TIMEOUT, "the status page to tell of the repair", async || {
-        let stages = received_values(&atlantic.status_page, "status")?;
+        let stages = received_values(&cardapp.status_page, "status")?;
         ensure!(stages.iter().any(|stage| stage == "identified"), "{stages:?}");
         Ok(())
     })
     .await?;
-    let follow_ups = atlantic.example.run_ok(&["follow-up", "list"]).await?;
+    let follow_ups = cardapp.example.run_ok(&["follow-up", "list"]).await?;
     ensure!(follow_ups.contains("post-mortem") && follow_ups.contains("5 whys"), "{follow_ups}");
     Ok(())
 }
@@ -240,23 +240,23 @@ async fn database_fails_over_to_standby() -> Result<()> {
 #[tokio::test]
 #[ignore = "make faults"]
 async fn damaged_data_is_restored_to_new_instance() -> Result<()> {
-    let mut atlantic = Atlantic::start().await?;
-    atlantic.create_database().await?;
+    let mut cardapp = Cardapp::start().await?;
+    cardapp.create_database().await?;
     let kube = Kube::fake().await?;
-    atlantic.deploy_api(&kube, 4).await?;
-    atlantic.moto.create_subnet_group(EAST, "atlantic-private").await?;
-    let old = format!("postgresql://api:{PASSWORD}@atlantic.{EAST}.rds.amazonaws.com:5432/atlantic?sslmode=require");
-    atlantic.create_secret("atlantic/DATABASE_URL", &old).await?;
-    atlantic.example.write_config().await?;
+    cardapp.deploy_api(&kube, 4).await?;
+    cardapp.moto.create_subnet_group(EAST, "cardapp-private").await?;
+    let old = format!("postgresql://api:{PASSWORD}@cardapp.{EAST}.rds.amazonaws.com:5432/cardapp?sslmode=require");
+    cardapp.create_secret("cardapp/DATABASE_URL", &old).await?;
+    cardapp.example.write_config().await?;
     let recent = "SELECT to_char(now() AT TIME ZONE 'UTC' - interval '1 hour', 'YYYY-MM-DD\"T\"HH24:MI:SS\"Z\"')";
-    let restore_time = psql(&atlantic.db.url(), recent)?;
+    let restore_time = psql(&cardapp.db.url(), recent)?;
     let parameters = [("restore_time", &*restore_time)];
-    atlantic.example.dry_run("restore-database", &parameters).await?;
-    let _daemon = atlantic.example.start().await?;
-    psql(&atlantic.db.url(), "DELETE FROM users")?;
+    cardapp.example.dry_run("restore-database", &parameters).await?;
+    let _daemon = cardapp.example.start().await?;
+    psql(&cardapp.db.url(), "DELETE FROM users")?;
 
     // Every host name leads to the one local server, which gets its rows back when RDS is asked to restore them.
-    let (moto, url) = (&atlantic.moto, atlantic.db.url());
+    let (moto, url) = (&cardapp.moto, cardapp.db.url());
     let restore = async {
         eventually(TIMEOUT, "the restore", async || {
             ensure!(!moto.calls_of("RestoreDBInstanceToPointInTime").await?.is_empty(), "not yet");
@@ -265,20 +265,20 @@ async fn damaged_data_is_restored_to_new_instance() -> Result<()> {
         .await?;
         psql(&url, "INSERT INTO users VALUES (1)")
     };
-    let (finished, restored) = tokio::join!(atlantic.example.execute("restore-database", &parameters), restore);
+    let (finished, restored) = tokio::join!(cardapp.example.execute("restore-database", &parameters), restore);
     let (finished, _) = (finished?, restored?);
     assert_done_except(&finished, &[("old-instance", Parked)])?;
     assert_eq!(prompted_steps(&finished), ["database.confirm"]);
-    let message = atlantic.complete_task("old-instance").await?;
+    let message = cardapp.complete_task("old-instance").await?;
     let name = message.strip_prefix("The database is now ").and_then(|rest| rest.split('.').next());
-    let name = name.filter(|name| *name != "atlantic").with_context(|| message.clone())?;
-    let instance = atlantic.describe_instance(name).await?;
+    let name = name.filter(|name| *name != "cardapp").with_context(|| message.clone())?;
+    let instance = cardapp.describe_instance(name).await?;
     assert_eq!(instance["DeletionProtection"], true);
-    assert_eq!(instance["DBSubnetGroup"]["DBSubnetGroupName"], "atlantic-private");
+    assert_eq!(instance["DBSubnetGroup"]["DBSubnetGroupName"], "cardapp-private");
     assert_eq!(instance["VpcSecurityGroups"][0]["VpcSecurityGroupId"], "sg-0123456789abcdef0");
     let endpoint = instance["Endpoint"]["Address"].as_str().context("an endpoint")?;
-    let new = atlantic.read_secret("atlantic/DATABASE_URL").await?;
-    assert_eq!(new, format!("postgresql://api:{PASSWORD}@{endpoint}:5432/atlantic?sslmode=require"));
+    let new = cardapp.read_secret("cardapp/DATABASE_URL").await?;
+    assert_eq!(new, format!("postgresql://api:{PASSWORD}@{endpoint}:5432/cardapp?sslmode=require"));
     assert_eq!(kube.ready_replicas(NAMESPACE, API).await?, 4);
     // The API was stopped before the secret changed, and started after it.
     let Kube::Fake(double) = &kube else { unreachable!("it is a stand-in") };
@@ -291,7 +291,7 @@ async fn damaged_data_is_restored_to_new_instance() -> Result<()> {
     let replicas: Vec<&Value> = scaled.iter().filter_map(|body| body.pointer("/spec/replicas")).collect();
     assert_eq!(replicas, [&json!(0), &json!(4)]);
     // Later plans address the new instance.
-    let plan = atlantic.example.dry_run("database-failover", &[]).await?;
+    let plan = cardapp.example.dry_run("database-failover", &[]).await?;
     ensure!(plan.contains(name), "{plan}");
     Ok(())
 }
@@ -300,33 +300,33 @@ async fn damaged_data_is_restored_to_new_instance() -> Result<()> {
 #[tokio::test]
 #[ignore = "make faults"]
 async fn cache_is_rebooted_flushed_and_bypassed() -> Result<()> {
-    let mut atlantic = Atlantic::start().await?;
+    let mut cardapp = Cardapp::start().await?;
     let kube = Kube::fake().await?;
-    atlantic.deploy_api(&kube, 2).await?;
+    cardapp.deploy_api(&kube, 2).await?;
     let params = [
-        ("CacheClusterId", "atlantic-redis-001"),
+        ("CacheClusterId", "cardapp-redis-001"),
         ("Engine", "redis"),
         ("CacheNodeType", "cache.t3.micro"),
         ("NumCacheNodes", "1"),
     ];
-    atlantic.moto.query("elasticache", EAST, "CreateCacheCluster", &params).await?;
+    cardapp.moto.query("elasticache", EAST, "CreateCacheCluster", &params).await?;
     // Shorten the wait for the cache to recover.
-    atlantic.example.replace("for = \"5s\" },", "for = \"5s\" }, timeout = \"10s\",")?;
-    atlantic.example.write_config().await?;
+    cardapp.example.replace("for = \"5s\" },", "for = \"5s\" }, timeout = \"10s\",")?;
+    cardapp.example.write_config().await?;
     for plan in ["restart-redis", "flush-redis", "bypass-redis", "use-redis"] {
-        atlantic.example.dry_run(plan, &[]).await?;
+        cardapp.example.dry_run(plan, &[]).await?;
     }
-    let _daemon = atlantic.example.start().await?;
+    let _daemon = cardapp.example.start().await?;
 
-    assert_eq!(redis_cli(&atlantic.redis, &["SET", "session:1", "ada"])?, "OK");
-    let finished = atlantic.example.execute("flush-redis", &[]).await?;
+    assert_eq!(redis_cli(&cardapp.redis, &["SET", "session:1", "ada"])?, "OK");
+    let finished = cardapp.example.execute("flush-redis", &[]).await?;
     assert_done_except(&finished, &[])?;
     assert_eq!(prompted_steps(&finished), ["approval"]);
-    assert_eq!(redis_cli(&atlantic.redis, &["EXISTS", "session:1"])?, "0");
+    assert_eq!(redis_cli(&cardapp.redis, &["EXISTS", "session:1"])?, "0");
 
     // The cache hangs, and a reboot recovers it.
-    atlantic.redis.kill9();
-    let (moto, redis) = (&atlantic.moto, &mut atlantic.redis);
+    cardapp.redis.kill9();
+    let (moto, redis) = (&cardapp.moto, &mut cardapp.redis);
     let recovery = async {
         eventually(TIMEOUT, "the reboot", async || {
             ensure!(!moto.calls_of("RebootCacheCluster").await?.is_empty(), "not yet");
@@ -335,7 +335,7 @@ async fn cache_is_rebooted_flushed_and_bypassed() -> Result<()> {
         .await?;
         redis.restart().await
     };
-    let (finished, recovered) = tokio::join!(atlantic.example.approve("redis-down"), recovery);
+    let (finished, recovered) = tokio::join!(cardapp.example.approve("redis-down"), recovery);
     recovered?;
     assert_done_except(
         &finished?,
@@ -345,18 +345,18 @@ async fn cache_is_rebooted_flushed_and_bypassed() -> Result<()> {
 
     // The cache stays down, and an operator approves bypassing it.
     let no_incident = |status: &StatusView| status.scenarios.iter().all(|scenario| scenario.incident.is_none());
-    atlantic.example.wait_for_status("the end of the incident", no_incident).await?;
-    atlantic.redis.kill9();
-    let finished = atlantic.example.approve("redis-down").await?;
+    cardapp.example.wait_for_status("the end of the incident", no_incident).await?;
+    cardapp.redis.kill9();
+    let finished = cardapp.example.approve("redis-down").await?;
     assert_done_except(&finished, &[("verify-redis", Failed), ("bypass-redis.way-back", Parked)])?;
     assert_eq!(prompted_steps(&finished), ["approval"]);
     assert_eq!(env_var(&kube, "ENABLE_REDIS").await?.as_deref(), Some("false"));
 
-    atlantic.redis.restart().await?;
-    let finished = atlantic.example.execute("use-redis", &[]).await?;
+    cardapp.redis.restart().await?;
+    let finished = cardapp.example.execute("use-redis", &[]).await?;
     assert_done_except(&finished, &[])?;
     assert_eq!(env_var(&kube, "ENABLE_REDIS").await?.as_deref(), Some("true"));
-    let message = atlantic.complete_task("bypass-redis.way-back").await?;
+    let message = cardapp.complete_task("bypass-redis.way-back").await?;
     ensure!(message.contains("use-redis"), "{message}");
     Ok(())
 }
@@ -365,67 +365,67 @@ async fn cache_is_rebooted_flushed_and_bypassed() -> Result<()> {
 #[tokio::test]
 #[ignore = "make faults"]
 async fn leaked_keys_are_revoked_rotated_and_audited() -> Result<()> {
-    let mut atlantic = Atlantic::start().await?;
+    let mut cardapp = Cardapp::start().await?;
     let kube = Kube::fake().await?;
     kube.create_deployment(NAMESPACE, "worker", 1).await?;
-    atlantic.deploy_api(&kube, 2).await?;
-    atlantic.moto.query("iam", EAST, "CreateUser", &[("UserName", "api")]).await?;
-    let created = atlantic.moto.cli(EAST, &["iam", "create-access-key", "--user-name", "api"]).await?;
+    cardapp.deploy_api(&kube, 2).await?;
+    cardapp.moto.query("iam", EAST, "CreateUser", &[("UserName", "api")]).await?;
+    let created = cardapp.moto.cli(EAST, &["iam", "create-access-key", "--user-name", "api"]).await?;
     let key = created["AccessKey"]["AccessKeyId"].as_str().context("a key")?.to_owned();
     let leaked = json!({
-        "AWS_ACCESS_KEY_ID": key, "AWS_SECRET_ACCESS_KEY": "leaked", "stripe_key": "leaked",
-        "marqeta_key": "leaked", "onfido_key": "leaked", "SMTP_PASSWORD": "another",
+        "AWS_ACCESS_KEY_ID": key, "AWS_SECRET_ACCESS_KEY": "leaked", "charges_key": "leaked",
+        "issuer_key": "leaked", "kyc_key": "leaked", "SMTP_PASSWORD": "another",
     });
-    atlantic.create_secret("atlantic/api", &leaked.to_string()).await?;
+    cardapp.create_secret("cardapp/api", &leaked.to_string()).await?;
     let rows = format!("INSERT INTO audit_logs SELECT '{key}', now() FROM generate_series(1, 3)");
-    psql(&atlantic.db.url(), &rows)?;
-    psql(&atlantic.db.url(), &format!("INSERT INTO audit_logs VALUES ('{key}', '2026-02-05T10:13:59Z')"))?;
-    atlantic.example.write_file("/etc/failoverd/rotated/aws-key-id", "AKIANEW")?;
-    let template = atlantic.example.write_file("/etc/failoverd/rotated/aws-secret", "canary-aws")?;
+    psql(&cardapp.db.url(), &rows)?;
+    psql(&cardapp.db.url(), &format!("INSERT INTO audit_logs VALUES ('{key}', '2026-02-05T10:13:59Z')"))?;
+    cardapp.example.write_file("/etc/failoverd/rotated/aws-key-id", "AKIANEW")?;
+    let template = cardapp.example.write_file("/etc/failoverd/rotated/aws-secret", "canary-aws")?;
     for vendor in VENDORS {
         // The copy has the permissions that a secret needs.
         let file = template.with_file_name(vendor);
         std::fs::copy(&template, &file)?;
         std::fs::write(&file, format!("canary-{vendor}"))?;
     }
-    atlantic.example.write_config().await?;
+    cardapp.example.write_config().await?;
     let parameters = [("user", "api"), ("key", &*key), ("since", LEAKED_AT)];
-    atlantic.example.dry_run("aws-key-leak", &parameters).await?;
-    let _daemon = atlantic.example.start().await?;
+    cardapp.example.dry_run("aws-key-leak", &parameters).await?;
+    let _daemon = cardapp.example.start().await?;
 
-    let stdout = atlantic.example.run_ok(&["declare", "SEV-1-security", "An AWS key is on GitHub"]).await?;
+    let stdout = cardapp.example.run_ok(&["declare", "SEV-1-security", "An AWS key is on GitHub"]).await?;
     let incident = stdout.split_whitespace().next().context("an incident")?.to_owned();
-    let finished = atlantic.example.execute_with("aws-key-leak", &parameters, &["--incident", &incident]).await?;
+    let finished = cardapp.example.execute_with("aws-key-leak", &parameters, &["--incident", &incident]).await?;
     let open_tasks = [("then.read-audit", Parked)];
     assert_done_except(&finished, &open_tasks)?;
     assert_eq!(prompted_steps(&finished), ["rotate"]);
-    let keys = atlantic.moto.cli(EAST, &["iam", "list-access-keys", "--user-name", "api"]).await?;
+    let keys = cardapp.moto.cli(EAST, &["iam", "list-access-keys", "--user-name", "api"]).await?;
     assert_eq!(keys["AccessKeyMetadata"][0]["Status"], "Inactive");
-    let message = atlantic.complete_task("then.read-audit").await?;
+    let message = cardapp.complete_task("then.read-audit").await?;
     ensure!(message.starts_with(&format!("3 actions were taken with {key}")), "{message}");
-    let follow_ups = atlantic.example.run_ok(&["follow-up", "list"]).await?;
+    let follow_ups = cardapp.example.run_ok(&["follow-up", "list"]).await?;
     ensure!(follow_ups.contains("privacy-officer") && follow_ups.contains("72 hours"), "{follow_ups}");
-    atlantic.example.run_ok(&["close", &incident]).await?;
+    cardapp.example.run_ok(&["close", &incident]).await?;
     let restarted = patch_count(&kube, API);
     ensure!(restarted == 1 && patch_count(&kube, "worker") == 1, "not all pods were restarted");
 
     let parameters = [("key", "sk-1"), ("since", LEAKED_AT)];
     for vendor in VENDORS {
-        let finished = atlantic.example.execute(&format!("{vendor}-key-leak"), &parameters).await?;
+        let finished = cardapp.example.execute(&format!("{vendor}-key-leak"), &parameters).await?;
         assert_done_except(&finished, &open_tasks)?;
         assert_eq!(prompted_steps(&finished), ["revoke", "rotate"]);
     }
     assert_eq!(patch_count(&kube, API), 4);
-    let actual: Value = serde_json::from_str(&atlantic.read_secret("atlantic/api").await?)?;
+    let actual: Value = serde_json::from_str(&cardapp.read_secret("cardapp/api").await?)?;
     let expected = json!({
-        "AWS_ACCESS_KEY_ID": "AKIANEW", "AWS_SECRET_ACCESS_KEY": "canary-aws", "stripe_key": "canary-stripe",
-        "marqeta_key": "canary-marqeta", "onfido_key": "canary-onfido", "SMTP_PASSWORD": "another",
+        "AWS_ACCESS_KEY_ID": "AKIANEW", "AWS_SECRET_ACCESS_KEY": "canary-aws", "charges_key": "canary-charges",
+        "issuer_key": "canary-issuer", "kyc_key": "canary-kyc", "SMTP_PASSWORD": "another",
     });
     assert_eq!(actual, expected);
-    ensure!(!atlantic.slack_received("canary-"), "a key was told");
+    ensure!(!cardapp.slack_received("canary-"), "a key was told");
 
     // Run the shared follow-up plan on its own.
-    let finished = atlantic.example.execute("after-key-leak", &parameters).await?;
+    let finished = cardapp.example.execute("after-key-leak", &parameters).await?;
     assert_done_except(&finished, &[("read-audit", Parked)])?;
     Ok(())
 }
@@ -441,18 +441,18 @@ fn patch_count(kube: &Kube, name: &str) -> usize {
 #[tokio::test]
 #[ignore = "make faults"]
 async fn api_is_repaired_on_a_real_api_server() -> Result<()> {
-    let mut atlantic = Atlantic::start().await?;
+    let mut cardapp = Cardapp::start().await?;
     let kube = Kube::real().await?;
-    atlantic.deploy_api(&kube, 2).await?;
+    cardapp.deploy_api(&kube, 2).await?;
     // There is no kubelet with logs here, so a kubectl test double echoes its arguments.
-    let double = atlantic.example.path("/var/lib/failoverd/bin/kubectl");
+    let double = cardapp.example.path("/var/lib/failoverd/bin/kubectl");
     std::fs::create_dir_all(double.parent().context("a folder")?)?;
     std::fs::write(&double, "#!/bin/sh\necho \"$*\"\n")?;
     make_executable(&double)?;
-    atlantic.example.replace("/usr/local/bin/kubectl", "/var/lib/failoverd/bin/kubectl")?;
-    atlantic.example.write_config().await?;
-    atlantic.example.dry_run("restart-api", &[("fix", "scale")]).await?;
-    let _daemon = atlantic.example.start().await?;
+    cardapp.example.replace("/usr/local/bin/kubectl", "/var/lib/failoverd/bin/kubectl")?;
+    cardapp.example.write_config().await?;
+    cardapp.example.dry_run("restart-api", &[("fix", "scale")]).await?;
+    let _daemon = cardapp.example.start().await?;
 
     let revision = async |expected: &str| -> Result<()> {
         let current = fetch_deployment(&kube).await?.metadata.annotations.unwrap_or_default();
@@ -468,31 +468,31 @@ async fn api_is_repaired_on_a_real_api_server() -> Result<()> {
         ("scale", ["restart", "undo"], 10, "bad"),
         ("undo", ["restart", "scale"], 10, "registry.invalid/main:1"),
     ] {
-        let finished = atlantic.example.execute("restart-api", &[("fix", fix)]).await?;
+        let finished = cardapp.example.execute("restart-api", &[("fix", fix)]).await?;
         assert_done_except(&finished, &[(others[0], Skipped), (others[1], Skipped)])?;
         assert_eq!(kube.ready_replicas(NAMESPACE, API).await?, replicas, "{fix}");
         let deployment = format!("get deployment {API}");
         assert_eq!(jsonpath(&kube, &deployment, ".spec.template.spec.containers[0].image").await?, image, "{fix}");
-        let log = atlantic.example.path(&format!("state.db.jobs/{}/logs.1/output.log", finished.run.id));
+        let log = cardapp.example.path(&format!("state.db.jobs/{}/logs.1/output.log", finished.run.id));
         let log = std::fs::read_to_string(&log).with_context(|| log.display().to_string())?;
         ensure!(log.contains("logs --namespace=default --selector=app=api --tail=100"), "{log}");
     }
     revision("4").await?;
 
     // If only the API is down, the daemon requests approval, and the restart fixes it.
-    atlantic.api.set_path("/health", Some(MockResponse::status(502)));
-    let (finished, healed) = tokio::join!(atlantic.example.approve("api-down"), async {
+    cardapp.api.set_path("/health", Some(MockResponse::status(502)));
+    let (finished, healed) = tokio::join!(cardapp.example.approve("api-down"), async {
         eventually(TIMEOUT, "the restart", async || revision("5").await).await?;
-        atlantic.api.set_path("/health", None);
+        cardapp.api.set_path("/health", None);
         anyhow::Ok(())
     });
     healed?;
     assert_done_except(&finished?, &[("undo", Skipped), ("scale", Skipped)])?;
 
     // An admin dashboard failure causes a notification, but no action.
-    atlantic.api.set_path("/admin/", Some(MockResponse::status(500)));
+    cardapp.api.set_path("/admin/", Some(MockResponse::status(500)));
     eventually(TIMEOUT, "the chat to be told of the dashboard", async || {
-        ensure!(atlantic.slack_received("admin-slow"), "not yet");
+        ensure!(cardapp.slack_received("admin-slow"), "not yet");
         Ok(())
     })
     .await

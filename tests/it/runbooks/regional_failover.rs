@@ -1,4 +1,4 @@
-//! The corporate-intel playbook.
+//! The insights playbook.
 
 use std::time::Duration;
 
@@ -21,19 +21,19 @@ use crate::fleet::servers::redis::{Redis, RedisOptions};
 
 const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";
-const NAMESPACE: &str = "corporate-intel";
-const API: &str = "corporate-intel-api";
-const BALANCER: &str = "backup-lb.corporate-intel.com";
-const PRIMARY: &str = "corporate-intel.us-east-1.rds.amazonaws.com";
+const NAMESPACE: &str = "insights";
+const API: &str = "insights-api";
+const BALANCER: &str = "backup-lb.insights.example";
+const PRIMARY: &str = "insights.us-east-1.rds.amazonaws.com";
 const MANIFESTS: &str = "/etc/failoverd/manifests/production.yaml";
 /// The port of restored instances in a test that restores none.
 const NO_RESTORE: u16 = 9;
-const REPLICA: &str = "corporate-intel-replica.us-west-2.rds.amazonaws.com";
+const REPLICA: &str = "insights-replica.us-west-2.rds.amazonaws.com";
 /// The Prometheus response while everything is healthy.
 const HEALTHY_METRIC: &str =
     r#"{"status":"success","data":{"resultType":"vector","result":[{"metric":{},"value":[0,"0.0001"]}]}}"#;
 
-/// The fixture that all corporate-intel tests share.
+/// The fixture that all insights tests share.
 struct Company {
     example: ExampleEnv,
     api: LocalApp,
@@ -66,16 +66,16 @@ impl Company {
         );
         psql(&db.url(), "CREATE TABLE audit_log (table_name text, action text, timestamp timestamptz)")?;
         let mut example = ExampleEnv::load("regional-failover")?;
-        example.replace("https://api.corporate-intel.com", &api.url_for(""))?;
-        example.replace("https://backup.corporate-intel.com", &backup.url_for(""))?;
-        example.replace("https://backup.staging.corporate-intel.com", &monitoring.url_for(""))?;
-        example.replace("https://status.corporate-intel.com", &status_page.url_for(""))?;
-        example.replace("http://prometheus.corporate-intel.com:9090", &monitoring.url_for(""))?;
+        example.replace("https://api.insights.example", &api.url_for(""))?;
+        example.replace("https://backup.insights.example", &backup.url_for(""))?;
+        example.replace("https://backup.staging.insights.example", &monitoring.url_for(""))?;
+        example.replace("https://status.insights.example", &status_page.url_for(""))?;
+        example.replace("http://prometheus.insights.example:9090", &monitoring.url_for(""))?;
         // Neither the test's API server nor its S3 has what these probes check.
         let healthy_probe = format!("http = {{ url = \"{}\" }}", monitoring.url_for("/well"));
         for probe in [
             r#"kubernetes = { context = "primary-cluster", nodes_ready.share = 0.7 }"#,
-            r#"s3_age = { region = "us-east-1", bucket = "corporate-intel-backups", prefix = "daily/", max_age = "26h" }"#,
+            r#"s3_age = { region = "us-east-1", bucket = "insights-backups", prefix = "daily/", max_age = "26h" }"#,
         ] {
             example.replace(probe, &healthy_probe)?;
         }
@@ -98,17 +98,17 @@ impl Company {
 
     /// Creates the zone, its name server, and an RDS replica backed by a real standby.
     async fn create_cloud_resources(&mut self, restored_port: u16) -> Result<(String, Dns)> {
-        create_db_at_port(&self.moto, EAST, "corporate-intel", restored_port).await?;
+        create_db_at_port(&self.moto, EAST, "insights", restored_port).await?;
         // The test double also looks up a replica's subnet group in the region of its source.
         for region in [EAST, WEST] {
-            self.moto.create_subnet_group(region, "corporate-intel").await?;
+            self.moto.create_subnet_group(region, "insights").await?;
         }
-        self.moto.create_replica(WEST, "corporate-intel-replica", EAST, "corporate-intel").await?;
-        self.moto.back_with_standby(WEST, "corporate-intel-replica", &self.standby).await?;
-        let zone = self.moto.create_zone("corporate-intel.com").await?;
-        let dns = Dns::start("corporate-intel.com", &["api 60 IN A 127.0.0.1", "backup-lb 60 IN A 127.0.0.2"]).await?;
-        self.moto.publish(&zone, &dns, &[("old.corporate-intel.com", "127.0.0.1"), (BALANCER, "127.0.0.2")]).await?;
-        self.moto.upsert_alias(&zone, "api.corporate-intel.com", "old.corporate-intel.com", "Z1H1FL5HABSF5").await?;
+        self.moto.create_replica(WEST, "insights-replica", EAST, "insights").await?;
+        self.moto.back_with_standby(WEST, "insights-replica", &self.standby).await?;
+        let zone = self.moto.create_zone("insights.example").await?;
+        let dns = Dns::start("insights.example", &["api 60 IN A 127.0.0.1", "backup-lb 60 IN A 127.0.0.2"]).await?;
+        self.moto.publish(&zone, &dns, &[("old.insights.example", "127.0.0.1"), (BALANCER, "127.0.0.2")]).await?;
+        self.moto.upsert_alias(&zone, "api.insights.example", "old.insights.example", "Z1H1FL5HABSF5").await?;
         self.example.replace("Z1234567890ABC", &zone)?;
         let dns_addr = dns.addr();
         let verify = format!("dns.verify = {{ servers = [\"{dns_addr}\"], via = \"{dns_addr}\", ");
@@ -188,7 +188,7 @@ async fn region_fails_over_to_a_real_api_server() -> Result<()> {
     company.db.kill9();
     let (finished, moved) = tokio::join!(automatic_run(&mut company.example), async {
         let is_moved = async || {
-            ensure!(dns.dig("api.corporate-intel.com", "A").await? == ["127.0.0.2"], "not yet");
+            ensure!(dns.dig("api.insights.example", "A").await? == ["127.0.0.2"], "not yet");
             anyhow::Ok(())
         };
         eventually(Duration::from_secs(90), "the name to lead to the backup region", is_moved).await?;
@@ -205,7 +205,7 @@ async fn region_fails_over_to_a_real_api_server() -> Result<()> {
         psql_with(&[], &company.standby.url(), "INSERT INTO companies VALUES (3); SELECT count(*) FROM companies")?,
         "INSERT 0 1\n3"
     );
-    let instance = company.describe_instance(WEST, "corporate-intel-replica").await?;
+    let instance = company.describe_instance(WEST, "insights-replica").await?;
     ensure!(instance.get("ReadReplicaSourceDBInstanceIdentifier").is_none_or(Value::is_null), "{instance}");
     let args = ["route53", "list-resource-record-sets", "--hosted-zone-id", &zone];
     ensure!(company.moto.cli(EAST, &args).await?.to_string().contains(BALANCER));
@@ -363,7 +363,7 @@ async fn corruption_and_deletion_are_undone() -> Result<()> {
     let (yesterday, before) = (ago(24)?, ago(48)?);
     let counts = format!("{{\"at\":\"{before}\",\"counts\":{{\"companies\":1000,\"filings\":0,\"metrics\":0}}}}\n");
     company.example.write_file("/var/lib/failoverd/counts.json", &counts)?;
-    upload_backup(&company.moto, &company.db.url(), EAST, "corporate-intel-backups", "daily/2026.dump").await?;
+    upload_backup(&company.moto, &company.db.url(), EAST, "insights-backups", "daily/2026.dump").await?;
     company.example.write_config().await?;
     company.example.dry_run("restore-dump", &[]).await?;
     let parameters = [("by", "user"), ("who", "mallory"), ("time", yesterday.as_str())];
@@ -384,9 +384,9 @@ async fn corruption_and_deletion_are_undone() -> Result<()> {
     assert_done_except(&finished, &[("lock-out.block-key", Skipped)])?;
     ensure!(finished.detail("audit")?.contains("7 of"), "{}", finished.detail("audit")?);
     assert_eq!(psql(&company.db.url(), "SELECT has_table_privilege('mallory', 'companies', 'DELETE')")?, "f");
-    let before = company.describe_instance(EAST, "corporate-intel-before").await?;
+    let before = company.describe_instance(EAST, "insights-before").await?;
     assert_eq!(before["DBInstanceStatus"], "available");
-    assert_eq!(before["DBSubnetGroup"]["DBSubnetGroupName"], "corporate-intel");
+    assert_eq!(before["DBSubnetGroup"]["DBSubnetGroupName"], "insights");
     let rows = query(&company.standby.url(), "SELECT count(*) FROM companies").await?;
     assert_eq!(rows[0][0].as_deref(), Some("500"), "the standby follows what was done on the primary");
     let finished = company.example.execute("lock-out", &[("by", "api-key"), ("who", "key-1")]).await?;
@@ -397,7 +397,7 @@ async fn corruption_and_deletion_are_undone() -> Result<()> {
     assert_done_except(&finished, &[("clean-up", Parked)])?;
     // The application and the new replica use the restored instance.
     let host = env_var(&fetch_deployment(&kube).await?, "POSTGRES_HOST").context("a host")?;
-    let restored = host.split('.').next().filter(|name| *name != "corporate-intel").context("a new instance")?;
+    let restored = host.split('.').next().filter(|name| *name != "insights").context("a new instance")?;
     let replica = company.describe_instance(WEST, &format!("{restored}-west")).await?;
     let source = replica["ReadReplicaSourceDBInstanceIdentifier"].as_str().unwrap_or_default();
     ensure!(source.ends_with(restored), "{replica}");

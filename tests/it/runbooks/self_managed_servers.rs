@@ -20,11 +20,11 @@ use crate::fleet::servers::prometheus::Prometheus;
 use crate::fleet::{eventually, scratch_dir};
 
 const EAST: &str = "us-east-1";
-const BUCKET: &str = "firm-template-backups";
+const BUCKET: &str = "client-sites-backups";
 /// Long enough for a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The fixture that all firm-template tests share.
+/// The fixture that all client-sites tests share.
 struct Firm {
     example: ExampleEnv,
     site: LocalApp,
@@ -52,7 +52,7 @@ impl Firm {
             Moto::start(),
             Postgres::primary(PgOptions::default()),
             Postgres::primary(PgOptions::default()),
-            Dns::start("production-server.com", &zone),
+            Dns::start("production.example", &zone),
         )?;
         let (site, slack, status_page, others, servers) = tokio::try_join!(
             LocalApp::start("site"),
@@ -67,24 +67,24 @@ impl Firm {
         let scripts_dir = scratch_dir("firm")?;
         let mut example = ExampleEnv::load("self-managed-servers")?;
         for host in ["api", "analytics", "dev", "backup-server"] {
-            example.replace(&format!("https://{host}.production-server.com"), &others.url_for(""))?;
+            example.replace(&format!("https://{host}.production.example"), &others.url_for(""))?;
         }
         for client in ["client-one", "client-two"] {
             example.replace(&format!("https://{client}.example/"), &others.url_for(&format!("/{client}")))?;
         }
-        example.replace("https://production-server.com", &site.url_for(""))?;
+        example.replace("https://production.example", &site.url_for(""))?;
         example.replace("https://status.example.com", &status_page.url_for(""))?;
-        example.replace("lb.production-server.com:443", balancer.address())?;
-        example.replace("http://monitoring.production-server.com:9090", &prometheus.url())?;
+        example.replace("lb.production.example:443", balancer.address())?;
+        example.replace("http://monitoring.production.example:9090", &prometheus.url())?;
         example.replace("198.51.100.53:53", &dns.addr().to_string())?;
-        example.replace("primary = \"db1.production-server.com", &format!("primary = \"127.0.0.1:{}", db1.port()))?;
-        example.replace("spare = \"db2.production-server.com", &format!("spare = \"localhost:{}", db2.port()))?;
+        example.replace("primary = \"db1.production.example", &format!("primary = \"127.0.0.1:{}", db1.port()))?;
+        example.replace("spare = \"db2.production.example", &format!("spare = \"localhost:{}", db2.port()))?;
         for (host, local) in [("test1", "127.0.0.1:9"), ("test2", "localhost:9")] {
-            example.replace(&format!("{host}.production-server.com"), local)?;
+            example.replace(&format!("{host}.production.example"), local)?;
         }
         example.replace("ports = [443, 5432]", &format!("ports = [{}]", db2.port()))?;
-        example.replace("/opt/firm-template", &scripts_dir.path().display().to_string())?;
-        example.replace("https://github.com/TrevorPLam/firm-template", &scripts_dir.path().display().to_string())?;
+        example.replace("/opt/client-sites", &scripts_dir.path().display().to_string())?;
+        example.replace("https://git.example/client-sites", &scripts_dir.path().display().to_string())?;
         let script = |name: &str| scripts_dir.path().join("scripts").join(name).display().to_string();
         example.replace("/usr/bin/pnpm", &script("pnpm.sh"))?;
         example.replace("/usr/bin/ssh", &script("ssh.sh"))?;
@@ -227,11 +227,11 @@ impl Firm {
     fn switchover_invocations(&self) -> Vec<String> {
         let ssh = self.example.path("/etc/failoverd/ssh.conf");
         let restart =
-            |host: &str| format!("ssh.sh -F {} {host} sudo systemctl restart firm-template.target", ssh.display());
+            |host: &str| format!("ssh.sh -F {} {host} sudo systemctl restart client-sites.target", ssh.display());
         vec![
             "pnpm.sh test:integration".into(),
-            restart("backup-server.production-server.com"),
-            restart("production-server.com"),
+            restart("backup-server.production.example"),
+            restart("production.example"),
             "restore-pitr.sh latest".into(),
             "terraform.sh -chdir=infra/database apply -input=false -auto-approve".into(),
             "verify.sh".into(),
@@ -299,7 +299,7 @@ async fn lost_database_is_restored_from_backup() -> Result<()> {
     assert_done_except(&finished, &others)?;
     assert_eq!(prompted_steps(&finished), ["db.accept-loss"]);
     assert_eq!(psql(&firm.db2.url(), COUNTS)?, "1001 500");
-    assert_eq!(firm.dns.dig("db.production-server.com", "CNAME").await?, ["localhost."]);
+    assert_eq!(firm.dns.dig("db.production.example", "CNAME").await?, ["localhost."]);
     let mut expected = firm.switchover_invocations();
     expected.push("health-check.sh".into());
     expected.sort();
@@ -344,7 +344,7 @@ async fn backup_server_takes_over() -> Result<()> {
     firm.site.set(Some(MockResponse::status(502)));
     let (dns, site) = (&firm.dns, &firm.site);
     let moved = async {
-        wait_for_dns(dns, "production-server.com", "A", "203.0.113.20").await?;
+        wait_for_dns(dns, "production.example", "A", "203.0.113.20").await?;
         // The name now resolves to the backup server.
         site.set(None);
         anyhow::Ok(())
@@ -356,7 +356,7 @@ async fn backup_server_takes_over() -> Result<()> {
         ensure!(firm.site.request_count_for(endpoint) > 0, "{endpoint} was not looked at");
     }
     assert_eq!(firm.take_invocations()?, ["check-lb.sh", "failover.sh"]);
-    let sentinel = firm.dns.dig("_failoverd.production-server.com", "TXT").await?;
+    let sentinel = firm.dns.dig("_failoverd.production.example", "TXT").await?;
     ensure!(sentinel.len() == 1, "{sentinel:?}");
     firm.wait_for_resolved().await
 }
@@ -404,7 +404,7 @@ async fn damaged_data_is_restored_selected_and_corrected() -> Result<()> {
     assert_eq!(prompted_steps(&finished), ["assess.scope", "db.accept-loss"]);
     ensure!(firm.take_invocations()?.contains(&format!("restore-pitr.sh {at}")));
     assert_eq!(psql(&firm.db2.url(), "SELECT count(*) FROM clients WHERE name LIKE 'client %'")?, "1001");
-    assert_eq!(firm.dns.dig("db.production-server.com", "CNAME").await?, ["localhost."]);
+    assert_eq!(firm.dns.dig("db.production.example", "CNAME").await?, ["localhost."]);
     let refused = psql(&live, "DELETE FROM clients").expect_err("the old database takes writes");
     ensure!(refused.to_string().contains("read-only transaction"), "{refused}");
     Ok(())
@@ -445,7 +445,7 @@ async fn breach_is_contained_and_assessed() -> Result<()> {
     ensure!(refused.to_string().contains("not permitted to log in"), "{refused}");
     let invocations = firm.take_invocations()?;
     for host in ["lb", "backup-server"] {
-        let blocked = format!("{host}.production-server.com sudo ip route replace blackhole 198.51.100.7");
+        let blocked = format!("{host}.production.example sudo ip route replace blackhole 198.51.100.7");
         ensure!(invocations.iter().any(|line| line.ends_with(&blocked)), "{invocations:?}");
     }
     ensure!(invocations.contains(&"check-unauthorized.sh".to_owned()), "{invocations:?}");
@@ -469,7 +469,7 @@ async fn everything_is_rebuilt_elsewhere() -> Result<()> {
     let balancer = firm.balancer.take().context("the load balancer")?.address().to_owned();
     let (dns, site) = (&firm.dns, &firm.site);
     let moved = async {
-        wait_for_dns(dns, "production-server.com", "A", "203.0.113.20").await?;
+        wait_for_dns(dns, "production.example", "A", "203.0.113.20").await?;
         site.set(None);
         // An operator has replaced the lost load balancer.
         anyhow::Ok(TcpListener::bind(&balancer).await?)
@@ -485,7 +485,7 @@ async fn everything_is_rebuilt_elsewhere() -> Result<()> {
     let prompted: Vec<&str> = prompted_steps(&finished).into_iter().filter(|step| !open_tasks.contains(step)).collect();
     assert_eq!(prompted, ["certificates", "db.accept-loss", "load-balancers"]);
     assert_eq!(psql(&firm.db2.url(), COUNTS)?, "1001 500");
-    assert_eq!(firm.dns.dig("db.production-server.com", "CNAME").await?, ["localhost."]);
+    assert_eq!(firm.dns.dig("db.production.example", "CNAME").await?, ["localhost."]);
     let clone = firm.example.path("/var/lib/failoverd/rebuild");
     let pnpm = |subcommand: &str| format!("pnpm.sh {subcommand}");
     let mut expected = firm.switchover_invocations();

@@ -54,11 +54,11 @@ fn declared_incident_lifecycle() {
     let mut rotate = small_plan("rotate", "revoke", EffectKind::Route);
     rotate.steps.push(step_with_work("settle", &["revoke"], Work::Wait { duration: HumanDuration::secs(5) }));
     let mut harness = Harness::settled(public_settings(|s| s.plans.push(rotate)));
-    let answer = declare(&mut harness, "A Stripe key is on GitHub", false).unwrap();
+    let answer = declare(&mut harness, "A payment key is on GitHub", false).unwrap();
     let id = harness.incident();
     assert!(answer.text.starts_with(&format!("{id} is open")), "{}", answer.text);
     let status = harness.engine.status(harness.now);
-    assert_eq!((status.declared[0].what.as_str(), status.escalations[0].told.len()), ("A Stripe key is on GitHub", 1));
+    assert_eq!((status.declared[0].what.as_str(), status.escalations[0].told.len()), ("A payment key is on GitHub", 1));
     harness.run_for(40 * 60);
     let count = |harness: &Harness, kind| harness.notices_of(kind).len();
     assert_eq!(count(&harness, NoticeKind::Unanswered), 1);

@@ -27,11 +27,11 @@ address.set = { file = "/nowhere/db.url", host = "new.example" }
 async fn declared_incident_has_plan_status_page_and_report() -> Result<()> {
     let shop = Shop::open(ShopOptions { extra_config: EXTRA_CONFIG, ..ShopOptions::default() }).await?;
     let _daemon = shop.start().await?;
-    let opened = shop.run_ok(&["declare", "P0", "A Stripe key is on GitHub", "--since", "20m", "--public"]).await?;
+    let opened = shop.run_ok(&["declare", "P0", "A payment key is on GitHub", "--since", "20m", "--public"]).await?;
     let id = opened.split_whitespace().next().context("an incident")?.to_owned();
     assert_contains(
         &shop.run_ok(&["status"]).await?,
-        &[&id, "A Stripe key is on GitHub", "declared by", "failoverd close"],
+        &[&id, "A payment key is on GitHub", "declared by", "failoverd close"],
     );
     assert_contains(&shop.run_failing(1, &["declare", "P9", "something else"]).await?, &["there is no severity P9"]);
 
@@ -46,7 +46,7 @@ async fn declared_incident_has_plan_status_page_and_report() -> Result<()> {
     shop.wait_for_run_end().await?;
     assert_eq!(shop.hooks.request_count_for("/revoke"), 1);
     assert_contains(&shop.run_ok(&["close", "--note", "rotated"]).await?, &[&format!("{id} is closed")]);
-    assert_contains(&shop.run_ok(&["report", &id]).await?, &["A Stripe key is on GitHub", "rotate", "rotated"]);
+    assert_contains(&shop.run_ok(&["report", &id]).await?, &["A payment key is on GitHub", "rotate", "rotated"]);
     assert_contains(&shop.run_ok(&["follow-up", "list"]).await?, &["post-mortem"]);
     let pages = || {
         let request = shop.hooks.recorded_requests().into_iter().filter(|request| request.path == "/page");
@@ -60,7 +60,7 @@ async fn declared_incident_has_plan_status_page_and_report() -> Result<()> {
         Ok(())
     })
     .await?;
-    ensure!(!format!("{:?}", pages()).contains("Stripe"), "customers read nothing of ours");
+    ensure!(!format!("{:?}", pages()).contains("payment key"), "customers read nothing of ours");
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! The servers and the configuration that the Waqiti tests share.
+//! The servers and the configuration that the Payapp tests share.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::runbooks::external::psql;
 
 pub const EAST: &str = "us-east-1";
 pub const WEST: &str = "us-west-2";
-pub const NAMESPACE: &str = "waqiti";
+pub const NAMESPACE: &str = "payapp";
 pub const TIMEOUT: Duration = Duration::from_secs(90);
 pub const SERVICES: [&str; 12] = [
     "payment-service",
@@ -42,14 +42,14 @@ pub const SCHEMA: &str = "
         SELECT payment, max(booked_at) AS booked_at FROM ledger GROUP BY payment HAVING sum(amount) <> 0;
     INSERT INTO ledger SELECT i, a FROM generate_series(1, 100) i, (VALUES (1), (-1)) AS of (a)";
 
-/// The fixture that all Waqiti tests share.
-pub struct Waqiti {
+/// The fixture that all Payapp tests share.
+pub struct Payapp {
     pub example: ExampleEnv,
     pub api: LocalApp,
     pub dr_api: LocalApp,
     pub status_page: LocalApp,
     pub slack: LocalApp,
-    pub stripe: LocalApp,
+    pub charges: LocalApp,
     pub zones: [Option<TcpSink>; 3],
     pub cluster: Option<TcpSink>,
     pub dr_cluster: TcpSink,
@@ -65,7 +65,7 @@ pub struct Waqiti {
     pub moto: Moto,
 }
 
-impl Waqiti {
+impl Payapp {
     pub async fn start() -> Result<Self> {
         let db = Postgres::primary(PgOptions::default()).await?;
         psql(&db.url(), SCHEMA)?;
@@ -75,15 +75,15 @@ impl Waqiti {
         let cache = Redis::primary(RedisOptions::default()).await?;
         let (replica, dr_cache) = (cache.replica().await?, cache.replica().await?);
         let listen = TcpSink::bind;
-        let record = json!([{ "id": "r1", "type": "CNAME", "name": "api.waqiti.example", "ttl": 60,
-            "content": "lb.us-east-1.waqiti.example", "proxied": false, "comment": "" }]);
-        let waqiti = Self {
+        let record = json!([{ "id": "r1", "type": "CNAME", "name": "api.payapp.example", "ttl": 60,
+            "content": "lb.us-east-1.payapp.example", "proxied": false, "comment": "" }]);
+        let payapp = Self {
             example: ExampleEnv::load("tiered-recovery")?,
             api: LocalApp::start(EAST).await?,
             dr_api: LocalApp::start(WEST).await?,
             status_page: LocalApp::start("status").await?,
             slack: LocalApp::start("slack").await?,
-            stripe: LocalApp::start("stripe").await?,
+            charges: LocalApp::start("charges").await?,
             zones: [Some(listen().await?), Some(listen().await?), Some(listen().await?)],
             cluster: Some(listen().await?),
             dr_cluster: listen().await?,
@@ -97,29 +97,29 @@ impl Waqiti {
             cloudflare: MockCloudflare::start(record).await?,
             moto: Moto::start().await?,
         };
-        waqiti.configure().await
+        payapp.configure().await
     }
 
     pub async fn configure(mut self) -> Result<Self> {
         let example = &mut self.example;
-        example.replace("https://api.waqiti.example", &self.api.url_for(""))?;
-        example.replace("https://dr.waqiti.example", &self.dr_api.url_for(""))?;
+        example.replace("https://api.payapp.example", &self.api.url_for(""))?;
+        example.replace("https://dr.payapp.example", &self.dr_api.url_for(""))?;
         example.replace("https://status.example.com/api", &self.status_page.url_for("/api"))?;
         example.replace(
             "cloudflare.dns = { zone",
             &format!("cloudflare.dns = {{ base_url = \"{}\", zone", self.cloudflare.url),
         )?;
         for provider in [
-            "api.stripe.com",
-            "production.plaid.com",
-            "api.twilio.com",
-            "waqiti.auth0.com",
-            "api.sendgrid.com",
-            "api.cloudflare.com",
-            "api.datadoghq.com",
-            "events.pagerduty.com",
+            "api.charges.example",
+            "api.banking.example",
+            "api.sms.example",
+            "identity.example",
+            "api.mailer.example",
+            "api.cdn.example",
+            "api.tracing.example",
+            "events.pager.example",
         ] {
-            example.replace(&format!("https://{provider}"), &self.stripe.url_for(""))?;
+            example.replace(&format!("https://{provider}"), &self.charges.url_for(""))?;
         }
         // The user journey in staging, where the login returns a token.
         example.replace("https://api.staging.example", &self.slack.url_for(""))?;
@@ -136,7 +136,7 @@ impl Waqiti {
         }
         example.replace("  causes.provider_event = \"down\" }", "")?;
         example.replace("prometheus.url = ", "# ")?;
-        example.replace("probes.ZONE.tcp.address = \"ZONE.ingress.waqiti.example:443\"", "")?;
+        example.replace("probes.ZONE.tcp.address = \"ZONE.ingress.payapp.example:443\"", "")?;
         let mut zones = "[probes]\n".to_owned();
         for (zone, listener) in ["a", "b", "c"].into_iter().zip(&self.zones) {
             let address = listener.as_ref().context("it is there")?.address();
@@ -144,8 +144,8 @@ impl Waqiti {
         }
         example.replace("[probes]\n", &zones)?;
         let cluster = self.cluster.as_ref().context("it is there")?;
-        example.replace("kubernetes.us-east-1.waqiti.example:6443", cluster.address())?;
-        example.replace("kubernetes.us-west-2.waqiti.example:6443", self.dr_cluster.address())?;
+        example.replace("kubernetes.us-east-1.payapp.example:6443", cluster.address())?;
+        example.replace("kubernetes.us-west-2.payapp.example:6443", self.dr_cluster.address())?;
         for (name, port) in [
             ("postgres-a", self.db.port()),
             ("postgres-b", self.standby.port()),
@@ -155,7 +155,7 @@ impl Waqiti {
             ("redis-b", self.replica.port()),
             ("redis-dr", self.dr_cache.port()),
         ] {
-            example.replace(&format!("{name}.waqiti.example"), &local_address(port))?;
+            example.replace(&format!("{name}.payapp.example"), &local_address(port))?;
         }
         example.write_file("/etc/failoverd/ledger.url", &self.db.url())?;
         example.write_file("/etc/failoverd/cache.url", &self.cache.url())?;
@@ -172,17 +172,17 @@ impl Waqiti {
             self.moto.cli(WEST, &["sns", "create-topic", "--name", topic]).await?;
         }
         let location = format!("LocationConstraint={WEST}");
-        let bucket = ["s3api", "create-bucket", "--bucket", "waqiti-audit", "--create-bucket-configuration", &location];
+        let bucket = ["s3api", "create-bucket", "--bucket", "payapp-audit", "--create-bucket-configuration", &location];
         self.moto.cli(WEST, &bucket).await?;
         // Nothing is deployed in the DR region during normal operation, and a provider requires an API key.
         self.dr_api.set(Some(MockResponse::status(503)));
-        self.stripe.set(Some(MockResponse::status(401)));
+        self.charges.set(Some(MockResponse::status(401)));
         Ok(self)
     }
 
     pub fn use_clusters(&mut self, prod: &Kube, dr: &Kube) -> Result<()> {
         // Staging has its own context but shares the production server, because API servers are expensive to start.
-        self.example.kubeconfig(&[("waqiti-prod", prod), ("waqiti-dr", dr), ("waqiti-staging", prod)])?;
+        self.example.kubeconfig(&[("payapp-prod", prod), ("payapp-dr", dr), ("payapp-staging", prod)])?;
         let manifests = self.example.path("/etc/failoverd/manifests/dr");
         std::fs::create_dir_all(&manifests)?;
         let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": NAMESPACE } });
