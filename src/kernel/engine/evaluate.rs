@@ -47,6 +47,8 @@ impl Engine {
             return self.evaluate_as_follower(now);
         }
         self.monitor.expire_tilt(now.mono);
+        // Any event may come before the tick of an expired timer, which is forgotten at the end of this evaluation.
+        self.mark_affected(self.wake.is_some_and(|wake| wake <= now.mono));
         let scope = std::mem::take(&mut self.dirty);
         run_scheduled_switchovers(&mut self.run_context(), now);
         self.evaluate_until_stable(now, scope);

@@ -242,7 +242,7 @@ fn all_active() -> Harness {
 fn loads_after(harness: &mut Harness, region: &str, observation: Observation) -> Vec<String> {
     let earlier = harness.runs().len();
     harness.set_observation(region, observation);
-    harness.run_for(400);
+    harness.run_for(40);
     let plans = harness.runs().into_iter().skip(earlier).map(|run| &run.plan);
     plans.map(|plan| format!("{} {}", plan.name, plan.parameters[0].value.clone().unwrap_or_default())).collect()
 }
