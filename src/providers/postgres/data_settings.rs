@@ -15,6 +15,7 @@ use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_at_least_one, validate_not_empty};
 use crate::sdk::config::values::secret::SecretText;
+use crate::sdk::retention::TAKEN;
 use crate::{Output, Parameters};
 use kernel::model::{EffectKind, HumanDuration, ResourceKind, Touch};
 
@@ -140,9 +141,15 @@ impl Parameters for PostgresFollow {
 /// `postgres.restore` restores a dump that `pg_dump` made. Done when the restore has ended without an error. A dump that
 /// was packed with gzip is first unpacked next to itself, which needs the space.
 ///
-/// The database must exist. It must have no user tables, unless `clean = true`, which first drops what the dump
-/// contains. Without `jobs`, the restore is one transaction: all or nothing. With `tables`, only these tables and their
-/// data are restored, without their indexes and constraints.
+/// The dump is first read to its end. One that is cut off, or has the data of no table, is refused.
+///
+/// The database must exist. It must have no user tables, unless `clean = true`. The dump is then restored into a new
+/// database on the same server, which takes the name of the live one when it is complete. The live one is kept as
+/// `NAME_before_TIME`. Where a swap is not possible, the live database is dumped beside `daemon.state`, and then
+/// replaced in one transaction.
+///
+/// With `tables`, these are restored into a temporary database and copied as by `postgres.restore_rows`: with `clean`,
+/// in its mode `replace`.
 ///
 /// Prefer dumps in the custom format (`pg_dump --format=custom`), which `pg_restore` restores. A plain dump (`.sql`,
 /// `.sql.gz`) is restored with `psql`, always whole, in one transaction and into an empty database: `clean`, `tables` and
@@ -167,11 +174,13 @@ pub struct PostgresRestore {
     /// Tables to restore: `table` or `schema.table` (default: all of the dump).
     #[serde(default)]
     pub tables: Vec<String>,
-    /// Whether to drop first what is restored (`--clean --if-exists`; default: false). Needs an `approval` step before
-    /// it.
+    /// Whether to replace what the database holds (default: false). Needs an `approval` step before it.
     #[serde(default)]
     pub clean: bool,
-    /// Number of connections that restore in parallel. The restore is then not one transaction.
+    /// Whether to delete what `clean` replaces, instead of keeping it (default: false, and always true in a drill).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub discard: bool,
+    /// Number of connections that restore in parallel. If it fails in an empty database, a part stays there.
     #[serde(default)]
     pub jobs: Option<u32>,
     /// Whether to leave out owners and grants, so that everything belongs to the user of `url` (default: false).
@@ -187,14 +196,23 @@ pub struct PostgresRestore {
 
 impl PostgresRestore {
     /// The outputs available to later steps.
-    pub const OUTPUTS: &'static [Output] =
-        &[Output { name: "tables", meaning: "the number of tables in the database after the restore", sample: "12" }];
+    pub const OUTPUTS: &'static [Output] = &[
+        Output { name: "tables", meaning: "the number of tables in the database after the restore", sample: "12" },
+        SUMMARY,
+        TAKEN,
+    ];
 }
+
+pub(super) const SUMMARY: Output = Output {
+    name: "summary",
+    meaning: "what was restored from where, and where the replaced data is kept",
+    sample: "restored shop.dump, a dump of shop from 2026-11-01 03:30:00",
+};
 
 impl RequiredPermissions for PostgresRestore {
     const NEEDS: &'static [Requirement<Self>] = &[
         Requirement::manual(
-            "to own the database, the roles that own the dump's objects (or `no_owner`), and a `pg_restore` (`psql` for a plain dump) that is not older than the `pg_dump` that made the dump",
+            "to own the database, `CREATEDB` for `tables`, the roles that own the dump's objects (or `no_owner`), and a `pg_restore` (`psql` for a plain dump) that is not older than the `pg_dump` that made the dump",
         ),
         Requirement::call(|params| Endpoint::Postgres(params.url.clone())),
     ];
@@ -361,12 +379,12 @@ impl Parameters for PostgresCompareCounts {
 }
 
 /// Requires an absolute path, because the daemon's working directory is not that of the configuration's author.
-fn check_absolute(report: &mut Report<'_>, at: &Path, path: Option<&PathBuf>) {
+pub(super) fn check_absolute(report: &mut Report<'_>, at: &Path, path: Option<&PathBuf>) {
     if let Some(path) = path.filter(|path| !path.is_absolute()) {
         report.error("not_absolute", at, format!("`{}` is not an absolute path", path.display()), "begin with `/`");
     }
 }
 
-fn usr_bin() -> PathBuf {
+pub(super) fn usr_bin() -> PathBuf {
     "/usr/bin".into()
 }

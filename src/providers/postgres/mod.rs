@@ -29,6 +29,9 @@ use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use agent::client::AgentAddress;
 pub use agent::probe::AgentProbe;
+pub use backup::settings::{
+    PostgresCompareLive, PostgresDump, PostgresRestorePointInTime, PostgresRestoreRows, RowMode,
+};
 pub use data_settings::{OnDiverged, PostgresCompareCounts, PostgresFollow, PostgresRestore};
 pub use probe_settings::PostgresProbe;
 pub use promote::Promote;
@@ -57,6 +60,14 @@ actions! {
         CatchUp(PostgresCatchUp) = "postgres.catch_up",
         /// Has an agent save the writes that only its server has, and make it a standby.
         Rejoin(PostgresRejoin) = "postgres.rejoin",
+        /// Takes a dump, and deletes those that have expired.
+        Dump(PostgresDump) = "postgres.dump",
+        /// Recovers a base backup to a point in time, in a server on the side.
+        RestorePointInTime(PostgresRestorePointInTime) = "postgres.restore_point_in_time",
+        /// Copies tables or rows from a restored copy into the live database.
+        RestoreRows(PostgresRestoreRows) = "postgres.restore_rows",
+        /// Lists the tables and rows of a restored copy beside the live ones.
+        CompareLive(PostgresCompareLive) = "postgres.compare_live",
     }
 }
 
@@ -78,7 +89,11 @@ pub(crate) fn build(action: PostgresAction, clients: Arc<Clients>) -> Result<Box
         PostgresAction::CatchUp(params) => Box::new(reprotect::catch_up::CatchUp(params)),
         PostgresAction::Rejoin(params) => Box::new(reprotect::rejoin::Rejoin { params, clients }),
         PostgresAction::Follow(params) => Box::new(follow::Follow::new(params)),
-        PostgresAction::Restore(params) => Box::new(backup::restore::Restore::new(params)?),
+        PostgresAction::Restore(params) => Box::new(backup::restore::Restore::new(params, clients)?),
+        PostgresAction::Dump(params) => Box::new(backup::take_dump::TakeDump(params)),
+        PostgresAction::RestorePointInTime(params) => Box::new(backup::point_in_time::PointInTime::new(params)?),
+        PostgresAction::RestoreRows(params) => Box::new(backup::restore_rows::RestoreRows { params, clients }),
+        PostgresAction::CompareLive(params) => Box::new(backup::compare_live::CompareLive(params)),
         PostgresAction::CompareCounts(params) => Box::new(backup::compare_counts::CompareCounts::new(params)?),
     })
 }

@@ -13,6 +13,7 @@ pub mod probe;
 pub mod prober;
 pub mod readiness;
 pub(crate) mod rejoin;
+pub(crate) mod retention;
 pub mod sanitize;
 pub(crate) mod sync;
 pub mod traits;

@@ -1,110 +1,78 @@
 //! `postgres.restore`.
 //!
-//! Makes three changes in order: it writes this step's progress marker, runs `pg_restore` or `psql`, and marks the
-//! restore as finished. After a crash at any point, the marker determines what to do: see [`RestoreState`]. The objects
-//! of a plain dump cannot be dropped automatically, so `psql` finishes the marker itself, inside the restore's
-//! transaction.
+//! It proves that the dump is complete, writes the step's marker, restores, and marks the restore as finished. After a
+//! crash at any point, the marker determines what to do: see [`Progress`]. Live data changes only in one transaction,
+//! and is kept.
 
-use std::ffi::OsString;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
 use serde_json::Value;
 
+use super::archive::{Archive, modified_time};
+use super::progress::{Progress, count_tables, mark_begun, mark_result, marker_key};
 use super::restore_marker::RestoreMarker;
-use crate::postgres::PostgresRestore;
-use crate::postgres::client::dump::{Dump, DumpFormat, Unpacked, unpack};
-use crate::postgres::client::programs::{Program, Target};
+use super::rows::{Request, Transfer};
+use super::settings::RowMode;
+use super::side::{SideDatabase, check_may_create, obstacle_to_swap};
+use super::tools::{PendingFile, Tools, replaced_path};
+use crate::postgres::client::dump::{Dump, DumpFormat};
 use crate::postgres::client::{Session, connect};
-use crate::postgres::quote::{quote_identifier, quote_literal};
-use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, run_blocking, single_output};
-use crate::sdk::clients::Failure;
-use crate::sdk::traits::{ActionContext, ActionResult, Denied, ParameterError, TryAction, fenced_message};
-use kernel::model::{Applied, Observed, Outputs, Verified};
+use crate::postgres::{PostgresRestore, epoch};
+use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, run_blocking, single_output};
+use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::retention::TAKEN;
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ParameterError, TryAction};
+use kernel::model::{Applied, Observed, Verified};
 
-/// Counts the user tables.
-const USER_TABLES_QUERY: &str = "SELECT count(*)::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
-    WHERE c.relkind IN ('r', 'p') AND n.nspname NOT IN ('pg_catalog', 'information_schema') \
-    AND n.nspname NOT LIKE 'pg\\_toast%' AND n.nspname NOT LIKE 'pg\\_temp%' AND NOT EXISTS \
-    (SELECT 1 FROM pg_depend d WHERE d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e')";
+/// Selects the keys and indexes that partitions inherit, deepest first, as a dump lists them.
+const PARTITION_INDEXES_QUERY: &str = "
+    SELECT coalesce('CONSTRAINT ' || nspname || ' ' || t.relname || ' ' || conname, 'INDEX ' || nspname || ' ' || i.relname)
+    FROM pg_class i JOIN pg_namespace n ON n.oid = i.relnamespace
+        LEFT JOIN pg_constraint ON conindid = i.oid AND contype <> 'f' LEFT JOIN pg_class t ON t.oid = conrelid
+    WHERE i.relispartition AND i.relkind IN ('i', 'I')
+    ORDER BY (SELECT count(*) FROM pg_partition_ancestors(i.oid)) DESC";
 
 /// Restores a dump.
 pub(crate) struct Restore {
     params: PostgresRestore,
+    clients: Arc<Clients>,
 }
 
-/// The state of the restore according to this step's marker.
-enum RestoreState {
-    /// The restore has not started. The target has this many user tables.
-    NotStarted { tables: u64 },
-    /// The restore started but did not finish, so any tables are its own. `last_error` describes the last attempt.
-    Interrupted { last_error: String, tables: u64 },
-    /// A session of the restore is still active.
-    Running { sessions: u64 },
-    /// The restore succeeded.
-    Finished { at: String, tables: u64 },
-}
-
-/// Returns the `psql` arguments for one transaction that stops at the first error and ignores `.psqlrc`.
-/// <https://www.postgresql.org/docs/current/app-psql.html>
-fn psql_arguments() -> Vec<OsString> {
-    ["--no-psqlrc", "--quiet", "--output=/dev/null", "--single-transaction", "--set=ON_ERROR_STOP=1"]
-        .map(Into::into)
-        .into()
+/// What the database holds before an attempt.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Destination {
+    Empty,
+    /// An emptied former primary, which an earlier switch has fenced.
+    EmptyAndFenced,
+    /// Only what an earlier attempt of this step has restored.
+    Leftovers,
+    Live,
 }
 
 impl Restore {
-    pub(crate) fn new(params: PostgresRestore) -> Result<Self, ParameterError> {
+    pub(crate) fn new(params: PostgresRestore, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         let is_valid = |name: &String| crate::postgres::settings::is_table_name(name);
         match params.tables.iter().find(|name| !is_valid(name)) {
             Some(name) => Err(ParameterError::invalid(name, "the name of a table")),
             None if params.jobs == Some(0) => Err(ParameterError::Constraint("`jobs` must be at least 1")),
-            None => Ok(Self { params }),
+            None => Ok(Self { params, clients }),
         }
     }
 
-    /// Returns the key that identifies this run and step in the target database.
-    fn marker_key(context: &ActionContext) -> String {
-        let run = context.run.as_ref().map_or("dry-run", |run| run.as_str());
-        format!("{run}/{}", context.step)
-    }
-
-    /// Returns the `application_name` of the restore's sessions. PostgreSQL truncates it to 63 bytes.
-    fn session_name(context: &ActionContext) -> String {
-        let key: String = Self::marker_key(context).chars().filter(char::is_ascii_graphic).collect();
-        format!("failoverd {key}").chars().take(63).collect()
-    }
-
+    /// Opens a session. None is kept while a program runs, which may take hours.
     async fn connect(&self, context: &ActionContext) -> Result<Session, Failure> {
         connect(&self.params.url, self.params.ca_file.as_deref(), call_deadline(context, READ_TIMEOUT)).await
     }
 
-    async fn fetch_state(&self, context: &ActionContext, session: &Session) -> Result<RestoreState, Failure> {
-        let deadline = call_deadline(context, READ_TIMEOUT);
-        if session.is_in_recovery(deadline).await? {
-            return Err(Failure::refused("in recovery: a dump cannot be restored into a standby"));
-        }
-        let tables = session.query_count(USER_TABLES_QUERY, deadline).await?;
-        let (comment, _) = fetch_comment(session, deadline).await?;
-        let Some(marker) = RestoreMarker::parse(&comment, &Self::marker_key(context)) else {
-            return Ok(RestoreState::NotStarted { tables });
-        };
-        if marker.epoch > context.epoch.0 {
-            return Err(Failure::refused(fenced_message("this restore", marker.epoch, context.epoch.0)));
-        }
-        if let Some(at) = marker.finished_at {
-            return Ok(RestoreState::Finished { at, tables });
-        }
-        let name = quote_literal(&Self::session_name(context));
-        let sql = format!("SELECT count(*)::text FROM pg_stat_activity WHERE application_name = {name}");
-        match session.query_count(&sql, deadline).await? {
-            0 => Ok(RestoreState::Interrupted { last_error: marker.last_error, tables }),
-            sessions => Ok(RestoreState::Running { sessions }),
-        }
+    fn tools<'a>(&'a self, context: &'a ActionContext) -> Result<Tools<'a>, Failure> {
+        Tools::new(context, &self.params.url, &self.params.bin_directory)
     }
 
-    /// Inspects the dump, and fails if its format does not support the step's options.
-    fn inspect_dump(&self) -> Result<Dump, Failure> {
+    /// Returns the dump's format, and fails if it does not support the step's options.
+    fn check_format(&self) -> Result<DumpFormat, Failure> {
         let (params, dump) = (&self.params, Dump::detect_file(&self.params.dump)?);
         if dump.form == DumpFormat::Plain && (params.clean || params.no_owner || !params.tables.is_empty()) {
             return Err(Failure::refused(format!(
@@ -113,218 +81,290 @@ impl Restore {
                 params.dump.display()
             )));
         }
-        Ok(dump)
+        Ok(dump.form)
     }
 
-    /// Checks that the restore may start. Returns true if it must drop objects first: with `clean`, or after its own
-    /// earlier attempt.
-    fn check_can_start(&self, form: DumpFormat, state: &RestoreState) -> Result<bool, Failure> {
-        match state {
-            RestoreState::NotStarted { tables: 0 } => Ok(self.params.clean),
-            RestoreState::NotStarted { .. } if self.params.clean => Ok(true),
-            RestoreState::NotStarted { tables } => Err(Failure::refused(format!(
-                "restore target exists already: it has {tables} tables; restore into an empty database{}",
-                if form == DumpFormat::Custom {
-                    ", or set `clean = true` to drop what the dump holds first"
-                } else {
-                    ""
-                }
-            ))),
-            // A failed plain restore is rolled back, unless the dump has large objects, which commit the transaction
-            // midway.
-            RestoreState::Interrupted { tables: 1.., last_error } if form == DumpFormat::Plain => {
-                Err(Failure::refused(format!(
-                    "a part of the dump was restored, and a plain one cannot be restored over it: empty the database, then \
-                 try again{}{last_error}",
-                    if last_error.is_empty() { "" } else { "; the last try: " }
-                )))
-            }
-            RestoreState::Interrupted { .. } => Ok(true),
-            RestoreState::Running { sessions } => {
-                Err(Failure::retryable(format!("{sessions} sessions of an earlier restore are still at work")))
-            }
-            RestoreState::Finished { at, .. } => Err(Failure::retryable(format!("it ended at {at} already"))),
-        }
-    }
-
-    /// Decompresses the dump. Neither program reads a compressed file, and `pg_restore` needs a file for parallel jobs.
-    async fn decompress(&self, context: &ActionContext) -> Result<Unpacked, Failure> {
-        let (path, deadline) = (self.params.dump.clone(), call_deadline(context, Duration::MAX));
-        run_blocking(deadline, move || unpack(&path, deadline)).await?
-    }
-
-    fn program(
-        &self,
-        context: &ActionContext,
-        target: &Target,
-        form: DumpFormat,
-        clean: bool,
-        dump: PathBuf,
-    ) -> Program {
-        let (name, mut arguments) = match form {
-            DumpFormat::Custom => ("pg_restore", self.pg_restore_arguments(clean)),
-            DumpFormat::Plain => ("psql", psql_arguments()),
-        };
-        arguments.extend(["--no-password".into(), "--dbname".into(), target.url.clone().into()]);
-        match form {
-            DumpFormat::Custom => arguments.extend(["--".into(), dump.into_os_string()]),
-            DumpFormat::Plain => {
-                let finish_sql = RestoreMarker::finish_statement(&Self::marker_key(context), context.epoch.0);
-                arguments.extend(["--file".into(), dump.into_os_string(), "--command".into(), finish_sql.into()]);
-            }
-        }
-        let mut environment = target.environment();
-        environment.push(("PGAPPNAME", Self::session_name(context)));
-        Program { path: self.params.bin_directory.join(name), arguments, environment, owner: None }
-    }
-
-    fn pg_restore_arguments(&self, clean: bool) -> Vec<OsString> {
-        let mut arguments: Vec<OsString> = vec!["--exit-on-error".into()];
-        if clean {
-            arguments.extend(["--clean", "--if-exists"].map(Into::into));
-        }
-        match self.params.jobs {
-            Some(jobs) => arguments.extend(["--jobs".into(), jobs.to_string().into()]),
-            None => arguments.push("--single-transaction".into()),
-        }
-        if self.params.no_owner {
-            arguments.extend(["--no-owner", "--no-privileges"].map(Into::into));
-        }
-        for name in &self.params.tables {
-            // `pg_restore` takes literal names here, not patterns, and takes the schema separately.
-            if let Some((schema, table)) = name.split_once('.') {
-                arguments.extend(["--schema".into(), schema.into(), "--table".into(), table.into()]);
-            } else {
-                arguments.extend(["--table".into(), name.into()]);
-            }
-        }
-        arguments
-    }
-
-    /// Writes this step's marker.
-    async fn write_marker(
+    async fn check_can_start(
         &self,
         context: &ActionContext,
         session: &Session,
-        finished: bool,
-        last_error: &str,
-    ) -> ActionResult<()> {
-        let deadline = call_deadline(context, READ_TIMEOUT);
-        let (comment, database) = fetch_comment(session, deadline).await?;
-        let finished = match finished {
-            true => Some(session.query_value("SELECT date_trunc('second', now())::text", deadline).await?),
-            false => None,
-        };
-        let marker = RestoreMarker { epoch: context.epoch.0, finished_at: finished, last_error: last_error.to_owned() };
-        let text = quote_literal(&marker.merge_into(&comment, &Self::marker_key(context)));
-        let statement = format!("COMMENT ON DATABASE {} IS {text}", quote_identifier(&database));
-        let permit = context.acquire_permit()?;
-        session.execute(permit, &statement, deadline).await?;
-        Ok(())
-    }
-
-    /// Records the result in a new session, because the restore may have taken hours.
-    async fn record_result(&self, context: &ActionContext, result: Result<(), &str>) -> Result<(), Failure> {
-        let refused = |denied: Denied| Failure::unknown(format!("restored, but not recorded: {denied}"));
-        let session = self.connect(context).await?;
-        let marker = RestoreMarker::parse(
-            &fetch_comment(&session, call_deadline(context, READ_TIMEOUT)).await?.0,
-            &Self::marker_key(context),
-        );
-        if marker.is_none_or(|marker| marker.epoch != context.epoch.0) {
-            return Err(Failure::unknown("the line of this restore in the comment of the database is another one"));
+        progress: &Progress,
+    ) -> Result<Destination, Failure> {
+        progress.check_idle()?;
+        let (form, tables) = (self.check_format()?, count_tables(context, session).await?);
+        if !self.params.tables.is_empty() {
+            check_may_create(session, call_deadline(context, READ_TIMEOUT)).await?;
         }
-        let written = self.write_marker(context, &session, result.is_ok(), result.err().unwrap_or_default()).await;
-        written.map_err(|error| error.into_failure().unwrap_or_else(refused))
+        let destination = match (progress, form) {
+            (Progress::Interrupted { .. }, DumpFormat::Custom) if !self.params.clean => Destination::Leftovers,
+            _ if tables == 0 => Destination::Empty,
+            _ if self.params.clean => Destination::Live,
+            // A failed plain restore is rolled back, unless the dump has large objects, which commit the transaction
+            // midway.
+            (Progress::Interrupted { last_error }, _) => {
+                return Err(Failure::refused(format!(
+                    "a part of the dump was restored, and a plain one cannot be restored over it: empty the database, \
+                     then try again{}{last_error}",
+                    if last_error.is_empty() { "" } else { "; the last try: " }
+                )));
+            }
+            _ => {
+                return Err(Failure::refused(format!(
+                    "restore target exists already: it has {tables} tables; restore into an empty database{}",
+                    if form == DumpFormat::Custom { ", or set `clean = true` to replace what it holds" } else { "" }
+                )));
+            }
+        };
+        check_writable(context, session, destination).await
     }
 
-    /// True if the marker shows a finished restore; false if it does not or cannot be read.
-    async fn has_finished(&self, context: &ActionContext) -> bool {
-        let fetch = async { self.fetch_state(context, &self.connect(context).await?).await };
-        matches!(fetch.await, Ok(RestoreState::Finished { .. }))
+    /// Restores the dump, records that, and returns the summary.
+    async fn restore(&self, tools: &Tools<'_>, archive: &Archive, destination: Destination) -> ActionResult<String> {
+        if !self.params.tables.is_empty() {
+            return self.restore_aside(tools, archive).await;
+        }
+        let mut summary = format!("restored {}", archive.describe());
+        if destination == Destination::Live {
+            let obstacle =
+                obstacle_to_swap(&self.connect(tools.context).await?, &archive.contents, tools.deadline).await?;
+            // Without the dump's grants, clients depend on those of the live schemas.
+            let obstacle = obstacle.or_else(|| self.params.no_owner.then(|| "`no_owner` is set".to_owned()));
+            let Some(obstacle) = obstacle else { return self.restore_aside(tools, archive).await };
+            summary.push_str(&format!("; in place, as {obstacle}"));
+            if !self.params.discard {
+                summary.push_str(&format!("; what it replaced is kept in {}", self.save_live(tools).await?.display()));
+            }
+            self.replace_in_place(tools, archive, None).await?;
+        } else if archive.form == DumpFormat::Plain {
+            run_plain(tools, archive).await?;
+        } else if self.params.clean || destination == Destination::Leftovers {
+            self.replace_in_place(tools, archive, self.params.jobs).await?;
+        } else {
+            self.pg_restore(tools, archive, self.params.jobs, &[]).await?;
+        }
+        self.record(tools.context, Ok(&summary)).await.map_err(|error| error.after_change("it was restored"))?;
+        Ok(summary)
+    }
+
+    /// Drops what the dump holds, and restores it. `pg_restore` drops in the reverse order of its list, and fails at the
+    /// key of a partition unless that of its table has gone before.
+    async fn replace_in_place(&self, tools: &Tools<'_>, archive: &Archive, jobs: Option<u32>) -> ActionResult<()> {
+        let inherited =
+            self.connect(tools.context).await?.query_column(PARTITION_INDEXES_QUERY, tools.deadline).await?;
+        if inherited.is_empty() {
+            return self.pg_restore(tools, archive, jobs, &["--clean", "--if-exists"]).await;
+        }
+        let (list, _) =
+            PendingFile::create(replaced_path(tools.context, &self.clients, "list")?, tools.deadline).await?;
+        let written = tokio::fs::write(&list.partial, archive.contents.with_indexes_first(&inherited)).await;
+        written.map_err(|error| list.failure(&error))?;
+        self.pg_restore(
+            tools,
+            archive,
+            jobs,
+            &["--clean", "--if-exists", "--use-list", &list.partial.to_string_lossy()],
+        )
+        .await
+    }
+
+    async fn save_live(&self, tools: &Tools<'_>) -> ActionResult<PathBuf> {
+        let (file, _) =
+            PendingFile::create(replaced_path(tools.context, &self.clients, "dump")?, tools.deadline).await?;
+        let explain = |failure: Failure| Failure {
+            reason: format!("the live database cannot be saved, which `discard = true` would skip: {}", failure.reason),
+            ..failure
+        };
+        tools.dump_to(&file).await.map_err(|error| error.map_failure(explain))?;
+        Ok(file.finish(tools.deadline).await?)
+    }
+
+    async fn restore_aside(&self, tools: &Tools<'_>, archive: &Archive) -> ActionResult<String> {
+        let context = tools.context;
+        let side = SideDatabase::create(context, &self.connect(context).await?, tools.deadline).await?;
+        let tools = self.tools(context)?.in_database(&side.name);
+        let result = if self.params.tables.is_empty() {
+            self.replace_database(&tools, archive, &side).await
+        } else {
+            self.replace_tables(&tools, archive, &side).await
+        };
+        if let Err(error) = async { side.remove(context, &self.connect(context).await?).await }.await {
+            tracing::warn!(database = side.name, %error, "the temporary database of a restore is left: drop it");
+        }
+        result
+    }
+
+    async fn replace_database(
+        &self,
+        tools: &Tools<'_>,
+        archive: &Archive,
+        side: &SideDatabase,
+    ) -> ActionResult<String> {
+        self.pg_restore(tools, archive, self.params.jobs, &[]).await?;
+        // Clients would otherwise meet tables without statistics.
+        let copy = self.connect(tools.context).await?.open_database(&side.name, tools.deadline).await?;
+        copy.query("SET statement_timeout = 0; ANALYZE", tools.deadline).await?;
+        drop(copy);
+        side.swap(tools.context, self.connect(tools.context).await?, &archive.describe(), self.params.discard).await
+    }
+
+    /// Restores all definitions aside, with the rows of the named tables only, and copies these rows.
+    async fn replace_tables(&self, tools: &Tools<'_>, archive: &Archive, side: &SideDatabase) -> ActionResult<String> {
+        let Tools { context, deadline, .. } = *tools;
+        let options = ["--schema-only", "--no-subscriptions", "--no-publications"];
+        self.pg_restore(tools, archive, Some(1), &options).await?;
+        let request = Request {
+            source: archive.describe(),
+            tables: &self.params.tables,
+            condition: None,
+            mode: if self.params.clean { RowMode::Replace } else { RowMode::Missing },
+            save_to: (!self.params.discard).then(|| replaced_path(context, &self.clients, "sql")).transpose()?,
+        };
+        let live = self.connect(context).await?;
+        let copy = live.open_database(&side.name, deadline).await?;
+        let transfer = Transfer::prepare(tools, &copy, &live, request).await?;
+        transfer.prepare_for_loading(context, &copy, deadline).await?;
+        drop((live, copy));
+
+        // `pg_restore` takes every named table from every named schema, so it runs once for each schema.
+        let mut by_schema: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for (kind, schema, name) in transfer.data_entries() {
+            if !archive.contents.has(&format!("{kind} {schema} {name} ")) && kind == "TABLE DATA" {
+                return Err(ActionError::refused(format!("the dump was taken without the rows of {schema}.{name}")));
+            }
+            by_schema
+                .entry(schema)
+                .or_insert_with(|| vec!["--data-only", "--schema", schema])
+                .extend(["--table", name]);
+        }
+        for options in by_schema.values() {
+            self.pg_restore(tools, archive, self.params.jobs, options).await?;
+        }
+        let live = self.connect(context).await?;
+        transfer.run(context, live.open_database(&side.name, deadline).await?, live, deadline).await
+    }
+
+    async fn pg_restore(
+        &self,
+        tools: &Tools<'_>,
+        archive: &Archive,
+        jobs: Option<u32>,
+        options: &[&str],
+    ) -> ActionResult<()> {
+        let mut arguments = tools.connected(options);
+        arguments.push(jobs.map_or_else(|| "--single-transaction".into(), |jobs| format!("--jobs={jobs}").into()));
+        if self.params.no_owner {
+            arguments.extend(["--no-owner", "--no-privileges"].map(Into::into));
+        }
+        arguments.extend(["--exit-on-error".into(), "--".into(), archive.file().into()]);
+        tools.run("pg_restore", arguments).await
+    }
+
+    async fn record(&self, context: &ActionContext, result: Result<&str, &str>) -> ActionResult<()> {
+        mark_result(context, &self.connect(context).await?, result).await
     }
 }
 
-/// Returns the database's comment and name.
-async fn fetch_comment(session: &Session, deadline: Instant) -> Result<(String, String), Failure> {
-    let sql = "SELECT coalesce(shobj_description(oid, 'pg_database'), ''), datname FROM pg_database \
-               WHERE datname = current_database()";
-    let mut row = session.query_row(sql, deadline).await?.into_iter().flatten();
-    match (row.next(), row.next()) {
-        (Some(comment), Some(database)) => Ok((comment, database)),
-        _ => Err(Failure::unknown("postgres: the comment of the database was not returned")),
+/// Runs a plain dump. Its objects cannot be dropped for another attempt, so the marker is finished in its transaction.
+/// <https://www.postgresql.org/docs/current/app-psql.html>
+async fn run_plain(tools: &Tools<'_>, archive: &Archive) -> ActionResult<()> {
+    let finish = RestoreMarker::finish_statement(&marker_key(tools.context), tools.context.epoch.0);
+    let mut arguments = tools.connected(&[
+        "--no-psqlrc",
+        "--quiet",
+        "--output=/dev/null",
+        "--single-transaction",
+        "--set=ON_ERROR_STOP=1",
+    ]);
+    arguments.extend(["--file".into(), archive.file().into(), "--command".into(), finish.into()]);
+    tools.run("psql", arguments).await
+}
+
+/// Refuses a read-only server, unless failoverd has fenced it and it has no data left that the fence protects.
+async fn check_writable(
+    context: &ActionContext,
+    session: &Session,
+    destination: Destination,
+) -> Result<Destination, Failure> {
+    let deadline = call_deadline(context, READ_TIMEOUT);
+    if session.query_value("SHOW default_transaction_read_only", deadline).await? == "off" {
+        return Ok(destination);
     }
+    let sql = format!(
+        "SELECT FROM ({}) marks WHERE newest > 0 AND current_setting('synchronous_standby_names') = '' AND NOT EXISTS \
+         (SELECT FROM pg_database WHERE NOT datistemplate AND datname NOT IN ('postgres', current_database()))",
+        epoch::NEWEST_EPOCH_QUERY
+    );
+    if destination == Destination::Empty && session.query(&sql, deadline).await.is_ok_and(|found| found.returned > 0) {
+        let maintenance = session.open_database("postgres", deadline).await?;
+        if count_tables(context, &maintenance).await? == 0 {
+            return Ok(Destination::EmptyAndFenced);
+        }
+    }
+    Err(Failure::refused(
+        "the server is read-only, as after a fence; if no client may still write to it by mistake, run `ALTER SYSTEM \
+         RESET default_transaction_read_only` and `SELECT pg_reload_conf()`",
+    ))
+}
+
+async fn lift_fence(context: &ActionContext, session: &Session) -> ActionResult<()> {
+    let deadline = call_deadline(context, WRITE_TIMEOUT);
+    let guard = epoch::record(context, session, deadline).await?;
+    let permit = context.acquire_permit()?;
+    session.execute(permit, "ALTER SYSTEM RESET default_transaction_read_only", deadline).await?;
+    guard.call_guarded(context, session, "pg_reload_conf()", deadline).await?;
+    while session.query_value("SHOW default_transaction_read_only", deadline).await? == "on" {
+        if std::time::Instant::now() >= deadline {
+            return Err(ActionError::refused("the server stays read-only: something else than the fence sets that"));
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    Ok(())
 }
 
 impl TryAction for Restore {
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
-        let state = self.fetch_state(context, &self.connect(context).await?).await?;
-        if let RestoreState::NotStarted { .. } | RestoreState::Interrupted { .. } = state {
-            self.check_can_start(self.inspect_dump()?.form, &state)?;
+        let session = self.connect(context).await?;
+        let progress = Progress::fetch(context, &session).await?;
+        if progress.check_idle().is_ok() {
+            self.check_can_start(context, &session, &progress).await?;
         }
-        let before = Value::Null;
-        Ok(match state {
-            RestoreState::Finished { at, .. } => Observed::Done { evidence: format!("restored; it ended at {at}") },
-            RestoreState::Running { sessions } => Observed::Unknown {
-                reason: format!(
-                    "{sessions} sessions of an earlier restore are still at work, and nobody waits for them"
-                ),
-            },
-            RestoreState::Interrupted { last_error, .. } if last_error.is_empty() => {
-                Observed::NotDone { evidence: "it was started and did not finish".into(), before }
-            }
-            RestoreState::Interrupted { last_error, .. } => Observed::NotDone { evidence: last_error, before },
-            RestoreState::NotStarted { tables } => {
-                Observed::NotDone { evidence: format!("not restored; the target has {tables} tables"), before }
-            }
-        })
+        Ok(progress.into_observed())
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let Dump { form, is_packed } = self.inspect_dump()?;
-        let target = Target::read(&self.params.url)?;
+        let tools = self.tools(context)?;
+        let archive = Archive::open(&tools, &self.params.dump).await?;
         let session = self.connect(context).await?;
-        let clean = self.check_can_start(form, &self.fetch_state(context, &session).await?)?;
-        let unpacked = if is_packed { Some(self.decompress(context).await?) } else { None };
-        self.write_marker(context, &session, false, "").await?;
+        let destination = self.check_can_start(context, &session, &Progress::fetch(context, &session).await?).await?;
+        if destination == Destination::EmptyAndFenced {
+            lift_fence(context, &session).await?;
+        }
+        mark_begun(context, &session).await?;
         drop(session);
-        let permit = context.acquire_permit()?;
-
-        // Reserve some time to record the result.
-        let remaining = context.remaining();
-        let deadline = call_deadline(context, remaining.saturating_sub((remaining / 10).min(Duration::from_secs(5))));
-        let dump = unpacked.as_ref().map_or_else(|| self.params.dump.clone(), |unpacked| unpacked.0.clone());
-        let process =
-            self.program(context, &target, form, clean, dump).execute(permit, deadline, Some(&target)).await?;
-        if form == DumpFormat::Plain && self.has_finished(context).await {
-            // This also covers a psql that lost its connection after the commit.
-            return Ok(Applied::Accepted { evidence: format!("{}, and the restore is recorded", process.how) });
+        let error = match self.restore(&tools, &archive, destination).await {
+            Ok(evidence) => return Ok(Applied::Accepted { evidence }),
+            Err(error) => error,
+        };
+        // The connection may have been lost after the commit.
+        if let Ok(Verified::Yes { evidence, .. }) = self.try_verify(context).await {
+            return Ok(Applied::Accepted { evidence });
         }
-        if !process.well {
-            let reason = process.describe();
+        if let ActionError::NotSent(failure) = &error {
             // If recording fails too, the outcome still carries the reason.
-            let _ = self.record_result(context, Err(&reason)).await;
-            return Ok(match self.params.jobs.filter(|_| form == DumpFormat::Custom) {
-                None => Applied::Refused { reason, again: false },
-                // A parallel restore is not one transaction, so it may be partly applied.
-                Some(_) => Applied::Unknown { reason },
-            });
+            let _recorded = self.record(context, Err(&failure.reason)).await;
         }
-        Ok(match self.record_result(context, Ok(())).await {
-            Ok(()) => Applied::Accepted { evidence: format!("{}, without an error", process.how) },
-            Err(failure) => Applied::Unknown { reason: failure.reason },
-        })
+        Err(error)
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        Ok(match self.fetch_state(context, &self.connect(context).await?).await? {
-            RestoreState::Finished { at, tables } => {
-                let outputs: Outputs = single_output("tables", &tables.to_string());
-                Verified::Yes { evidence: format!("restored without an error at {at}; {tables} tables"), outputs }
-            }
-            RestoreState::Running { sessions } => Verified::NotYet { evidence: format!("{sessions} sessions at work") },
-            _ => Verified::NotYet { evidence: "the database's comment does not say that it ended".into() },
-        })
+        let session = self.connect(context).await?;
+        let progress = Progress::fetch(context, &session).await?;
+        let mut outputs = single_output("tables", &count_tables(context, &session).await?.to_string());
+        let path = self.params.dump.clone();
+        let taken =
+            run_blocking(call_deadline(context, READ_TIMEOUT), move || modified_time(&path)).await.ok().flatten();
+        outputs.insert(TAKEN.name.into(), taken.map_or_else(|| "unknown".into(), |taken| format!("{taken:.0}")));
+        Ok(progress.into_verified(outputs))
     }
 
     fn verify_interval(&self) -> Duration {

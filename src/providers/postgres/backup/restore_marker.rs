@@ -4,7 +4,7 @@
 //! marker table would end up in later dumps and conflict with their restore.
 
 use crate::postgres::quote::quote_literal;
-use crate::sdk::failure::one_line;
+use crate::sdk::action::phases::sanitize_output;
 
 /// One step's marker line in the database's comment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,19 +12,19 @@ pub(crate) struct RestoreMarker {
     pub(crate) epoch: u64,
     /// The time at which the restore succeeded.
     pub(crate) finished_at: Option<String>,
-    /// The error of the last attempt.
-    pub(crate) last_error: String,
+    /// What was restored, or the error of the last attempt.
+    pub(crate) note: String,
 }
 
 impl RestoreMarker {
     pub(crate) fn parse(comment: &str, key: &str) -> Option<Self> {
         let prefix = format!("[failoverd restore {key} epoch ");
         let line = comment.lines().find_map(|line| line.strip_prefix(&prefix))?;
-        let (state, last_error) = line.split_once(']')?;
+        let (state, note) = line.split_once(']')?;
         let (epoch, state) = state.split_once(' ')?;
         let finished_at = state.strip_prefix("ended ").map(str::to_owned);
         // Normalize as when writing, because the line may have been edited.
-        Some(Self { epoch: epoch.parse().ok()?, finished_at, last_error: one_line(last_error) })
+        Some(Self { epoch: epoch.parse().ok()?, finished_at, note: one_line(note) })
     }
 
     /// Returns the comment with this marker replacing the step's previous one. Markers of other runs are removed, and
@@ -38,9 +38,9 @@ impl RestoreMarker {
         };
         let mut lines: Vec<String> = comment.lines().filter(is_retained).map(str::to_owned).collect();
         let state = self.finished_at.as_ref().map_or_else(|| "begun".to_owned(), |at| format!("ended {at}"));
-        let last_error = one_line(&self.last_error);
+        let note = one_line(&self.note);
         let epoch = self.epoch;
-        lines.push(format!("[failoverd restore {key} epoch {epoch} {state}] {last_error}").trim_end().to_owned());
+        lines.push(format!("[failoverd restore {key} epoch {epoch} {state}] {note}").trim_end().to_owned());
         lines.join("\n")
     }
 
@@ -60,6 +60,10 @@ impl RestoreMarker {
     }
 }
 
+fn one_line(text: &str) -> String {
+    sanitize_output(text).trim().to_owned()
+}
+
 /// Fuzzing entry point: checks that a parsed marker survives a round trip.
 #[cfg(any(test, feature = "test-support"))]
 pub(crate) fn fuzz_round_trip(comment: &str) {
@@ -76,16 +80,15 @@ mod tests {
 
     #[test]
     fn marker_round_trips_and_preserves_other_lines() {
-        let begun = RestoreMarker { epoch: 7, finished_at: None, last_error: "it\nfailed".into() };
+        let begun = RestoreMarker { epoch: 7, finished_at: None, note: "it\nfailed".into() };
         let comment = begun.merge_into("Of the shop.\n[failoverd restore RUN-0/a epoch 1 begun]\nAsk Ada.", "RUN-1/a");
         assert_eq!(comment, "Of the shop.\nAsk Ada.\n[failoverd restore RUN-1/a epoch 7 begun] it failed");
         assert_eq!(
             RestoreMarker::parse(&comment, "RUN-1/a"),
-            Some(RestoreMarker { last_error: "it failed".into(), ..begun.clone() })
+            Some(RestoreMarker { note: "it failed".into(), ..begun.clone() })
         );
         assert_eq!(RestoreMarker::parse(&comment, "RUN-1/ab"), None);
-        let ended =
-            RestoreMarker { epoch: 8, finished_at: Some("2026-11-21 15:00:00+00".into()), last_error: String::new() };
+        let ended = RestoreMarker { epoch: 8, finished_at: Some("2026-11-21 15:00:00+00".into()), note: String::new() };
         let comment = ended.merge_into(&begun.merge_into(&comment, "RUN-1/b"), "RUN-1/a");
         assert_eq!(RestoreMarker::parse(&comment, "RUN-1/a"), Some(ended));
         assert_eq!(RestoreMarker::parse(&comment, "RUN-1/b").map(|line| line.epoch), Some(7));

@@ -23,6 +23,7 @@ use super::passfile::{Login, find_password};
 use crate::sdk::net::tls::VerifyMode;
 
 /// A parsed connection string.
+#[derive(Clone)]
 pub struct Address {
     /// User, password, database, options, and exactly one host.
     pub config: Config,

@@ -1,6 +1,7 @@
 //! Connects to a single PostgreSQL server and classifies its errors.
 
 pub mod conninfo;
+mod copy;
 pub mod dump;
 pub(crate) mod passfile;
 pub mod programs;
@@ -9,6 +10,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use futures::TryStreamExt;
+use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::task::JoinHandle;
@@ -58,6 +60,10 @@ pub async fn connect(url: &SecretText, ca_file: Option<&Path>, deadline: Instant
     let text = url.read().map_err(|error| Failure::new(FailureKind::Denied, error.to_string()))?;
     let address =
         Address::parse(&text, ca_file).map_err(|reason| Failure::refused(format!("postgres: the address {reason}")))?;
+    connect_to(address, deadline).await
+}
+
+async fn connect_to(address: Address, deadline: Instant) -> Result<Session, Failure> {
     let timed_out = |_| Failure::retryable("postgres: cannot connect in time");
     let (client, driver) = tokio::time::timeout_at(deadline.into(), open(&address)).await.map_err(timed_out)??;
     Ok(Session { cancel: client.cancel_token(), client, address, driver })
@@ -106,6 +112,27 @@ where
 }
 
 impl Session {
+    /// Opens a session with the same server and login in another database.
+    pub(crate) async fn open_database(&self, name: &str, deadline: Instant) -> Result<Self, Failure> {
+        let mut address = self.address.clone();
+        address.config.dbname(name);
+        connect_to(address, deadline).await
+    }
+
+    /// Returns all rows of a query, whose columns are named like the fields of `T`.
+    pub(crate) async fn query_all<T: DeserializeOwned>(&self, sql: &str, deadline: Instant) -> Result<Vec<T>, Failure> {
+        let sql = format!("SELECT coalesce(json_agg(found), '[]')::text FROM ({sql}) AS found");
+        serde_json::from_str(&self.query_value(&sql, deadline).await?)
+            .map_err(|error| Failure::refused(format!("postgres: an answer of an unexpected form: {error}")))
+    }
+
+    /// Returns all values of a query with one column of text.
+    pub(crate) async fn query_column(&self, sql: &str, deadline: Instant) -> Result<Vec<String>, Failure> {
+        let sql = format!("SELECT to_json(ARRAY({sql}))::text");
+        serde_json::from_str(&self.query_value(&sql, deadline).await?)
+            .map_err(|error| Failure::refused(format!("postgres: an answer of an unexpected form: {error}")))
+    }
+
     /// Runs one statement and returns its first row as strings.
     ///
     /// # Errors

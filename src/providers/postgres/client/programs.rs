@@ -152,6 +152,16 @@ impl Program {
     /// # Errors
     /// Returns `Refused` if it could not be started, and `Unknown` if it timed out.
     pub async fn output(self, deadline: Instant, target: Option<&Target>) -> Result<ProcessOutput, Failure> {
+        self.output_up_to(TAIL_BYTES, deadline, target).await
+    }
+
+    /// Like [`Program::output`], and retains at least the last `limit` bytes of stdout.
+    pub(crate) async fn output_up_to(
+        self,
+        limit: usize,
+        deadline: Instant,
+        target: Option<&Target>,
+    ) -> Result<ProcessOutput, Failure> {
         let name = self.path.file_name().unwrap_or(self.path.as_os_str()).to_string_lossy().into_owned();
         let own_ids = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
         let mut command = isolated_command(&self.path, self.owner.filter(|owner| *owner != own_ids));
@@ -161,7 +171,7 @@ impl Program {
             .spawn()
             .map_err(|error| Failure::refused(format!("cannot start {}: {error}", self.path.display())))?;
         let mut group = ProcessGroupGuard(group_leader(&child));
-        let readers = (read_tail(child.stdout.take()), read_tail(child.stderr.take()));
+        let readers = (read_tail(child.stdout.take(), limit), read_tail(child.stderr.take(), TAIL_BYTES));
         let (out, err) = (tokio::spawn(readers.0), tokio::spawn(readers.1));
         let status = match tokio::time::timeout_at(deadline.into(), child.wait()).await {
             Ok(Ok(status)) => status,
@@ -195,13 +205,13 @@ fn describe_status(name: &str, status: ExitStatus) -> String {
 }
 
 /// Drains the stream so that the program never blocks on a full pipe, and returns the end of the output.
-async fn read_tail(stream: Option<impl AsyncRead + Unpin>) -> String {
+async fn read_tail(stream: Option<impl AsyncRead + Unpin>, limit: usize) -> String {
     let Some(mut stream) = stream else { return String::new() };
     let (mut retained, mut buffer) = (Vec::new(), [0; 4096]);
     while let Ok(length @ 1..) = stream.read(&mut buffer).await {
         retained.extend_from_slice(&buffer[..length]);
-        if retained.len() > 2 * TAIL_BYTES {
-            retained.drain(..retained.len() - TAIL_BYTES);
+        if retained.len() > 2 * limit {
+            retained.drain(..retained.len() - limit);
         }
     }
     String::from_utf8_lossy(&retained).into_owned()

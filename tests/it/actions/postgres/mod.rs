@@ -1,8 +1,10 @@
 //! The PostgreSQL actions, against real servers.
 
 mod agent;
+mod backups;
 mod fence;
 mod follow;
 mod promote;
 mod restore;
+mod restore_rows;
 pub mod sql;

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use kernel::model::Verified;
+use providers::sdk::clients::LocalFiles;
 use serde_json::json;
 
-use crate::actions::expect_not_yet;
 use crate::actions::postgres::sql::{expect_check_outputs, postgres_action, psql};
+use crate::actions::{ActionUnderTest, clients, expect_not_yet, secret_file};
 use crate::actions::{
     CANARY, WAIT_TIMEOUT, expect_done, expect_impossible, expect_not_done, expect_refused, expect_unknown,
     expect_unobservable,
@@ -21,13 +22,13 @@ use crate::fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, bin_dir};
 const STEP_KEY: &str = "RUN-20261101-001/step";
 
 /// A server with a `shop` database, and a directory for its dumps.
-struct Fixture {
-    server: Postgres,
-    dir: tempfile::TempDir,
+pub(super) struct Fixture {
+    pub server: Postgres,
+    pub dir: tempfile::TempDir,
 }
 
 impl Fixture {
-    async fn new() -> Result<Self> {
+    pub async fn new() -> Result<Self> {
         let server = Postgres::primary(PgOptions::default()).await?;
         psql(&server.url(), "CREATE DATABASE shop")?;
         let fixture = Self { server, dir: tempfile::tempdir()? };
@@ -41,11 +42,11 @@ impl Fixture {
         Ok(fixture)
     }
 
-    fn url(&self, database: &str) -> String {
+    pub fn url(&self, database: &str) -> String {
         self.server.url().replace("/postgres?", &format!("/{database}?"))
     }
 
-    fn dump(&self, name: &str, format: &str) -> Result<PathBuf> {
+    pub fn dump(&self, name: &str, format: &str) -> Result<PathBuf> {
         let path = self.dir.path().join(name);
         let mut dump = command(bin_dir().join("pg_dump"));
         dump.args(["-d", &self.url("shop"), "-F", format, "-f"]).arg(&path);
@@ -54,7 +55,27 @@ impl Fixture {
         Ok(path)
     }
 
-    fn create_target(&self, name: &str) -> Result<String> {
+    /// Builds an action that saves what it replaces in the fixture's directory.
+    pub fn action(
+        &self,
+        verb: &str,
+        url: &str,
+        extra: serde_json::Value,
+    ) -> Result<(tempfile::NamedTempFile, ActionUnderTest)> {
+        let (file, url) = secret_file(url)?;
+        let files = LocalFiles { stranded: Some(self.dir.path().to_owned()), vantage_tls: None };
+        let params = merged(json!({ "url": url, "bin_directory": bin_dir() }), extra);
+        Ok((file, ActionUnderTest::new(&format!("postgres.{verb}"), params, &clients().with_local_files(files).into())))
+    }
+
+    /// Returns the one file with replaced data.
+    pub fn replaced_file(&self) -> Result<PathBuf> {
+        let files: Vec<_> = std::fs::read_dir(self.dir.path().join("replaced"))?.collect::<Result<_, _>>()?;
+        ensure!(files.len() == 1, "{files:?}");
+        Ok(files[0].path())
+    }
+
+    pub fn create_target(&self, name: &str) -> Result<String> {
         psql(&self.server.url(), &format!("CREATE DATABASE {name}"))?;
         Ok(self.url(name))
     }
@@ -62,7 +83,7 @@ impl Fixture {
 
 /// Returns the step parameters for restoring `dump`.
 fn restore_params(dump: &Path) -> serde_json::Value {
-    json!({ "dump": dump, "bin_directory": bin_dir() })
+    json!({ "dump": dump })
 }
 
 fn restore_params_with(dump: &Path, extra: serde_json::Value) -> serde_json::Value {
@@ -83,12 +104,12 @@ async fn dump_is_restored_once_and_non_empty_target_is_refused() -> Result<()> {
     let fixture = Fixture::new().await?;
     let dump = fixture.dump("shop.dump", "c")?;
     let target = fixture.create_target("restored")?;
-    let (_denied_file, denied) = postgres_action("restore", &target, restore_params(&dump))?;
+    let (_denied_file, denied) = fixture.action("restore", &target, restore_params(&dump))?;
     denied.overtaken().apply().await.expect_err("overtaken");
     assert_eq!(database_comment(&target)?, "");
     psql(&target, "COMMENT ON DATABASE restored IS 'Ask Ada.'")?;
 
-    let (_file, step) = postgres_action("restore", &target, restore_params(&dump))?;
+    let (_file, step) = fixture.action("restore", &target, restore_params(&dump))?;
     step.run().await?;
     assert_eq!(psql(&target, COUNTS_QUERY)?, "1000 500");
     match step.verify_once().await {
@@ -104,28 +125,28 @@ async fn dump_is_restored_once_and_non_empty_target_is_refused() -> Result<()> {
     assert_eq!(psql(&target, COUNTS_QUERY)?, "1000 100");
 
     // Another run is a separate restore: it refuses the non-empty target unless `clean` is set.
-    let (_file, mut second_run) = postgres_action("restore", &target, restore_params(&dump))?;
+    let (_file, mut second_run) = fixture.action("restore", &target, restore_params(&dump))?;
     second_run.context.run = Some("RUN-20261101-002".into());
     let reason = expect_impossible(second_run.observe().await)?;
     ensure!(reason.contains("restore target exists already"), "{reason}");
     expect_refused(second_run.apply().await, false)?;
     let (_file, mut clean) =
-        postgres_action("restore", &target, restore_params_with(&dump, json!({ "clean": true, "jobs": 2 })))?;
+        fixture.action("restore", &target, restore_params_with(&dump, json!({ "clean": true, "jobs": 2 })))?;
     clean.context.run = Some("RUN-20261101-002".into());
     clean.run().await?;
     assert_eq!(psql(&target, COUNTS_QUERY)?, "1000 500");
 
     // Restore a single table, as one of the runbooks does. Other tables in the target are unchanged.
     psql(&target, "DELETE FROM filings")?;
-    psql(&target, "DELETE FROM companies WHERE id > 10")?;
-    let (_file, mut single_table) = postgres_action(
+    psql(&target, "DELETE FROM companies WHERE id > 600")?;
+    let (_file, mut single_table) = fixture.action(
         "restore",
         &target,
         restore_params_with(&dump, json!({ "tables": ["filings"], "clean": true })),
     )?;
     single_table.context.run = Some("RUN-20261101-003".into());
     single_table.run().await?;
-    assert_eq!(psql(&target, COUNTS_QUERY)?, "10 500");
+    assert_eq!(psql(&target, COUNTS_QUERY)?, "600 500");
 
     // A dump of a restored database can itself be restored.
     let source = fixture.url("restored");
@@ -133,9 +154,9 @@ async fn dump_is_restored_once_and_non_empty_target_is_refused() -> Result<()> {
     let output = command(bin_dir().join("pg_dump")).args(["-d", &source, "-Fc", "-f"]).arg(&second).output()?;
     ensure!(output.status.success(), "pg_dump: {}", String::from_utf8_lossy(&output.stderr));
     let third = fixture.create_target("third")?;
-    let (_file, later) = postgres_action("restore", &third, restore_params(&second))?;
+    let (_file, later) = fixture.action("restore", &third, restore_params(&second))?;
     later.run().await?;
-    assert_eq!((psql(&third, COUNTS_QUERY)?, database_comment(&third)?.lines().count()), ("10 500".into(), 1));
+    assert_eq!((psql(&third, COUNTS_QUERY)?, database_comment(&third)?.lines().count()), ("600 500".into(), 1));
     Ok(())
 }
 
@@ -148,15 +169,16 @@ async fn interrupted_restore_is_awaited_and_retried() -> Result<()> {
     psql(&target, "CREATE TABLE companies (id int)")?;
     let log = tempfile::NamedTempFile::new()?;
     let mut holder = command("psql");
-    holder.args(["-XAtq", "-d", &target, "-c", "BEGIN; LOCK companies; SELECT pg_sleep(120)"]);
+    holder.args(["-XAtq", "-d", &target, "-c", "BEGIN; LOCK companies IN SHARE MODE; SELECT pg_sleep(120)"]);
     let mut holder = Proc::start("psql", holder, log.path())?;
-    let locked = "SELECT count(*) FROM pg_locks WHERE mode = 'AccessExclusiveLock' AND granted";
+    let locked = "SELECT count(*) FROM pg_locks WHERE mode = 'ShareLock' AND granted";
     eventually(WAIT_TIMEOUT, "the lock to be held", async || {
         ensure!(psql(&target, locked)? != "0", "not yet");
         Ok(())
     })
     .await?;
-    let (_file, step) = postgres_action("restore", &target, restore_params_with(&dump, json!({ "clean": true })))?;
+    let (_file, step) =
+        fixture.action("restore", &target, restore_params_with(&dump, json!({ "clean": true, "no_owner": true })))?;
     let step = step.with_timeout(Duration::from_secs(5));
     let reason = expect_unknown(step.apply().await)?;
     ensure!(reason.contains("pg_restore did not end in time"), "{reason}");
@@ -175,7 +197,7 @@ async fn interrupted_restore_is_awaited_and_retried() -> Result<()> {
 
     // Without `clean`, the marker proves that the partial data came from this step's interrupted attempt.
     let target = fixture.create_target("second")?;
-    let (_file, step) = postgres_action("restore", &target, restore_params(&dump))?;
+    let (_file, step) = fixture.action("restore", &target, restore_params(&dump))?;
     step.run().await?;
     let mark_begun = format!("COMMENT ON DATABASE second IS '[failoverd restore {STEP_KEY} epoch 5 begun]'");
     psql(&target, "DROP TABLE filings")?;
@@ -199,7 +221,7 @@ async fn gzipped_dump_is_restored() -> Result<()> {
     let compressed = fixture.dir.path().join("shop.dump.gz");
     let target = fixture.create_target("restored")?;
     // Use parallel jobs, which pg_restore supports only when reading from a file.
-    let (_file, step) = postgres_action("restore", &target, restore_params_with(&compressed, json!({ "jobs": 2 })))?;
+    let (_file, step) = fixture.action("restore", &target, restore_params_with(&compressed, json!({ "jobs": 2 })))?;
     step.run().await?;
     assert_eq!(psql(&target, COUNTS_QUERY)?, "1000 500");
     assert_eq!(std::fs::read_dir(fixture.dir.path())?.count(), 1, "what was unpacked is gone");
@@ -213,7 +235,7 @@ async fn plain_dump_is_restored_in_one_transaction() -> Result<()> {
     let target = fixture.create_target("restored")?;
     psql(&target, "COMMENT ON DATABASE restored IS 'Ask Ada''s team.'")?;
     for options in [json!({ "clean": true }), json!({ "no_owner": true }), json!({ "tables": ["filings"] })] {
-        let (_file, step) = postgres_action("restore", &target, restore_params_with(&dump, options))?;
+        let (_file, step) = fixture.action("restore", &target, restore_params_with(&dump, options))?;
         let reason = expect_impossible(step.observe().await)?;
         ensure!(reason.contains("is a plain one"), "{reason}");
     }
@@ -222,7 +244,7 @@ async fn plain_dump_is_restored_in_one_transaction() -> Result<()> {
     let original = std::fs::read_to_string(&dump)?;
     let append_statement = |statement: &str| std::fs::write(&dump, format!("{original}\n{statement};\n"));
     append_statement("SELECT 1 / 0")?;
-    let (_file, step) = postgres_action("restore", &target, restore_params(&dump))?;
+    let (_file, step) = fixture.action("restore", &target, restore_params(&dump))?;
     let reason = expect_refused(step.apply().await, false)?;
     ensure!(reason.contains("psql ended with 3") && reason.contains("division by zero"), "{reason}");
     assert_eq!(psql(&target, "SELECT count(*) FROM pg_tables WHERE schemaname = 'public'")?, "0");
@@ -247,13 +269,13 @@ async fn plain_dump_is_restored_in_one_transaction() -> Result<()> {
     let output = command("gzip").arg(&dump).output()?;
     ensure!(output.status.success(), "gzip: {}", String::from_utf8_lossy(&output.stderr));
     let compressed = fixture.dir.path().join("shop.sql.gz");
-    let (_file, step) = postgres_action("restore", &target, restore_params_with(&compressed, json!({ "jobs": 2 })))?;
+    let (_file, step) = fixture.action("restore", &target, restore_params_with(&compressed, json!({ "jobs": 2 })))?;
     step.run().await?;
     assert_eq!(psql(&target, COUNTS_QUERY)?, "1000 500");
     let line = database_comment(&target)?;
     ensure!(line.starts_with(&format!("Ask Ada's team.\n[failoverd restore {STEP_KEY} epoch 5 ended 20")), "{line}");
     expect_done(step.observe().await)?;
-    let (_file, mut second_run) = postgres_action("restore", &target, restore_params(&compressed))?;
+    let (_file, mut second_run) = fixture.action("restore", &target, restore_params(&compressed))?;
     second_run.context.run = Some("RUN-20261101-002".into());
     let reason = expect_impossible(second_run.observe().await)?;
     ensure!(reason.ends_with("it has 2 tables; restore into an empty database"), "{reason}");
@@ -268,7 +290,7 @@ async fn partial_restore_with_large_objects_blocks_retry() -> Result<()> {
     let target = fixture.create_target("restored")?;
     let original = std::fs::read_to_string(&dump)?;
     std::fs::write(&dump, format!("{original}\nSELECT 1 / 0;\n"))?;
-    let (_file, step) = postgres_action("restore", &target, restore_params(&dump))?;
+    let (_file, step) = fixture.action("restore", &target, restore_params(&dump))?;
     expect_refused(step.apply().await, false)?;
     let reason = expect_impossible(step.observe().await)?;
     ensure!(reason.contains("a part of the dump was restored") && reason.contains("division by zero"), "{reason}");
@@ -288,7 +310,7 @@ async fn pg_restore_error_rolls_back_and_is_reported() -> Result<()> {
     psql(&fixture.url("shop"), "ALTER TABLE filings OWNER TO postgres")?;
     psql(&fixture.url("shop"), "DROP ROLE clerk")?;
     let target = fixture.create_target("restored")?;
-    let (_file, step) = postgres_action("restore", &target, restore_params(&dump))?;
+    let (_file, step) = fixture.action("restore", &target, restore_params(&dump))?;
     let reason = expect_refused(step.apply().await, false)?;
     ensure!(reason.contains("pg_restore ended with 1") && reason.contains("role \"clerk\" does not exist"), "{reason}");
     assert_eq!(psql(&target, "SELECT count(*) FROM pg_tables WHERE schemaname = 'public'")?, "0");
@@ -297,7 +319,7 @@ async fn pg_restore_error_rolls_back_and_is_reported() -> Result<()> {
         database_comment(&target)?
             .starts_with(&format!("[failoverd restore {STEP_KEY} epoch 5 begun] pg_restore ended with 1"))
     );
-    let (_file, step) = postgres_action("restore", &target, restore_params_with(&dump, json!({ "no_owner": true })))?;
+    let (_file, step) = fixture.action("restore", &target, restore_params_with(&dump, json!({ "no_owner": true })))?;
     step.run().await?;
     assert_eq!(psql(&target, COUNTS_QUERY)?, "1000 500");
 
@@ -312,15 +334,15 @@ async fn pg_restore_error_rolls_back_and_is_reported() -> Result<()> {
     for (dump, expected) in
         [(script, "not a dump of `pg_dump`"), (gz, "packed by gzip"), (empty, "is empty"), (missing, "cannot be read")]
     {
-        let (_file, step) = postgres_action("restore", &target, restore_params(&dump))?;
+        let (_file, step) = fixture.action("restore", &target, restore_params(&dump))?;
         let reason = expect_impossible(step.observe().await)?;
         ensure!(reason.contains(expected), "{reason}");
         expect_refused(step.apply().await, false)?;
         assert_eq!(step.permits.request_count(), 0);
     }
-    let (_file, step) = postgres_action("restore", &fixture.url("nowhere"), restore_params(&dump))?;
+    let (_file, step) = fixture.action("restore", &fixture.url("nowhere"), restore_params(&dump))?;
     expect_impossible(step.observe().await)?;
-    let (_file, step) = postgres_action("restore", &target.replace(PASSWORD, CANARY), restore_params(&dump))?;
+    let (_file, step) = fixture.action("restore", &target.replace(PASSWORD, CANARY), restore_params(&dump))?;
     expect_impossible(step.observe().await)?;
     Ok(())
 }
@@ -361,5 +383,115 @@ async fn row_counts_are_compared_with_baseline() -> Result<()> {
         let reason = expect_impossible(step.observe().await).context(text)?;
         ensure!(reason.contains(expected), "{reason}");
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn unusable_dump_changes_nothing() -> Result<()> {
+    let fixture = Fixture::new().await?;
+    let (live, spare) = (fixture.url("shop"), fixture.create_target("spare")?);
+    let wiki = fixture.create_target("wiki")?;
+    psql(&wiki, "CREATE TABLE pages AS SELECT 1 AS id")?;
+    let (path, clean) = (fixture.dir.path().join("dump"), json!({ "clean": true, "jobs": 2 }));
+    let filings = json!({ "clean": true, "tables": ["filings"] });
+    for (source, options, kept_percent, target, params, expected) in [
+        (&live, "-Fc", 80, &live, &clean, "cannot be read to its end"),
+        (&live, "-Fp", 80, &spare, &json!({}), "is cut off"),
+        (&live, "-Fc --schema-only", 100, &live, &clean, "has the data of no table"),
+        (&spare, "-Fp", 100, &spare, &json!({}), "has the data of no table"),
+        (&wiki, "-Fc", 100, &live, &clean, "is of the database wiki"),
+        (&wiki, "-Fc", 100, &live, &filings, "there is no table filings"),
+        (&live, "-Fc --exclude-table-data=filings", 100, &live, &filings, "without the rows of public.filings"),
+    ] {
+        let dump = command(bin_dir().join("pg_dump")).args(["-d", source]).args(options.split(' ')).output()?.stdout;
+        std::fs::write(&path, &dump[..dump.len() * kept_percent / 100])?;
+        let (_file, step) = fixture.action("restore", target, restore_params_with(&path, params.clone()))?;
+        let reason = expect_refused(step.apply().await, false).context(expected)?;
+        ensure!(reason.contains(expected), "{reason}");
+        assert_eq!(psql(&live, COUNTS_QUERY)?, "1000 500");
+    }
+    assert_eq!(psql(&spare, "SELECT count(*) FROM pg_stat_user_tables")?, "0");
+    assert_eq!(psql(&live, "SELECT count(*) FROM pg_database WHERE datname ~ 'failoverd'")?, "0");
+    Ok(())
+}
+
+#[tokio::test]
+async fn copy_takes_the_place_of_the_live_database_which_is_kept() -> Result<()> {
+    let fixture = Fixture::new().await?;
+    let (live, dump) = (fixture.url("shop"), fixture.dump("shop.dump", "c")?);
+    psql(
+        &live,
+        r#"REVOKE ALL ON DATABASE shop FROM PUBLIC; GRANT CONNECT ON DATABASE shop TO clerk;
+           ALTER DATABASE shop SET search_path = "$user", public, "A b"; ALTER DATABASE shop CONNECTION LIMIT 30;
+           ALTER ROLE clerk IN DATABASE shop SET work_mem = '9MB'; DELETE FROM filings"#,
+    )?;
+    let properties = "SELECT datacl, datconnlimit, setrole, setconfig FROM pg_database d \
+        JOIN pg_db_role_setting ON setdatabase = d.oid WHERE datname = 'shop' ORDER BY setrole";
+    let before = psql(&live, properties)?;
+    let (client, connection) = tokio_postgres::connect(&live, tokio_postgres::NoTls).await?;
+    tokio::spawn(connection);
+    client.batch_execute("BEGIN; LOCK companies").await?;
+
+    let (_file, step) = fixture.action("restore", &live, restore_params_with(&dump, json!({ "clean": true })))?;
+    step.run().await?;
+    assert_eq!((psql(&live, COUNTS_QUERY)?, psql(&live, properties)?), ("1000 500".into(), before));
+    let evidence = step.verify().await?;
+    let (_, kept) = evidence.split_once("is kept as the database ").context(evidence.clone())?;
+    assert_eq!(psql(&fixture.url(kept), COUNTS_QUERY)?, "1000 0");
+
+    let params = restore_params_with(&dump, json!({ "clean": true, "discard": true }));
+    let (_file, step) = fixture.action("restore", &fixture.url(kept), params)?;
+    step.run().await?;
+    assert_eq!(psql(&fixture.url(kept), COUNTS_QUERY)?, "1000 500");
+    assert_eq!(psql(&live, "SELECT count(*) FROM pg_database WHERE datname ~ 'before|failoverd'")?, "1");
+    Ok(())
+}
+
+#[tokio::test]
+async fn database_with_more_than_the_dump_is_saved_and_restored_in_place() -> Result<()> {
+    let fixture = Fixture::new().await?;
+    let (live, dump) = (fixture.url("shop"), fixture.dump("shop.dump", "c")?);
+    psql(&live, "CREATE TABLE newer AS SELECT 7 AS id; DELETE FROM filings WHERE id > 3")?;
+    let (_file, step) = fixture.action("restore", &live, restore_params_with(&dump, json!({ "clean": true })))?;
+    step.run().await?;
+    assert_eq!((psql(&live, COUNTS_QUERY)?, psql(&live, "TABLE newer")?), ("1000 500".into(), "7".into()));
+    let former = fixture.create_target("former")?;
+    let (_file, step) = fixture.action("restore", &former, restore_params(&fixture.replaced_file()?))?;
+    step.run().await?;
+    assert_eq!(psql(&former, COUNTS_QUERY)?, "1000 3");
+    Ok(())
+}
+
+#[tokio::test]
+async fn fence_is_lifted_only_from_a_server_without_data() -> Result<()> {
+    let fixture = Fixture::new().await?;
+    let (spare, dump) = (fixture.create_target("spare")?, fixture.dump("shop.dump", "c")?);
+    let (_file, fence) = postgres_action("fence", &spare, json!({}))?;
+    fence.run().await?;
+    let (_file, step) = fixture.action("restore", &spare, restore_params(&dump))?;
+    ensure!(expect_impossible(step.observe().await)?.contains("read-only"));
+    psql(&format!("{spare}&options=-cdefault_transaction_read_only%3Doff"), "DROP DATABASE shop")?;
+    step.run().await?;
+    assert_eq!(psql(&spare, COUNTS_QUERY)?, "1000 500");
+    Ok(())
+}
+
+#[tokio::test]
+async fn copy_is_described_beside_the_live_database() -> Result<()> {
+    let fixture = Fixture::new().await?;
+    let copy = fixture.create_target("copy")?;
+    let (_file, step) = postgres_action("compare_live", &copy, json!({ "live": fixture.url("shop") }))?;
+    for sql in ["CREATE TABLE pages AS SELECT 1 AS id", "DROP TABLE pages; CREATE TABLE companies (id int)"] {
+        psql(&copy, sql)?;
+        ensure!(matches!(step.verify_once().await, Verified::Failed { .. }), "{sql}");
+    }
+    psql(&copy, "INSERT INTO companies SELECT generate_series(1, 990)")?;
+    assert_eq!(
+        step.verify().await?,
+        "The copy has 1 tables with 990 rows, the live database 2 tables with 1500 rows; \
+         public.filings: missing, live 500; public.companies: 990, live 1000"
+    );
+    let (_file, step) = postgres_action("compare_live", &copy, json!({ "live": fixture.url("lost") }))?;
+    ensure!(step.verify().await?.ends_with("the live database cannot be read"));
     Ok(())
 }

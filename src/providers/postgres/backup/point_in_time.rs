@@ -1,0 +1,317 @@
+//! `postgres.restore_point_in_time`.
+//!
+//! The data directory holds a marker with the run and step from its first moment. Only a directory with this step's
+//! marker is ever deleted. An attempt that was interrupted starts again from the base backup.
+
+use std::ffi::OsString;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read as _, Seek as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, fchown};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use jiff::Timestamp;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+
+use super::base_backup::{BaseBackup, MANIFEST};
+use super::progress::marker_key;
+use super::settings::PostgresRestorePointInTime;
+use super::tools::{arguments, check_success};
+use crate::postgres::client::connect;
+use crate::postgres::client::programs::Program;
+use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, run_blocking, single_output};
+use crate::sdk::clients::{Failure, FailureKind};
+use crate::sdk::config::SecretText;
+use crate::sdk::failure::one_line;
+use crate::sdk::retention::TAKEN;
+use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
+use kernel::model::{Applied, Observed, Verified};
+
+const MARKER: &str = "failoverd.recovery";
+const LOG: &str = "failoverd.recovery.log";
+/// A socket's path has at most 107 bytes, and its name takes 14.
+const MAX_DIRECTORY_BYTES: usize = 90;
+
+/// The archive is passed in the environment, so that the shell takes its name as text. Without `hot_standby`, the limits
+/// need not match those of the primary.
+/// <https://www.postgresql.org/docs/current/runtime-config-wal.html#RUNTIME-CONFIG-WAL-RECOVERY-TARGET>
+const SETTINGS: &str = r#"listen_addresses = ''
+hot_standby = off
+autovacuum = off
+default_transaction_read_only = on
+max_logical_replication_workers = 0
+max_prepared_transactions = 1000
+max_replication_slots = 200
+recovery_target_action = promote
+restore_command = 'if [ -f "$WAL_ARCHIVE/%f.gz" ]; then gzip -dc "$WAL_ARCHIVE/%f.gz" >"%p"; else cat "$WAL_ARCHIVE/%f" >"%p"; fi'
+"#;
+
+/// The UID and GID of the server.
+type Owner = (u32, u32);
+
+/// Recovers a base backup in a server on the side.
+#[derive(Clone)]
+pub(crate) struct PointInTime {
+    params: PostgresRestorePointInTime,
+    time: Timestamp,
+}
+
+#[derive(PartialEq, Eq)]
+enum Server {
+    Absent,
+    Stopped,
+    Running,
+}
+
+impl PointInTime {
+    pub(crate) fn new(params: PostgresRestorePointInTime) -> Result<Self, ParameterError> {
+        let time = params.time.parse().map_err(|_| ParameterError::invalid(&params.time, "a point in time"))?;
+        // `pg_ctl` passes it through a shell.
+        let is_plain = |text: &str| text.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c));
+        if !params.data_directory.to_str().is_some_and(|text| is_plain(text) && text.len() <= MAX_DIRECTORY_BYTES) {
+            return Err(ParameterError::Constraint("`data_directory` has at most 90 letters, digits and `/._-`"));
+        }
+        Ok(Self { params, time })
+    }
+
+    fn directory(&self) -> &Path {
+        &self.params.data_directory
+    }
+
+    fn url(&self) -> String {
+        let directory = self.directory().to_string_lossy();
+        let [user, host, database] = [&self.params.user, &*directory, &self.params.database]
+            .map(|part| utf8_percent_encode(part, NON_ALPHANUMERIC).to_string());
+        format!("postgresql://{user}@{host}:5432/{database}")
+    }
+
+    async fn on_disk<T: Send + 'static>(
+        &self,
+        context: &ActionContext,
+        work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let action = self.clone();
+        let result = run_blocking(call_deadline(context, Duration::MAX), move || work(&action)).await?;
+        result.map_err(|error| Failure::refused(format!("{}: {error}", self.directory().display())))
+    }
+
+    fn owner(&self) -> io::Result<Owner> {
+        let parent = fs::metadata(self.directory().parent().unwrap_or(Path::new("/")))?;
+        let own = rustix::process::geteuid();
+        match parent.uid() {
+            _ if !own.is_root() => Ok((own.as_raw(), rustix::process::getegid().as_raw())),
+            0 => Err(io::Error::other("PostgreSQL does not run as root: give the directory around it to another user")),
+            uid => Ok((uid, parent.gid())),
+        }
+    }
+
+    fn program(&self, path: PathBuf, arguments: Vec<OsString>, owner: Owner) -> Program {
+        let environment = [("PGDATA", self.directory()), ("WAL_ARCHIVE", &self.params.wal_archive)];
+        let environment = environment.map(|(name, path)| (name, path.display().to_string())).into();
+        Program { path, arguments, environment, owner: Some(owner) }
+    }
+
+    fn pg_ctl(&self, words: &[&str], owner: Owner) -> Program {
+        self.program(self.params.bin_directory.join("pg_ctl"), arguments(words), owner)
+    }
+
+    async fn observe_server(&self, context: &ActionContext) -> Result<(Server, Owner), Failure> {
+        let (owner, key) = (self.on_disk(context, Self::owner).await?, marker_key(context));
+        let exists = self.on_disk(context, move |action| match fs::read_to_string(action.directory().join(MARKER)) {
+            Ok(marker) if marker == key => Ok(true),
+            _ if !action.directory().try_exists()? => Ok(false),
+            _ => Err(io::Error::other("it exists: stop its server and delete it, or name another directory")),
+        });
+        if !exists.await? {
+            return Ok((Server::Absent, owner));
+        }
+        let status = self.pg_ctl(&["status"], owner).output(call_deadline(context, READ_TIMEOUT), None).await?;
+        Ok((if status.well { Server::Running } else { Server::Stopped }, owner))
+    }
+
+    async fn choose_backup(&self, context: &ActionContext) -> Result<BaseBackup, Failure> {
+        let choose = |action: &Self| {
+            let PostgresRestorePointInTime { wal_archive, bin_directory, base_backup, .. } = &action.params;
+            Ok(match [wal_archive, &bin_directory.join("pg_ctl")].into_iter().find(|path| !path.exists()) {
+                Some(missing) => Err(Failure::refused(format!("{} is missing", missing.display()))),
+                None => BaseBackup::choose(base_backup, action.time),
+            })
+        };
+        self.on_disk(context, choose).await?
+    }
+
+    /// Deletes the data, and the marker last.
+    fn remove(&self) -> io::Result<()> {
+        for entry in fs::read_dir(self.directory())? {
+            let entry = entry?;
+            if entry.file_type()?.is_dir() {
+                fs::remove_dir_all(entry.path())?;
+            } else if entry.file_name() != MARKER {
+                fs::remove_file(entry.path())?;
+            }
+        }
+        fs::remove_dir_all(self.directory())
+    }
+
+    fn create(&self, marker: &str, owner: Owner) -> io::Result<()> {
+        DirBuilder::new().mode(0o700).create(self.directory())?;
+        self.write(MARKER, marker, owner)?;
+        hand_over(&File::open(self.directory())?, owner)
+    }
+
+    /// Replaces a file without following a link, which may lead to the live server's configuration.
+    fn write(&self, name: &str, text: &str, owner: Owner) -> io::Result<()> {
+        let path = self.directory().join(name);
+        let _absent = fs::remove_file(&path);
+        let mut file = File::create_new(path)?;
+        hand_over(&file, owner)?;
+        io::Write::write_all(&mut file, text.as_bytes())
+    }
+
+    /// Returns the programs that copy the backup and check the copy against the manifest.
+    fn copy_programs(&self, backup: &BaseBackup, owner: Owner) -> Vec<Program> {
+        let with_paths = |program: PathBuf, words: &[&str], paths: &[&Path]| {
+            self.program(program, arguments(words).into_iter().chain(paths.iter().map(Into::into)).collect(), owner)
+        };
+        let extract = |tar: &Path, to: &Path| with_paths("/bin/tar".into(), &["-xf"], &[tar, Path::new("-C"), to]);
+        let data = match &backup.data_tar {
+            Some(tar) => extract(tar, self.directory()),
+            // Links are followed, so that the server writes nothing outside its directory.
+            None => with_paths("/bin/cp".into(), &["-RL"], &[&backup.directory.join("."), self.directory()]),
+        };
+        let wal = backup.wal_tar.as_ref().map(|tar| extract(tar, &self.directory().join("pg_wal")));
+        let check = with_paths(
+            self.params.bin_directory.join("pg_verifybackup"),
+            &["--no-parse-wal", "--ignore", MARKER, "--manifest-path"],
+            &[&backup.directory.join(MANIFEST), self.directory()],
+        );
+        [data].into_iter().chain(wal).chain([check]).collect()
+    }
+
+    fn configure(&self, owner: Owner) -> io::Result<()> {
+        if fs::metadata(self.directory().join("tablespace_map")).is_ok_and(|map| map.len() > 0) {
+            return Err(io::Error::other("the base backup has tablespaces: recover it by hand"));
+        }
+        // Whoever reaches the socket is trusted.
+        fs::set_permissions(self.directory(), fs::Permissions::from_mode(0o700))?;
+        let (directory, time) = (self.directory().display(), self.time.strftime("%F %T%.6f+00"));
+        let settings = format!("{SETTINGS}unix_socket_directories = '{directory}'\nrecovery_target_time = '{time}'\n");
+        let _absent = fs::remove_file(self.directory().join("standby.signal"));
+        let empty = ["postgresql.auto.conf", "pg_ident.conf", "recovery.signal"].map(|name| (name, ""));
+        let mut files =
+            [("postgresql.conf", &*settings), ("pg_hba.conf", "local all all trust\n")].into_iter().chain(empty);
+        files.try_for_each(|(name, text)| self.write(name, text, owner))
+    }
+
+    /// Returns the lines of the log that say why the server stopped.
+    fn last_words(&self) -> io::Result<String> {
+        let (mut file, mut tail) = (File::open(self.directory().join(LOG))?, Vec::new());
+        file.seek(io::SeekFrom::Start(file.metadata()?.len().saturating_sub(16 << 10)))?;
+        file.read_to_end(&mut tail)?;
+        let tail = String::from_utf8_lossy(&tail);
+        let messages = tail.lines().filter_map(|line| {
+            let start = ["FATAL:", "PANIC:", "last completed transaction"].iter().find_map(|word| line.find(word))?;
+            Some(&line[start..]).filter(|message| !message.contains("the database system is"))
+        });
+        Ok(one_line(&messages.collect::<Vec<_>>().join("; ")))
+    }
+
+    async fn explain_stop(&self, context: &ActionContext) -> String {
+        let words = self.on_disk(context, Self::last_words).await.unwrap_or_else(|failure| failure.reason);
+        format!("the recovery to {} stopped: {words}; see {}", self.time, self.directory().join(LOG).display())
+    }
+}
+
+/// The systemd unit forbids the call, even if it would change nothing.
+fn hand_over(file: &File, (uid, gid): Owner) -> io::Result<()> {
+    if file.metadata()?.uid() == uid { Ok(()) } else { fchown(file, Some(uid), Some(gid)) }
+}
+
+async fn run(context: &ActionContext, program: Program) -> ActionResult<()> {
+    let permit = context.acquire_permit()?;
+    check_success(program.execute(permit, call_deadline(context, Duration::MAX), None).await?)?;
+    Ok(())
+}
+
+impl TryAction for PointInTime {
+    async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        if self.observe_server(context).await?.0 == Server::Running {
+            return Ok(match self.try_verify(context).await? {
+                Verified::Yes { evidence, .. } => Observed::Done { evidence },
+                _ => Observed::InProgress { evidence: "the server is recovering".into() },
+            });
+        }
+        let BaseBackup { directory, ended, .. } = self.choose_backup(context).await?;
+        Ok(Observed::NotDone {
+            evidence: format!("it starts from {} of {ended}", directory.display()),
+            before: Value::Null,
+        })
+    }
+
+    async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        let (server, owner) = self.observe_server(context).await?;
+        if server == Server::Running {
+            return Ok(Applied::Accepted { evidence: "the server runs already".into() });
+        }
+        let (backup, marker) = (self.choose_backup(context).await?, marker_key(context));
+        let create = move |action: &Self| {
+            if server == Server::Stopped {
+                action.remove()?;
+            }
+            action.create(&marker, owner)
+        };
+        let permit = context.acquire_permit()?;
+        permit.send(self.on_disk(context, create)).await?;
+        let start = async {
+            for program in self.copy_programs(&backup, owner) {
+                run(context, program).await?;
+            }
+            self.on_disk(context, move |action| action.configure(owner)).await?;
+            let log = format!("--log={}", self.directory().join(LOG).display());
+            let started = run(context, self.pg_ctl(&["start", "--timeout=86400", &log], owner)).await;
+            // The verification reports from the log why a server has stopped.
+            started.or_else(|error| error.into_failure().map(drop).map_err(Into::into))
+        };
+        let result: ActionResult<()> = start.await;
+        if result.is_err() {
+            self.on_disk(context, Self::remove).await?;
+        }
+        result.map(|()| Applied::Accepted { evidence: format!("recovering {}", backup.directory.display()) })
+    }
+
+    async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        if self.observe_server(context).await?.0 != Server::Running {
+            return Ok(Verified::Failed { reason: self.explain_stop(context).await });
+        }
+        // The server refuses connections until it has reached the time.
+        Ok(match connect(&SecretText::Plain(self.url()), None, call_deadline(context, READ_TIMEOUT)).await {
+            Ok(_) => {
+                let mut outputs = single_output("url", &self.url());
+                outputs.insert(TAKEN.name.into(), self.time.to_string());
+                Verified::Yes {
+                    evidence: format!("{} has the data as of {}", self.directory().display(), self.time),
+                    outputs,
+                }
+            }
+            Err(failure) if failure.kind == FailureKind::Again => Verified::NotYet { evidence: failure.reason },
+            Err(failure) => Verified::Failed { reason: failure.reason },
+        })
+    }
+
+    async fn try_compensate(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        let (server, owner) = self.observe_server(context).await?;
+        if server == Server::Running {
+            run(context, self.pg_ctl(&["stop", "--mode=immediate"], owner)).await?;
+        }
+        if server != Server::Absent {
+            let permit = context.acquire_permit()?;
+            permit.send(self.on_disk(context, Self::remove)).await?;
+        }
+        Ok(Applied::Accepted { evidence: format!("{} is deleted", self.directory().display()) })
+    }
+
+    fn verify_interval(&self) -> Duration {
+        Duration::from_secs(1)
+    }
+}

@@ -1,0 +1,134 @@
+//! Creates the tables and partitions that the live database has lost, as the copy defines them.
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use serde::Deserialize;
+
+use super::catalog::{Relation, exists, relation_array};
+use crate::postgres::backup::archive::TRAILER;
+use crate::postgres::backup::tools::Tools;
+use crate::postgres::client::Session;
+use crate::postgres::quote::{quote_identifier, quote_literal};
+use crate::sdk::clients::Failure;
+
+const FOREIGN_KEY_VIOLATION: &str = "23503";
+
+/// The definitions that are missing in the live database.
+#[derive(Default)]
+pub(super) struct Dropped {
+    pub(super) before_rows: String,
+    /// Indexes, triggers and policies.
+    after_rows: String,
+    /// The keys from and to the tables. `DROP … CASCADE` removes both.
+    keys: Vec<ForeignKey>,
+    views: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct ForeignKey {
+    name: String,
+    child: String,
+    parent: String,
+    definition: String,
+}
+
+impl Dropped {
+    /// Reads the definitions of whole `tables`, and of `partitions` whose table still exists.
+    pub(super) async fn read(
+        tools: &Tools<'_>,
+        copy: &Session,
+        tables: &[&Relation],
+        partitions: &[&Relation],
+    ) -> Result<Self, Failure> {
+        let mut dropped = Self::default();
+        let all = [tables, partitions].concat();
+        for schema in all.iter().map(|table| quote_identifier(&table.schema)).collect::<BTreeSet<_>>() {
+            dropped.before_rows.push_str(&format!("CREATE SCHEMA IF NOT EXISTS {schema};\n"));
+        }
+        if !tables.is_empty() {
+            dropped.before_rows.push_str(&dump_section(tools, tables, "pre-data").await?);
+            dropped.after_rows = dump_section(tools, tables, "post-data").await?;
+        }
+        for statements in partitions.iter().filter_map(|partition| partition.as_partition.as_ref()) {
+            dropped.before_rows.push_str(&format!("{statements};\n"));
+        }
+        let relations = relation_array(all.iter().map(|relation| &relation.sql));
+        let sql = format!(
+            "SELECT conname AS name, conrelid::regclass AS child, confrelid::regclass AS parent,
+                pg_get_constraintdef(oid) AS definition
+             FROM pg_constraint WHERE contype = 'f' AND conparentid = 0 AND (ARRAY[conrelid, confrelid] && {relations}
+                OR confrelid IN (SELECT pg_partition_ancestors(r) FROM unnest({relations}) r))"
+        );
+        dropped.keys = copy.query_all(&sql, tools.deadline).await?;
+        let sql = format!(
+            "SELECT DISTINCT ev_class::regclass::text FROM pg_rewrite r JOIN pg_depend ON objid = r.oid
+             WHERE classid = 'pg_rewrite'::regclass AND refobjid = ANY ({relations})"
+        );
+        dropped.views = copy.query_column(&sql, tools.deadline).await?;
+        Ok(dropped)
+    }
+
+    /// Completes the tables after they have their rows, and returns what is left for a person.
+    pub(super) async fn finish(&self, live: &Session, deadline: Instant) -> Result<Vec<String>, Failure> {
+        live.query(&self.after_rows, deadline).await?;
+        let mut notes = Vec::new();
+        for key in &self.keys {
+            notes.extend(key.add(live, deadline).await?);
+        }
+        for view in &self.views {
+            if !exists(live, view, deadline).await? {
+                notes.push(format!("the view {view} is still missing"));
+            }
+        }
+        Ok(notes)
+    }
+}
+
+impl ForeignKey {
+    async fn add(&self, live: &Session, deadline: Instant) -> Result<Option<String>, Failure> {
+        let Self { name, child, parent, definition } = self;
+        let (child_text, name_text) = (quote_literal(child), quote_literal(name));
+        let sql =
+            format!("SELECT FROM pg_constraint WHERE conrelid = to_regclass({child_text}) AND conname = {name_text}");
+        if !exists(live, child, deadline).await? || live.query(&sql, deadline).await?.returned > 0 {
+            return Ok(None);
+        }
+        if !exists(live, parent, deadline).await? {
+            return Ok(Some(format!("{child} lacks its foreign key {name}, because {parent} is missing")));
+        }
+        let add = format!("ALTER TABLE {child} ADD CONSTRAINT {} {definition}", quote_identifier(name));
+        match live.query(&format!("SAVEPOINT add_key; {add}; RELEASE add_key"), deadline).await {
+            // Rows that were written after the backup may refer to rows that it lacks.
+            Err(failure) if failure.code.as_deref() == Some(FOREIGN_KEY_VIOLATION) => {
+                let violation = format!("rows of {child} refer to rows that {parent} lacks");
+                if live.query(&format!("ROLLBACK TO add_key; {add} NOT VALID"), deadline).await.is_ok() {
+                    return Ok(Some(format!("{violation}, so {name} is NOT VALID")));
+                }
+                // Before PostgreSQL 18, a partitioned table cannot have such a key.
+                live.query("ROLLBACK TO add_key", deadline).await?;
+                Ok(Some(format!("{violation}, so {name} is still missing")))
+            }
+            result => result.map(|_| None),
+        }
+    }
+}
+
+/// Returns the statements of one section, without foreign keys, commands of `psql` and session settings.
+async fn dump_section(tools: &Tools<'_>, tables: &[&Relation], section: &str) -> Result<String, Failure> {
+    const ENTRY: &str = "\n--\n-- Name: ";
+    let mut arguments =
+        tools.connected(&["--encoding=UTF8", "--strict-names", "--no-publications", "--section", section]);
+    for Relation { schema, name, .. } in tables {
+        arguments.push(format!("--table={}.{}", quote_identifier(schema), quote_identifier(name)).into());
+    }
+    let script = tools.read("pg_dump", arguments).await?;
+    let (script, _) =
+        script.rsplit_once(TRAILER).ok_or_else(|| Failure::refused("the output of pg_dump is cut off"))?;
+    let mut entries = script.split(ENTRY);
+    let is_needed = |line: &&str| line.starts_with("SET default_") || line.starts_with("SET standard_conforming");
+    let settings: String = entries.next().unwrap_or_default().lines().filter(is_needed).collect();
+    let entries =
+        entries.filter(|entry| !entry.lines().next().is_some_and(|line| line.contains("; Type: FK CONSTRAINT;")));
+    Ok(entries.fold(settings, |statements, entry| statements + ENTRY + entry))
+}

@@ -1,0 +1,177 @@
+//! `postgres.dump` and `postgres.restore_point_in_time`, in a daemon.
+
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Result, ensure};
+use jiff::Timestamp;
+use kernel::model::{RunResult, Verified};
+use serde_json::{Value, json};
+
+use super::restore::Fixture;
+use super::sql::psql;
+use crate::actions::{ActionUnderTest, WAIT_TIMEOUT, clients, expect_accepted, expect_impossible, secret_file};
+use crate::fleet::child::{command, run};
+use crate::fleet::servers::postgres::{PgOptions, Postgres, bin_dir, chown_to_postgres};
+use crate::fleet::{eventually, merged};
+use crate::operations::shop::{Shop, ShopOptions, stop};
+
+async fn wait_until_ended(shop: &Shop, plan: &str) -> Result<()> {
+    let client = shop.client()?;
+    eventually(WAIT_TIMEOUT, plan, async || {
+        let runs = client.runs().await?;
+        ensure!(runs.iter().any(|run| run.plan.as_str() == plan && run.result == Some(RunResult::Done)), "{runs:#?}");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn dump_counts_as_good_once_a_drill_has_restored_it() -> Result<()> {
+    let fixture = Fixture::new().await?;
+    let (live, scratch) = (secret_file(&fixture.url("shop"))?.0, secret_file(&fixture.create_target("scratch")?)?.0);
+    let (live, scratch, dir, bin) = (live.path(), scratch.path(), fixture.dir.path(), bin_dir());
+    let old = ["shop.RUN-3.a.dump", "shop.RUN-2.a.dump", "shop.RUN-1.a.dump", "wiki.RUN-1.a.dump", "shop.dump"];
+    for (days, name) in (40..).zip(old) {
+        std::fs::File::create(dir.join(name))?.set_modified(SystemTime::now() - Duration::from_hours(24 * days))?;
+    }
+    let latest = dir.join("shop.latest");
+    let extra_config = &format!(
+        r#"[plans.backup]
+        steps = [{{ postgres.dump = {{ url.file = {live:?}, directory = {dir:?}, keep = "30d", bin_directory = {bin:?} }} }}]
+        [plans.test-backup]
+        steps = [{{ postgres.restore = {{ url.file = {scratch:?}, dump = {latest:?}, bin_directory = {bin:?} }} }}]
+        drills.nightly = {{ as_is = ["restore", "cleanup.empty"], cleanup.plan = "empty-scratch" }}
+        [plans.empty-scratch.steps.empty.postgres.sql]
+        url.file = {scratch:?}
+        statement = ["DROP SCHEMA public CASCADE", "CREATE SCHEMA public"]
+        read_only = false
+        idempotent = true"#
+    );
+    let shop = Shop::open(ShopOptions { extra_config, ..ShopOptions::default() }).await?;
+    let mut daemon = shop.start().await?;
+    shop.run_ok(&["execute", "backup", "--yes"]).await?;
+    wait_until_ended(&shop, "backup").await?;
+    assert_eq!(old.map(|name| dir.join(name).exists()), [true, true, false, true, true]);
+    let metric = "failoverd_backup_verified_timestamp_seconds{plan=\"test-backup\"}";
+    ensure!(!shop.get("/metrics").await?.1.contains(metric));
+
+    shop.run_ok(&["drill", "test-backup", "--yes"]).await?;
+    shop.wait_for_notice("drill of test-backup on nightly passed").await?;
+    stop(&mut daemon).await?;
+    let _daemon = shop.start().await?;
+    let taken = Timestamp::try_from(std::fs::metadata(latest)?.modified()?)?.as_second();
+    let (_, metrics) = shop.get("/metrics").await?;
+    ensure!(metrics.contains(&format!("{metric} {taken}\n")), "{metrics}");
+    Ok(())
+}
+
+/// A base backup in each format, and an archive in which a table is dropped just after `good_time`.
+struct Archived {
+    server: Postgres,
+    dir: tempfile::TempDir,
+    good_time: Timestamp,
+}
+
+impl Drop for Archived {
+    fn drop(&mut self) {
+        let pid_file = std::fs::read_to_string(self.dir.path().join("side/postmaster.pid")).unwrap_or_default();
+        if let Some(pid) = pid_file.lines().next().and_then(|pid| rustix::process::Pid::from_raw(pid.parse().ok()?)) {
+            let _ended = rustix::process::kill_process(pid, rustix::process::Signal::QUIT);
+        }
+    }
+}
+
+fn chown_tree(path: &Path) -> Result<()> {
+    chown_to_postgres(path)?;
+    std::fs::read_dir(path).into_iter().flatten().try_for_each(|entry| chown_tree(&entry?.path()))
+}
+
+impl Archived {
+    async fn new() -> Result<Self> {
+        let dir = tempfile::tempdir()?;
+        let wal = dir.path().join("the wal");
+        std::fs::create_dir(&wal)?;
+        chown_tree(dir.path())?;
+        let archive = format!("gzip -1 <%p >\"{}/%f.gz\"", wal.display());
+        let settings = vec![("archive_mode".into(), "on".into()), ("archive_command".into(), archive)];
+        let server = Postgres::primary(PgOptions { settings, ..PgOptions::default() }).await?;
+        let url = server.url();
+        psql(&url, "CREATE TABLE orders (id serial PRIMARY KEY); INSERT INTO orders DEFAULT VALUES")?;
+        for format in ["plain", "tar"] {
+            let mut backup = command(bin_dir().join("pg_basebackup"));
+            backup
+                .args(["-d", &url, "-N", "-R", "-c", "fast", "-F", format, "-D"])
+                .arg(dir.path().join("base").join(format));
+            run(backup, WAIT_TIMEOUT).await?;
+        }
+        chown_tree(&dir.path().join("base"))?;
+        // The manifest has whole seconds.
+        psql(&url, "SELECT pg_sleep(1); INSERT INTO orders DEFAULT VALUES")?;
+        let good_time = Timestamp::now();
+        psql(&url, "DROP TABLE orders")?;
+        let last = psql(&url, "SELECT pg_walfile_name(pg_switch_wal())")?;
+        eventually(WAIT_TIMEOUT, "the WAL to be archived", async || {
+            ensure!(psql(&url, "SELECT last_archived_wal FROM pg_stat_archiver")? == last, "{}", server.log());
+            Ok(())
+        })
+        .await?;
+        Ok(Self { server, dir, good_time })
+    }
+
+    fn params(&self) -> Value {
+        let [base, wal, side] = ["base", "the wal", "side"].map(|name| self.dir.path().join(name));
+        json!({
+            "base_backup": base, "wal_archive": wal, "data_directory": side, "bin_directory": bin_dir(),
+            "database": "postgres", "time": self.good_time.to_string(),
+        })
+    }
+
+    fn action(&self, params: Value) -> ActionUnderTest {
+        ActionUnderTest::new("postgres.restore_point_in_time", merged(self.params(), params), &clients().into())
+    }
+}
+
+#[tokio::test]
+async fn dropped_table_returns_from_a_point_in_time() -> Result<()> {
+    let archived = Archived::new().await?;
+    let (_file, url) = secret_file(&archived.server.url())?;
+    let source = json!({ "step": "copy", "output": "url" });
+    let rows = json!({ "url": url, "source": source, "tables": ["orders"], "bin_directory": bin_dir() });
+    let steps = json!([
+        { "name": "copy", "postgres": { "restore_point_in_time": archived.params() } },
+        { "postgres": { "restore_rows": rows } },
+    ]);
+    let extra_config = &toml::to_string(&json!({ "plans": { "undo": { "steps": steps } } }))?;
+    let shop = Shop::open(ShopOptions { extra_config, ..ShopOptions::default() }).await?;
+    let _daemon = shop.start().await?;
+    shop.run_ok(&["execute", "undo", "--yes"]).await?;
+    wait_until_ended(&shop, "undo").await?;
+    assert_eq!(psql(&archived.server.url(), "INSERT INTO orders DEFAULT VALUES; SELECT count(*) FROM orders")?, "3");
+    ensure!(!archived.dir.path().join("the wal/00000002.history.gz").exists(), "the copy wrote to the archive");
+    // Another run neither uses nor deletes that server.
+    ensure!(expect_impossible(archived.action(json!({})).observe().await)?.contains("it exists"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn time_that_the_backups_do_not_reach_is_a_failure() -> Result<()> {
+    let archived = Archived::new().await?;
+    let early = archived.action(json!({ "time": (archived.good_time - Duration::from_hours(1)).to_string() }));
+    ensure!(expect_impossible(early.observe().await)?.contains("has no base backup"));
+    let late = archived.action(json!({ "time": Timestamp::now().to_string() }));
+    expect_accepted(late.apply().await)?;
+    eventually(WAIT_TIMEOUT, "the recovery to fail", async || match late.verify_once().await {
+        Verified::Failed { reason } if reason.contains("before configured recovery target") => Ok(()),
+        other => anyhow::bail!("{other:?}"),
+    })
+    .await?;
+    for format in ["plain", "tar"] {
+        let step = archived.action(json!({ "base_backup": archived.dir.path().join("base").join(format) }));
+        step.run().await?;
+        assert_eq!(psql(&step.verify_with_outputs().await?.1["url"], "SELECT count(*) FROM orders")?, "2");
+        expect_accepted(step.compensate(&Value::Null).await)?;
+        ensure!(!archived.dir.path().join("side").exists());
+    }
+    Ok(())
+}
