@@ -375,7 +375,8 @@ def describe(environ, text):
         action = params.pop("Action", None)
         params.pop("Version", None)
     else:
-        action = rest_action(service, method, path)
+        is_part = service == "s3" and method == "PUT" and "partNumber=" in environ.get("QUERY_STRING", "")
+        action = "UploadPart" if is_part else rest_action(service, method, path)
         params = {"query": environ.get("QUERY_STRING", ""), "body": text}
     attempt = re.search(r"attempt=(\d+)", environ.get("HTTP_AMZ_SDK_REQUEST", ""))
     return {

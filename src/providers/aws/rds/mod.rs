@@ -32,6 +32,7 @@ pub use settings::promote::{RdsPromoteReadReplica, RdsSwitchoverReadReplica};
 pub use settings::rejoin::{RdsRejoin, RdsRejoinCluster, RdsWaitReplica};
 pub use settings::restore::{RdsRestorePointInTime, RdsRestoreSnapshot, RdsRestored};
 pub use settings::scale::RdsScaleCluster;
+pub use settings::snapshot::RdsSnapshot;
 
 actions! {
     /// Amazon RDS and Aurora.
@@ -70,6 +71,8 @@ actions! {
         RejoinCluster(RdsRejoinCluster) = "rds.rejoin_cluster",
         /// Waits until a read replica has all writes of its source.
         WaitReplica(RdsWaitReplica) = "rds.wait_replica",
+        /// Takes a snapshot of an instance, and deletes those that have expired.
+        Snapshot(RdsSnapshot) = "rds.snapshot",
     }
 }
 
@@ -98,6 +101,7 @@ pub(crate) fn build(action: RdsAction, clients: Arc<Clients>) -> Result<Box<dyn 
             params.validate_capacity().map_err(ParameterError::provider)?;
             Box::new(cluster::restore::RestoreCluster { params, clients })
         }
+        RdsAction::Snapshot(params) => Box::new(instance::snapshot::Snapshot { params, clients }),
         RdsAction::Stop(params) => Box::new(instance::stop::Stop::new(params, clients)),
         RdsAction::CreateReadReplica(params) => {
             Box::new(instance::create_replica::CreateReadReplica::new(params, clients))

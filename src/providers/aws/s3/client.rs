@@ -74,6 +74,30 @@ pub(crate) async fn warm(clients: &Clients, region: &str) {
     aws::warm(clients, region, aws_sdk_s3::Client::new).await;
 }
 
+/// Lists the objects below a prefix, oldest first.
+pub(super) async fn list_objects(
+    clients: &Clients,
+    (region, bucket): (&str, &str),
+    prefix: &str,
+    deadline: Instant,
+) -> Result<Vec<Object>, Failure> {
+    /// A page has 1000 keys.
+    const MAX_PAGES: usize = 200;
+    let (mut objects, mut token) = (Vec::new(), None);
+    for _ in 0..MAX_PAGES {
+        let request = clients.paced_aws(region, deadline).await?.api(aws_sdk_s3::Client::new).list_objects_v2();
+        let request = request.bucket(bucket).prefix(prefix).set_continuation_token(token);
+        let response = aws::read("s3 ListObjectsV2", deadline, request.send()).await?;
+        objects.extend(page_objects(&response));
+        token = response.next_continuation_token;
+        if token.is_none() {
+            objects.sort_by(|candidate: &Object, other| candidate.recency_key().cmp(&other.recency_key()));
+            return Ok(objects);
+        }
+    }
+    Err(Failure::refused(format!("there are too many objects below s3://{bucket}/{prefix}: write a longer prefix")))
+}
+
 /// Returns the objects of a listing page. Keys that end with a slash are folder placeholders and are skipped.
 pub fn page_objects(page: &ListObjectsV2Output) -> impl Iterator<Item = Object> {
     let objects =

@@ -11,7 +11,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::{Holds, S3Fetch};
 use crate::aws;
-use crate::aws::s3::client::{Object, page_objects, timestamp};
+use crate::aws::s3::client::{Object, list_objects, timestamp};
 use crate::postgres::client::dump::{Dump, DumpFormat, HEAD_BYTES};
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, check_backup_age};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
@@ -21,9 +21,6 @@ use kernel::model::{Applied, Observed, Outputs, Verified};
 
 /// The default of `max_bytes`.
 const DEFAULT_MAX_BYTES: u64 = 100 * 1024 * 1024 * 1024;
-
-/// Maximum number of pages that are listed, at 1000 keys per page.
-const MAX_PAGES: usize = 200;
 
 /// Maximum time without data during a download.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -70,27 +67,9 @@ impl Fetch {
                 .map(|object| vec![object])
                 .ok_or_else(|| Failure::unknown("s3 HeadObject: no size or no time"));
         }
-        let mut objects = Vec::new();
-        let mut token = None;
-        for _ in 0..MAX_PAGES {
-            let client = self.clients.paced_aws(&self.params.region, deadline).await?;
-            let request = client
-                .api(aws_sdk_s3::Client::new)
-                .list_objects_v2()
-                .bucket(bucket)
-                .set_prefix(prefix.clone())
-                .set_continuation_token(token);
-            let response = aws::read("s3 ListObjectsV2", deadline, request.send())
-                .await
-                .map_err(|failure| self.classify(failure))?;
-            objects.extend(page_objects(&response));
-            token = response.next_continuation_token().map(str::to_owned);
-            if token.is_none() {
-                objects.sort_by(|candidate: &Object, other| candidate.recency_key().cmp(&other.recency_key()));
-                return Ok(objects);
-            }
-        }
-        Err(Failure::refused(format!("there are too many objects below {}: write a longer prefix", self.source_url())))
+        let objects =
+            list_objects(&self.clients, (&self.params.region, bucket), prefix.as_deref().unwrap_or_default(), deadline);
+        objects.await.map_err(|failure| self.classify(failure))
     }
 
     /// Classifies an error that has only a status code, which is how S3 reports a missing key to a HEAD request.

@@ -1,4 +1,4 @@
-//! Parameters of `s3.fetch`, and the ARNs and IAM conditions of S3.
+//! Parameters of `s3.fetch` and `s3.put`, and the ARNs and IAM conditions of S3.
 
 use std::path::PathBuf;
 
@@ -12,6 +12,7 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_aws_region, validate_nonzero, validate_not_empty};
 use crate::sdk::config::values::arn::Arn;
+use crate::sdk::retention::KEPT;
 use crate::{Output, Parameters};
 use kernel::model::{EffectKind, HumanDuration, Syntax, Touch, UNRESOLVED};
 
@@ -152,6 +153,110 @@ impl Parameters for S3Fetch {
         }
         if !self.to.is_absolute() || self.to.file_name().is_none() {
             report.error("bad_file", &at.key("to"), "this is not an absolute path of a file", "write `/…/name`");
+        }
+    }
+}
+
+/// `s3.put` uploads a backup from this machine, under the key `PREFIX` + `RUN/FILE`. Done when S3 lists the object with
+/// the size of the file. `s3.fetch` with the same `prefix` takes the newest.
+///
+/// The file is sent in parts, each with a checksum. Undoing the step keeps the object. A crash leaves the parts of an
+/// unfinished upload, so give the bucket the lifecycle rule `AbortIncompleteMultipartUpload`.
+/// <https://docs.aws.amazon.com/AmazonS3/latest/userguide/mpuoverview.html>
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct S3Put {
+    /// Region of the bucket.
+    pub region: String,
+    /// Name of the bucket.
+    pub bucket: String,
+    /// Prefix of the key: `daily/`. Give each database and each `keep` its own.
+    pub prefix: String,
+    /// Absolute path of the file.
+    pub file: PathBuf,
+    /// How long the objects that failoverd put below `prefix` are kept (default: forever). The newest three always stay.
+    #[serde(default)]
+    pub keep: Option<HumanDuration>,
+}
+
+impl S3Put {
+    /// The outputs available to later steps.
+    pub const OUTPUTS: &'static [Output] =
+        &[Output { name: "key", meaning: "the key of the object", sample: "sample/key" }, KEPT];
+
+    /// Returns the start of the keys that runs have written.
+    pub(super) fn own_prefix(&self) -> String {
+        format!("{}RUN-", self.prefix)
+    }
+
+    fn arns(&self) -> Vec<Arn> {
+        vec![object_arn(&self.region, &self.bucket, &format!("{}*", self.own_prefix()))]
+    }
+}
+
+impl RequiredPermissions for S3Put {
+    const REGIONAL: bool = false;
+    const NEEDS: &'static [Requirement<Self>] = &[
+        Requirement::aws(&["s3:PutObject", "s3:AbortMultipartUpload"], Self::arns),
+        Requirement::aws_if(
+            &["s3:ListBucket"],
+            |put| vec![bucket_arn(&put.region, &put.bucket)],
+            |put| prefix_condition(&put.own_prefix()),
+        ),
+        Requirement::aws(&["s3:DeleteObject"], |put: &Self| put.keep.map_or_else(Vec::new, |_| put.arns()))
+            .conditional("with `keep`"),
+        Requirement::kms_key(
+            &["kms:GenerateDataKey", "kms:Decrypt"],
+            "a bucket that has one",
+            "s3",
+            Parameters::region,
+        ),
+    ];
+}
+
+impl Parameters for S3Put {
+    fn works(&self) -> bool {
+        true
+    }
+
+    fn makes(&self) -> bool {
+        true
+    }
+
+    fn effect(&self) -> EffectKind {
+        EffectKind::Call
+    }
+
+    fn target(&self) -> String {
+        format!("{} to s3://{}/{}", self.file.display(), self.bucket, self.prefix)
+    }
+
+    fn touches(&self) -> Vec<Touch> {
+        self.arns().iter().map(Arn::touch).collect()
+    }
+
+    fn estimate(&self) -> HumanDuration {
+        HumanDuration::secs(300)
+    }
+
+    fn outputs(&self) -> &'static [Output] {
+        Self::OUTPUTS
+    }
+
+    fn region(&self) -> Option<String> {
+        Some(self.region.clone())
+    }
+
+    fn syntax(&self, pointer: &str) -> Option<Syntax> {
+        (pointer == "/file").then_some(Syntax::Path)
+    }
+
+    fn check(&self, at: &Path, report: &mut Report<'_>) {
+        validate_aws_region(report, &at.key("region"), &self.region);
+        validate_not_empty(report, &at.key("bucket"), &self.bucket);
+        validate_nonzero(report, &at.key("keep"), self.keep);
+        if !self.file.is_absolute() || self.file.file_name().is_none() {
+            report.error("bad_file", &at.key("file"), "this is not an absolute path of a file", "write `/…/name`");
         }
     }
 }

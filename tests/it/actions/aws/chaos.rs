@@ -20,12 +20,11 @@ const WEST: &str = "us-west-2";
 const FAILURE_RATE: f64 = 0.4;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(200);
 /// Calls that must execute exactly once, even if their responses are lost.
-const EXACTLY_ONCE_CALLS: [&str; 16] = [
+const EXACTLY_ONCE_CALLS: [&str; 15] = [
     "PromoteReadReplica",
     "SwitchoverReadReplica",
     "RestoreDBInstanceFromDBSnapshot",
     "RestoreDBInstanceToPointInTime",
-    "CreateDBSnapshot",
     "DeleteDBInstance",
     "CopyDBClusterSnapshot",
     "StopDBInstance",
@@ -80,6 +79,7 @@ async fn instance_steps(moto: &Moto) -> Result<Steps> {
     for name in ["zones", "stopped", "fenced", "source"] {
         moto.create_db(EAST, name).await?;
     }
+    moto.create_db(EAST, "saved").await?;
     query(moto, "rds", EAST, "ModifyDBInstance", "DBInstanceIdentifier=zones MultiAZ=true").await?;
     query(moto, "rds", EAST, "CreateDBSnapshot", "DBInstanceIdentifier=source DBSnapshotIdentifier=nightly").await?;
     let closed_group = create_security_group(moto, "closed").await?;
@@ -90,6 +90,7 @@ async fn instance_steps(moto: &Moto) -> Result<Steps> {
         ("rds.promote_read_replica", json!({ "region": WEST, "instance": "shop-west" })),
         ("rds.switchover_read_replica", json!({ "region": WEST, "instance": "ledger-west" })),
         ("rds.failover", json!({ "region": EAST, "instance": "zones" })),
+        ("rds.snapshot", json!({ "region": EAST, "instance": "saved" })),
         ("rds.stop", json!({ "region": EAST, "instance": "stopped" })),
         ("rds.fence", json!({ "region": EAST, "instance": "fenced", "security_group": closed_group })),
         ("rds.wait_replica", json!({ "region": WEST, "instance": "behind", "replica_of": "behind" })),
@@ -219,6 +220,7 @@ async fn other_steps(moto: &Moto, dir: &std::path::Path) -> Result<Steps> {
     let rule = json!({ "Name": "billing", "ScheduleExpression": "rate(1 hour)", "State": "DISABLED" });
     moto.json("events", WEST, "AWSEvents.PutRule", rule).await?;
     let call = |verb: &str| json!({ "target": format!("AWSEvents.{verb}Rule"), "input": { "Name": "billing" } });
+    std::fs::write(dir.join("taken"), "a backup")?;
     let enable = json!({
         "region": WEST, "api": "events", "needs": ["events:EnableRule", "events:DescribeRule"],
         "touches": ["arn:aws:events:us-west-2:123456789012:rule/billing"],
@@ -232,6 +234,7 @@ async fn other_steps(moto: &Moto, dir: &std::path::Path) -> Result<Steps> {
         ("iam.deactivate_access_key", json!({ "user": "deploy", "access_key_id": key })),
         ("sns.publish", json!({ "topic": topic, "message": "moved" })),
         ("s3.fetch", json!({ "region": EAST, "bucket": "backups", "key": "dump", "to": dir.join("fetched") })),
+        ("s3.put", json!({ "region": EAST, "bucket": "backups", "prefix": "daily/", "file": dir.join("taken") })),
         ("aws.call", enable),
     ])
 }
@@ -295,7 +298,9 @@ async fn run_with_faults(seed: u64) -> Result<()> {
     for action in EXACTLY_ONCE_CALLS {
         assert_eq!(executed_calls(action).count(), 1, "seed {seed}: {action}");
     }
-    assert_eq!(executed_calls("CreateDBInstanceReadReplica").count(), 2, "seed {seed}: one for each of two steps");
+    for action in ["CreateDBInstanceReadReplica", "CreateDBSnapshot"] {
+        assert_eq!(executed_calls(action).count(), 2, "seed {seed}: one {action} for each of two steps");
+    }
     let failovers = executed_calls("RebootDBInstance").filter(|call| call.params["ForceFailover"] == "true");
     assert_eq!(failovers.count(), 1, "seed {seed}: Multi-AZ failovers");
     for fault in ["error503", "throttle", "success_then", "stale"] {

@@ -166,3 +166,24 @@ async fn interrupted_download_leaves_no_file() -> Result<()> {
     assert_eq!(std::fs::metadata(bucket.destination())?.len(), 1_600_000);
     Ok(())
 }
+
+#[tokio::test]
+async fn backup_is_uploaded_in_parts_and_only_own_objects_expire() -> Result<()> {
+    let bucket = Bucket::new().await?;
+    for key in ["daily/by-hand", "daily/RUN-1/a", "daily/RUN-2/a", "daily/RUN-3/a"] {
+        bucket.put(key, "old").await?;
+    }
+    let (file, content) = (bucket.dir.path().join("shop.dump"), "0123456789".repeat(1_800_000));
+    std::fs::write(&file, &content)?;
+    let params = json!({ "region": EAST, "bucket": "backups", "prefix": "daily/", "file": file, "keep": "1s" });
+    let put = ActionUnderTest::new("s3.put", params, &bucket.clients);
+    bucket.moto.inject_fault(Fault::error(500, "InternalError").action("UploadPart").times(1)).await?;
+    put.run().await?;
+    assert_eq!(bucket.moto.calls_of("UploadPart").await?.len(), 3);
+    let keys = bucket.moto.cli(EAST, &["s3api", "list-objects-v2", "--bucket", "backups"]).await?;
+    let keys: Vec<_> = keys["Contents"].as_array().context("objects")?.iter().map(|object| &object["Key"]).collect();
+    assert_eq!(keys, ["daily/RUN-2/a", "daily/RUN-20261101-001/shop.dump", "daily/RUN-3/a", "daily/by-hand"]);
+    bucket.fetch(json!({ "prefix": "daily/" })).run().await?;
+    ensure!(std::fs::read_to_string(bucket.destination())? == content);
+    Ok(())
+}

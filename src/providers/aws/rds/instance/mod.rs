@@ -11,5 +11,6 @@ mod receipt;
 pub(super) mod rejoin;
 pub(super) mod restore;
 mod retired;
+pub(super) mod snapshot;
 pub(super) mod stop;
 pub(super) mod wait_replica;

@@ -19,6 +19,7 @@ use crate::aws::rds::{RdsRestorePointInTime, RdsRestoreSnapshot, RdsRestored};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, check_backup_age};
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::readiness::finding_from_failure;
+use crate::sdk::retention::TAKEN;
 use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, HumanDuration, Observed, Verified};
 
@@ -137,6 +138,14 @@ impl Restore {
             placement: self.placement(source.as_ref(), newest.engine_version()),
             vpc: newest.vpc_id.clone().filter(|_| source.is_none()),
         })
+    }
+
+    /// Returns the time of the restored data, if it can be read.
+    async fn data_time(&self, origin: &str, deadline: Instant) -> Option<String> {
+        let BackupSource::Snapshot(params) = &self.backup else { return Some(origin.to_owned()) };
+        let params = RdsRestoreSnapshot { snapshot: origin.to_owned(), source: None, ..params.clone() };
+        let snapshots = self.list_snapshots(&params, snapshot_types(origin, false).pop()?, deadline).await.ok()?;
+        Some(instance_data_time(snapshots.first()?)?.to_string())
     }
 
     fn settings(&self) -> &RdsRestored {
@@ -403,6 +412,8 @@ impl TryAction for Restore {
                 };
                 let origin = tag_value(&db_instance, SOURCE_TAG).unwrap_or("unknown").to_owned();
                 let evidence = format!("{evidence}, restored from {origin}");
+                let taken = self.data_time(&origin, call_deadline(context, READ_TIMEOUT / 2)).await;
+                outputs.insert(TAKEN.name.into(), taken.unwrap_or_else(|| "unknown".into()));
                 outputs.insert(key.to_owned(), origin);
                 Verified::Yes { evidence, outputs }
             }

@@ -9,3 +9,4 @@ pub(super) mod promote;
 pub(super) mod rejoin;
 pub(super) mod restore;
 pub(super) mod scale;
+pub(super) mod snapshot;

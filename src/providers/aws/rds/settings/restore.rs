@@ -15,6 +15,7 @@ use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_aws_region, validate_nonzero};
 use crate::sdk::config::values::arn::Arn;
+use crate::sdk::retention::TAKEN;
 use crate::{Output, Parameters};
 use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
 
@@ -86,6 +87,7 @@ impl RdsRestoreSnapshot {
         INSTANCE_OUTPUTS[1],
         INSTANCE_OUTPUTS[2],
         Output { name: "snapshot", meaning: "the snapshot that it was restored from", sample: "sample-snapshot" },
+        TAKEN,
     ];
 
     fn arns(&self) -> Vec<Arn> {
@@ -221,6 +223,7 @@ impl RdsRestorePointInTime {
             meaning: "the point in time that was restored; with `latest`, the latest restorable time when the restore was requested",
             sample: "2026-11-01T03:30:00Z",
         },
+        TAKEN,
     ];
 
     fn arns(&self) -> Vec<Arn> {

@@ -1,4 +1,4 @@
-//! `rds.restore_snapshot` and `rds.restore_point_in_time`.
+//! `rds.snapshot`, `rds.restore_snapshot` and `rds.restore_point_in_time`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -267,4 +267,28 @@ async fn restored_instance_inherits_source_network() -> Result<()> {
     // A source that cannot be read is retried, not treated as deleted.
     moto.inject_fault(Fault::new(FaultKind::Error503).action("DescribeDBInstances")).await?;
     expect_refused(snapshot_action(&clients, json!({ "instance": "other" })).apply().await, true).map(drop)
+}
+
+#[tokio::test]
+async fn snapshots_are_taken_and_only_own_ones_expire() -> Result<()> {
+    let moto = Moto::start().await?;
+    moto.create_db(EAST, "shop").await?;
+    create_snapshot(&moto, "shop-backup-by-hand", Duration::from_hours(9000)).await?;
+    let (clients, mut name) = (aws_clients(moto.port()), String::new());
+    for days in (0..5).rev() {
+        let mut step =
+            ActionUnderTest::new("rds.snapshot", json!({ "region": EAST, "instance": "shop", "keep": "1h" }), &clients);
+        step.context.run = Some(format!("RUN-{days}").as_str().into());
+        step.run().await?;
+        name = step.verify_with_outputs().await?.1["snapshot"].clone();
+        moto.age_snapshot(EAST, &name, Duration::from_hours(24 * days)).await?;
+    }
+    let deleted = moto.calls_of("DeleteDBSnapshot").await?;
+    let deleted: Vec<_> = deleted.iter().map(|call| &call.params["DBSnapshotIdentifier"]).collect();
+    assert_eq!(deleted, ["shop-backup-run-4-step"]);
+    let restore = snapshot_action(&clients, json!({ "snapshot": name, "source": null }));
+    restore.run().await?;
+    let taken: jiff::Timestamp = restore.verify_with_outputs().await?.1["taken"].parse()?;
+    assert_eq!(jiff::Timestamp::now().duration_since(taken).as_hours(), 0);
+    Ok(())
 }
