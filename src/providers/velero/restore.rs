@@ -63,6 +63,15 @@ impl Restore {
         let backup = value_at(&object, "/spec/backupName").as_str().unwrap_or_default().to_owned();
         let phase = value_at(&object, "/status/phase").as_str().unwrap_or("New");
         Ok(match phase {
+            // Velero leaves out counts of zero.
+            "Completed"
+                if integer_at(&object, "/status/progress/totalItems") == 0
+                    && value_at(&object, "/status/progress").is_object() =>
+            {
+                RestoreState::Failed(format!(
+                    "Restore {object_ref} restored nothing: Backup {backup} has no such objects"
+                ))
+            }
             "Completed" => RestoreState::Completed { backup, warnings: integer_at(&object, "/status/warnings") },
             "PartiallyFailed" | "Failed" | "FailedValidation" => {
                 RestoreState::Failed(describe_failure(&object_ref, &backup, phase, &object))

@@ -86,6 +86,10 @@ pub async fn run_checks(kube: &Kube) -> Result<()> {
     set_restore_status(kube, &name, json!({ "phase": "Completed", "warnings": 7 })).await?;
     let Verified::Yes { evidence, .. } = first.verify_once().await else { panic!("it is completed") };
     ensure!(evidence.contains("with 7 warnings: what exists already stays"), "{evidence}");
+    // It does so too if the backup has nothing of the namespaces.
+    let nothing = json!({ "phase": "Completed", "progress": { "totalItems": null, "itemsRestored": null } });
+    set_restore_status(kube, &name, nothing).await?;
+    ensure!(expect_impossible(first.observe().await)?.contains("restored nothing"));
 
     // Restore some namespaces from a named backup. This restore partially fails.
     let by_name = json!({ "backup": "weekly-9", "include_namespaces": ["shop"], "existing": "update" });
