@@ -319,6 +319,9 @@ impl EngineDriver {
         metrics.journal_append(started.elapsed());
         dispatcher.wake_workers(notices);
         records.iter().for_each(|record| journal_metrics::observe(metrics, self.engine.ledger(), record));
+        for (plan, taken) in self.engine.ledger().verified_backups() {
+            metrics.set_verified_backup(plan, self.engine.settings().plan(plan).map(|_| *taken));
+        }
         Ok(())
     }
 

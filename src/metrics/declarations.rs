@@ -133,6 +133,7 @@ declare_metrics! {
         step_duration_seconds: HistogramVec[kind, result] in STEP_BUCKETS = "Duration of steps that ended.";
         loss_underpredicted_total: IntCounter =
             "Number of failovers that lost more data than predicted, as measured on the old primary.";
+        backup_verified_timestamp_seconds: GaugeVec[plan] = "Unix time of the newest backup that a passed drill has restored.";
         drills_total: IntCounterVec[plan, target, verdict] = "Number of drills that ended.";
         drill_last_timestamp_seconds: GaugeVec[plan, target, verdict] =
             "Unix time of the last drill with this verdict since the daemon started.";

@@ -69,6 +69,15 @@ impl Metrics {
         self.0.events.runs_total.with_label_values(&[scenario.as_str(), result]).inc();
     }
 
+    /// Sets the time of a plan's newest verified backup, or removes it.
+    pub(crate) fn set_verified_backup(&self, plan: &PlanName, taken: Option<WallTime>) {
+        let gauge = &self.0.events.backup_verified_timestamp_seconds;
+        match taken {
+            Some(taken) => gauge.with_label_values(&[plan.as_str()]).set(unix_seconds(taken)),
+            None => drop(gauge.remove_label_values(&[plan.as_str()])),
+        }
+    }
+
     /// Records the verdict of a drill.
     pub fn record_drill(&self, plan: &PlanName, target: &DrillTarget, verdict: &DrillVerdict, at: WallTime) {
         let labels = [plan.as_str(), target.as_str(), verdict.name()];

@@ -80,6 +80,7 @@ impl DrillExpander<'_> {
         let mut drill_plan = table.as_object().cloned().unwrap_or_default();
         drill_plan.remove("drills");
         drill_plan.remove("drill_every");
+        drill_plan.remove("schedule");
         self.apply_parameters(&mut drill_plan, &at, report);
         let mut steps = drill_plan.get("steps").and_then(Value::as_object).cloned().unwrap_or_default();
         self.apply_substitutes(&mut steps, &at.key("steps"), report);

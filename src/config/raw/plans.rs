@@ -36,6 +36,10 @@ pub struct PlanTable {
     /// overdue.
     #[serde(default)]
     pub drill_every: Option<HumanDuration>,
+    /// When the plan runs by itself, as a backup does: minute, hour, day of month, month, day of week, and a time zone
+    /// (default: UTC). It may not move, fence or scale anything, or wait for a person. Only a failure pages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<String>,
     /// Warnings of `failoverd check` about this plan and its scenarios that you have considered, and accept.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accept_risks: Vec<Risk>,

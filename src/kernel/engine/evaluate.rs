@@ -30,6 +30,7 @@ use crate::run::resize::supervise::supervise_resizes;
 use crate::run::roles::give_way::give_way_to_drain;
 use crate::run::roles::schedule::run_scheduled_switchovers;
 use crate::run::roles::supervise::supervise;
+use crate::run::schedule::run_scheduled_plans;
 use crate::run::start::start_run;
 
 /// Maximum number of further evaluations after changes of roles.
@@ -52,6 +53,7 @@ impl Engine {
         let scope = std::mem::take(&mut self.dirty);
         run_scheduled_switchovers(&mut self.run_context(), now);
         self.evaluate_until_stable(now, scope);
+        run_scheduled_plans(&mut self.run_context(), now);
         run_scheduled_drills(&mut self.run_context(), now);
         // A finished run changes the guards' results, so another run may start. The failover limit ends the loop; the
         // bound guards against a bug.

@@ -62,8 +62,8 @@ pub(crate) struct Lookup {
     open: BTreeMap<Group, BTreeSet<(WallTime, IncidentId)>>,
     /// The scenarios that may have moved each service.
     movers: BTreeMap<ServiceName, BTreeSet<ScenarioName>>,
-    /// The services whose active run is a reprotect.
-    pub(crate) reprotecting: BTreeSet<ServiceName>,
+    /// The services whose active run is a reprotect or a scheduled one.
+    pub(crate) not_moving: BTreeSet<ServiceName>,
 }
 
 impl Lookup {

@@ -18,11 +18,26 @@ pub fn template_identifier(name: &str) -> String {
 /// # Errors
 /// Fails if the template is invalid or refers to a missing value.
 pub fn render_template(template: &str, values: &Value) -> Result<String, String> {
+    render(template, values, UndefinedBehavior::Strict)
+}
+
+/// Renders a message for a person, who needs the rest of it when a skipped step has left a value out.
+pub(crate) fn render_with_gaps(template: &str, values: &Value) -> Result<String, String> {
+    render(template, values, UndefinedBehavior::Chainable)
+}
+
+fn render(template: &str, values: &Value, undefined: UndefinedBehavior) -> Result<String, String> {
     if !template.contains("{{") && !template.contains("{%") && !template.contains("{#") {
         return Ok(template.to_owned());
     }
     let mut environment = Environment::new();
-    environment.set_undefined_behavior(UndefinedBehavior::Strict);
+    environment.set_undefined_behavior(undefined);
+    if undefined != UndefinedBehavior::Strict {
+        environment.set_formatter(|output, state, value| {
+            let unknown = minijinja::Value::from("(unknown)");
+            minijinja::escape_formatter(output, state, if value.is_undefined() { &unknown } else { value })
+        });
+    }
     environment.set_fuel(Some(TEMPLATE_FUEL));
     environment.set_auto_escape_callback(|_| minijinja::AutoEscape::None);
     let mut text =
@@ -67,6 +82,13 @@ mod tests {
         assert!(render_template("{{ run.id ", &values).is_err());
         let endless = "{% for a in range(10000) %}{% for b in range(10000) %}x{% endfor %}{% endfor %}";
         assert!(render_template(endless, &values).unwrap_err().contains("fuel"));
+    }
+
+    #[test]
+    fn message_for_a_person_keeps_the_values_that_are_known() {
+        let values = json!({ "step": { "fetch": { "modified": "today" }, "count": { "ended": "skipped" } } });
+        let template = "{{ step.fetch.modified }}, {{ step.count.value }}, {{ step.other.value }}";
+        assert_eq!(render_with_gaps(template, &values).unwrap(), "today, (unknown), (unknown)");
     }
 
     #[test]

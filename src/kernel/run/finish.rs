@@ -26,6 +26,10 @@ pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result
     let Some(run) = cx.journal.ledger().runs.get(&driver.run) else { return };
     let recovered = run.recovered_at().unwrap_or(now.wall);
     let subject = match result {
+        _ if run.trigger.is_scheduled() => {
+            let ending = run.aborting.as_ref().map_or_else(|| "done".to_owned(), |(by, _)| format!("aborted: {by}"));
+            format!("scheduled run {} of {} {ending}", run.id, run.plan.name)
+        }
         RunResult::Done => {
             let is_down = !run.is_failback() && new_side_incident(cx.inputs(), &run.scenario).is_some();
             let caveat = if is_down { ", but the side that it moved to is down" } else { "" };
@@ -40,7 +44,7 @@ pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result
             format!("run {} aborted: {by}{}{alternatives}", run.id, format_not_undone(run))
         }
     };
-    let is_routine = result == RunResult::Done && run.trigger.is_automatic_failback();
+    let is_routine = result == RunResult::Done && (run.trigger.is_automatic_failback() || run.trigger.is_scheduled());
     let importance = if is_routine { Importance::Info } else { Importance::Page };
     let (importance, subject) = describe_end(cx.inputs(), run, result).unwrap_or((importance, subject));
     let id = run.id.clone();

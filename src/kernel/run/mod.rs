@@ -13,6 +13,7 @@ pub mod parameters;
 pub(crate) mod resize;
 pub(crate) mod roles;
 pub(crate) mod runs;
+pub(crate) mod schedule;
 pub(crate) mod shared_move;
 pub(crate) mod start;
 pub(crate) mod state;

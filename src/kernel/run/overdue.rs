@@ -25,8 +25,8 @@ const MAX_STALL: Duration = Duration::from_secs(30);
 pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) {
     driver.overdue.wake = None;
     let Some(run) = cx.journal.ledger().runs.get(&driver.run) else { return };
-    if run.trigger.is_resize() {
-        // It pages by its number of attempts.
+    if run.trigger.is_background() {
+        // It pages when it fails.
         return;
     }
     if run.is_reprotect() {

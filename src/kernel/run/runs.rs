@@ -73,7 +73,7 @@ impl Runs {
     /// Returns the times at which a timer expires.
     pub(crate) fn wakeups(&self) -> impl Iterator<Item = MonoTime> {
         let switchover = if let NextSwitchover::At(_, wake) = self.next_switchover { Some(wake) } else { None };
-        let starts = [self.drill_schedule.wake, switchover, self.next_resize];
+        let starts = [self.drill_schedule.wake, self.drill_schedule.plan_wake, switchover, self.next_resize];
         self.drivers.iter().filter_map(Driver::earliest_wake).chain(starts.into_iter().flatten())
     }
 

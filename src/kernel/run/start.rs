@@ -107,8 +107,7 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
         cx.notify_run(now, NoticeKind::Drill, Importance::Info, &run, subject);
         return Some(run);
     }
-    if trigger.is_resize() {
-        // Only its result is news.
+    if trigger.is_background() {
         return Some(run);
     }
     let started = cx.journal.run(&run);

@@ -4,6 +4,7 @@ use serde_json::{Map, Value, json};
 
 use super::fill::field;
 use super::lookup::Named;
+use kernel::model::template::template_identifier;
 
 /// The keys that every step of the restore inherits.
 const INHERITED_KEYS: [&str; 2] = ["post_recovery", "scope"];
@@ -43,6 +44,7 @@ impl Restore<'_> {
         restore.insert("roles".into(), uses.clone());
         let mut steps = vec![(first.clone(), Value::Object(restore))];
         let parts = [
+            ("compare", self.compare()),
             ("writable", self.sql("verify_write", Map::new())),
             ("check", self.check(&options["check"])),
             ("confirm", self.confirm(&options["confirm"])),
@@ -82,6 +84,25 @@ impl Restore<'_> {
         action_on(&self.copy, self.engine(), verb, parameters)
     }
 
+    fn compare(&self) -> Option<Value> {
+        let live = field(&self.old, "url").filter(|_| self.engine() == "postgres" && !self.is_drill)?;
+        self.sql("compare_live", Map::from_iter([("live".to_owned(), live)]))
+    }
+
+    /// Returns the template that says what the copy is.
+    fn description(&self) -> String {
+        let output =
+            |part: &str, name: &str| format!("{{{{ step[\"{}_{part}\"].{name} }}}}", template_identifier(self.name));
+        let taken = output("restore", "taken");
+        let source = match self.kind {
+            "postgres.restore" => format!(" The run has {}.", output("restore", "summary")),
+            "rds.restore_snapshot" => format!(" It is the snapshot {} of {taken}.", output("restore", "snapshot")),
+            "rds.restore_point_in_time" => format!(" It has the data as of {taken}."),
+            _ => String::new(),
+        };
+        source + &self.compare().map(|_| format!(" {}.", output("compare", "summary"))).unwrap_or_default()
+    }
+
     fn check(&self, check: &Value) -> Option<Value> {
         let parameters = match check {
             Value::Null => return None,
@@ -94,7 +115,7 @@ impl Restore<'_> {
     fn confirm(&self, confirm: &Value) -> Option<Value> {
         let name = &self.old.target.name;
         let default = format!("Make the restored copy the primary of {name}? It lacks the writes since its backup.");
-        let message = confirm.as_str().unwrap_or(&default);
+        let message = format!("{}{}", confirm.as_str().unwrap_or(&default), self.description());
         (*confirm != false && !self.is_drill).then(|| json!({ "approval": { "message": message } }))
     }
 

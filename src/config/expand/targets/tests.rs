@@ -133,7 +133,16 @@ fn restore_and_switch_is_one_step() {
     let names: Vec<&str> = plan.steps.iter().map(|step| step.name.as_str()).collect();
     assert_eq!(
         names,
-        ["back.restore", "back.writable", "back.check", "back.confirm", "back.fence", "back", "verify-write"]
+        [
+            "back.restore",
+            "back.compare",
+            "back.writable",
+            "back.check",
+            "back.confirm",
+            "back.fence",
+            "back",
+            "verify-write"
+        ]
     );
     assert!(plan.steps.windows(2).all(|pair| pair[1].after == [pair[0].name.clone()]));
     let restore = parameters(plan, "back.restore");

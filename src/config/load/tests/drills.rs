@@ -208,3 +208,22 @@ fn different_source_with_same_destination_touches_production() {
     assert_eq!(diagnose_drill("drill", "/srv/data"), ["touches_production plans.failover.drills.x"]);
     assert_eq!(diagnose_drill("live", "/srv/drill"), Vec::<String>::new());
 }
+
+#[test]
+fn scheduled_plan_needs_no_person() {
+    let with_step = |step: &str| diagnose(&format!("[plans.nightly]\nschedule = '0 3 * * *'\nsteps = [{{ {step} }}]"));
+    assert_eq!(with_step("rds.snapshot = { region = 'us-east-1', instance = 'shop' }"), [""; 0]);
+    for step in ["approval = 'Go?'", "task = 'Go.'", "kubernetes.scale = { deployment = 'a/b', replicas = 1 }"] {
+        assert_eq!(with_step(step), ["bad_schedule plans.nightly.schedule"], "{step}");
+    }
+}
+
+#[test]
+fn only_a_drill_discards_what_its_restore_replaces() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/config/examples/regional-failover/failoverd.toml");
+    let options = LoadOptions { inspect: false, ..LoadOptions::new(path) };
+    let (settings, name) = (load(&options).unwrap().settings, "restore-dump".into());
+    let plans = [settings.plan(&name).unwrap(), &settings.drills.for_plan(&name).next().unwrap().plan];
+    let params = plans.map(|plan| &plan.step(&"restore".into()).unwrap().work.action().unwrap().params);
+    assert_eq!(params.map(|params| params["postgres"]["restore"]["discard"] == true), [false, true]);
+}

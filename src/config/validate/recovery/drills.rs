@@ -10,7 +10,7 @@ use kernel::ActionFacts;
 use kernel::model::execution::drill::is_or_comes_from;
 use kernel::model::{
     Arguments, BlackoutWindow, DrillPart, DrillSettings, DrillTerms, Drills, EffectKind, Health, HumanDuration, Plan,
-    ScenarioSettings, Schedule, SizeChange, Step,
+    ScenarioSettings, Schedule, SizeChange, Step, Work,
 };
 use kernel::run::drills::substitutes::{real_plans, touches_production};
 use providers::registry::touches;
@@ -39,6 +39,12 @@ pub fn validate(
         if let Some(every) = table.drill_every {
             drills.every.insert(name.as_str().into(), every);
         }
+        if let Some(schedule) = table.schedule.as_ref().and_then(|text| parse_schedule(report, &at, text))
+            && let Some(plan) = plans.iter().find(|plan| plan.name.as_str() == name)
+        {
+            validate_unattended(report, &at.key("schedule"), plan, scenarios);
+            drills.scheduled_plans.insert(plan.name.clone(), schedule);
+        }
         if table.drill_every.is_some() && table.drills.is_empty() && !report.overlaps_broken(&at.key("drills")) {
             let fix = format!("add [plans.{name}.drills.NAME]");
             report.warn(
@@ -60,6 +66,7 @@ pub fn validate(
         providers::sdk::config::validators::validate_name_key(report, &at, &target);
         plan.name = plan_name.as_str().into();
         mark_steps(report, &at, table, &mut plan);
+        discard_replaced_data(&mut plan);
         let drill = DrillSettings {
             plan,
             terms: DrillTerms {
@@ -80,6 +87,41 @@ pub fn validate(
         drills.all.push(drill);
     }
     drills
+}
+
+/// Validates that a plan can run beside any other, without the guards of a failover and without a person.
+fn validate_unattended(report: &mut Report<'_>, at: &Path, plan: &Plan, scenarios: &[ScenarioSettings]) {
+    let is_harmless = |step: &Step| match &step.work {
+        _ if !step.terms.roles.assigns.is_empty() => false,
+        Work::Action(spec) => matches!(spec.effect, EffectKind::Call | EffectKind::Verify | EffectKind::Notify),
+        Work::Task { .. } => step.terms.post_recovery,
+        work => !matches!(work, Work::Approval { .. }),
+    };
+    if let Some(step) = plan.steps.iter().find(|step| !is_harmless(step)) {
+        let message = format!("the step `{}` moves, fences or scales something, or waits for a person", step.name);
+        report.error("bad_schedule", at, message, "leave the step out, or schedule a drill");
+    }
+    let is_namesake =
+        |scenario: &ScenarioSettings| [scenario.name.as_str(), scenario.service.as_str()].contains(&plan.name.as_str());
+    if scenarios.iter().any(is_namesake) {
+        let message = format!("`{}` also names a service or a scenario, which would wait for its runs", plan.name);
+        report.error("bad_schedule", at, message, "rename the plan");
+    }
+    if let Err(reason) = plan.bind(&Arguments::new()) {
+        report.error("missing_parameter", at, reason, "give it a `default`");
+    }
+}
+
+/// Keeps each run of a drill from leaving another copy of its stand-in's database.
+fn discard_replaced_data(plan: &mut Plan) {
+    for step in &mut plan.steps {
+        if let Work::Action(spec) = &mut step.work
+            && let Some(restore) =
+                spec.params.pointer_mut("/postgres/restore").filter(|restore| restore["clean"] == true)
+        {
+            restore["discard"] = true.into();
+        }
+    }
 }
 
 /// Marks skipped and cleanup steps, and reports unknown step names.

@@ -40,6 +40,8 @@ pub(crate) enum Occasion {
     Reinstate,
     /// The daemon gives a region the size that its role calls for.
     Resize,
+    /// The `schedule` of a plan.
+    Schedule,
     Drill,
 }
 
@@ -90,6 +92,7 @@ impl Occasion {
             Self::LiftFence           => &[Acts, Idle, Ours,  Window, Cluster],
             Self::Reinstate           => &[Acts, Idle, Alone],
             Self::Resize              => &[Acts, Idle, Ours,  Window, Cluster],
+            Self::Schedule            => &[Acts, Idle,                Cluster],
             Self::Drill               => &[Acts, Idle,                Cluster, Target, Loss],
         }
     }

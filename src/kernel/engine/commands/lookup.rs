@@ -9,8 +9,8 @@ use crate::notify::tasks::open_tasks;
 
 pub(crate) fn require_active_run(ledger: &Ledger, run: Option<RunId>) -> Result<RunId, Refusal> {
     let Some(run) = run else {
-        // Resizes come and go by themselves, so a command without a run does not mean one.
-        let mut active = ledger.active_runs().filter(|run| !run.trigger.is_resize());
+        // Resizes and backups come and go by themselves, so a command without a run does not mean one.
+        let mut active = ledger.active_runs().filter(|run| !run.trigger.is_background());
         let first = active.next().ok_or_else(|| refuse(RefusalCode::NotNow, "no run is active"))?;
         if active.next().is_none() {
             return Ok(first.id.clone());

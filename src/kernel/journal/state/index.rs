@@ -10,7 +10,7 @@ use crate::journal::state::id_counters::IdCounters;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::outcome::Outcomes;
 use crate::journal::state::run::RunLedger;
-use crate::model::{Grade, IncidentId, RunId, RunResult, ScenarioName, ServiceName, Trigger, WallTime};
+use crate::model::{Grade, IncidentId, PlanName, RunId, RunResult, ScenarioName, ServiceName, Trigger, WallTime};
 
 /// Number of recent runs whose start time is indexed. It exceeds the count of any limit.
 pub(crate) const MAX_RECENT_RUNS: usize = 10_000;
@@ -57,6 +57,9 @@ pub struct Index {
     outages: BTreeMap<ServiceName, Outages>,
     /// The daemon version that wrote the records, keyed by its first sequence number.
     versions: BTreeMap<u64, String>,
+    /// The time of the newest backup that a passed drill of each plan has restored.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) verified_backups: BTreeMap<PlanName, WallTime>,
 }
 
 /// Outage counts, keyed by end time and start time.
@@ -152,6 +155,10 @@ impl Index {
             if run.is_failover() {
                 newest.failover = newest.failover.take().max(Some(end));
             }
+        }
+        if let Some(taken) = run.verified_backup() {
+            let newest = self.verified_backups.entry(run.plan.name.clone()).or_insert(taken);
+            *newest = taken.max(*newest);
         }
         if run.open_tasks().next().is_some() {
             self.with_tasks.insert(run.id.clone());

@@ -127,6 +127,11 @@ pub struct Ledger {
 }
 
 impl Ledger {
+    /// Returns the time of the newest backup that a passed drill of each plan has restored.
+    pub fn verified_backups(&self) -> &BTreeMap<PlanName, WallTime> {
+        &self.index.verified_backups
+    }
+
     /// Returns the state after applying all records.
     ///
     /// # Errors
@@ -235,8 +240,8 @@ impl Ledger {
             self.open_incidents().for_each(|incident| lookup.add_incident(incident));
             let moves = self.index.last_moves().map(|run| &self.runs[run]);
             moves.for_each(|run| lookup.add_mover(&run.service, &run.scenario));
-            let reprotects = self.active_runs().filter(|run| run.is_reprotect());
-            lookup.reprotecting = reprotects.map(|run| run.service.clone()).collect();
+            let lasting = self.active_runs().filter(|run| run.is_reprotect() || run.trigger.is_scheduled());
+            lookup.not_moving = lasting.map(|run| run.service.clone()).collect();
             lookup
         })
     }
@@ -246,9 +251,9 @@ impl Ledger {
         self.lookup().members(group, WallTime(i64::MIN)).map(|id| &self.incidents[id])
     }
 
-    /// Returns the number of active runs, not counting drills and reprotects.
+    /// Returns the number of active runs, not counting drills, reprotects and scheduled runs.
     pub(crate) fn moving_services(&self) -> usize {
-        self.active_by_service.len() - self.lookup().reprotecting.len()
+        self.active_by_service.len() - self.lookup().not_moving.len()
     }
 
     /// True if no run of the service has started since `epoch` was the next to be granted.
@@ -495,8 +500,9 @@ impl Ledger {
         if !ledger.is_drill() {
             self.active_by_service.insert(ledger.service.clone(), run.clone());
         }
-        if let Some(lookup) = self.lookup.0.get_mut().filter(|_| ledger.is_reprotect()) {
-            lookup.reprotecting.insert(ledger.service.clone());
+        if let Some(lookup) = self.lookup.0.get_mut().filter(|_| ledger.is_reprotect() || ledger.trigger.is_scheduled())
+        {
+            lookup.not_moving.insert(ledger.service.clone());
         }
         self.index.record_run_start(&ledger);
         self.runs.insert(ledger);
@@ -530,7 +536,7 @@ impl Ledger {
             if self.active_by_service.get(&run.service) == Some(id) {
                 self.active_by_service.remove(&run.service);
                 if let Some(lookup) = self.lookup.0.get_mut() {
-                    lookup.reprotecting.remove(&run.service);
+                    lookup.not_moving.remove(&run.service);
                 }
             }
             self.index.record_run_end(run, incident);

@@ -6,8 +6,8 @@ use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::execution::reference::{Reference, format_for_target, resolve, resolve_at};
 use crate::model::execution::target::split_address;
 use crate::model::indexes::StepIndex;
-use crate::model::template::{render_all, render_template, template_identifier};
-use crate::model::{ActionSpec, Assignment, RoleServer, StepEnd, Terms};
+use crate::model::template::{render_all, render_template, render_with_gaps, template_identifier};
+use crate::model::{ActionSpec, Assignment, DrillVerdict, RoleServer, StepEnd, Terms, WallTime};
 
 impl RunLedger {
     /// Returns a step's action with all references and templates resolved.
@@ -33,9 +33,22 @@ impl RunLedger {
         Ok(Some(spec))
     }
 
-    /// Renders a message template of the step.
+    /// Renders the step's message for a person. A missing value is shown as unknown.
     pub(crate) fn render_message(&self, index: StepIndex, template: &str) -> Result<String, String> {
-        render_template(template, &self.template_context(&self.plan.steps[index].terms)?)
+        let mut terms = self.plan.steps[index].terms.clone();
+        terms.values.retain(|_, value| resolve(value, &mut |reference| self.resolve_output(reference)).is_ok());
+        let values = self.template_context(&terms)?;
+        render_template(template, &values).or_else(|_| render_with_gaps(template, &values))
+    }
+
+    /// Returns the time of the oldest backup that the run restored, if it is a drill that passed.
+    pub(crate) fn verified_backup(&self) -> Option<WallTime> {
+        self.judged.as_ref().filter(|judged| judged.verdict == DrillVerdict::Passed)?;
+        let times = self.step_indexes().filter(|index| !self.is_cleanup(*index)).filter_map(|index| {
+            let StepState::Ended(StepEnd::Done { outputs, .. }) = &self.steps[index].state else { return None };
+            outputs.get("taken")?.parse::<jiff::Timestamp>().ok()
+        });
+        times.min().map(|time| WallTime(time.as_millisecond()))
     }
 
     /// Returns the server that a step assigns, or `None` if its address is missing or invalid.

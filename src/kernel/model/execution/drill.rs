@@ -45,13 +45,16 @@ pub struct DrillSettings {
     pub announce: HumanDuration,
 }
 
-/// The drills of all plans.
+/// The drills and schedules of all plans.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Drills {
     /// All drills, ordered by plan and target.
     pub all: Vec<DrillSettings>,
     /// The interval at which each plan requires a passed drill.
     pub every: BTreeMap<PlanName, HumanDuration>,
+    /// The times at which plans run for real, such as backups.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub scheduled_plans: BTreeMap<PlanName, Schedule>,
 }
 
 impl Drills {

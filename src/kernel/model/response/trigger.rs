@@ -126,6 +126,22 @@ impl Trigger {
         matches!(self, Self::Reprotect { by } if by == Self::RESIZER)
     }
 
+    /// The requester of a run that the `schedule` of its plan starts.
+    const SCHEDULER: &str = "failoverd, on schedule";
+
+    pub(crate) fn scheduled() -> Self {
+        Self::Manual { by: Self::SCHEDULER.to_owned(), allow_data_loss: None }
+    }
+
+    pub(crate) fn is_scheduled(&self) -> bool {
+        matches!(self, Self::Manual { by, .. } if by == Self::SCHEDULER)
+    }
+
+    /// True for a run that comes and goes by itself, of which only the result is news.
+    pub(crate) fn is_background(&self) -> bool {
+        self.is_resize() || self.is_scheduled()
+    }
+
     /// True for a failback that the scenario's `failback_after` started.
     pub(crate) fn is_automatic_failback(&self) -> bool {
         matches!(self, Self::Failback { by, .. } if by == Self::POLICY)
@@ -162,6 +178,7 @@ impl fmt::Display for Trigger {
             Self::Approved { by, .. } => write!(f, "approved by {by}"),
             Self::NoAnswer => f.write_str("no answer in time"),
             Self::Manual { .. } if self.is_lifting_fence() => f.write_str("automatic, to lift a fence or a hold"),
+            Self::Manual { .. } if self.is_scheduled() => f.write_str("on schedule"),
             Self::Manual { by, .. } => write!(f, "by hand: {by}"),
             Self::Failback { by, .. } if by == Self::POLICY => f.write_str("automatic failback"),
             Self::Failback { by, .. } => write!(f, "failback by hand: {by}"),

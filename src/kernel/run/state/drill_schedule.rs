@@ -1,6 +1,8 @@
-//! The due times of scheduled drills.
+//! The due times of scheduled drills and plans.
 
-use crate::model::{MonoTime, WallTime};
+use std::collections::BTreeMap;
+
+use crate::model::{MonoTime, PlanName, WallTime};
 
 /// The in-memory schedule of drills.
 #[derive(Debug, Default, Clone, serde::Serialize, serde::Deserialize)]
@@ -12,6 +14,12 @@ pub(crate) struct DrillScheduler {
     pub(crate) next: Vec<NextDrill>,
     /// The time of the next drill or announcement.
     pub(crate) wake: Option<MonoTime>,
+    /// The next due time of each scheduled plan. A missing one must be recomputed.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) plans: BTreeMap<PlanName, Option<WallTime>>,
+    /// The time at which a plan is next due, or tried again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) plan_wake: Option<MonoTime>,
 }
 
 #[derive(Clone, Copy, Debug, Default, serde::Serialize, serde::Deserialize)]
@@ -29,5 +37,6 @@ impl DrillScheduler {
     /// Discards the due times after the settings have changed.
     pub(crate) fn invalidate(&mut self) {
         self.next.clear();
+        self.plans.clear();
     }
 }

@@ -40,7 +40,12 @@ pub(crate) fn notify_recovery(cx: &mut RunContext<'_>, now: Now, run: &RunId, wa
         return;
     };
     let remaining = run.steps.iter().filter(|step| !step.is_finished()).count();
-    if remaining == 0 || run.is_drill() || run.is_planned_switchover() || run.is_reprotect() {
+    if remaining == 0
+        || run.is_drill()
+        || run.is_planned_switchover()
+        || run.is_reprotect()
+        || run.trigger.is_scheduled()
+    {
         return;
     }
     let (state, time) =
@@ -188,7 +193,7 @@ pub(crate) fn ways_out_of_stop(
 }
 
 /// Aborts a run that must not wait for an operator at a failed step: a switchover, which is undone while that is
-/// possible, or a fence or its lifting, which is started again. Returns `false` for any other run.
+/// possible, or a fence, its lifting or a scheduled run, which is started again. Returns `false` for any other run.
 pub(crate) fn cancel_instead_of_stop(
     cx: &mut RunContext<'_>,
     now: Now,
@@ -201,7 +206,7 @@ pub(crate) fn cancel_instead_of_stop(
     let is_lifting = run.trigger.is_lifting_fence() && !run.promotions().all(|step| run.is_done(step));
     let is_fence = is_lifting || (is_standby_run(cx.inputs(), run) && !run.is_reprotect());
     let is_cancelled = is_reversible && ((run.is_switchover() && !run.may_have_promoted()) || is_fence);
-    is_cancelled && abort_at(cx, now, driver, index, reason)
+    (is_cancelled || run.trigger.is_scheduled()) && abort_at(cx, now, driver, index, reason)
 }
 
 /// Aborts the run because of this step. Only a switchover is undone.

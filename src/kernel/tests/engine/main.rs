@@ -41,6 +41,7 @@ mod restart;
 mod retries;
 mod returning_region;
 mod rng;
+mod scheduled_plans;
 mod scorecard;
 mod settings;
 mod standalone;
