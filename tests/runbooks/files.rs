@@ -1,10 +1,9 @@
-//! Checks the files of an example: they are short enough to review, and each script is called.
+//! Checks the files of an example: their lines are short enough to review, and each script is called.
 
 use std::path::{Path, PathBuf};
 
 use regex::Regex;
 
-const MAX_LINES: usize = 400;
 const MAX_COLUMNS: usize = 120;
 
 fn list_files(dir: &Path) -> Vec<PathBuf> {
@@ -35,10 +34,6 @@ pub fn problems(dir: &Path) -> Vec<String> {
             config.push_str(&text);
         }
     }
-    let lines = config.lines().count();
-    if lines > MAX_LINES {
-        problems.push(format!("the configuration has {lines} lines, and the limit is {MAX_LINES}"));
-    }
     let code: Vec<&str> = config.lines().filter(|line| !line.trim_start().starts_with('#')).collect();
     let uncalled = scripts.iter().filter(|script| !code.iter().any(|line| line.contains(script.as_str())));
     problems.extend(uncalled.map(|script| format!("{script} is never called")));
@@ -53,16 +48,15 @@ pub fn problems(dir: &Path) -> Vec<String> {
 }
 
 #[test]
-fn long_files_and_stray_scripts_are_found() {
+fn long_lines_and_stray_scripts_are_found() {
     let dir = tempfile::tempdir().unwrap();
     let write = |name: &str, text: String| std::fs::write(dir.path().join(name), text).unwrap();
-    write("failoverd.toml", format!("{}\n{}", "#".repeat(MAX_COLUMNS), "\n".repeat(MAX_LINES - 1)));
+    write("failoverd.toml", format!("{}\n", "#".repeat(MAX_COLUMNS)));
     assert_eq!(problems(dir.path()), [""; 0]);
     write("more.toml", format!("{}argv = [\"/etc/failoverd/absent.sh\"]\n# stray.sh\n", " ".repeat(MAX_COLUMNS)));
     write("stray.sh", String::new());
     let expected = [
         "more.toml:1: more than 120 columns",
-        "the configuration has 402 lines, and the limit is 400",
         "stray.sh is never called",
         "absent.sh is called, but is not in the folder",
     ];

@@ -35,6 +35,9 @@ pub fn starters<'a>(example: &'a Example, plan: &Plan) -> Vec<(&'a str, Handling
 }
 
 fn of_start(example: &Example, plan: &Plan) -> Handling {
+    if example.loaded.settings.drills.scheduled_plans.contains_key(&plan.name) {
+        return Handling::Automatic;
+    }
     starters(example, plan).into_iter().map(|(_, handling)| handling).min().unwrap_or(Handling::Command)
 }
 

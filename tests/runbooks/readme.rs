@@ -43,6 +43,9 @@ fn describe_start(example: &Example, plan: &Plan) -> String {
             ways.push(format!("{words}, on {}", code_list(scenarios.into_iter())));
         }
     }
+    if example.loaded.settings.drills.scheduled_plans.contains_key(&plan.name) {
+        ways.push("on a schedule".to_owned());
+    }
     let mut callers: Vec<&str> =
         example.uses_of(plan.name.as_str()).into_iter().skip(1).map(|(caller, _)| caller.name.as_str()).collect();
     callers.dedup();

@@ -32,7 +32,10 @@ const CLEAN_UP: &str = "replace-replica.clean-up";
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 const SCHEMA: &str = "
-    CREATE TABLE data_points (id bigint PRIMARY KEY, created_at timestamptz NOT NULL, value int);
+    CREATE TABLE data_points (id bigserial PRIMARY KEY, created_at timestamptz NOT NULL, value int)
+        PARTITION BY RANGE (id);
+    CREATE TABLE data_points_first PARTITION OF data_points FOR VALUES FROM (0) TO (100);
+    CREATE TABLE data_points_rest PARTITION OF data_points DEFAULT;
     CREATE INDEX data_points_created_at ON data_points (created_at);
     CREATE TABLE processed_results (id bigint PRIMARY KEY, status text,
         data_point bigint CONSTRAINT processed_results_data_point_fkey REFERENCES data_points);
@@ -388,6 +391,15 @@ async fn check_data_repair(platform: &mut Platform, kube: &Kube) -> Result<()> {
     );
     let jobs = jsonpath(kube, &format!("-n {NAMESPACE} get jobs"), ".items[*].status.succeeded").await?;
     assert_eq!(jobs, "1", "replayed once");
+
+    psql(&url, "DROP TABLE data_points CASCADE")?;
+    let finished = platform.example.execute("repair-data", &[("since", damaged_since.as_str())]).await?;
+    assert_done_except(&finished, &[("recent", Failed)])?;
+    assert_eq!(psql(&url, "SELECT count(*), nextval('data_points_id_seq') FROM data_points")?, "241|1001");
+    assert_eq!(
+        (psql(&url, indexes)?, psql(&url, key)?),
+        ("data_points_created_at data_points_pkey".into(), "t".into())
+    );
     Ok(())
 }
 

@@ -429,7 +429,7 @@ fn collect_external_addresses(key_path: &str, value: &toml::Value, external: &mu
     }
 }
 
-/// Sends mail to the discard port, and keeps scheduled drills from starting during a test.
+/// Sends mail to the discard port, and keeps scheduled drills and plans from starting during a test.
 fn disable_side_effects(tree: &toml::Table, text: &mut String) {
     let tables = |value: Option<&toml::Value>| value.and_then(toml::Value::as_table).cloned().unwrap_or_default();
     for (name, route) in tables(tree.get("notify")) {
@@ -438,6 +438,9 @@ fn disable_side_effects(tree: &toml::Table, text: &mut String) {
         }
     }
     for (plan, table) in tables(tree.get("plans")) {
+        if table.get("schedule").is_some() {
+            let _ = writeln!(text, "[plans.{plan}]\nschedule = \"0 0 29 2 *\"");
+        }
         for (target, drill) in tables(table.get("drills")) {
             if drill.get("schedule").is_some() {
                 let _ = writeln!(text, "[plans.{plan}.drills.{target}]\nschedule = \"0 0 29 2 *\"");

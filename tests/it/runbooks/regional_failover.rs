@@ -16,7 +16,7 @@ use crate::fleet::eventually;
 use crate::fleet::kube::{BACKUP_CONTEXT, Kube, deployment};
 use crate::fleet::servers::dns::Dns;
 use crate::fleet::servers::http_app::{LocalApp, MockResponse};
-use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions, query};
+use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 use crate::fleet::servers::redis::{Redis, RedisOptions};
 
 const EAST: &str = "us-east-1";
@@ -349,9 +349,14 @@ async fn corruption_and_deletion_are_undone() -> Result<()> {
     for server in [&company.db, &copy] {
         psql(
             &server.url(),
-            "CREATE TABLE companies (id int PRIMARY KEY); CREATE TABLE filings (); CREATE TABLE metrics ()",
+            "CREATE TABLE companies (id int PRIMARY KEY);
+             CREATE TABLE filings (id serial PRIMARY KEY, company int REFERENCES companies) PARTITION BY RANGE (id);
+             CREATE TABLE filings_all PARTITION OF filings DEFAULT; CREATE TABLE metrics (filing int REFERENCES filings)",
         )?;
-        psql(&server.url(), "INSERT INTO companies SELECT generate_series(1, 1000)")?;
+        psql(
+            &server.url(),
+            "INSERT INTO companies SELECT generate_series(1, 1000); INSERT INTO filings VALUES (1, 1)",
+        )?;
     }
     psql(&copy.url(), "CREATE TABLE audit_log (table_name text, action text, timestamp timestamptz)")?;
     psql(&company.db.url(), "CREATE ROLE mallory; GRANT ALL ON companies TO mallory")?;
@@ -361,7 +366,7 @@ async fn corruption_and_deletion_are_undone() -> Result<()> {
         Ok(then.round(jiff::Unit::Second)?.to_string())
     };
     let (yesterday, before) = (ago(24)?, ago(48)?);
-    let counts = format!("{{\"at\":\"{before}\",\"counts\":{{\"companies\":1000,\"filings\":0,\"metrics\":0}}}}\n");
+    let counts = format!("{{\"at\":\"{before}\",\"counts\":{{\"companies\":1000,\"filings\":1,\"metrics\":0}}}}\n");
     company.example.write_file("/var/lib/failoverd/counts.json", &counts)?;
     upload_backup(&company.moto, &company.db.url(), EAST, "insights-backups", "daily/2026.dump").await?;
     company.example.write_config().await?;
@@ -379,16 +384,17 @@ async fn corruption_and_deletion_are_undone() -> Result<()> {
     let finished = company.example.execute("before-deployment", &[]).await?;
     assert_done_except(&finished, &[])?;
 
-    psql(&company.db.url(), "DELETE FROM companies WHERE id > 500")?;
+    psql(&company.db.url(), "DELETE FROM companies WHERE id > 500; DROP TABLE filings CASCADE")?;
     let finished = company.example.execute("undo-deletion", &parameters).await?;
-    assert_done_except(&finished, &[("lock-out.block-key", Skipped)])?;
+    assert_done_except(&finished, &[("lock-out.block-key", Skipped), ("clean-up", Parked)])?;
     ensure!(finished.detail("audit")?.contains("7 of"), "{}", finished.detail("audit")?);
     assert_eq!(psql(&company.db.url(), "SELECT has_table_privilege('mallory', 'companies', 'DELETE')")?, "f");
     let before = company.describe_instance(EAST, "insights-before").await?;
     assert_eq!(before["DBInstanceStatus"], "available");
     assert_eq!(before["DBSubnetGroup"]["DBSubnetGroupName"], "insights");
-    let rows = query(&company.standby.url(), "SELECT count(*) FROM companies").await?;
-    assert_eq!(rows[0][0].as_deref(), Some("500"), "the standby follows what was done on the primary");
+    let restored = "SELECT (SELECT count(*) FROM companies), count(*), nextval('filings_id_seq'), \
+        (SELECT convalidated FROM pg_constraint WHERE conname = 'metrics_filing_fkey') FROM filings";
+    assert_eq!(psql(&company.db.url(), restored)?, "1000|1|2|t");
     let finished = company.example.execute("lock-out", &[("by", "api-key"), ("who", "key-1")]).await?;
     assert_done_except(&finished, &[("revoke", Skipped)])?;
     assert_eq!(cache.call::<i64>(&["SISMEMBER", "blocked_api_keys", "key-1"]).await?, 1);

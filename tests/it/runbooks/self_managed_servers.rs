@@ -156,7 +156,7 @@ impl Firm {
         let bin = bin_dir().display().to_string();
         let home = self.scripts_dir.path().display().to_string();
         let pitr = format!("{bin}/pg_restore -d \"$DATABASE_URL\" {home}/archive.dump");
-        let tables = format!("{bin}/pg_restore --data-only -t \"$1\" -d \"$DATABASE_URL\" {home}/archive.dump");
+        let tables = format!("{bin}/pg_restore --clean --if-exists -t \"$1\" -d \"$DATABASE_URL\" {home}/archive.dump");
         let backup = format!(
             "mkdir -p {home}/backups\n{bin}/pg_dump -Fc -f {home}/backups/$FAILOVERD_RUN.dump \"$DATABASE_URL\""
         );
@@ -388,6 +388,11 @@ async fn damaged_data_is_restored_selected_and_corrected() -> Result<()> {
     assert_eq!(output_of(&finished, "assess.find"), "500", "the users without a client");
     let snapshot = firm.scripts_dir.path().join(format!("backups/{}.dump", finished.run.id));
     ensure!(snapshot.exists(), "no snapshot of what was damaged");
+
+    psql(&live, "DROP TABLE clients")?;
+    let finished = firm.example.execute("restore-table", &[("table", "clients")]).await?;
+    assert_done_except(&finished, &[("exists", Failed), ("stop-writes", Skipped), ("assess.find", Failed)])?;
+    assert_eq!(psql(&live, COUNTS)?, "1001 500");
 
     // Option C.
     let finished = firm.example.execute("correct-by-hand", &[]).await?;

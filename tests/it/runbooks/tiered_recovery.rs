@@ -114,6 +114,7 @@ async fn services_and_data_are_recovered_on_a_real_api_server() -> Result<()> {
     // The Velero test double restores nothing, so the deleted deployment stays gone.
     ensure!(kube.replicas(NAMESPACE, "social-service").await.is_err(), "it is still there");
 
+    assert_done_except(&payapp.example.execute("take-backup", &[]).await?, &[])?;
     assert_done_except(&payapp.example.execute("test-backup", &[]).await?, &[])?;
     let finished = payapp.example.execute("restore-redis", &[]).await?;
     assert_done_except(&finished, &[])?;
