@@ -95,6 +95,8 @@ async fn run_progresses_despite_crash_loop() {
     let actual: ObservedEffects = loop {
         // A process's first append records its start, so let each get a little further.
         let boundary = format!("append:{}:{}", 2 + rng.below(3), ["before", "after"][rng.below(2) as usize]);
+        // A notification cannot be observed, and is given up after five attempts without a recorded outcome.
+        let boundary = if starts % 4 == 0 { "append:4:after".to_owned() } else { boundary };
         let mut daemon = fixture.start_daemon_crashing_at(Some(&boundary)).unwrap();
         starts += 1;
         assert!(starts < 60, "the run does not get on");
