@@ -152,7 +152,12 @@ fn restore_and_switch_is_one_step() {
     assert_eq!(parameters(plan, "back.fence")["instance"], "orders");
     let source = |step: &str| parameters(plan, step)["url"]["at"]["host"]["join"][0]["step"][0].clone();
     assert_eq!((source("back.check"), source("verify-write")), (json!("back.restore"), json!("back")));
-    assert!(plan.steps[5].terms.roles.moves_primary());
+    assert!(plan.steps[6].terms.roles.moves_primary());
+    let kernel::model::Work::Approval { message } = &plan.steps[4].work else { panic!("no approval") };
+    let outputs =
+        json!({ "back_restore": { "snapshot": "nightly", "taken": "03:00" }, "back_compare": { "summary": "7 rows" } });
+    let request = kernel::model::template::render_template(message, &json!({ "step": outputs })).unwrap();
+    assert!(request.ends_with("of 03:00. 7 rows."), "{request}");
 }
 
 #[test]

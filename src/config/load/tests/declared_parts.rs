@@ -48,7 +48,7 @@ fn aws_service_loads_and_warns_only_of_an_rpo_that_cloudwatch_cannot_prove() {
     assert_eq!((&rejoin["instance"], &rejoin["source"]), (&json!("shop-west"), &json!("shop")));
     assert_eq!(
         (&shrink["region"], &shrink["desired"], &shrink["exact"]),
-        (&json!("us-west-2"), &json!(1), &json!(true))
+        (&json!("us-west-2"), &json!({ "autoscaled_from": 1 }), &json!(true))
     );
     assert!(kinds(&loaded, SWITCHOVER).contains("rds.fence rds.wait_replica rds.promote_read_replica"));
 

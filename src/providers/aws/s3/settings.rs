@@ -163,6 +163,8 @@ impl Parameters for S3Fetch {
 /// The file is sent in parts, each with a checksum. Undoing the step keeps the object. A crash leaves the parts of an
 /// unfinished upload, so give the bucket the lifecycle rule `AbortIncompleteMultipartUpload`.
 /// <https://docs.aws.amazon.com/AmazonS3/latest/userguide/mpuoverview.html>
+///
+/// Not guaranteed: that the file is a usable backup, or that an expired object frees its space in a versioned bucket.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct S3Put {

@@ -20,6 +20,8 @@ use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
 ///
 /// A Single-AZ instance suspends its I/O briefly. By default, RDS allows 100 manual snapshots in a region.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/USER_CreateSnapshot.html>
+///
+/// Not guaranteed: how long it takes, or that the snapshot can be used when its region is lost.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RdsSnapshot {
