@@ -1,10 +1,12 @@
 //! Periodically measures what a run needs from a region that may be lost by then, such as the capacity that a step
 //! refers to with `like`.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{FutureExt, StreamExt};
+use serde_json::json;
 use tokio_util::task::AbortOnDropHandle;
 
 use kernel::model::{ActionSpec, EffectKind, Settings, UNRESOLVED};
@@ -23,13 +25,19 @@ fn measures(spec: &ActionSpec) -> bool {
 /// Starts measuring for these plans. Measuring stops when the handle is dropped.
 pub(crate) fn spawn_measurements(settings: &Settings, clients: &Arc<Clients>) -> AbortOnDropHandle<()> {
     let mut actions = Vec::new();
-    for plan in settings.plans.iter().chain(settings.drills.all.iter().map(|drill| &drill.plan)) {
+    let mut known = HashSet::new();
+    // After the first start, a failover cannot grow its target until the region that it leaves has been measured.
+    let initial =
+        settings.scenarios.iter().filter(|scenario| scenario.regions.as_ref().is_none_or(|pair| pair.is_initial));
+    let urgent = initial.filter_map(|scenario| settings.plan(scenario.plan.as_ref()?));
+    for plan in urgent.chain(&settings.plans).chain(settings.drills.all.iter().map(|drill| &drill.plan)) {
         for spec in plan.steps.iter().filter_map(|step| step.work.action()).filter(|spec| measures(spec)) {
             let candidates = possible_actions(spec, &plan.parameters).unwrap_or_default();
             let resolved = candidates
                 .iter()
                 .filter_map(|action| action.to_spec().ok())
-                .filter(|resolved| !resolved.target.contains(UNRESOLVED));
+                .filter(|resolved| !resolved.target.contains(UNRESOLVED))
+                .filter(|resolved| known.insert(json!([resolved.params, spec.role]).to_string()));
             let built = resolved
                 .filter_map(|resolved| build(&ActionSpec { role: spec.role.clone(), ..resolved }, clients).ok());
             actions.extend(built.map(|action| (action, false)));
