@@ -107,15 +107,15 @@ pub fn load_or_report(global: &Global, options: &LoadOptions) -> Result<Loaded, 
 /// Loads the configuration with the roles of its targets as the daemon has them, if it responds.
 pub(crate) async fn load_with_roles(global: &Global) -> Result<Loaded, Failure> {
     let loaded = load_or_report(global, &load_options(global, true))?;
-    if loaded.role_source.is_none() {
-        return Ok(loaded);
-    }
+    let Some(source) = &loaded.role_source else { return Ok(loaded) };
     let context = Context::new(global)?;
     let Ok(Ok(status)) = tokio::time::timeout(ROLES_TIMEOUT, context.client.status()).await else {
         eprintln!("note: the daemon does not respond, so the roles of the targets are taken from the file");
         return Ok(loaded);
     };
-    match loaded.with_roles(&status.targets.into_iter().map(|view| (view.role, view.server)).collect()) {
+    let servers = status.targets.iter().map(|view| (view.role.clone(), view.server.clone())).collect();
+    let roles = source.roles.with_regions(servers, |service| Some(&status.placement(service)?.active));
+    match loaded.with_roles(&roles) {
         Ok(loaded) => Ok(loaded),
         Err(diagnostics) => print_diagnostics(global, &diagnostics).and(Err(Failure::silent(Exit::Usage))),
     }

@@ -20,8 +20,12 @@ pub(crate) struct Field {
 
 /// Returns the parameters of a schema, required ones first.
 pub(crate) fn fields(schema: &Value, parameters: &Value) -> Vec<Field> {
-    let required: Vec<&str> =
-        parameters["required"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+    let required: Vec<&str> = parameters.get("else").unwrap_or(parameters)["required"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+        .collect();
     let field = |(name, value): (&String, &Value)| Field {
         name: name.clone(),
         kind: type_name(schema, value),

@@ -11,6 +11,7 @@ pub use super::loaded::{Loaded, LoadedProbe};
 pub(crate) use super::loaded::{RoleSource, SourceTexts};
 use super::raw::File;
 use super::{clashes, deserialize, expand, limits, renamed, step_lists, validate};
+use kernel::journal::state::ledger::Ledger;
 use kernel::model::{Assignments, Settings};
 use providers::sdk::config::diagnostics::diagnostic::{ConfigDiagnostic, Diagnostics, Level};
 use providers::sdk::config::diagnostics::report::{Report, file_diagnostic, syntax_diagnostics};
@@ -86,6 +87,12 @@ impl RoleSource {
 }
 
 impl Loaded {
+    /// Returns the roles of this configuration's targets as a journal has them, for [`Self::with_roles`].
+    #[doc(hidden)]
+    pub fn stored_roles(&self, ledger: &Ledger) -> Assignments {
+        self.role_source.as_ref().map(|source| source.roles.stored_in(ledger)).unwrap_or_default()
+    }
+
     /// Returns this configuration with the servers that runs have given the roles of its targets.
     ///
     /// # Errors
@@ -184,7 +191,7 @@ fn load_layers(options: &LoadOptions, sources: Sources, stored: Option<&Assignme
             let sources = texts.iter().map(|(file, _)| file.clone()).collect();
             let hash = hash_config(&file);
             let texts = Arc::new(texts);
-            let role_source = (!roles.servers.is_empty()).then(|| {
+            let role_source = (!roles.is_fixed()).then(|| {
                 Arc::new(RoleSource { roles, texts: Arc::clone(&texts), environment: options.environment.clone() })
             });
             Ok(Loaded { settings, probes, file, sources, texts, role_source, warnings: diagnostics, hash })

@@ -6,7 +6,8 @@ use crate::config::Loaded;
 use kernel::model::execution::target::PRIMARY;
 use kernel::model::{Assignment, Assignments, TargetRole, UNRESOLVED};
 
-/// Returns the configuration with each role as the primary, and with copies of the servers if a step creates any.
+/// Returns the configuration with each role as the primary, with copies of the servers if a step creates any, and with
+/// the followed services in each of their regions.
 pub(super) fn variants(loaded: &Loaded) -> Vec<Loaded> {
     let Some(source) = &loaded.role_source else { return Vec::new() };
     let servers = &source.roles.servers;
@@ -18,6 +19,13 @@ pub(super) fn variants(loaded: &Loaded) -> Vec<Loaded> {
         // A copy is named after its source.
         let copies: Vec<Assignments> = variants.iter().map(with_any_suffix).collect();
         variants.extend(copies);
+    }
+    let followed = &source.roles.followed;
+    let in_first_region: Vec<Assignments> = variants.iter().cloned().chain([Assignments::new()]).collect();
+    for index in 1..followed.values().map(Vec::len).max().unwrap_or_default() {
+        for roles in &in_first_region {
+            variants.push(source.roles.with_regions(roles.clone(), |service| followed.get(service)?.get(index)));
+        }
     }
     variants.iter().filter_map(|roles| loaded.with_roles(roles).ok()).collect()
 }

@@ -121,6 +121,13 @@ impl Model {
         }
     }
 
+    /// Returns the model with the targets of another region, or `None` if no target follows a service.
+    pub(super) fn with_targets_in(&self, region: &RegionName) -> Option<Self> {
+        let source = self.role_source.as_ref().filter(|source| !source.roles.followed.is_empty())?;
+        let loaded = source.load(&source.roles.with_regions(Default::default(), |_| Some(region))).ok()?;
+        Some(Self { role_source: None, ..Self::new(&loaded) })
+    }
+
     /// Returns the settings of the daemon that acts if these regions and zones are lost: this one, or another member.
     pub(super) fn surviving_daemon(&self, settings: &Settings, lost: &[&str]) -> Result<Settings, DaemonLost> {
         let survives = |domain: &FailureDomain| !lost.iter().any(|place| is_in(domain, place));

@@ -4,6 +4,7 @@ pub mod aws_role;
 pub mod drills;
 mod name_prefixes;
 pub mod references;
+mod regional;
 mod services;
 mod steps;
 mod targets;
@@ -15,16 +16,17 @@ use self::references::References;
 pub use self::steps::Order;
 pub(super) use self::steps::step_position;
 pub(crate) use self::targets::Roles;
+use self::targets::TargetExpander;
 use kernel::model::Assignments;
 use providers::sdk::config::diagnostics::report::Report;
 
 /// Runs all expansions, with the roles that runs have `stored`. Returns the order of each plan's steps, the references
 /// that were replaced with samples, and the roles of the targets.
 pub(super) fn expand(tree: &mut Value, stored: &Assignments, report: &mut Report<'_>) -> (Order, References, Roles) {
-    let generated = expand_tables(tree, report);
+    let (generated, targets) = expand_declarations(tree, stored, report);
     aws_role::hoist_keys(tree, report);
     let mut order = expand_plans(tree, &generated, report);
-    let roles = targets::expand(tree, &mut order, stored, report);
+    let roles = targets.expand(tree, &mut order, report);
     name_prefixes::expand(tree);
     (order, references::extract(tree, report), roles)
 }
@@ -32,8 +34,14 @@ pub(super) fn expand(tree: &mut Value, stored: &Assignments, report: &mut Report
 /// Expands `[each]` and declared services into tables that a user could have written. Returns the order of the steps
 /// in the generated plans.
 pub(super) fn expand_tables(tree: &mut Value, report: &mut Report<'_>) -> Order {
+    expand_declarations(tree, &Assignments::new(), report).0
+}
+
+fn expand_declarations(tree: &mut Value, stored: &Assignments, report: &mut Report<'_>) -> (Order, TargetExpander) {
     templates::expand(tree, report);
-    services::expand(tree, report)
+    let mut targets = TargetExpander::read(tree, stored, report);
+    targets.fill_parts(tree, report);
+    (services::expand(tree, report), targets)
 }
 
 /// Expands the `for_each` and `run_plan` steps of all plans, and adds a plan for each drill.

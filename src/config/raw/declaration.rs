@@ -233,6 +233,9 @@ fn part_schema(kind: &PartKind, generator: &mut SchemaGenerator) -> Value {
         }
         keys.values_mut().for_each(allow_table_by_region);
     }
+    if kind.tier != Tier::Traffic {
+        allow_target(&mut table);
+    }
     let name = format!("{}.{}", kind.tier.key(), kind.name);
     let reference = json!({ "$ref": format!("#/$defs/{name}") });
     generator.definitions_mut().insert(name, table);
@@ -242,6 +245,16 @@ fn part_schema(kind: &PartKind, generator: &mut SchemaGenerator) -> Value {
         json!({ "type": "object", "additionalProperties": reference }),
     ];
     json!({ "description": about, "anyOf": alternatives })
+}
+
+/// Adds the key `target`, which may fill in the required keys.
+fn allow_target(part: &mut Value) {
+    let about = "Target that follows this service. It fills in the keys that the part does not set.";
+    part["properties"]["target"] = json!({ "type": "string", "description": about });
+    if let Some(required) = part.as_object_mut().and_then(|part| part.remove("required")) {
+        part["if"] = json!({ "required": ["target"] });
+        part["else"] = json!({ "required": required });
+    }
 }
 
 fn allow_table_by_region(property: &mut Value) {

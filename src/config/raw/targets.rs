@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use schemars::JsonSchema;
+use schemars::{JsonSchema, Schema};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// A database, a cluster or a server that is described once. An action, a probe or a receiver names it with
 /// `target = "NAME"` or `"NAME.ROLE"`, and gets each key of the target that it takes and does not set itself.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[schemars(transform = add_follows)]
 pub struct TargetTable {
     /// The servers of a database, by role: `primary`, and names of your choice. Each is `"HOST"`, `"HOST:PORT"`, or a
     /// table with `host` and the keys that differ for this server. Its host replaces that of `url`. The roles follow
@@ -21,6 +22,15 @@ pub struct TargetTable {
     /// Parameters of actions, probes and receivers.
     #[serde(flatten)]
     pub parameters: BTreeMap<String, Value>,
+}
+
+/// Describes `follows`, which is expanded before the file is deserialized.
+fn add_follows(schema: &mut Schema) {
+    let about = "A service with `regions`. The target's values may then differ by region, as those of the service do. \
+                 `NAME` means the target in the active region, and `NAME@REGION` the one in that region.";
+    if let Some(properties) = schema.get_mut("properties") {
+        properties["follows"] = json!({ "type": "string", "description": about });
+    }
 }
 
 /// `switch`: gives a role of a target to another server. As a step of its own it takes `target`, and `to` or `host`. In

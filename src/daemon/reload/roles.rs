@@ -1,4 +1,4 @@
-//! Loads the configuration again when a run has changed the roles of its targets.
+//! Loads the configuration again when a run has changed the roles of its targets, or a service that they follow has moved.
 
 use std::sync::Arc;
 
@@ -23,8 +23,8 @@ impl RoleFollower {
     /// Starts to follow the roles for a configuration that was read from the files. Also returns that configuration
     /// with the journal's roles, if there are any.
     pub(crate) fn new(loaded: &Loaded, ledger: &Ledger) -> (Self, Option<Loaded>) {
-        let (source, roles) = (loaded.role_source.clone(), ledger.target_roles());
-        let is_moved = source.is_some() && !roles.is_empty();
+        let (source, roles) = (loaded.role_source.clone(), loaded.stored_roles(ledger));
+        let is_moved = !roles.is_empty();
         let moved = is_moved.then(|| tokio::task::block_in_place(|| loaded.with_roles(&roles))).and_then(log_failure);
         // After a failure, the next check tries again, and pages.
         let roles = if moved.is_some() { roles } else { Assignments::new() };
@@ -37,7 +37,7 @@ impl RoleFollower {
         if std::mem::replace(&mut self.compared_at, ledger.seq) == ledger.seq {
             return;
         }
-        let roles = ledger.target_roles();
+        let roles = source.roles.stored_in(ledger);
         if roles != self.roles {
             self.roles.clone_from(&roles);
             let source = Arc::clone(source);

@@ -19,7 +19,7 @@ use super::verdict::{Recovery, recovery, unhandled_incidents};
 use kernel::journal::state::run::RunLedger;
 use kernel::model::time_format::format_span;
 use kernel::model::{
-    Drills, EffectKind, Mode, ProbeName, RegionName, ScenarioSettings, ServiceName, Settings, Truth, VantageId,
+    Drills, EffectKind, Health, Mode, ProbeName, RegionName, ScenarioSettings, ServiceName, Settings, Truth, VantageId,
 };
 
 use kernel::plan::{left_region, target_region};
@@ -109,7 +109,9 @@ pub(crate) fn further_losses(model: &Model) -> Vec<Case> {
             .partition(|service| slicer.scenarios_of(service).any(|scenario| scenario.regions.is_some()));
         let mut findings = Vec::new();
         if !two_way.is_empty() {
-            let moved = starting_in(slicer.slice(&two_way), &region);
+            let followed = model.with_targets_in(&region);
+            let model = followed.as_ref().unwrap_or(model);
+            let moved = starting_in(Slicer::new(&without_people(&model.settings)).slice(&two_way), &region);
             findings = Analysis::new(model, &moved).lose_place(Loss::Region, region.as_str());
         }
         if !one_way.is_empty() {
@@ -255,9 +257,15 @@ impl<'a> Analysis<'a> {
             let pairs = self.settings.scenario(&run.scenario).into_iter().flat_map(|scenario| &scenario.replication);
             replaced.extend(pairs.filter_map(|pair| Some((pair.primary.as_ref()?, &run.service))));
         }
+        // A probe that follows another service is back with it.
+        let has_followed = |probe: &ProbeName| {
+            self.model.role_source.as_ref().is_some_and(|source| source.roles.moving_probes.contains(probe))
+                && player.engine().probe_status(player.now(), probe).is_some_and(|status| status.verdict == Health::Up)
+        };
         let needs_own_plan = |service: &&ServiceName| {
-            let mut probes = self.awake_scenarios(service).into_iter().flat_map(|own| self.model.failing_probes(own));
-            probes.any(|probe| replaced.get(&probe).is_none_or(|owner| **owner == **service))
+            let probes = self.awake_scenarios(service).into_iter().flat_map(|own| self.model.failing_probes(own));
+            let mut lost = probes.filter(|probe| failed.contains(probe) && !has_followed(probe));
+            lost.any(|probe| replaced.get(&probe).is_none_or(|owner| **owner == **service))
         };
         findings.extend(recoveries(&player, &down.iter().copied().filter(needs_own_plan).collect()));
         let pages = || player.trace().entries.iter().filter(|entry| entry.kind == Kind::Paged);

@@ -164,6 +164,14 @@ impl Databases {
         }
     }
 
+    /// Lets a probe stand for its server, if the probe that did so has moved to another.
+    pub(super) fn take_over_unwatched(&mut self, probe: &ProbeName) {
+        let Some(server) = self.behind(probe) else { return };
+        if self.probe_of(server).and_then(|main| self.behind(main)) != Some(server) {
+            self.servers[server].probe = Some(probe.clone());
+        }
+    }
+
     pub(super) fn set_replication(&mut self, server: ServerId, state: Replication) {
         let Some(source) = self.servers[server].source else { return };
         self.servers[source].waits_for.retain(|standby| *standby != server);

@@ -39,7 +39,7 @@ pub(super) struct World<'a> {
     databases: Databases,
     steps: Steps,
     roles: Roles,
-    /// True if a step has ended that may have changed the roles of targets.
+    /// True after a record that may have changed the roles of targets.
     are_roles_due: bool,
     vantages: Vec<Vantage>,
     /// The regions and zones that are lost.
@@ -83,7 +83,8 @@ impl<'a> World<'a> {
                 probes.iter().for_each(|probe| self.targets.set(probe, *state, Some(vantage)));
             }
             Action::Place { name, probes, is_up } => {
-                self.set_targets(probes, if *is_up { TargetState::Up } else { TargetState::Down });
+                let probes = self.roles.probes_in(name, probes);
+                self.set_targets(&probes, if *is_up { TargetState::Up } else { TargetState::Down });
                 let vantages = self.vantages.iter_mut().filter(|vantage| is_in(&vantage.identity.domain, name));
                 vantages.for_each(|vantage| vantage.is_up = *is_up);
                 self.lost.remove(name);
@@ -120,7 +121,7 @@ impl<'a> World<'a> {
         self.complete_changes(now.mono);
         self.databases.advance(now.mono);
         let world = (&mut self.targets, &mut self.databases);
-        let settings = self.roles.follow(source, engine.ledger().target_roles(), engine.settings(), world)?;
+        let settings = self.roles.follow(source, source.roles.stored_in(engine.ledger()), engine.settings(), world)?;
         Some(Event::Reload(Box::new(settings)))
     }
 
@@ -204,8 +205,8 @@ impl Environment for World<'_> {
     }
 
     fn record(&mut self, record: Record, engine: &Engine) {
-        let has_ended = matches!(record.entry, Entry::StepEnded { .. } | Entry::RunEnded { .. });
-        self.are_roles_due |= has_ended && self.model.role_source.is_some();
+        let may_move = matches!(record.entry, Entry::StepEnded { .. } | Entry::RunEnded { .. } | Entry::Command { .. });
+        self.are_roles_due |= may_move && self.model.role_source.is_some();
         if let Entry::RunEnded { run, result: RunResult::Done } = &record.entry {
             // A plan without a routing step moves the traffic in some other way.
             let run = &engine.ledger().runs[run];

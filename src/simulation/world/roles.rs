@@ -9,13 +9,17 @@ use crate::config::load::RoleSource;
 use crate::simulation::model::ProbeTraits;
 use crate::simulation::script::TargetState;
 use kernel::model::execution::target::PRIMARY;
-use kernel::model::{Assignments, Settings, TargetRole};
+use kernel::model::{Assignments, ProbeName, RegionName, Settings, TargetRole};
 
 /// The roles that the simulated daemon has loaded.
 #[derive(Debug, Default)]
 pub(super) struct Roles {
     /// The roles that runs have changed.
     stored: Assignments,
+    /// The role that each probe watches, once the configuration has been loaded again.
+    probes: BTreeMap<ProbeName, TargetRole>,
+    /// The present region of each probe that follows a service, likewise.
+    regions: BTreeMap<ProbeName, RegionName>,
     /// The simulated server of each target and address.
     servers: BTreeMap<(String, String), ServerId>,
 }
@@ -25,6 +29,13 @@ fn split(role: &TargetRole) -> (&str, &str) {
 }
 
 impl Roles {
+    /// Returns the probes that are in a place now. `configured` are those that start there.
+    pub(super) fn probes_in(&self, place: &str, configured: &[ProbeName]) -> Vec<ProbeName> {
+        let fixed = configured.iter().filter(|probe| !self.regions.contains_key(*probe));
+        let moving = self.regions.iter().filter(|(_, region)| region.as_str() == place).map(|(probe, _)| probe);
+        fixed.chain(moving).cloned().collect()
+    }
+
     /// Moves the probes to the servers in `stored`. Returns the new settings, if a role has changed.
     pub(super) fn follow(
         &mut self,
@@ -43,16 +54,14 @@ impl Roles {
             (split(role).0.to_owned(), server.map(|server| server.address.clone()).unwrap_or_default())
         };
         let mut moved = Vec::new();
-        for (probe, role) in &source.roles.probes {
+        for (probe, role) in &loaded.role_source.as_ref()?.roles.probes {
+            let former_role = self.probes.insert(probe.clone(), role.clone());
+            let former_role = former_role.as_ref().or(source.roles.probes.get(probe)).unwrap_or(role);
             let server = databases.behind(probe);
-            self.servers.extend(server.map(|server| (key(&former, role), server)));
-            if key(&former, role) != key(&self.stored, role) {
-                moved.push((
-                    probe,
-                    role,
-                    server,
-                    server.is_some_and(|server| databases.probe_of(server) == Some(probe)),
-                ));
+            self.servers.extend(server.map(|server| (key(&former, former_role), server)));
+            if key(&former, former_role) != key(&self.stored, role) {
+                let is_main = server.is_some_and(|server| databases.probe_of(server) == Some(probe));
+                moved.push((probe, role, server, is_main && former_role == role));
             }
         }
         for (probe, role, former, is_main) in moved {
@@ -64,6 +73,11 @@ impl Roles {
             let loaded = loaded.probes.iter().find(|loaded| loaded.name == *probe);
             databases.point(probe, server, loaded.and_then(|loaded| ProbeTraits::new(loaded).address), is_main);
         }
+        for probe in &source.roles.moving_probes {
+            let region = loaded.settings.probe(probe).and_then(|probe| probe.region.clone());
+            self.regions.extend(region.map(|region| (probe.clone(), region)));
+        }
+        self.probes.keys().for_each(|probe| databases.take_over_unwatched(probe));
         Some(with_new_servers(settings.clone(), &loaded))
     }
 }
@@ -83,6 +97,7 @@ fn with_new_servers(mut settings: Settings, loaded: &Loaded) -> Settings {
     for probe in &mut settings.probes {
         if let Some(new) = loaded.settings.probe(&probe.name) {
             probe.target.clone_from(&new.target);
+            probe.region.clone_from(&new.region);
         }
     }
     settings

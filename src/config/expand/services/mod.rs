@@ -11,7 +11,6 @@ mod output;
 mod pacing;
 mod parts;
 mod plan;
-mod regional;
 mod service;
 
 use serde_json::{Map, Value, json};

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use serde_json::{Map, Value, json};
 
 use super::plan::Plan;
-use super::regional::Written;
 use super::service::Service;
+use crate::config::expand::regional::Written;
 use crate::config::expand::steps::Order;
 use crate::config::expand::templates::merge_defaults;
 use crate::config::step_lists;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::regional::{Scope, Written};
 use crate::config::deserialize::read_table;
 use crate::config::expand::aws_role;
+use crate::config::expand::regional::{Scope, Written, part_label, part_probe};
 use crate::config::raw::Probe;
 use crate::config::raw::declaration::Declaration;
 use providers::registry::actions::AWS_FAMILIES;
@@ -68,7 +68,7 @@ pub(super) fn read(service: &str, declaration: &Declaration, report: &mut Report
                 table => vec![Written::new(at, table.clone())],
             };
             for (index, written) in tables.iter().enumerate() {
-                let label = if index == 0 { name.clone() } else { format!("{name}-{}", index + 1) };
+                let label = part_label(name, index);
                 parts.extend(DeclaredPart::read(service, kind, label, written, &declaration.regions, report));
             }
         }
@@ -108,7 +108,7 @@ impl DeclaredPart {
             };
             let identity = aws_role::KEYS.iter().filter_map(|key| table.remove_entry(*key)).collect();
             let (table, origin) = (Value::Object(table), written.origin(region));
-            let probe_name = format!("{service}-{label}-{region}");
+            let probe_name = part_probe(service, &label, region);
             let settings = (kind.parse)(&table).ok().or_else(|| {
                 // The resolved table is not in the file, so it gets a path of its own for its diagnostics.
                 let at = Path::from_keys(&["parts", &probe_name]);

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use serde_json::{Map, Value, json};
 
 use super::parts::{DeclaredPart, Move};
-use super::regional::Scope;
 use super::service::Service;
+use crate::config::expand::regional::Scope;
 use crate::config::raw::declaration::UserStage;
 use providers::sdk::config::diagnostics::report::Origin;
 use providers::sdk::part::{Stage, Tier};

@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 use serde_json::{Map, Value, json};
 
 use super::parts::{self, DeclaredPart, Move};
-use super::regional::{Scope, Validator, Written};
 use crate::config::deserialize::read_table;
+use crate::config::expand::regional::{Scope, Validator, Written};
 use crate::config::raw::declaration::{Active, Declaration, UserStage};
 use crate::config::raw::{self, Probe};
 use providers::registry::probes::KINDS;

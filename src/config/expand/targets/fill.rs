@@ -17,7 +17,8 @@ use providers::sdk::config::path::Path;
 use providers::sdk::net::url_host::with_host;
 
 /// The parameters of `kubernetes.*` that are written `NAMESPACE/NAME`.
-const NAMESPACED_KEYS: [&str; 6] = ["deployment", "deployments", "statefulset", "rollout", "secret", "cron_job"];
+const NAMESPACED_KEYS: [&str; 7] =
+    ["deployment", "deployments", "statefulset", "rollout", "secret", "cron_job", "cronjob"];
 /// The values that a server has.
 const SERVER_FIELDS: [&str; 6] = ["url", "host", "port", "address", "instance", "region"];
 /// Separates the name of a restored instance from its number.
@@ -69,7 +70,7 @@ impl Filler {
     }
 
     /// Adds what the parameters lack, and returns the AWS identity.
-    fn fill(
+    pub(super) fn fill(
         &mut self,
         parameters: &mut Map<String, Value>,
         site: &Site<'_>,
@@ -187,7 +188,7 @@ fn add_server_values(
     // The `host` of `aws.call` is that of the API.
     let fields = SERVER_FIELDS.into_iter().filter(|key| *key != "port" && (*key != "host" || kind != "aws.call"));
     values.extend(fields.filter_map(|key| Some((key, field(named, key)?))));
-    let is_cluster = kind.starts_with("rds.") && kind.ends_with("cluster");
+    let is_cluster = kind == "aurora" || (kind.starts_with("rds.") && kind.ends_with("cluster"));
     let own_key = if is_cluster { "cluster" } else { "instance" };
     let is_cluster_probe = kind == "rds" && (written.contains_key("cluster") || values.contains_key("cluster"));
     let instance = values.remove("instance").filter(|_| !is_cluster_probe);
@@ -200,7 +201,7 @@ fn add_server_values(
     }
     values.extend(instance.map(|instance| (own_key, instance)));
     if is_promotion(kind) {
-        values.entry("service").or_insert_with(|| named.target.name.as_str().into());
+        values.entry("service").or_insert_with(|| named.target.written_name().into());
     }
     let (key, name) = match kind.split_once('.') {
         Some(("rds", "promote_read_replica" | "switchover_read_replica" | "wait_replica")) => {

@@ -4,15 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
-use super::target::{Server, Target};
+use super::follow::Direction;
+use super::target::{Following, Server, Target};
 use kernel::model::RoleServer;
-use kernel::model::execution::target::PRIMARY;
+use kernel::model::execution::target::{PRIMARY, region_role};
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::diagnostics::suggest;
 use providers::sdk::config::path::Path;
 
 /// The targets, by name.
 pub(super) type Targets = BTreeMap<String, Target>;
+
+/// Returns the target of this name, once for each region if it follows a service.
+pub(super) fn in_all_regions<'a>(targets: &'a Targets, name: &str) -> impl Iterator<Item = &'a Target> + use<'a> {
+    let prefix = format!("{name}@");
+    let regional = targets.range(prefix.clone()..).take_while(move |(other, _)| other.starts_with(&prefix));
+    targets.get(name).into_iter().chain(regional.map(|(_, target)| target))
+}
 
 /// The servers that have roles of a target once a step is done.
 #[derive(Clone, Debug)]
@@ -43,11 +51,23 @@ pub(super) struct Lookup<'a> {
     pub(super) used: BTreeSet<(String, String)>,
     /// The steps that are taken to have changed these roles.
     pub(super) assumed: BTreeSet<String>,
+    /// The direction of the step's plan, if it has one.
+    pub(super) direction: Option<&'a Direction>,
+    /// The services whose active region has chosen a target.
+    pub(super) followed: BTreeMap<&'a str, &'a Following>,
 }
 
 impl<'a> Lookup<'a> {
     pub(super) fn new(targets: &'a Targets) -> Self {
-        Self { targets, stand_ins: None, changes: Vec::new(), used: BTreeSet::new(), assumed: BTreeSet::new() }
+        Self {
+            targets,
+            stand_ins: None,
+            changes: Vec::new(),
+            used: BTreeSet::new(),
+            assumed: BTreeSet::new(),
+            direction: None,
+            followed: BTreeMap::new(),
+        }
     }
 
     pub(super) fn has_targets(&self) -> bool {
@@ -62,23 +82,14 @@ impl<'a> Lookup<'a> {
     }
 
     /// Returns the target and the role that a name means, without the server that has it.
-    pub(super) fn parse(&self, name: &Value, at: &Path, report: &mut Report<'_>) -> Option<(&'a Target, String)> {
+    pub(super) fn parse(&mut self, name: &Value, at: &Path, report: &mut Report<'_>) -> Option<(&'a Target, String)> {
         let Some(name) = name.as_str() else {
             let fix = "write its name in quotes; for a choice, write one step for each target, with `when`";
             report.error("wrong_value", at, "a target must be known before a run", fix);
             return None;
         };
         let (name, role) = name.split_once('.').map_or((name, None), |(name, role)| (name, Some(role)));
-        let name = self.stand_ins.and_then(|stand_ins| stand_ins.get(name)?.as_str()).unwrap_or(name);
-        let targets = self.targets;
-        let Some(target) = targets.get(name) else {
-            let fix = match targets.is_empty() {
-                true => format!("add [targets.{name}]"),
-                false => suggest::fix(name, "target", targets.keys().map(String::as_str)),
-            };
-            report.error("unknown_name", at, format!("there is no target `{name}`"), fix);
-            return None;
-        };
+        let target = self.select(name, at, report)?;
         match role {
             Some(role) if !target.roles.contains_key(role) => {
                 let fix = match suggest::nearest(role, target.roles.keys().map(String::as_str)) {
@@ -92,10 +103,59 @@ impl<'a> Lookup<'a> {
         }
     }
 
+    /// Returns the target that `NAME` or `NAME@REGION` means here.
+    fn select(&mut self, name: &str, at: &Path, report: &mut Report<'_>) -> Option<&'a Target> {
+        let (name, region) = name.split_once('@').map_or((name, None), |(name, region)| (name, Some(region)));
+        let stand_in = self.stand_ins.and_then(|stand_ins| stand_ins.get(name)?.as_str());
+        let name = stand_in.unwrap_or(name);
+        for target in in_all_regions(self.targets, name) {
+            let Some(following) = &target.following else {
+                if region.is_none() || stand_in.is_some() {
+                    return Some(target);
+                }
+                continue;
+            };
+            let direction = self.direction.filter(|direction| direction.service == following.service);
+            match region.or(direction.map(|direction| direction.active.as_str())) {
+                Some(region) if region == following.region => return Some(target),
+                None if following.is_active => {
+                    self.followed.insert(&following.service, following);
+                    return Some(target);
+                }
+                _ => {}
+            }
+        }
+        // The mistake in its table has been reported.
+        if !report.is_broken(&Path::from_keys(&["targets", name])) {
+            self.report_unknown(name, region, at, report);
+        }
+        None
+    }
+
+    fn report_unknown(&self, name: &str, region: Option<&str>, at: &Path, report: &mut Report<'_>) {
+        let (name, known): (String, BTreeSet<&str>) = match region {
+            Some(region) => (format!("{name}@{region}"), self.targets.keys().map(String::as_str).collect()),
+            None => (name.to_owned(), self.targets.values().map(Target::written_name).collect()),
+        };
+        let fix = if known.is_empty() { format!("add [targets.{name}]") } else { suggest::fix(&name, "target", known) };
+        report.error("unknown_name", at, format!("there is no target `{name}`"), fix);
+    }
+
+    /// Records that a step depends on the primaries of its service, in both regions of its plan. The parts of the
+    /// service have written their addresses into it.
+    pub(super) fn use_primaries_of_service(&mut self) {
+        let Some(Direction { service, active, other }) = self.direction else { return };
+        for target in self.targets.values().filter(|target| target.follows(service) && !target.roles.is_empty()) {
+            if target.following.as_ref().is_some_and(|own| own.region == *active || own.region == *other) {
+                self.used.insert((target.name.clone(), PRIMARY.to_owned()));
+            }
+        }
+    }
+
     /// Returns the server that has a role here.
     pub(super) fn server(&mut self, target: &Target, role: &str, at: &Path, report: &mut Report<'_>) -> Option<Server> {
         let Some(current) = target.roles.get(role).map(|role| &role.current) else {
-            let fix = format!("add `servers.{role} = \"HOST\"` to [targets.{}]", target.name);
+            let fix = format!("add `servers.{role} = \"HOST\"` to [targets.{}]", target.written_name());
             report.error("unknown_name", at, format!("the target `{}` has no role `{role}`", target.name), fix);
             return None;
         };
@@ -132,6 +192,12 @@ impl<'a> Lookup<'a> {
             let (configured, address, region) = (current.configured, current.address.into(), current.region);
             Some(RoleServer { role: target.role_name(role), configured, address, region })
         };
-        self.used.iter().filter_map(initial).collect()
+        let regions = self.followed.values().map(|following| RoleServer {
+            role: region_role(&following.service),
+            configured: following.first.clone(),
+            address: following.region.as_str().into(),
+            region: None,
+        });
+        regions.chain(self.used.iter().filter_map(initial)).collect()
     }
 }

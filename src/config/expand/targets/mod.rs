@@ -1,11 +1,13 @@
 //! Expands `[targets]`: writes their values into the probes, receivers, counts and steps that name them.
 //!
-//! Afterwards only [`kernel::model::StepRoles`] shows that a step came from a target. When a run changes a role, the
-//! configuration is loaded again with the new servers.
+//! Afterwards only [`kernel::model::StepRoles`] shows that a step came from a target. When a run changes a role, or a
+//! service that a target follows moves, the configuration is loaded again with the new servers.
 
 mod fill;
+mod follow;
 mod lookup;
 mod order;
+mod parts;
 mod plan;
 mod restore;
 mod target;
@@ -17,15 +19,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value};
 
 use self::fill::{Filler, Site};
-use self::lookup::{Lookup, Targets};
+use self::follow::Direction;
+use self::lookup::{Lookup, Targets, in_all_regions};
 use self::order::is_listed;
+use self::parts::PartFiller;
 use self::plan::PlanExpander;
 use self::target::{NETWORK_KEYS, Target};
 use super::aws_role;
 use super::drills::split_plan_name;
 use super::steps::Order;
-use kernel::model::execution::target::PRIMARY;
-use kernel::model::{Assignments, ProbeName, TargetRole};
+use kernel::journal::state::ledger::Ledger;
+use kernel::model::execution::target::{PRIMARY, region_role};
+use kernel::model::{Assignment, Assignments, ProbeName, RegionName, ServiceName, TargetRole};
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::diagnostics::suggest;
 use providers::sdk::config::path::Path;
@@ -37,36 +42,95 @@ pub(crate) struct Roles {
     pub(crate) servers: Assignments,
     /// The role that each probe watches.
     pub(crate) probes: BTreeMap<ProbeName, TargetRole>,
+    /// The probes that watch the active region of a service.
+    pub(crate) moving_probes: BTreeSet<ProbeName>,
+    /// The regions of each service that a target follows. The one in which it starts comes first.
+    pub(crate) followed: BTreeMap<ServiceName, Vec<RegionName>>,
 }
 
-/// Expands and removes `[targets]`. `stored` holds the roles that runs have changed.
-pub(super) fn expand(tree: &mut Value, order: &mut Order, stored: &Assignments, report: &mut Report<'_>) -> Roles {
-    let mut targets = Targets::new();
-    if let Some(Value::Object(tables)) = tree.get_mut("targets") {
-        for (name, table) in std::mem::take(tables) {
-            targets.insert(name.clone(), Target::read(&name, table, stored, report));
+impl Roles {
+    /// True if nothing that the daemon does changes a target.
+    pub(crate) fn is_fixed(&self) -> bool {
+        self.servers.is_empty() && self.followed.is_empty()
+    }
+
+    /// Returns the roles with which the configuration must be loaded.
+    pub(crate) fn stored_in(&self, ledger: &Ledger) -> Assignments {
+        self.with_regions(ledger.target_roles(), |service| ledger.active_region(service))
+    }
+
+    /// Adds the `active` region of each followed service that has left its first one.
+    pub(crate) fn with_regions<'a>(
+        &self,
+        mut roles: Assignments,
+        active: impl Fn(&ServiceName) -> Option<&'a RegionName>,
+    ) -> Assignments {
+        for (service, regions) in &self.followed {
+            if let Some((first, active)) = regions.first().zip(active(service))
+                && first != active
+            {
+                let moved = Assignment { configured: first.to_string(), address: active.to_string(), region: None };
+                roles.insert(region_role(service.as_str()), moved);
+            }
+        }
+        roles
+    }
+}
+
+/// The targets of a file, and what has been filled in from them.
+#[derive(Default)]
+pub(super) struct TargetExpander {
+    targets: Targets,
+    filler: Filler,
+    roles: Roles,
+}
+
+impl TargetExpander {
+    /// Reads `[targets]`. `stored` holds the roles that runs have changed.
+    pub(super) fn read(tree: &Value, stored: &Assignments, report: &mut Report<'_>) -> Self {
+        let mut expander = Self::default();
+        for name in tree["targets"].as_object().into_iter().flat_map(Map::keys) {
+            let targets = follow::read(name, tree, stored, report);
+            let following: Vec<_> = targets.iter().filter_map(|target| target.following.as_ref()).collect();
+            if let Some(first) = following.first() {
+                let regions = following.iter().map(|own| own.region.as_str().into()).collect();
+                expander.roles.followed.insert(first.service.as_str().into(), regions);
+            }
+            for target in targets {
+                let servers = target.roles.iter().map(|(name, role)| (target.role_name(name), role.current.clone()));
+                expander.roles.servers.extend(servers);
+                expander.targets.insert(target.name.clone(), target);
+            }
+        }
+        expander
+    }
+
+    /// Fills in the parts of services, before those are expanded.
+    pub(super) fn fill_parts(&mut self, tree: &mut Value, report: &mut Report<'_>) {
+        let mut parts = PartFiller { targets: &self.targets, filler: &mut self.filler, probes: &mut self.roles.probes };
+        for (name, table) in tree.get_mut("services").and_then(Value::as_object_mut).into_iter().flatten() {
+            parts.fill_service(name, table, report);
         }
     }
-    let mut filler = Filler::default();
-    let probes = expand_tables(tree, &targets, &mut filler, report);
-    if let Some(plans) = tree.get_mut("plans").and_then(Value::as_object_mut) {
-        expand_plans(plans, order, &targets, &mut filler, report);
+
+    /// Fills in everything else, and removes `[targets]`.
+    pub(super) fn expand(self, tree: &mut Value, order: &mut Order, report: &mut Report<'_>) -> Roles {
+        let Self { targets, mut filler, mut roles } = self;
+        if let Some(Value::Object(tables)) = tree.get_mut("targets") {
+            tables.clear();
+        }
+        expand_tables(tree, &targets, &mut filler, &mut roles, report);
+        let directions = if roles.followed.is_empty() { BTreeMap::new() } else { follow::directions(tree) };
+        if let Some(plans) = tree.get_mut("plans").and_then(Value::as_object_mut) {
+            expand_plans(plans, order, &targets, &directions, &mut filler, report);
+        }
+        report_unused_keys(&targets, &filler.known, report);
+        roles
     }
-    report_unused_keys(&targets, &filler.known, report);
-    let servers = targets
-        .values()
-        .flat_map(|target| target.roles.iter().map(|(name, role)| (target.role_name(name), role.current.clone())));
-    Roles { servers: servers.collect(), probes }
 }
 
-/// Expands the probes, receivers and counts. Returns the role of each probe that has one.
-fn expand_tables(
-    tree: &mut Value,
-    targets: &Targets,
-    filler: &mut Filler,
-    report: &mut Report<'_>,
-) -> BTreeMap<ProbeName, TargetRole> {
-    let mut roles = BTreeMap::new();
+/// Expands the probes, receivers and counts, and adds the probes to `roles`.
+fn expand_tables(tree: &mut Value, targets: &Targets, filler: &mut Filler, roles: &mut Roles, report: &mut Report<'_>) {
     for section in ["probes", "notify", "counts"] {
         for (name, table) in tree.get_mut(section).and_then(Value::as_object_mut).into_iter().flatten() {
             let (at, mut lookup) = (Path::from_keys(&[section, name]), Lookup::new(targets));
@@ -86,18 +150,25 @@ fn expand_tables(
             for (key, value) in identity {
                 table.entry(key).or_insert(value);
             }
-            if let Some(used) = lookup.uses().pop().filter(|_| section == "probes") {
-                roles.insert(name.as_str().into(), used.role);
+            if section != "probes" {
+                continue;
+            }
+            if let Some(following) = lookup.followed.values().next() {
+                table.entry("region").or_insert_with(|| following.region.as_str().into());
+                roles.moving_probes.insert(name.as_str().into());
+            }
+            if let Some(used) = lookup.uses().pop() {
+                roles.probes.insert(name.as_str().into(), used.role);
             }
         }
     }
-    roles
 }
 
 fn expand_plans(
     plans: &mut Map<String, Value>,
     order: &mut Order,
     targets: &Targets,
+    directions: &BTreeMap<String, Direction>,
     filler: &mut Filler,
     report: &mut Report<'_>,
 ) {
@@ -117,7 +188,9 @@ fn expand_plans(
         }
         let steps = plans.get_mut(&name).and_then(|plan| plan.get_mut("steps")?.as_object_mut());
         let (Some(steps), Some(order)) = (steps, order.get_mut(&name)) else { continue };
-        let expander = PlanExpander { targets, at: Path::from_keys(&["plans", &name, "steps"]), drill: &drill };
+        let direction = directions.get(rehearses.map_or(name.as_str(), |(plan, _)| plan));
+        let expander =
+            PlanExpander { targets, at: Path::from_keys(&["plans", &name, "steps"]), drill: &drill, direction };
         for change in expander.expand(steps, order, filler, report) {
             let Some(((plan, _), at)) = rehearses.zip(drill_at.as_ref()) else {
                 changed_by_plans.insert((name.clone(), change.target));
@@ -140,15 +213,16 @@ fn validate_stand_ins(drill: &Value, targets: &Targets, at: &Path, report: &mut 
     let mut is_valid = true;
     for (name, stand_in) in drill["targets"].as_object().into_iter().flatten() {
         let (at, stand_in) = (at.key(name), stand_in.as_str().unwrap_or(name));
-        let (Some(real), Some(other)) = (targets.get(name), targets.get(stand_in)) else {
-            let unknown = if targets.contains_key(name) { stand_in } else { name.as_str() };
-            let fix = suggest::fix(unknown, "target", targets.keys().map(String::as_str));
+        if let Some(unknown) = [name, stand_in].into_iter().find(|name| in_all_regions(targets, name).next().is_none())
+        {
+            let fix = suggest::fix(unknown, "target", targets.values().map(Target::written_name));
             report.error("unknown_name", &at, format!("there is no target `{unknown}`"), fix);
             is_valid = false;
             continue;
-        };
-        let mut hosts = other.roles.values().map(|role| &role.configured);
-        if let Some(host) = hosts.find(|host| real.roles.values().any(|role| role.configured == **host)) {
+        }
+        let hosts =
+            |name| in_all_regions(targets, name).flat_map(|target| target.roles.values()).map(|role| &role.configured);
+        if let Some(host) = hosts(stand_in).find(|host| hosts(name).any(|real| real == *host)) {
             let message = format!("`{stand_in}` is no stand-in for `{name}`: both have the server {host}");
             report.error("touches_production", &at, message, "name a target with servers of its own");
         }

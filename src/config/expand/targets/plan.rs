@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value, json};
 
 use super::fill::{Filler, Site, field, is_promotion};
+use super::follow::Direction;
 use super::lookup::{Change, Lookup, Named, Targets};
 use super::order::{ancestors, is_conditional, is_done_before, is_listed};
 use super::restore::Restore;
@@ -29,6 +30,7 @@ pub(super) struct PlanExpander<'a> {
     pub(super) at: Path,
     /// The drill's table, or null for a real plan.
     pub(super) drill: &'a Value,
+    pub(super) direction: Option<&'a Direction>,
 }
 
 /// The action of a step.
@@ -76,6 +78,7 @@ impl<'a> PlanExpander<'a> {
         for name in names {
             let is_skipped = is_listed(self.drill, "skip", &name);
             let mut lookup = Lookup::new(self.targets);
+            lookup.direction = self.direction;
             lookup.stand_ins = self.drill["targets"].as_object().filter(|_| !is_skipped);
             for change in changes.iter().filter(|change| before[&name].contains(&change.step)) {
                 let is_done = is_done_before((&change.step, &written[&change.step]), &written[&name]);
@@ -115,6 +118,10 @@ impl<'a> PlanExpander<'a> {
         changes
     }
 
+    fn is_primary_of_service(&self, named: &Named<'_>) -> bool {
+        named.role == PRIMARY && self.direction.is_some_and(|direction| named.target.follows(&direction.service))
+    }
+
     /// Returns the step's change of roles, and the steps that must be added before it.
     fn expand_step(
         &self,
@@ -127,6 +134,9 @@ impl<'a> PlanExpander<'a> {
         let at = self.at.key(name);
         filler.replace_fields(step, &at, lookup, report);
         let action = fill_action(step, &at, lookup, filler, report);
+        if action.as_ref().is_some_and(|action| is_promotion(&action.kind) || action.kind.ends_with(".fence")) {
+            lookup.use_primaries_of_service();
+        }
         match step.get("switch").and_then(Value::as_bool) {
             Some(true) => step["switch"] = json!({}),
             Some(false) => drop(step.as_object_mut().map(|step| step.remove("switch"))),
@@ -151,6 +161,8 @@ impl<'a> PlanExpander<'a> {
                     new
                 })
             }
+            // The service's active region records this promotion.
+            Some(Action { named: Some(named), .. }) if self.is_primary_of_service(named) => None,
             Some(action) if is_promotion(&action.kind) && !action.is_redirected => {
                 let named = action.named.as_ref().filter(|named| named.server.is_some());
                 named.and_then(|named| swap((named.target, PRIMARY), &named.role, &at, lookup, report))
@@ -323,7 +335,7 @@ fn restored_servers<'a>(
         report.error("bad_switch", &at, "the old primary cannot be fenced, because its instance is not known", fix);
     }
     if switch.get("check").is_some() && field(&old, "url").is_none() {
-        let fix = format!("add `url` to [targets.{}]", target.name);
+        let fix = format!("add `url` to [targets.{}]", target.written_name());
         report.error("bad_switch", &at.key("check"), "`check` needs a login", fix);
     }
     if switch["fence"].as_str().is_some_and(|need| !["required", "best-effort"].contains(&need)) {

@@ -113,7 +113,7 @@ impl Restore<'_> {
     }
 
     fn confirm(&self, confirm: &Value) -> Option<Value> {
-        let name = &self.old.target.name;
+        let name = self.old.target.written_name();
         let default = format!("Make the restored copy the primary of {name}? It lacks the writes since its backup.");
         let message = format!("{}{}", confirm.as_str().unwrap_or(&default), self.description());
         (*confirm != false && !self.is_drill).then(|| json!({ "approval": { "message": message } }))

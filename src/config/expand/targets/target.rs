@@ -68,23 +68,42 @@ pub(super) struct Role {
     pub(super) current: Assignment,
 }
 
-/// A table of `[targets]`.
+/// One region of a target that follows a service.
+#[derive(Clone, Debug)]
+pub(super) struct Following {
+    pub(super) service: String,
+    pub(super) region: String,
+    /// The region in which the service starts.
+    pub(super) first: String,
+    pub(super) is_active: bool,
+}
+
+/// A table of `[targets]`, in one region if it follows a service.
 #[derive(Debug)]
 pub(super) struct Target {
+    /// `NAME` or `NAME@REGION`.
     pub(super) name: String,
+    pub(super) following: Option<Following>,
     keys: Map<String, Value>,
     pub(super) roles: BTreeMap<String, Role>,
 }
 
 impl Target {
     /// Reads a target. `stored` holds the roles that runs have changed.
-    pub(super) fn read(name: &str, table: Value, stored: &Assignments, report: &mut Report<'_>) -> Self {
+    pub(super) fn read(
+        name: &str,
+        following: Option<Following>,
+        table: Value,
+        stored: &Assignments,
+        report: &mut Report<'_>,
+    ) -> Self {
         let at = Path::from_keys(&["targets", name]);
         validate_name_key(report, &at, name);
         if name.contains('.') {
             report.error_at_key("bad_name", &at, "a dot separates a target from its role", "write `-` instead");
         }
-        let mut target = Self { name: name.to_owned(), keys: Map::new(), roles: BTreeMap::new() };
+        let name = following.as_ref().map_or_else(|| name.to_owned(), |own| format!("{name}@{}", own.region));
+        let mut target = Self { name, following, keys: Map::new(), roles: BTreeMap::new() };
         match table {
             Value::Object(keys) => target.keys = keys,
             _ => report.error("wrong_value", &at, "a target is a table of parameters", format!("write [{at}]")),
@@ -108,7 +127,7 @@ impl Target {
     }
 
     fn validate(&mut self, report: &mut Report<'_>) {
-        let at = Path::from_keys(&["targets", &self.name]);
+        let at = Path::from_keys(&["targets", self.written_name()]);
         if self.keys.remove(PRIMARY).is_some() {
             report.error_at_key(
                 "unknown_key",
@@ -130,6 +149,21 @@ impl Target {
                 report.error("same_server", &at.key("servers").key(name), message, "write each role's present host");
             }
         }
+    }
+
+    /// Returns the name of its table.
+    pub(super) fn written_name(&self) -> &str {
+        self.name.split('@').next().unwrap_or_default()
+    }
+
+    pub(super) fn follows(&self, service: &str) -> bool {
+        self.following.as_ref().is_some_and(|following| following.service == service)
+    }
+
+    /// True if both have the same roles and keys. The daemon's own cluster needs no `kubeconfig`.
+    pub(super) fn has_keys_of(&self, other: &Self) -> bool {
+        let [own, others] = [self, other].map(|target| target.keys.keys().filter(|key| *key != "kubeconfig"));
+        own.eq(others) && self.roles.keys().eq(other.roles.keys())
     }
 
     /// Returns the RDS identifier in the table of this server.
@@ -175,7 +209,7 @@ impl Target {
 
     /// Returns each key that is written, with its place.
     pub(super) fn written_keys(&self) -> Vec<(&String, Path)> {
-        let at = Path::from_keys(&["targets", &self.name]);
+        let at = Path::from_keys(&["targets", self.written_name()]);
         let mut keys: Vec<_> = self.keys.keys().map(|key| (key, at.key(key))).collect();
         for (name, role) in &self.roles {
             keys.extend(role.keys.keys().map(|key| (key, at.key("servers").key(name).key(key))));
@@ -186,7 +220,7 @@ impl Target {
     /// Returns the keys that apply to a server, each with its place. A server that is not written gets those of a
     /// written one in its region.
     pub(super) fn keys_for(&self, server: Option<&Server>) -> BTreeMap<&str, (&Value, Path)> {
-        let at = Path::from_keys(&["targets", &self.name]);
+        let at = Path::from_keys(&["targets", self.written_name()]);
         let mut keys: BTreeMap<&str, (&Value, Path)> =
             self.keys.iter().map(|(key, value)| (key.as_str(), (value, at.key(key)))).collect();
         let Some(server) = server else { return keys };

@@ -252,3 +252,74 @@ steps = [{ rds.restore_point_in_time = { target = "named", restore_time = "lates
     let steps = format!("{:?}", try_load(text).unwrap().settings.plans[0].steps);
     assert!(steps.contains("shop-prod-restored-1") && !steps.contains("\"db\""), "{steps}");
 }
+
+const FOLLOWING: &str = r#"
+[targets.db]
+follows = "shop"
+url = "postgres://dr@any/shop"
+servers = { primary = "a.{region}.example", standby = "b.{region}.example" }
+[targets.app]
+follows = "shop"
+context = { east = "first", west = "second" }
+deployment = "shop/web"
+[services.shop]
+regions = ["east", "west"]
+rto = "15m"
+rpo = "10s"
+database.postgres.target = "db"
+compute.kubernetes = { target = "app", replicas = 3 }
+steps.restart = { stage = "before_traffic", kubernetes.rollout_restart.target = "app" }
+steps.old = { stage = "afterwards", kubernetes.rollout_restart.target = "app@{from}" }
+[plans.repair]
+steps = [{ postgres.promote.target = "db.standby" }, { kubernetes.rollout_undo.target = "app" }]
+[probes.live]
+postgres.target = "db"
+"#;
+
+#[test]
+fn plans_and_probes_follow_the_active_region() {
+    let first = loaded(FOLLOWING);
+    let west = "west".into();
+    let roles = first.role_source.as_ref().unwrap().roles.with_regions(Assignments::new(), |_| Some(&west));
+    let moved = first.with_roles(&roles).unwrap();
+    for (config, region, context) in [(&first, "east", "first"), (&moved, "west", "second")] {
+        let repair = config.settings.plan(&"repair".into()).unwrap();
+        assert_eq!(parameters(repair, "promote")["url"], format!("postgres://dr@b.{region}.example/shop"));
+        assert_eq!(parameters(repair, "rollout-undo")["context"], context);
+        assert!(probe(config, "live").to_string().contains(&format!("a.{region}.example")));
+        assert_eq!(config.settings.probe(&"live".into()).unwrap().region, Some(region.into()));
+    }
+
+    // The service's own plans have a direction, wherever it runs.
+    let [before, after] = [&first, &moved].map(|config| config.settings.plan(&"shop-failover-east-to-west".into()));
+    assert_eq!(before, after);
+    let contexts = ["restart", "old"].map(|step| parameters(before.unwrap(), step)["context"].clone());
+    assert_eq!(contexts, ["second", "first"]);
+}
+
+#[test]
+fn service_follows_a_promotion_within_its_region() {
+    let first = loaded(FOLLOWING);
+    let moved = first.with_roles(&swapped(&first, "db@east.primary", "db@east.standby")).unwrap();
+    let failover = moved.settings.plan(&"shop-failover-east-to-west".into()).unwrap();
+    assert_eq!(parameters(failover, "fence-postgres")["url"], "postgres://dr@b.east.example/shop");
+    assert_eq!(parameters(failover, "promote-postgres")["url"], "postgres://dr@a.west.example/shop");
+    assert!(probe(&moved, "shop-postgres-east").to_string().contains("b.east.example"));
+    // The kernel holds back a plan that was loaded with other servers.
+    let uses = &failover.step(&"fence-postgres".into()).unwrap().terms.roles.uses;
+    assert_eq!(uses.iter().map(|used| &used.address).collect::<Vec<_>>(), ["b.east.example", "a.west.example"]);
+}
+
+#[test]
+fn mistakes_in_a_following_target_are_named() {
+    for (right, wrong, message) in [
+        ("follows = \"shop\"", "follows = \"shpo\"", "did you mean `shop`?"),
+        (", west = \"second\"", "", "has no value for `west`"),
+        ("postgres.target = \"db\"", "postgres.target = \"ledger\"", "does not follow the service"),
+        ("app@{from}", "app@north", "there is no target `app@north`"),
+        ("postgres.target = \"db\"", "postgres = { target = \"db\", agent = \"https://a:1\" }", "one machine"),
+    ] {
+        let errors = try_load(&FOLLOWING.replacen(right, wrong, 1)).err().unwrap().to_string();
+        assert!(errors.contains(message), "{wrong}: {errors}");
+    }
+}

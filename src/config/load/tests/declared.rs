@@ -253,7 +253,9 @@ fn expanded_configuration_has_the_same_meaning() {
     let tiered = LoadOptions::file_only(example("tiered-recovery/failoverd.toml"));
     for options in [&declared.options, &tiered] {
         let text = Expanded::read(options).unwrap().text;
-        assert!(!text.contains("{region}") && !text.contains("[each"), "{text}");
+        // Targets are printed as they are written, before the services.
+        let (_, generated) = text.split_once("[services.").unwrap();
+        assert!(!generated.contains("{region}") && !text.contains("[each"), "{text}");
         let (original, expanded) = (load(options).unwrap(), ConfigDir::new(&text).load_ok());
         assert!(expanded.warnings.is_empty(), "{}", expanded.warnings);
         assert!(original.settings == expanded.settings, "{text}");

@@ -33,7 +33,14 @@ pub(in crate::config) fn validate(file: &File, settings: &Settings, roles: &Role
     }
     let changed: BTreeSet<&TargetRole> =
         settings.plans.iter().flat_map(|plan| &plan.steps).flat_map(assigned).collect();
-    if let Some((probe, role)) = roles.probes.iter().find(|(_, role)| changed.contains(*role)) {
+    if let Some(probe) = roles.moving_probes.first() {
+        report.warn_at_key(
+            "witness_does_not_follow",
+            &Path::from_keys(&["probes", probe.as_str()]),
+            "witnesses keep probing the first region, so their votes stop when the service has moved",
+            "use [members], which follow; or write a probe for each region, with `target = \"NAME@REGION\"`",
+        );
+    } else if let Some((probe, role)) = roles.probes.iter().find(|(_, role)| changed.contains(*role)) {
         report.warn_at_key(
             "witness_does_not_follow",
             &Path::from_keys(&["probes", probe.as_str()]),

@@ -14,6 +14,7 @@ use crate::decide::placement::state::Control;
 use crate::decide::replication::replica_veto::replica_veto;
 use crate::decide::roles::all_active::is_reopened;
 use crate::decide::roles::fault::{settled_at, standby_recovered_at};
+use crate::decide::roles::following::awaited_run;
 use crate::decide::roles::stored::Leg;
 use crate::detect::monitor::Monitor;
 use crate::journal::state::run::RunLedger;
@@ -82,7 +83,16 @@ pub(crate) fn base_guards(cx: GuardContext<'_>) -> Vec<Guard> {
         let targets = Some(&inputs.ledger.targets).filter(|targets| !targets.is_empty())?;
         targets.outdated_by(inputs.settings.plan(scenario.plan.as_ref()?)?).cloned()
     };
-    let active = active.map(|run| run.id.clone()).or_else(outdated_by).map(|run| HoldReason::RunActive { run });
+    // A move between regions never waits for that of another service, unless `after` says so.
+    let followed = || match scenario.regions {
+        Some(_) => None,
+        None => awaited_run(inputs, inputs.settings.plan(scenario.plan.as_ref()?)?).cloned(),
+    };
+    let active = active
+        .map(|run| run.id.clone())
+        .or_else(outdated_by)
+        .or_else(followed)
+        .map(|run| HoldReason::RunActive { run });
     let paused = inputs.ledger.paused.clone().map(|by| HoldReason::Paused { by });
     vec![
         Guard::new(GuardName::Plan, no_plan.then_some(HoldReason::NoPlan)),

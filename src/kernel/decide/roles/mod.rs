@@ -3,6 +3,7 @@
 pub(crate) mod all_active;
 pub(crate) mod edited;
 pub(crate) mod fault;
+pub(crate) mod following;
 pub(crate) mod observed;
 pub(crate) mod shared;
 pub(crate) mod source;

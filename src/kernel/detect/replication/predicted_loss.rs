@@ -168,12 +168,26 @@ impl Monitor {
     ) -> Result<Option<(HumanDuration, ProbeName)>, UnknownLoss> {
         let mut worst: Option<(HumanDuration, ProbeName)> = None;
         for pair in &scenario.replication {
-            let loss = self.pair_loss(scenario, pair, now)?;
+            let loss =
+                self.pair_loss(scenario, pair, now).map_err(|unknown| self.unless_restored(scenario, unknown))?;
             if worst.as_ref().is_none_or(|(worst_loss, _)| worst_loss.get() < loss) {
                 worst = Some((HumanDuration(loss), pair.standby.clone()));
             }
         }
         Ok(worst)
+    }
+
+    /// Another cluster is a mistake in an address, unless a run has put that server there. A restored dump is one.
+    pub(crate) fn unless_restored(&self, scenario: &ScenarioSettings, unknown: UnknownLoss) -> UnknownLoss {
+        let (UnknownLoss::OtherCluster { standby, .. }, Some(pair)) = (&unknown, &scenario.regions) else {
+            return unknown;
+        };
+        let steps = scenario.plan.iter().filter_map(|plan| self.settings().plan(plan)).flat_map(|plan| &plan.steps);
+        let mut servers = steps.flat_map(|step| &step.terms.roles.uses);
+        if servers.any(|used| used.region.as_deref() == Some(pair.to.as_str()) && used.address != used.configured) {
+            return UnknownLoss::OtherHistory { standby: standby.clone(), why: "it was restored from a dump".into() };
+        }
+        unknown
     }
 
     /// Returns the writes of the pair's primary that its standby lacks, if the standby is now a primary itself. `None`

@@ -28,8 +28,8 @@ use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::serde_helpers::pairs;
 use crate::model::token::Token;
 use crate::model::{
-    ActionKind, Assignments, DrillTarget, Entry, Epoch, IncidentId, Mode, PlanName, Record, RunId, ScenarioName,
-    ServiceName, StepEnd, StepName, Term, Trigger, VantageId, WallTime,
+    ActionKind, Assignments, DrillTarget, Entry, Epoch, IncidentId, Mode, PlanName, Record, RegionName, RunId,
+    ScenarioName, ServiceName, StepEnd, StepName, Term, Trigger, VantageId, WallTime,
 };
 
 /// Maximum number of measured durations retained per step.
@@ -201,6 +201,12 @@ impl Ledger {
     /// Returns the servers that runs have given the roles of targets. The settings must be loaded with them.
     pub fn target_roles(&self) -> Assignments {
         self.targets.settled()
+    }
+
+    /// Returns the active region of a service, or `None` if nothing is recorded and it runs in its first.
+    #[doc(hidden)]
+    pub fn active_region(&self, service: &ServiceName) -> Option<&RegionName> {
+        self.roles.get(service).map(|roles| &roles.active)
     }
 
     /// True if the run is unfinished and not preempted.

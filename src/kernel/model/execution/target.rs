@@ -7,10 +7,16 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::reference::{Reference, format_value};
-use crate::model::ids::{StepName, TargetRole};
+use crate::model::ids::{ServiceName, StepName, TargetRole};
 
 /// The role of the server that accepts writes.
 pub const PRIMARY: &str = "primary";
+
+/// Returns the role whose address is the active region of a service. No target has a name that begins with `@`.
+#[doc(hidden)]
+pub fn region_role(service: &str) -> TargetRole {
+    format!("@{service}").into()
+}
 
 /// The server that has a role.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -59,6 +65,11 @@ pub struct StepRoles {
 }
 
 impl RoleServer {
+    /// Returns the service if this is its [`region_role`].
+    pub(crate) fn followed_service(&self) -> Option<ServiceName> {
+        self.role.as_str().strip_prefix('@').map(Into::into)
+    }
+
     /// True if the role is that of a primary.
     pub fn is_primary(&self) -> bool {
         self.role.as_str().rsplit('.').next() == Some(PRIMARY)
@@ -69,6 +80,11 @@ impl StepRoles {
     /// True if the step neither names nor changes a role.
     pub fn is_empty(&self) -> bool {
         self.uses.is_empty() && self.assigns.is_empty()
+    }
+
+    /// True if the step was loaded for the active region of this service.
+    pub(crate) fn follows(&self, service: &ServiceName) -> bool {
+        self.uses.iter().any(|used| used.followed_service().as_ref() == Some(service))
     }
 
     /// True if the step makes another server a primary.

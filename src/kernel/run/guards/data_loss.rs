@@ -189,7 +189,7 @@ impl RunGuards<'_> {
         if context == CheckContext::Between || is_early || (is_settled() && !sides.has_regressed()) {
             return None;
         }
-        let loss = self.loss(sides);
+        let loss = self.loss(sides).map_err(|unknown| self.inputs.monitor.unless_restored(&self.scenario, unknown));
         let is_unbounded = self.accepts_unknown() || (is_replica && self.scenario.rpo.is_none());
         let is_within = match &loss {
             Err(UnknownLoss::OtherCluster { .. }) => false,

@@ -16,7 +16,7 @@ use crate::journal::roles::DAEMON_ACTOR;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::ScenarioIndex;
-use crate::model::{Entry, Now, RunId, StepEnd, Truth};
+use crate::model::{EffectKind, Entry, Now, RunId, StepEnd, Truth, WallTime};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 
@@ -43,7 +43,9 @@ pub(crate) fn give_way_to_failover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'
         nothing_depends_on(cx.commit(now, Entry::RunAborting { run: id, by, compensate: true }));
         return;
     }
-    if !run.is_reprotect() && !run.has_moved_roles && !is_futile_reinstatement(cx.inputs(), now, leg, run) {
+    let is_futile = is_futile_repair(run, now.wall_of(met_since));
+    if !is_futile && !run.is_reprotect() && !run.has_moved_roles && !is_futile_reinstatement(cx.inputs(), now, leg, run)
+    {
         return;
     }
     if run.is_reprotect() && !run.is_parked() && !time_for_rejoin(cx.inputs(), now, leg).is_zero() {
@@ -53,7 +55,19 @@ pub(crate) fn give_way_to_failover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'
     if now.mono < confirmed {
         return wake_at(&mut cx.decide_context(), leg, confirmed);
     }
+    if is_futile {
+        return nothing_depends_on(cx.commit(now, Entry::RunAborting { run: id, by, compensate: false }));
+    }
     clear_the_way(cx, now, &id, by);
+}
+
+/// True for a plan that works in the active region, began before that was lost, and has not itself stopped the service.
+fn is_futile_repair(run: &RunLedger, lost_at: WallTime) -> bool {
+    let mut stops = run.steps_with(EffectKind::Fence).chain(run.steps_with(EffectKind::Scale));
+    run.plan.steps.iter().any(|step| step.terms.roles.follows(&run.service))
+        && run.started < lost_at
+        && !run.past_no_return()
+        && !stops.any(|step| run.may_have_changed(step))
 }
 
 /// True for a reinstatement whose region is lost, or for one of the daemon's own that is overdue while a standby waits.

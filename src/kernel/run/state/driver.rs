@@ -8,6 +8,7 @@ use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::{CallId, Gate, MonoTime, Now, Phase, RunId, StepEnd};
+use crate::plan::moves::moves;
 use crate::run::state::activity::{Activity, ObservedChange};
 use crate::run::state::precheck::Precheck;
 use crate::run::state::shared::SharedStep;
@@ -79,9 +80,21 @@ impl Driver {
         let mut shared_steps = self.shared.iter().chain(&self.delegated).filter(|shared| shared.step == step);
         shared_steps.find_map(|SharedStep { with: (run, other_step), .. }| {
             let run = ledger.runs.get(run).filter(|_| ledger.is_active(run))?;
+            if self.overtakes(ledger, run, *other_step) {
+                return None;
+            }
             // An aborting run may undo the change.
             (!run.steps[*other_step].is_finished() || run.aborting.is_some()).then_some((run, *other_step))
         })
+    }
+
+    /// True if this run moves the service that an idle step of another run follows. That step does not begin any more.
+    fn overtakes(&self, ledger: &Ledger, other: &RunLedger, step: StepIndex) -> bool {
+        let Some(own) = ledger.runs.get(&self.run) else { return false };
+        other.plan.steps[step].terms.roles.follows(&own.service)
+            && !own.plan.steps.iter().any(|step| step.terms.roles.follows(&own.service))
+            && moves(&own.plan).next().is_some()
+            && (!other.is_step_ready(step) || matches!(other.steps[step].state, StepState::Parked { .. }))
     }
 
     /// Returns the run and step whose result this step takes.

@@ -2,7 +2,8 @@
 //! verdict, an operator or a probe.
 
 use crate::Effect;
-use crate::journal::state::ledger::Ledger;
+use crate::decide::context::Inputs;
+use crate::decide::roles::following::wrong_region;
 use crate::journal::state::run::RunLedger;
 use crate::model::indexes::StepIndex;
 use crate::model::{
@@ -41,7 +42,7 @@ pub(crate) fn begin_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver,
         // Time spent waiting for its conditions does not count against the step's timeout.
         (activity.started, activity.deadline) = (Some(now.mono), Some(now.mono + time_limit(run, index)));
     }
-    if let Some(reason) = wrong_server(cx.journal.ledger(), run, index).filter(|_| run.steps[index].attempts == 0) {
+    if let Some(reason) = wrong_server(cx.inputs(), run, index).filter(|_| run.steps[index].attempts == 0) {
         if run.is_cleanup(index) {
             end_step(cx, now, driver, index, StepEnd::Skipped { by: format!("the drill: {reason}") });
         } else {
@@ -87,9 +88,12 @@ pub(crate) fn begin_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver,
 }
 
 /// Returns why a role that the step names has another server than its parameters say.
-fn wrong_server(ledger: &Ledger, run: &RunLedger, index: StepIndex) -> Option<String> {
+fn wrong_server(inputs: Inputs<'_>, run: &RunLedger, index: StepIndex) -> Option<String> {
     let step = &run.plan.steps[index];
-    if let Some((role, stored)) = ledger.targets.changed_by_other(run, step) {
+    if let Some(reason) = wrong_region(inputs, step) {
+        return Some(reason);
+    }
+    if let Some((role, stored)) = inputs.ledger.targets.changed_by_other(run, step) {
         return Some(format!("run {} has made {} {role} since this run started", stored.run, stored.server.address));
     }
     let mut assumed = step.terms.roles.assumes.iter();

@@ -97,7 +97,8 @@ impl Part for PostgresPart {
     }
 
     fn check(sites: &[Site<'_, Self>], at: &Path, report: &mut Report<'_>) {
-        if let Some(site) = sites.iter().find(|site| site.settings.agent.is_none()) {
+        // The key is null for a target that cannot have an agent.
+        if let Some(site) = sites.iter().find(|site| site.table.get("agent").is_none()) {
             report.warn(
                 "no_agent",
                 at,

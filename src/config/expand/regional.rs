@@ -52,6 +52,16 @@ impl Written {
     }
 }
 
+/// Returns the name of a part within its service: `redis` for the first of that kind, then `redis-2`.
+pub(super) fn part_label(kind: &str, index: usize) -> String {
+    if index == 0 { kind.to_owned() } else { format!("{kind}-{}", index + 1) }
+}
+
+/// Returns the name of a part's probe in one region.
+pub(super) fn part_probe(service: &str, label: &str, region: &str) -> String {
+    format!("{service}-{label}-{region}")
+}
+
 fn resolve(value: &Value, scope: Scope<'_>) -> Value {
     match value {
         Value::String(text) => fill(text, scope).into(),
