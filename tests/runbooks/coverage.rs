@@ -7,7 +7,7 @@ use failoverd::config::Loaded;
 use kernel::Command;
 use kernel::model::{Arguments, DrillVerdict, PlanName, RunKind, Severity, Step, StepEndKind, StepGuard, StepName};
 
-use crate::simulation::{Faults, Simulation};
+use crate::simulation::{Faults, Simulation, applies_at_start};
 use crate::transcripts::{run_scenario, trigger_probes};
 
 /// The steps completed in any simulation, with their plans, and the drills that passed.
@@ -47,21 +47,29 @@ fn plan_variants(plan: &kernel::model::Plan) -> Vec<(Arguments, Faults)> {
     variants
 }
 
+/// True for a plan of a declared service.
+pub fn is_generated(loaded: &Loaded, plan: &PlanName) -> bool {
+    loaded.settings.scenarios.iter().any(|scenario| {
+        let Some(pair) = &scenario.regions else { return false };
+        [&scenario.plan, &pair.switchover, &pair.fence, &pair.reprotect].iter().any(|name| name.as_ref() == Some(plan))
+    })
+}
+
 /// Executes each scenario, each plan manually, and each drill.
 pub fn execute_all(loaded: &Loaded) -> Coverage {
     let mut coverage = Coverage { steps: BTreeSet::new(), drills: BTreeSet::new() };
     let mut scenario_plans: BTreeSet<&PlanName> = BTreeSet::new();
-    for scenario in &loaded.settings.scenarios {
+    for scenario in loaded.settings.scenarios.iter().filter(|scenario| applies_at_start(scenario)) {
         let plan = scenario.plan.as_ref().and_then(|plan| loaded.settings.plan(plan));
         scenario_plans.extend(plan.map(|plan| &plan.name));
         for (_, faults) in plan.map(plan_variants).unwrap_or_default() {
-            let down = trigger_probes(scenario).into_iter().chain(faults.down).collect();
+            let down = trigger_probes(loaded, scenario).into_iter().chain(faults.down).collect();
             coverage
                 .steps
                 .extend(run_scenario(Simulation::coarse(loaded), scenario, Faults { down, ..faults }).completed_steps);
         }
     }
-    for plan in &loaded.settings.plans {
+    for plan in loaded.settings.plans.iter().filter(|plan| !is_generated(loaded, &plan.name)) {
         for (parameters, faults) in plan_variants(plan) {
             // A scenario's plan was covered above, except for the variants that an operator selects.
             if scenario_plans.contains(&plan.name) && faults.refused.is_empty() && plan.parameters.is_empty() {

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use kernel::model::Plan;
 
 use crate::claims::drill_steps;
+use crate::coverage::is_generated;
 use crate::example::Example;
 use crate::handling::{self, Handling};
 use crate::runbook::Item;
@@ -49,6 +50,9 @@ fn describe_start(example: &Example, plan: &Plan) -> String {
     let mut callers: Vec<&str> =
         example.uses_of(plan.name.as_str()).into_iter().skip(1).map(|(caller, _)| caller.name.as_str()).collect();
     callers.dedup();
+    if callers.extract_if(.., |caller| is_generated(&example.loaded, &(*caller).into())).count() > 0 {
+        ways.push("in each move between the regions".to_owned());
+    }
     if !callers.is_empty() {
         ways.push(format!("as part of {}", code_list(callers.into_iter())));
     }
@@ -58,7 +62,7 @@ fn describe_start(example: &Example, plan: &Plan) -> String {
 fn plans(example: &Example) -> String {
     let settings = &example.loaded.settings;
     let mut text = "\n## Plans\n\n| plan | starts | approvals and tasks in it |\n|---|---|---|\n".to_owned();
-    for plan in &settings.plans {
+    for plan in settings.plans.iter().filter(|plan| !is_generated(&example.loaded, &plan.name)) {
         let people = plan.steps.iter().filter(|step| handling::needs_person(step)).map(|step| step.name.as_str());
         let _ = writeln!(text, "| `{}` | {} | {} |", plan.name, describe_start(example, plan), code_list(people));
     }

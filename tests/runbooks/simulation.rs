@@ -110,9 +110,14 @@ impl Simulation {
         self.reschedule_probes();
     }
 
-    /// Ends all faults.
+    /// Ends all faults. A region that its service has left stays lost.
     pub fn clear_faults(&mut self) {
-        self.faults = Faults::default();
+        let has_moved = |scenario: &&ScenarioSettings| {
+            let active = self.engine.ledger().active_region(&scenario.service);
+            scenario.regions.as_ref().is_some_and(|pair| pair.is_initial && active == Some(&pair.to))
+        };
+        let pairs = self.loaded.settings.scenarios.iter().filter(has_moved).flat_map(|scenario| &scenario.replication);
+        self.faults = Faults { down: pairs.filter_map(|pair| pair.primary.clone()).collect(), ..Faults::default() };
         self.reschedule_probes();
     }
 
@@ -193,7 +198,7 @@ impl Simulation {
 
     /// Gives the engine the new servers of its targets, as the daemon does.
     fn follow_roles(&mut self) {
-        let roles = self.engine.ledger().target_roles();
+        let roles = self.loaded.stored_roles(self.engine.ledger());
         if roles == self.roles {
             return;
         }
@@ -241,11 +246,30 @@ impl Simulation {
             Observation::down(CauseKind::ConnectionRefused, "refused")
         } else {
             let read_only = self.fenced.contains(name).then_some(true);
-            let facts = healthy_facts(self.kinds.get(name), self.promoted.contains(name));
+            let facts = self
+                .traffic_facts(name)
+                .or_else(|| healthy_facts(self.kinds.get(name), self.is_standby(name), self.promoted.contains(name)));
             let facts = facts.map(|facts| Box::new(Facts { read_only, ..facts }));
             Observation::Up { latency: Duration::from_millis(5), facts, degraded: None }
         };
         self.send_event(Event::Observed { probe: name.clone(), started: self.now.mono, observation });
+    }
+
+    /// True if the probe watches a database in a region in which its service does not start.
+    fn is_standby(&self, probe: &ProbeName) -> bool {
+        let scenarios = self.loaded.settings.scenarios.iter().filter(|scenario| applies_at_start(scenario));
+        scenarios.flat_map(|scenario| &scenario.replication).any(|pair| pair.standby == *probe)
+    }
+
+    /// Returns the facts of a probe that reads where the traffic of a service goes.
+    fn traffic_facts(&self, probe: &ProbeName) -> Option<Facts> {
+        self.loaded.settings.services.iter().find_map(|service| {
+            let placement = service.placement.as_ref()?;
+            let (region, _) = placement.traffic_probes.iter().find(|(_, name)| *name == probe)?;
+            let active = self.engine.ledger().active_region(&service.name).unwrap_or(&placement.regions[0]);
+            let role = if region == active { Role::Primary } else { Role::Replica };
+            Some(Facts { role: Some(role), ..Facts::default() })
+        })
     }
 
     fn dispatch(&mut self, effects: Vec<Effect>) {
@@ -371,9 +395,16 @@ impl Simulation {
     }
 }
 
+/// False for the way back of a declared service. Each example's `failoverd.test.toml` plays that.
+pub fn applies_at_start(scenario: &ScenarioSettings) -> bool {
+    scenario.regions.as_ref().is_none_or(|pair| pair.is_initial)
+}
+
 /// Returns the facts that a healthy server reports.
-fn healthy_facts(kind: Option<&ProbeKind>, is_promoted: bool) -> Option<Facts> {
+fn healthy_facts(kind: Option<&ProbeKind>, is_standby: bool, is_promoted: bool) -> Option<Facts> {
     let expected = match kind? {
+        _ if is_standby => Some(Role::Replica),
+        ProbeKind::Rds(_) => None,
         ProbeKind::Postgres(probe) => probe.expect,
         ProbeKind::Redis(probe) => probe.expect,
         _ => return None,

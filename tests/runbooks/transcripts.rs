@@ -10,7 +10,7 @@ use kernel::model::{Audience, Importance, Notice, ProbeName, ScenarioSettings, W
 use providers::notify::templating::renderer::Renderer;
 
 use crate::example::{Example, example_dir};
-use crate::simulation::{Faults, Simulation};
+use crate::simulation::{Faults, Simulation, applies_at_start};
 
 /// Maximum duration of a plan, including its manual tasks.
 const MAX_PLAN_DURATION: Duration = Duration::from_secs(36 * 3600);
@@ -18,8 +18,15 @@ const MAX_PLAN_DURATION: Duration = Duration::from_secs(36 * 3600);
 const FOLLOW_UP_PERIOD: Duration = Duration::from_secs(3600);
 
 /// Returns the probes that must be down to trigger a scenario.
-pub fn trigger_probes(scenario: &ScenarioSettings) -> BTreeSet<ProbeName> {
-    scenario.when.down_probes().into_iter().collect()
+pub fn trigger_probes(loaded: &Loaded, scenario: &ScenarioSettings) -> BTreeSet<ProbeName> {
+    let mut probes: BTreeSet<ProbeName> = scenario.when.down_probes().into_iter().collect();
+    // A declared service loses all its own probes in the region, such as the one that asks the API of its database.
+    if let Some(pair) = &scenario.regions {
+        let in_region = loaded.settings.probes.iter().filter(|probe| probe.region.as_ref() == Some(&pair.from));
+        let own = in_region.filter(|probe| probe.name.as_str().starts_with(&format!("{}-", scenario.service)));
+        probes.extend(own.map(|probe| probe.name.clone()));
+    }
+    probes
 }
 
 /// Simulates a scenario from the outage to the recovery.
@@ -88,8 +95,8 @@ fn transcript(loaded: &Loaded, notices: &[Notice], outage_start: WallTime) -> St
 pub fn check(example: &str) {
     let loaded = Example::load(example_dir(example)).loaded;
     let mut text = String::new();
-    for scenario in &loaded.settings.scenarios {
-        let faults = Faults { down: trigger_probes(scenario), ..Faults::default() };
+    for scenario in loaded.settings.scenarios.iter().filter(|scenario| applies_at_start(scenario)) {
+        let faults = Faults { down: trigger_probes(&loaded, scenario), ..Faults::default() };
         let sim = run_scenario(Simulation::new(&loaded), scenario, faults);
         let incidents = sim.engine.incidents();
         assert!(!incidents.is_empty(), "{example}: {} opens no incident", scenario.name);

@@ -253,9 +253,9 @@ async fn damaged_data_is_restored_to_new_instance() -> Result<()> {
     let parameters = [("restore_time", &*restore_time)];
     cardapp.example.dry_run("restore-database", &parameters).await?;
     let _daemon = cardapp.example.start().await?;
-    psql(&cardapp.db.url(), "DELETE FROM users")?;
+    psql(&cardapp.db.url(), "DROP TABLE users")?;
 
-    // Every host name leads to the one local server, which gets its rows back when RDS is asked to restore them.
+    // Every host name leads to the one local server, which gets its table back when RDS is asked to restore it.
     let (moto, url) = (&cardapp.moto, cardapp.db.url());
     let restore = async {
         eventually(TIMEOUT, "the restore", async || {
@@ -263,7 +263,12 @@ async fn damaged_data_is_restored_to_new_instance() -> Result<()> {
             Ok(())
         })
         .await?;
-        psql(&url, "INSERT INTO users VALUES (1)")
+        psql(
+            &url,
+            "CREATE TABLE users (id serial PRIMARY KEY, invited_by int REFERENCES users) PARTITION BY RANGE (id);
+             CREATE TABLE users_all PARTITION OF users DEFAULT;
+             INSERT INTO users DEFAULT VALUES",
+        )
     };
     let (finished, restored) = tokio::join!(cardapp.example.execute("restore-database", &parameters), restore);
     let (finished, _) = (finished?, restored?);

@@ -24,11 +24,14 @@ use crate::fleet::servers::prometheus::Prometheus;
 const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";
 const NAMESPACE: &str = "platform-prod";
-const BALANCER: &str = "dr-lb.platform.example.com";
+const OLD_BALANCER: &str = "lb.us-east-1.elb.amazonaws.com";
+const BALANCER: &str = "lb.us-west-2.elb.amazonaws.com";
+/// The probe that is down while nothing is deployed in the DR region.
+const DR_HEALTH: &str = "platform-health-us-west-2";
 const PRIMARY: &str = "platform-prod.us-east-1.rds.amazonaws.com";
 const REPLICA: &str = "platform-prod-replica-dr.us-west-2.rds.amazonaws.com";
 /// The task that stays open after a restore.
-const CLEAN_UP: &str = "replace-replica.clean-up";
+const CLEAN_UP: &str = "replace-replica";
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 const SCHEMA: &str = "
@@ -50,10 +53,10 @@ const ROW_COUNTS: &str = r#"{"data_points":240,"processed_results":240,"audit_lo
 struct Platform {
     example: ExampleEnv,
     api: LocalApp,
-    dr_api: LocalApp,
-    /// The probe target that represents the Kubernetes API in `us-east-1`.
-    cluster: LocalApp,
-    /// The probe target that represents its nodes.
+    /// The API of each region, under the path `/REGION`.
+    regional: LocalApp,
+    dns: Dns,
+    /// The probe target that represents the nodes of the cluster.
     nodes: LocalApp,
     status_page: LocalApp,
     slack: LocalApp,
@@ -84,8 +87,8 @@ impl Platform {
         let platform = Self {
             example: ExampleEnv::load("backup-and-restore")?,
             api: LocalApp::start(EAST).await?,
-            dr_api: LocalApp::start(WEST).await?,
-            cluster: LocalApp::start(EAST).await?,
+            regional: LocalApp::start(WEST).await?,
+            dns: Dns::start("platform.example.com", &["api 60 IN A 127.0.0.1"]).await?,
             nodes: LocalApp::start(EAST).await?,
             status_page: LocalApp::start("status").await?,
             slack: LocalApp::start("slack").await?,
@@ -102,22 +105,23 @@ impl Platform {
     async fn configure(mut self) -> Result<Self> {
         let example = &mut self.example;
         example.replace("https://api.platform.example.com", &self.api.url_for(""))?;
-        example.replace("https://dr-lb.platform.example.com", &self.dr_api.url_for(""))?;
+        example.replace("https://{region}.platform.example.com", &self.regional.url_for("/{region}"))?;
         example.replace("https://status.platform.example.com", &self.status_page.url_for(""))?;
         for (probe, app) in [
-            (r#"kubernetes = { context = "platform-prod", readyz = true }"#, &self.cluster),
-            (r#"kubernetes = { context = "platform-prod", nodes_ready.share = 0.6 }"#, &self.nodes),
-            (r#"velero_age = { target = "velero", schedule = "platform-volumes", max_age = "1h" }"#, &self.metrics),
+            (r#"kubernetes = { target = "cluster", nodes_ready.share = 0.6 }"#, &self.nodes),
+            (r#"velero_age = { target = "cluster", schedule = "platform-volumes", max_age = "1h" }"#, &self.metrics),
             (
-                r#"velero_age = { target = "velero", schedule = "daily-platform-backup", max_age = "25h" }"#,
+                r#"velero_age = { target = "cluster", schedule = "daily-platform-backup", max_age = "25h" }"#,
                 &self.metrics,
             ),
         ] {
             example.replace(probe, &format!("http.url = \"{}\"", app.url_for("/health")))?;
         }
-        for prometheus in ["prometheus.platform.example.com", "prometheus.dr.platform.example.com"] {
-            example.replace(&format!("http://{prometheus}:9090"), &self.prometheus.url())?;
-        }
+        example.replace("http://prometheus.{region}.platform.example.com:9090", &self.prometheus.url())?;
+        let zone = self.moto.create_zone("platform.example.com").await?;
+        self.moto.publish(&zone, &self.dns, &[(OLD_BALANCER, "127.0.0.1"), (BALANCER, "127.0.0.2")]).await?;
+        self.moto.upsert_alias(&zone, "api.platform.example.com", OLD_BALANCER, "Z35SXDOTRQ7X7K").await?;
+        example.replace("Z1234567890ABC", &zone)?;
         example.write_file("/etc/failoverd/database.url", &self.db.url_with_host(PRIMARY))?;
         example.replace(PRIMARY, &format!("{PRIMARY}:{}", self.db.port()))?;
         example.replace(REPLICA, &format!("{REPLICA}:{}", self.standby.port()))?;
@@ -151,7 +155,7 @@ impl Platform {
             self.moto.cli(WEST, &["sns", "create-topic", "--name", topic]).await?;
         }
         // Nothing is deployed in the DR region during normal operation.
-        self.dr_api.set(Some(MockResponse::status(503)));
+        self.regional.set_path("/us-west-2/health", Some(MockResponse::status(503)));
         Ok(self)
     }
 
@@ -260,7 +264,7 @@ async fn backups_are_restored_with_a_real_api_server() -> Result<()> {
     platform.example.write_config().await?;
     let now = format_utc(jiff::Timestamp::now());
     platform.example.dry_run("repair-data", &[("since", now.as_str())]).await?;
-    let _daemon = platform.example.start_with(&["dr-api"]).await?;
+    let _daemon = platform.example.start_with(&[DR_HEALTH]).await?;
     for plan in ["validate", "reconnect"] {
         let finished = platform.example.execute(plan, &[]).await?;
         assert_done_except(&finished, &[])?;
@@ -282,7 +286,7 @@ async fn database_is_recovered_on_a_real_api_server() -> Result<()> {
     for plan in ["recover-database", "validate"] {
         platform.example.dry_run(plan, &[]).await?;
     }
-    let _daemon = platform.example.start_with(&["dr-api"]).await?;
+    let _daemon = platform.example.start_with(&[DR_HEALTH]).await?;
     check_automatic_failover(&mut platform, &kube).await?;
     check_single_az_recovery(&mut platform, &kube).await
 }
@@ -336,7 +340,8 @@ async fn check_single_az_recovery(platform: &mut Platform, kube: &Kube) -> Resul
     let fence = finished.detail("restore.fence")?;
     ensure!(fence.starts_with("platform-prod is") && fence.contains("no connection is left"), "{fence}");
     let name = new["DBInstanceIdentifier"].as_str().context("a name")?;
-    let replica = platform.describe_instance(WEST, &format!("{name}-west")).await?;
+    platform.example.run_ok(&["reprotect", "platform", "--discard", "--yes", "--watch"]).await?;
+    let replica = platform.describe_instance(WEST, "platform-prod-replica-dr").await?;
     let source = replica["ReadReplicaSourceDBInstanceIdentifier"].as_str().unwrap_or_default();
     ensure!(name != "platform-prod" && source.ends_with(name), "{replica}");
     Ok(())
@@ -428,7 +433,7 @@ async fn cluster_is_recovered_on_a_real_api_server() -> Result<()> {
     }
     platform.example.write_config().await?;
     platform.example.dry_run("recover-kubernetes", &[]).await?;
-    let _daemon = platform.example.start_with(&["dr-api"]).await?;
+    let _daemon = platform.example.start_with(&[DR_HEALTH]).await?;
 
     // kube-system is empty, as in a cluster that has lost its control plane.
     let finished = platform.example.execute("recover-kubernetes", &[]).await?;
@@ -473,30 +478,24 @@ async fn region_is_recovered_on_a_real_api_server() -> Result<()> {
         prod.create_deployment(NAMESPACE, name, 2).await?;
     }
     platform.use_clusters(&prod, &dr, &manifests()?)?;
-    let zone = platform.moto.create_zone("platform.example.com").await?;
-    let dns = Dns::start("platform.example.com", &["api 60 IN A 127.0.0.1", "dr-lb 60 IN A 127.0.0.2"]).await?;
-    let addresses = [("old.platform.example.com", "127.0.0.1"), (BALANCER, "127.0.0.2")];
-    platform.moto.publish(&zone, &dns, &addresses).await?;
-    platform.moto.upsert_alias(&zone, "api.platform.example.com", "old.platform.example.com", "Z1H1FL5HABSF5").await?;
-    platform.example.replace("Z1234567890ABC", &zone)?;
-    platform.example.replace("dr-lb.us-west-2.elb.amazonaws.com", BALANCER)?;
     let pager = platform.moto.create_inbox(WEST, "platform-oncall").await?;
     platform.example.write_config().await?;
-    platform.example.dry_run("full-platform-recovery", &[]).await?;
-    let _daemon = platform.example.start_with(&["dr-api"]).await?;
+    platform.example.dry_run("platform-failover-us-east-1-to-us-west-2", &[]).await?;
+    let _daemon = platform.example.start_with(&[DR_HEALTH]).await?;
 
     psql(&platform.db.url(), "INSERT INTO audit_logs VALUES (101)")?;
     platform.api.set(Some(MockResponse::status(503)));
-    platform.cluster.set(Some(MockResponse::status(503)));
+    platform.regional.set_path("/us-east-1/health", Some(MockResponse::status(503)));
+    drop(prod);
     platform.moto.inject_fault(Fault::new(FaultKind::Error503).service("rds").region(EAST)).await?;
     platform.db.kill9();
-    let (finished, moved) = tokio::join!(platform.example.approve("regional-outage"), async {
+    let (finished, moved) = tokio::join!(platform.example.approve("platform-us-east-1-to-us-west-2"), async {
         let running = async || dr.wait_ready(NAMESPACE, "platform-api", 3, Duration::from_millis(1)).await;
         eventually(TIMEOUT, "the applications in the DR region", running).await?;
-        ensure!(dns.dig("api.platform.example.com", "A").await? == ["127.0.0.1"], "moved before it was well");
-        platform.dr_api.set(None);
+        ensure!(platform.dns.dig("api.platform.example.com", "A").await? == ["127.0.0.1"], "moved before it was well");
+        platform.regional.set_path("/us-west-2/health", None);
         let moved = async || {
-            ensure!(dns.dig("api.platform.example.com", "A").await? == ["127.0.0.2"], "not yet");
+            ensure!(platform.dns.dig("api.platform.example.com", "A").await? == ["127.0.0.2"], "not yet");
             anyhow::Ok(())
         };
         eventually(TIMEOUT, "the name to lead there", moved).await?;
@@ -505,7 +504,7 @@ async fn region_is_recovered_on_a_real_api_server() -> Result<()> {
     });
     moved?;
     let finished = finished?;
-    assert_done_except(&finished, &[("fence", Failed), ("reprotect", Parked)])?;
+    assert_done_except(&finished, &[("fence-rds", Failed)])?;
     assert_eq!(
         psql(&platform.standby.url(), "INSERT INTO audit_logs VALUES (102); SELECT count(*) FROM audit_logs")?,
         "102"
@@ -514,8 +513,9 @@ async fn region_is_recovered_on_a_real_api_server() -> Result<()> {
     ensure!(instance.get("ReadReplicaSourceDBInstanceIdentifier").is_none_or(Value::is_null), "{instance}");
     let host = read_secret(&dr, NAMESPACE, "db-connection", "host").await?;
     assert_eq!(host, REPLICA);
-    assert_eq!(prod.replicas(NAMESPACE, "platform-api").await?, 2, "the lost cluster is left alone");
-    pager.wait_for(TIMEOUT, "regional-outage").await?;
+    // The other plans follow the platform.
+    assert_done_except(&platform.example.execute("validate", &[]).await?, &[])?;
+    pager.wait_for(TIMEOUT, "P0 platform").await?;
     platform.wait_for_resolved().await?;
     Ok(())
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use failoverd::api::client::Client;
 use kernel::model::{Decision, Health, RunResult};
-use kernel::report::view::{RunView, StatusView, StepStateView, StepView};
+use kernel::report::view::{RunView, StandbyState, StatusView, StepStateView, StepView};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -49,7 +49,12 @@ pub struct TcpSink {
 impl TcpSink {
     /// Binds a listener on loopback.
     pub async fn bind() -> Result<Self> {
-        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        Self::bind_at("127.0.0.1:0").await
+    }
+
+    /// Binds a listener at `host:port`.
+    pub async fn bind_at(address: &str) -> Result<Self> {
+        let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?.to_string();
         let accept_task = tokio::spawn(async move { while listener.accept().await.is_ok() {} });
         Ok(Self { address, accept_task })
@@ -150,7 +155,7 @@ impl ExampleEnv {
             let local_dir = relocate(self.dir.path(), example_dir).display().to_string();
             self.text = self.text.replace(example_dir, &local_dir);
         }
-        let mut tree: toml::Table = self.text.parse()?;
+        let tree: toml::Table = self.text.parse()?;
         let mut external = Vec::new();
         for (name, value) in &tree {
             // Anchors are replaced with a local listener below.
@@ -160,12 +165,9 @@ impl ExampleEnv {
         }
         ensure!(external.is_empty(), "the example still points outside: {external:#?}");
         std::fs::write(self.config(), &self.text)?;
-        // The overlay addresses steps by name, and `expand` shows the names of the steps in lists.
+        // The overlay addresses steps by name, and `expand` shows the names of generated tables and of steps in lists.
         let expanded: toml::Table = self.run_ok(&["expand"]).await?.parse()?;
-        for (name, plan) in tree.get_mut("plans").and_then(toml::Value::as_table_mut).into_iter().flatten() {
-            *plan = expanded["plans"][name.as_str()].clone();
-        }
-        let overlay = self.overlay(&tree).await?;
+        let overlay = self.overlay(&expanded).await?;
         let parts = self.dir.path().join("conf.d");
         std::fs::create_dir_all(&parts)?;
         std::fs::write(parts.join("stage.toml"), overlay)?;
@@ -265,6 +267,16 @@ impl ExampleEnv {
         .await
     }
 
+    /// Waits until a service runs in `region`, and its other region is a standby.
+    pub async fn wait_for_standby(&self, service: &str, region: &str) -> Result<()> {
+        let has_standby = |status: &StatusView| {
+            status.placement(&service.into()).is_some_and(|placement| {
+                placement.active.as_str() == region && placement.standbys[0].state == StandbyState::Ready
+            })
+        };
+        self.wait_for_status("a standby", has_standby).await.map(drop)
+    }
+
     /// Runs a plan manually, responds to its prompts, and waits for it to succeed.
     pub async fn execute(&mut self, plan: &str, parameters: &[(&str, &str)]) -> Result<FinishedRun> {
         self.execute_with(plan, parameters, &[]).await
@@ -335,7 +347,10 @@ impl ExampleEnv {
         let deadline = tokio::time::Instant::now() + TIMEOUT;
         let mut prompted = BTreeSet::new();
         let run = loop {
-            let newest = client.runs().await?.into_iter().next();
+            // The daemon fences, rejoins and resizes the other region of a service by itself.
+            let is_background =
+                |run: &RunView| ["@", "-fence-", "-reprotect-"].iter().any(|part| run.plan.as_str().contains(part));
+            let newest = client.runs().await?.into_iter().find(|run| !is_background(run));
             let newest = newest.filter(|run| self.last_run.as_deref() != Some(run.id.as_str()));
             if let Some(run) = newest.clone().filter(|run| run.ended.is_some()) {
                 break run;
@@ -455,28 +470,16 @@ fn shorten_waits(tree: &toml::Table, text: &mut String) {
         let table = tree.get(name).and_then(toml::Value::as_table).cloned().unwrap_or_default();
         table.into_iter().filter_map(|(key, value)| Some((key, value.as_table()?.clone())))
     };
-    // Expand the probes that `each` defines once for many names.
-    let each = tables("each").flat_map(|(word, table)| {
-        let items = table.get("of").and_then(toml::Value::as_array).cloned().unwrap_or_default();
-        let probes = table.get("probes").and_then(toml::Value::as_table).cloned().unwrap_or_default();
-        let probes = probes.into_iter().filter_map(|(name, probe)| Some((name, probe.as_table()?.clone())));
-        let placeholder = word.to_uppercase();
-        let expanded = probes.flat_map(move |(name, probe)| {
-            let names = items.iter().filter_map(toml::Value::as_str).map(|item| name.replace(&placeholder, item));
-            names.map(|name| (name, probe.clone())).collect::<Vec<_>>()
-        });
-        expanded.collect::<Vec<_>>()
-    });
-    let mut probes: BTreeMap<String, toml::Table> = BTreeMap::new();
-    each.chain(tables("probes")).for_each(|(name, probe)| probes.entry(name).or_default().extend(probe));
-    for (name, probe) in probes {
+    for (name, probe) in tables("probes") {
+        // These share the rate limit of their API.
+        let interval = if probe.contains_key("rds") || probe.contains_key("route") { "2s" } else { "400ms" };
         let interval_keys: Vec<&str> =
             ["interval", "fast_interval"].into_iter().filter(|key| probe.contains_key(*key)).collect();
         if !interval_keys.is_empty() {
             let _ = writeln!(text, "[probes.{name}]");
         }
         for key in interval_keys {
-            let _ = writeln!(text, "{key} = \"400ms\"");
+            let _ = writeln!(text, "{key} = \"{interval}\"");
         }
     }
     for (name, scenario) in tables("scenarios") {

@@ -23,7 +23,8 @@ const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";
 const NAMESPACE: &str = "insights";
 const API: &str = "insights-api";
-const BALANCER: &str = "backup-lb.insights.example";
+const OLD_BALANCER: &str = "lb.us-east-1.elb.amazonaws.com";
+const BALANCER: &str = "lb.us-west-2.elb.amazonaws.com";
 const PRIMARY: &str = "insights.us-east-1.rds.amazonaws.com";
 const MANIFESTS: &str = "/etc/failoverd/manifests/production.yaml";
 /// The port of restored instances in a test that restores none.
@@ -37,7 +38,8 @@ const HEALTHY_METRIC: &str =
 struct Company {
     example: ExampleEnv,
     api: LocalApp,
-    backup: LocalApp,
+    /// The API of each region, under the path `/REGION`.
+    regional: LocalApp,
     status_page: LocalApp,
     slack: LocalApp,
     db: Postgres,
@@ -55,7 +57,7 @@ impl Company {
         }
         let db = Postgres::primary(PgOptions::default()).await?;
         let standby = db.standby(StandbyOptions { synchronous: true, ..StandbyOptions::default() }).await?;
-        let (api, backup) = (LocalApp::start(EAST).await?, LocalApp::start(WEST).await?);
+        let (api, regional) = (LocalApp::start(EAST).await?, LocalApp::start(WEST).await?);
         let (status_page, slack) = (LocalApp::start("status").await?, LocalApp::start("slack").await?);
         let monitoring = LocalApp::start("monitoring").await?;
         monitoring
@@ -67,19 +69,17 @@ impl Company {
         psql(&db.url(), "CREATE TABLE audit_log (table_name text, action text, timestamp timestamptz)")?;
         let mut example = ExampleEnv::load("regional-failover")?;
         example.replace("https://api.insights.example", &api.url_for(""))?;
-        example.replace("https://backup.insights.example", &backup.url_for(""))?;
-        example.replace("https://backup.staging.insights.example", &monitoring.url_for(""))?;
+        example.replace("https://{region}.insights.example", &regional.url_for("/{region}"))?;
         example.replace("https://status.insights.example", &status_page.url_for(""))?;
         example.replace("http://prometheus.insights.example:9090", &monitoring.url_for(""))?;
         // Neither the test's API server nor its S3 has what these probes check.
         let healthy_probe = format!("http = {{ url = \"{}\" }}", monitoring.url_for("/well"));
         for probe in [
-            r#"kubernetes = { context = "primary-cluster", nodes_ready.share = 0.7 }"#,
+            r#"kubernetes = { context = { target = "app", field = "context" }, nodes_ready.share = 0.7 }"#,
             r#"s3_age = { region = "us-east-1", bucket = "insights-backups", prefix = "daily/", max_age = "26h" }"#,
         ] {
             example.replace(probe, &healthy_probe)?;
         }
-        example.replace("backup-lb.us-west-2.elb.amazonaws.com", BALANCER)?;
         example.write_file("/etc/failoverd/database.url", &db.url_with_host(PRIMARY))?;
         example.replace(PRIMARY, &format!("{PRIMARY}:{}", db.port()))?;
         example.replace(REPLICA, &format!("{REPLICA}:{}", standby.port()))?;
@@ -93,7 +93,8 @@ impl Company {
         for topic in ["critical-alerts", "on-call"] {
             moto.cli(WEST, &["sns", "create-topic", "--name", topic]).await?;
         }
-        Ok(Self { example, api, backup, status_page, slack, db, standby, moto, _monitoring: monitoring })
+        moto.cli(EAST, &["sns", "create-topic", "--name", "critical-alerts"]).await?;
+        Ok(Self { example, api, regional, status_page, slack, db, standby, moto, _monitoring: monitoring })
     }
 
     /// Creates the zone, its name server, and an RDS replica backed by a real standby.
@@ -106,13 +107,19 @@ impl Company {
         self.moto.create_replica(WEST, "insights-replica", EAST, "insights").await?;
         self.moto.back_with_standby(WEST, "insights-replica", &self.standby).await?;
         let zone = self.moto.create_zone("insights.example").await?;
-        let dns = Dns::start("insights.example", &["api 60 IN A 127.0.0.1", "backup-lb 60 IN A 127.0.0.2"]).await?;
-        self.moto.publish(&zone, &dns, &[("old.insights.example", "127.0.0.1"), (BALANCER, "127.0.0.2")]).await?;
-        self.moto.upsert_alias(&zone, "api.insights.example", "old.insights.example", "Z1H1FL5HABSF5").await?;
+        let dns = Dns::start(
+            "insights.example",
+            &["api 60 IN A 127.0.0.1", "us-east-1 60 IN A 127.0.0.1", "us-west-2 60 IN A 127.0.0.2"],
+        )
+        .await?;
+        self.moto.publish(&zone, &dns, &[(OLD_BALANCER, "127.0.0.1"), (BALANCER, "127.0.0.2")]).await?;
+        self.moto.upsert_alias(&zone, "api.insights.example", OLD_BALANCER, "Z35SXDOTRQ7X7K").await?;
         self.example.replace("Z1234567890ABC", &zone)?;
         let dns_addr = dns.addr();
         let verify = format!("dns.verify = {{ servers = [\"{dns_addr}\"], via = \"{dns_addr}\", ");
         self.example.replace("dns.verify = { ", &verify)?;
+        // The test's name server has only this zone.
+        self.example.replace("lb.{region}.elb.amazonaws.com\" } }", "{region}.insights.example\" } }")?;
         Ok((zone, dns))
     }
 
@@ -122,6 +129,16 @@ impl Company {
             status.probes.iter().any(|probe| probe.name.as_str() == name && probe.health == health)
         });
         status.await.map(drop)
+    }
+
+    async fn wait_for_replica(&self, region: &str, name: &str, source: &str) -> Result<()> {
+        eventually(Duration::from_secs(90), "the new replica", async || {
+            let replica = self.describe_instance(region, name).await?;
+            let actual = replica["ReadReplicaSourceDBInstanceIdentifier"].as_str().unwrap_or_default();
+            ensure!(actual.ends_with(source), "{}", self.example.run_ok(&["runs"]).await?);
+            Ok(())
+        })
+        .await
     }
 
     async fn describe_instance(&self, region: &str, name: &str) -> Result<Value> {
@@ -166,25 +183,24 @@ async fn region_fails_over_to_a_real_api_server() -> Result<()> {
     let (zone, dns) = company.create_cloud_resources(NO_RESTORE).await?;
     let (old, new) = (Kube::fake().await?, Kube::real().await?);
     old.create_deployment(NAMESPACE, API, 2).await?;
+    new.create_deployment(NAMESPACE, API, 1).await?;
     let namespace = serde_json::json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": NAMESPACE } });
     let mut manifest = serde_json::to_value(deployment(API, 1))?;
     manifest["metadata"]["namespace"] = NAMESPACE.into();
+    manifest["spec"].as_object_mut().context("a spec")?.remove("replicas");
     let manifests = format!("{namespace}\n---\n{manifest}\n");
     company.example.write_file(MANIFESTS, &manifests)?;
     company.example.kubeconfig(&[("primary-cluster", &old), ("backup-cluster", &new)])?;
     let alerts = company.moto.create_inbox(WEST, "critical-alerts").await?;
     let pager = company.moto.create_inbox(WEST, "on-call").await?;
     company.example.write_config().await?;
-    company.example.dry_run("failover-to-backup", &[]).await?;
+    company.example.dry_run("insights-failover-us-east-1-to-us-west-2", &[]).await?;
     let _daemon = company.example.start().await?;
 
     psql(&company.db.url(), "CREATE TABLE companies (id int); INSERT INTO companies VALUES (1), (2)")?;
+    company.moto.inject_fault(Fault::new(FaultKind::Error503).service("rds").region(EAST)).await?;
     company.api.set(Some(MockResponse::status(503)));
     drop(old);
-    company.moto.inject_fault(Fault::new(FaultKind::Error503).service("rds").region(EAST)).await?;
-    for probe in ["api", "cluster"] {
-        company.wait_for_probe(probe, Health::Down).await?;
-    }
     company.db.kill9();
     let (finished, moved) = tokio::join!(automatic_run(&mut company.example), async {
         let is_moved = async || {
@@ -197,7 +213,7 @@ async fn region_fails_over_to_a_real_api_server() -> Result<()> {
     });
     let finished = finished?;
     moved?;
-    assert_done_except(&finished, &[("fence", Failed), ("reprotect", Parked)])?;
+    assert_done_except(&finished, &[("fence-rds", Failed)])?;
     // The probe follows the promotion.
     company.wait_for_probe("db", Health::Up).await?;
 
@@ -214,7 +230,7 @@ async fn region_fails_over_to_a_real_api_server() -> Result<()> {
     let host = env_var(&deployed, "POSTGRES_HOST");
     assert_eq!(host.as_deref(), Some(REPLICA));
     alerts.wait_for(Duration::from_secs(20), "runs in us-west-2").await?;
-    pager.wait_for(Duration::from_secs(20), "regional-outage").await?;
+    pager.wait_for(Duration::from_secs(20), "P0 insights").await?;
     eventually(Duration::from_secs(20), "the status page to say that it is being repaired", async || {
         let requests = company.status_page.recorded_requests();
         let bodies = requests.iter().filter_map(|requests| serde_json::from_str::<Value>(&requests.body).ok());
@@ -223,11 +239,11 @@ async fn region_fails_over_to_a_real_api_server() -> Result<()> {
         Ok(())
     })
     .await?;
-    ensure!(company.slack.request_count() > 0 && company.backup.request_count() > 0);
+    ensure!(company.slack.request_count() > 0 && company.regional.request_count() > 0);
 
-    // A task stays open until an operator marks it as done.
-    company.example.run_ok(&["step", "done", "reprotect", "--note", "done in the test"]).await?;
-    company.example.wait_for_status("no open task", |status| status.tasks.is_empty()).await?;
+    // The repairs follow the service, although the first cluster is gone.
+    company.example.execute("fix-api", &[("fix", "scale")]).await?;
+    assert_eq!(new.replicas(NAMESPACE, API).await?, 5);
     Ok(())
 }
 
@@ -236,7 +252,7 @@ async fn region_fails_over_to_a_real_api_server() -> Result<()> {
 #[ignore = "make faults"]
 async fn api_is_scaled_and_restarted_on_a_real_api_server() -> Result<()> {
     let mut company = Company::start().await?;
-    company.create_cloud_resources(NO_RESTORE).await?;
+    let _zone = company.create_cloud_resources(NO_RESTORE).await?;
     let (east, west) = (Kube::real().await?, Kube::fake().await?);
     east.create_deployment(NAMESPACE, API, 2).await?;
     kubectl(&east, &format!("-n {NAMESPACE} rollout status deployment/{API}"), "").await?;
@@ -289,28 +305,41 @@ async fn api_is_scaled_and_restarted_on_a_real_api_server() -> Result<()> {
     Ok(())
 }
 
-/// Section 4.2.
+/// Section 4.2, in both directions.
 #[tokio::test]
 #[ignore = "make faults"]
-async fn database_fails_over_alone() -> Result<()> {
+async fn service_follows_its_database_there_and_back() -> Result<()> {
     let mut company = Company::start().await?;
-    company.create_cloud_resources(NO_RESTORE).await?;
-    let kube = Kube::fake().await?;
-    kube.create_deployment(NAMESPACE, API, 3).await?;
-    company.example.kubeconfig(&[("primary-cluster", &kube), ("backup-cluster", &kube)])?;
-    // RDS answers here, so the fence must succeed however slow the machine is.
-    company.example.replace("fence = \"best-effort\", estimate = \"10s\"", "fence = \"required\"")?;
+    let (_, dns) = company.create_cloud_resources(NO_RESTORE).await?;
+    let (east, west) = (Kube::fake().await?, Kube::fake().await?);
+    for kube in [&east, &west] {
+        kube.create_deployment(NAMESPACE, API, 3).await?;
+    }
+    company.example.kubeconfig(&[("primary-cluster", &east), ("backup-cluster", &west)])?;
+    // The double of the API server cannot apply manifests.
+    company.example.replace("kubernetes.apply.target", "kubernetes.rollout_status.target")?;
     company.example.write_config().await?;
     let _daemon = company.example.start().await?;
 
     company.db.kill9();
-    let finished = automatic_run(&mut company.example).await?;
-    assert_done_except(&finished, &[("reprotect", Parked)])?;
-    ensure!(finished.detail("fence")?.contains("no connection is left"), "{}", finished.detail("fence")?);
-    company.wait_for_probe("db", Health::Up).await?;
-    let host = env_var(&fetch_deployment(&kube).await?, "POSTGRES_HOST");
-    assert_eq!(host.as_deref(), Some(REPLICA));
-    psql(&company.standby.url(), "INSERT INTO audit_log VALUES ('companies', 'INSERT', now())").map(drop)
+    automatic_run(&mut company.example).await?;
+    assert_eq!(dns.dig("api.insights.example", "A").await?, ["127.0.0.2"]);
+    assert_eq!(env_var(&fetch_deployment(&west).await?, "POSTGRES_HOST").as_deref(), Some(REPLICA));
+    psql(&company.standby.url(), "INSERT INTO audit_log VALUES ('companies', 'INSERT', now())")?;
+
+    // The daemon asks RDS for a new replica, and the test provides its server.
+    company.wait_for_replica(EAST, "insights", "insights-replica").await?;
+    company.db.replace_with_clone(company.standby.port()).await?;
+    company.db.restart().await?;
+    company.moto.back_with_standby(EAST, "insights", &company.db).await?;
+    company.example.wait_for_standby("insights", WEST).await?;
+
+    company.standby.kill9();
+    automatic_run(&mut company.example).await?;
+    assert_eq!(dns.dig("api.insights.example", "A").await?, ["127.0.0.1"]);
+    assert_eq!(env_var(&fetch_deployment(&east).await?, "POSTGRES_HOST").as_deref(), Some(PRIMARY));
+    assert_eq!(psql(&company.db.url(), "SELECT count(*), pg_is_in_recovery() FROM audit_log")?, "1|f");
+    company.wait_for_probe("db", Health::Up).await
 }
 
 /// Section 3.3: the cluster is lost, its database is healthy, and RDS refuses the fence.
@@ -318,8 +347,11 @@ async fn database_fails_over_alone() -> Result<()> {
 #[ignore = "make faults"]
 async fn replica_is_not_promoted_beside_a_healthy_primary() -> Result<()> {
     let mut company = Company::start().await?;
-    company.create_cloud_resources(NO_RESTORE).await?;
+    let _zone = company.create_cloud_resources(NO_RESTORE).await?;
     let (old, new) = (Kube::fake().await?, Kube::fake().await?);
+    new.create_deployment(NAMESPACE, API, 1).await?;
+    // Too short for a switchover, which would wait for metrics that the double of CloudWatch does not have.
+    company.example.replace("rto = \"1h\"", "rto = \"12m\"")?;
     company.example.kubeconfig(&[("primary-cluster", &old), ("backup-cluster", &new)])?;
     company.example.write_config().await?;
     let _daemon = company.example.start().await?;
@@ -328,8 +360,8 @@ async fn replica_is_not_promoted_beside_a_healthy_primary() -> Result<()> {
     drop(old);
     company.wait_for_probe("cluster", Health::Down).await?;
     company.api.set(Some(MockResponse::status(503)));
-    let stop = company.example.approve("cluster-failure").await.err().context("the run stops")?.to_string();
-    ensure!(stop.starts_with("promote is parked") && stop.contains("db still accepts writes"), "{stop}");
+    let stop = automatic_run(&mut company.example).await.err().context("the run stops")?.to_string();
+    ensure!(stop.starts_with("promote-rds is parked") && stop.contains("still accepts writes"), "{stop}");
     assert_eq!(psql(&company.standby.url(), "SELECT pg_is_in_recovery()")?, "t");
     Ok(())
 }
@@ -341,10 +373,11 @@ async fn corruption_and_deletion_are_undone() -> Result<()> {
     let mut company = Company::start().await?;
     // The instance that RDS would restore.
     let copy = Postgres::primary(PgOptions::default()).await?;
-    company.create_cloud_resources(copy.port()).await?;
+    let _zone = company.create_cloud_resources(copy.port()).await?;
+    let west = Kube::fake().await?;
     let (kube, cache) = (Kube::fake().await?, Redis::primary(RedisOptions::default()).await?);
     kube.create_deployment(NAMESPACE, API, 3).await?;
-    company.example.kubeconfig(&[("primary-cluster", &kube), ("backup-cluster", &kube)])?;
+    company.example.kubeconfig(&[("primary-cluster", &kube), ("backup-cluster", &west)])?;
     company.example.write_file("/etc/failoverd/redis.url", &cache.url())?;
     for server in [&company.db, &copy] {
         psql(
@@ -404,9 +437,12 @@ async fn corruption_and_deletion_are_undone() -> Result<()> {
     // The application and the new replica use the restored instance.
     let host = env_var(&fetch_deployment(&kube).await?, "POSTGRES_HOST").context("a host")?;
     let restored = host.split('.').next().filter(|name| *name != "insights").context("a new instance")?;
-    let replica = company.describe_instance(WEST, &format!("{restored}-west")).await?;
-    let source = replica["ReadReplicaSourceDBInstanceIdentifier"].as_str().unwrap_or_default();
-    ensure!(source.ends_with(restored), "{replica}");
+    company.wait_for_probe("insights-rds-us-east-1", Health::Up).await?;
+    // The standby has the damaged data, so the service must not move there.
+    let refusal = company.example.run(&["failover", "insights@us-west-2", "--yes"]).await?;
+    ensure!(refusal.stderr.contains(&format!("not of us-east-1:{restored}")), "{}{}", refusal.stdout, refusal.stderr);
+    company.example.run_ok(&["reprotect", "insights", "--discard", "--yes", "--watch"]).await?;
+    company.wait_for_replica(WEST, "insights-replica", restored).await?;
     assert_eq!(kube.replicas(NAMESPACE, API).await?, 5);
 
     let finished = company.example.execute("security-breach", &[]).await?;

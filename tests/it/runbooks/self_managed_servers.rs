@@ -123,7 +123,11 @@ impl Firm {
 
     async fn seed_databases(&self) -> Result<()> {
         let url = self.db1.url();
-        psql(&url, "CREATE ROLE firm_app LOGIN; CREATE TABLE clients (id int PRIMARY KEY, name text)")?;
+        psql(
+            &url,
+            "CREATE ROLE firm_app LOGIN; CREATE TABLE clients (id serial PRIMARY KEY, name text) PARTITION BY RANGE (id)",
+        )?;
+        psql(&url, "CREATE TABLE clients_all PARTITION OF clients DEFAULT")?;
         psql(&url, "INSERT INTO clients SELECT i, 'client ' || i FROM generate_series(1, 1000) i")?;
         psql(&url, "CREATE TABLE users (id int PRIMARY KEY, client int REFERENCES clients)")?;
         psql(&url, "INSERT INTO users SELECT i, i FROM generate_series(1, 500) i")?;
@@ -156,7 +160,6 @@ impl Firm {
         let bin = bin_dir().display().to_string();
         let home = self.scripts_dir.path().display().to_string();
         let pitr = format!("{bin}/pg_restore -d \"$DATABASE_URL\" {home}/archive.dump");
-        let tables = format!("{bin}/pg_restore --clean --if-exists -t \"$1\" -d \"$DATABASE_URL\" {home}/archive.dump");
         let backup = format!(
             "mkdir -p {home}/backups\n{bin}/pg_dump -Fc -f {home}/backups/$FAILOVERD_RUN.dump \"$DATABASE_URL\""
         );
@@ -170,7 +173,6 @@ impl Firm {
             ("scripts/database/verify.sh", sql_command("SELECT 1 / (count(*) > 0)::int FROM clients")),
             ("scripts/database/find-corruption.sh", orphans),
             ("scripts/database/restore-pitr.sh", pitr),
-            ("scripts/database/restore-tables.sh", tables),
             ("scripts/database/verify-backup.sh", format!("{bin}/pg_restore --list {home}/daily.dump")),
             ("scripts/database/test-restore.sh", empty()),
             ("scripts/deploy/failover.sh", empty()),
@@ -383,16 +385,19 @@ async fn damaged_data_is_restored_selected_and_corrected() -> Result<()> {
     let finished = firm.example.execute("restore-table", &[("table", "clients")]).await?;
     assert_done_except(&finished, &[])?;
     assert_eq!(prompted_steps(&finished), ["accept-loss", "assess.scope"]);
-    assert_eq!(psql(&live, COUNTS)?, "1001 500");
+    assert_eq!(psql(&live, COUNTS)?, "1000 500");
     assert_eq!(psql(&live, "SELECT has_table_privilege('firm_app', 'clients', 'INSERT')")?, "t");
     assert_eq!(output_of(&finished, "assess.find"), "500", "the users without a client");
     let snapshot = firm.scripts_dir.path().join(format!("backups/{}.dump", finished.run.id));
     ensure!(snapshot.exists(), "no snapshot of what was damaged");
 
-    psql(&live, "DROP TABLE clients")?;
+    psql(&live, "ALTER TABLE users ADD FOREIGN KEY (client) REFERENCES clients; DROP TABLE clients CASCADE")?;
     let finished = firm.example.execute("restore-table", &[("table", "clients")]).await?;
     assert_done_except(&finished, &[("exists", Failed), ("stop-writes", Skipped), ("assess.find", Failed)])?;
-    assert_eq!(psql(&live, COUNTS)?, "1001 500");
+    assert_eq!(psql(&live, COUNTS)?, "1000 500");
+    let parts = "SELECT nextval('clients_id_seq'), (SELECT count(*) FROM clients_all), \
+                 (SELECT convalidated FROM pg_constraint WHERE conname = 'users_client_fkey')";
+    assert_eq!(psql(&live, parts)?, "1001|1000|t");
 
     // Option C.
     let finished = firm.example.execute("correct-by-hand", &[]).await?;

@@ -5,20 +5,22 @@ mod fixture;
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::apps::v1::Deployment;
 use kernel::model::Health;
+use kernel::report::view::ProbeView;
 use kernel::report::view::StepStateView::{self, Failed, Parked, Skipped};
 use kube::Api;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
-use self::fixture::{NAMESPACE, Payapp, SCHEMA, SERVICES, TIMEOUT, WEST, local_address};
-use super::example_env::{FinishedRun, assert_done_except};
+use self::fixture::{EAST, NAMESPACE, Payapp, SCHEMA, SERVICES, TIMEOUT, WEST, local_address};
+use super::example_env::{FinishedRun, TcpSink, assert_done_except};
 use super::external::{
     create_node, create_service, create_velero_backup, database_url, jsonpath, kubeconfig, kubectl, psql, read_secret,
     received_values, redis_cli, restored_backups, start_velero, upload_backup,
 };
+use crate::actions::cloudflare::MockCloudflare;
 use crate::fleet::eventually;
 use crate::fleet::kube::{BACKUP_CONTEXT, Kube};
-use crate::fleet::servers::http_app::MockResponse;
+use crate::fleet::servers::http_app::{LocalApp, MockResponse};
 use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions};
 
 /// Deploys the services, with labels that name their dependencies.
@@ -64,7 +66,7 @@ async fn wait_for_primary(payapp: &Payapp, server: &Postgres) -> Result<()> {
     let address = local_address(server.port());
     let description = format!("{address} to be the primary");
     let has_followed = payapp.example.wait_for_status(&description, |status| {
-        let moved = status.targets.iter().find(|target| target.role.as_str() == "ledger.primary");
+        let moved = status.targets.iter().find(|target| target.role.as_str() == "ledger@us-east-1.primary");
         let is_up = status.probes.iter().any(|probe| probe.name.as_str() == "db" && probe.health == Health::Up);
         is_up && moved.map_or(server.port() == payapp.db.port(), |moved| moved.server.address == address)
     });
@@ -179,11 +181,15 @@ async fn wait_for_revision(kube: &Kube, name: &str, expected: i64) -> Result<()>
 async fn check_restore_from_dump(payapp: &mut Payapp, kube: &Kube) -> Result<()> {
     let new = Postgres::primary(PgOptions::default()).await?;
     let host = local_address(new.port());
+    psql(&payapp.standby.url(), "DROP TABLE ledger CASCADE")?;
     let finished = payapp.example.execute("restore-database", &[("host", &host)]).await?;
     assert_done_except(&finished, &[("task", Parked)])?;
     assert_eq!(prompted_steps(&finished), ["restore.confirm"]);
     assert_eq!(psql(&new.url(), "SELECT count(*), sum(amount) FROM ledger")?, "200|0");
     assert_eq!(psql(&payapp.standby.url(), "SHOW default_transaction_read_only")?, "on");
+    let parts = "SELECT nextval('ledger_id_seq'), (SELECT count(*) FROM ledger_first), \
+                 (SELECT convalidated FROM pg_constraint WHERE conname = 'refunds_entry_fkey')";
+    assert_eq!(psql(&new.url(), parts)?, "201|99|t");
     assert_eq!(read_secret(kube, NAMESPACE, "postgres", "host").await?, host);
     wait_for_primary(payapp, &new).await?;
     payapp.complete_tasks().await
@@ -262,7 +268,7 @@ async fn database_and_redis_fail_over_with_a_real_api_server() -> Result<()> {
     // Both old primaries return as replicas, and the same plans move back.
     payapp.cache.restart().await?;
     redis_cli(&payapp.replica.url(), &["SET", "session", "2"])?;
-    assert_done_except(&payapp.example.execute("rejoin-redis", &[]).await?, &[])?;
+    assert_done_except(&payapp.example.execute("rejoin-redis", &[]).await?, &[("task", Parked)])?;
     payapp.db.replace_with_clone(payapp.standby.port()).await?;
     payapp.db.restart().await?;
     let replicas_are_up = payapp.example.wait_for_status("the replicas", |status| {
@@ -307,8 +313,8 @@ async fn zone_is_evacuated_on_a_real_api_server() -> Result<()> {
     payapp.moto.create_inbox(WEST, "in-app").await?;
 
     drop(payapp.zones[0].take());
-    let finished = payapp.example.approve("us-east-1a-outage").await?;
-    assert_done_except(&finished, &[("cordon.us-east-1b", Skipped), ("cordon.us-east-1c", Skipped), ("task", Parked)])?;
+    let finished = payapp.example.approve("zone-a-outage").await?;
+    assert_done_except(&finished, &[("cordon.zone-b", Skipped), ("cordon.zone-c", Skipped), ("task", Parked)])?;
     let cordoned = kubectl(&kube, "get nodes --field-selector spec.unschedulable=true -o name", "").await?;
     assert_eq!(cordoned, "node/node-a");
     assert_eq!(replicas(&kube).await?, (10, 8));
@@ -322,39 +328,35 @@ async fn zone_is_evacuated_on_a_real_api_server() -> Result<()> {
     payapp.complete_tasks().await
 }
 
-/// Approves the move to the DR site, whose applications become healthy once they are deployed.
-async fn activate_dr(payapp: &mut Payapp, dr: &Kube) -> Result<FinishedRun> {
+/// Takes down everything in the first region but its databases.
+async fn lose_first_region(payapp: &mut Payapp) -> Result<()> {
     // Stop the cluster first: while the outage's extent is unknown, a narrower scenario may act too.
     drop(payapp.cluster.take());
-    payapp.zones = [None, None, None];
-    let is_down =
-        |probe: &kernel::report::view::ProbeView| probe.name.as_str() == "cluster" && probe.health == Health::Down;
+    let is_down = |probe: &ProbeView| probe.name.as_str() == "cluster" && probe.health == Health::Down;
     payapp.example.wait_for_status("the lost cluster", |status| status.probes.iter().any(is_down)).await?;
-    payapp.api.set(Some(MockResponse::status(503)));
-    let (finished, moved) = tokio::join!(payapp.example.approve("regional-disaster"), async {
-        wait_for_revision(dr, "payment-service", 2).await?;
-        ensure!(payapp.cloudflare.records()[0]["content"] == "lb.us-east-1.payapp.example", "moved too early");
-        payapp.dr_api.set(None);
-        let moved = async || {
-            ensure!(payapp.cloudflare.records()[0]["content"] == "dr.payapp.example", "not yet");
-            anyhow::Ok(())
-        };
-        eventually(TIMEOUT, "the record to be moved", moved).await?;
-        payapp.api.set(None);
-        anyhow::Ok(())
-    });
-    finished.and_then(|finished| moved.map(|()| finished))
+    payapp.regional.set_path("/us-east-1/payment/health", Some(MockResponse::status(503)));
+    payapp.cache.kill9();
+    payapp.replica.kill9();
+    Ok(())
 }
 
-/// Scenario 4 after a database failover, and again from a dump.
+/// Makes the applications of the DR site healthy once they are deployed.
+async fn serve_once_deployed(regional: &LocalApp, cloudflare: &MockCloudflare, dr: &Kube) -> Result<()> {
+    wait_for_revision(dr, "payment-service", 2).await?;
+    ensure!(cloudflare.records()[0]["content"] == "us-east-1.payapp.example", "moved too early");
+    regional.set_path("/us-west-2/payment/health", None);
+    Ok(())
+}
+
+/// Scenario 4 after a database failover, and the way back.
 #[tokio::test]
 #[ignore = "make faults"]
-async fn dr_site_is_activated_on_a_real_api_server() -> Result<()> {
+async fn dr_site_is_activated_and_left_on_a_real_api_server() -> Result<()> {
     let mut payapp = Payapp::start().await?;
     let (prod, dr) = (Kube::real().await?, Kube::real().await?);
     deploy_services(&prod).await?;
     payapp.use_clusters(&prod, &dr)?;
-    let _daemon = payapp.start_daemon(&["activate-dr"]).await?;
+    let _daemon = payapp.start_daemon(&["payapp-failover-us-east-1-to-us-west-2"]).await?;
     payapp.moto.create_inbox(WEST, "in-app").await?;
 
     fail_over_database(&mut payapp).await?;
@@ -364,29 +366,63 @@ async fn dr_site_is_activated_on_a_real_api_server() -> Result<()> {
     payapp.dr.restart().await?;
     psql(&payapp.standby.url(), "INSERT INTO ledger VALUES (101, 5), (101, -5)")?;
     wait_for_rows(&payapp.dr, "202").await?;
-    upload_backup(&payapp.moto, &payapp.standby.url(), WEST, "payapp-backups", "ledger/2.dump").await?;
+    payapp.example.wait_for_standby("payapp", EAST).await?;
 
-    payapp.cache.kill9();
-    payapp.replica.kill9();
-    let finished = activate_dr(&mut payapp, &dr).await?;
-    assert_failed_over(&finished, &[("fence-cache", Failed), ("catch-up", Skipped)])?;
+    lose_first_region(&mut payapp).await?;
+    let (finished, ()) = tokio::try_join!(
+        payapp.example.approve("payapp-us-east-1-to-us-west-2"),
+        serve_once_deployed(&payapp.regional, &payapp.cloudflare, &dr)
+    )?;
+    assert_failed_over(&finished, &[("fence-cache", Failed)])?;
+    assert_eq!(payapp.cloudflare.records()[0]["content"], "us-west-2.payapp.example");
     assert_eq!(psql(&payapp.standby.url(), "SHOW default_transaction_read_only")?, "on", "the live server is fenced");
     assert_eq!(psql(&payapp.dr.url(), "INSERT INTO ledger VALUES (0, 0); SELECT count(*) FROM ledger")?, "203");
-    ensure!(redis_cli(&payapp.dr_cache.url(), &["ROLE"])?.starts_with("master"));
+    assert_eq!(redis_cli(&payapp.dr_cache.url(), &["SET", "session", "2"])?, "OK");
     assert_eq!(read_secret(&dr, NAMESPACE, "postgres", "host").await?, "127.0.0.1");
-    wait_for_primary(&payapp, &payapp.dr).await?;
     payapp.moto.create_inbox(WEST, "in-app").await?.wait_for(TIMEOUT, "the disruption is over").await?;
     ensure!(payapp.slack.request_count() > 0 && payapp.charges.request_count() > 0);
     payapp.complete_tasks().await?;
 
-    // The database there is lost too, and there is no replica of Redis to promote.
-    payapp.dr.kill9();
+    // The way back, as the README describes it.
+    payapp.cluster = Some(TcpSink::bind_at(&payapp.cluster_address).await?);
+    payapp.regional.set_path("/us-east-1/payment/health", None);
+    payapp.cache.restart().await?;
+    payapp.standby.stop().await?;
+    payapp.standby.replace_with_clone(payapp.dr.port()).await?;
+    payapp.standby.restart().await?;
+    wait_for_rows(&payapp.standby, "203").await?;
+    payapp.example.run_ok(&["reprotect", "payapp", "--region", EAST, "--watch"]).await?;
+    payapp.example.wait_for_standby("payapp", WEST).await?;
+    payapp.example.run_ok(&["switchover", "payapp", "--yes"]).await?;
+    assert_failed_over(&payapp.example.wait_for_run().await?, &[])?;
+    assert_eq!(payapp.cloudflare.records()[0]["content"], "us-east-1.payapp.example");
+    assert_eq!(psql(&payapp.standby.url(), "INSERT INTO ledger VALUES (0, 0); SELECT count(*) FROM ledger")?, "204");
+    assert_eq!(redis_cli(&payapp.cache.url(), &["INCR", "session"])?, "3");
+    wait_for_primary(&payapp, &payapp.standby).await
+}
+
+/// Scenario 4, if the replica in the DR site is lost too.
+#[tokio::test]
+#[ignore = "make faults"]
+async fn dr_site_starts_from_a_dump_on_a_real_api_server() -> Result<()> {
+    let mut payapp = Payapp::start().await?;
+    let (prod, dr) = (Kube::fake().await?, Kube::real().await?);
+    payapp.use_clusters(&prod, &dr)?;
+    upload_backup(&payapp.moto, &payapp.db.url(), WEST, "payapp-backups", "ledger/1.dump").await?;
+    let _daemon = payapp.start_daemon(&[]).await?;
+    lose_first_region(&mut payapp).await?;
+    for server in [&mut payapp.dr, &mut payapp.standby, &mut payapp.db] {
+        server.kill9();
+    }
+
     let new = Postgres::primary(PgOptions::default()).await?;
-    let host = local_address(new.port());
-    let finished = payapp.example.execute_with("restore-dr", &[("host", &host)], &["--allow-data-loss", "3h"]).await?;
+    let finished = payapp.example.execute("restore-dr", &[("host", &local_address(new.port()))]).await?;
     assert_eq!(prompted_steps(&finished), ["restore.confirm"]);
-    assert_done_except(&finished, &[("restore.fence", Failed), ("serve.promote", Skipped), ("task", Parked)])?;
-    assert_eq!(psql(&new.url(), "SELECT count(*), sum(amount) FROM ledger")?, "202|0");
-    assert_eq!(read_secret(&dr, NAMESPACE, "postgres", "host").await?, host);
+    assert_done_except(&finished, &[("restore.fence", Failed), ("task", Parked)])?;
+    let failover = ["failover", "payapp@us-west-2", "--allow-data-loss", "3h", "--yes"];
+    eventually(TIMEOUT, "the probe to see the copy", async || payapp.example.run_ok(&failover).await).await?;
+    tokio::try_join!(payapp.example.wait_for_run(), serve_once_deployed(&payapp.regional, &payapp.cloudflare, &dr))?;
+    assert_eq!(payapp.cloudflare.records()[0]["content"], "us-west-2.payapp.example");
+    assert_eq!(psql(&new.url(), "INSERT INTO ledger VALUES (0, 0); SELECT count(*) FROM ledger")?, "201");
     Ok(())
 }

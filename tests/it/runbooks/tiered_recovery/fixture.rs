@@ -37,7 +37,11 @@ pub const SERVICES: [&str; 12] = [
 
 pub const SCHEMA: &str = "
     CREATE TABLE health_check (timestamp timestamptz NOT NULL, status text NOT NULL);
-    CREATE TABLE ledger (payment int, amount int, booked_at timestamptz DEFAULT now());
+    CREATE TABLE ledger (payment int, amount int, booked_at timestamptz DEFAULT now(), id serial PRIMARY KEY)
+        PARTITION BY RANGE (id);
+    CREATE TABLE ledger_first PARTITION OF ledger FOR VALUES FROM (0) TO (100);
+    CREATE TABLE ledger_rest PARTITION OF ledger DEFAULT;
+    CREATE TABLE refunds (entry int REFERENCES ledger);
     CREATE VIEW unbalanced_payments AS
         SELECT payment, max(booked_at) AS booked_at FROM ledger GROUP BY payment HAVING sum(amount) <> 0;
     INSERT INTO ledger SELECT i, a FROM generate_series(1, 100) i, (VALUES (1), (-1)) AS of (a)";
@@ -46,12 +50,14 @@ pub const SCHEMA: &str = "
 pub struct Payapp {
     pub example: ExampleEnv,
     pub api: LocalApp,
-    pub dr_api: LocalApp,
+    /// The API of each region, under the path `/REGION`.
+    pub regional: LocalApp,
     pub status_page: LocalApp,
     pub slack: LocalApp,
     pub charges: LocalApp,
     pub zones: [Option<TcpSink>; 3],
     pub cluster: Option<TcpSink>,
+    pub cluster_address: String,
     pub dr_cluster: TcpSink,
     /// The target of the probes that no plan uses: backups, metrics and AWS Health.
     pub monitoring: TcpSink,
@@ -76,16 +82,18 @@ impl Payapp {
         let (replica, dr_cache) = (cache.replica().await?, cache.replica().await?);
         let listen = TcpSink::bind;
         let record = json!([{ "id": "r1", "type": "CNAME", "name": "api.payapp.example", "ttl": 60,
-            "content": "lb.us-east-1.payapp.example", "proxied": false, "comment": "" }]);
+            "content": "us-east-1.payapp.example", "proxied": false, "comment": "" }]);
+        let cluster_address = local_address(port()?);
         let payapp = Self {
             example: ExampleEnv::load("tiered-recovery")?,
             api: LocalApp::start(EAST).await?,
-            dr_api: LocalApp::start(WEST).await?,
+            regional: LocalApp::start(WEST).await?,
             status_page: LocalApp::start("status").await?,
             slack: LocalApp::start("slack").await?,
             charges: LocalApp::start("charges").await?,
             zones: [Some(listen().await?), Some(listen().await?), Some(listen().await?)],
-            cluster: Some(listen().await?),
+            cluster: Some(TcpSink::bind_at(&cluster_address).await?),
+            cluster_address,
             dr_cluster: listen().await?,
             monitoring: listen().await?,
             db,
@@ -103,11 +111,11 @@ impl Payapp {
     pub async fn configure(mut self) -> Result<Self> {
         let example = &mut self.example;
         example.replace("https://api.payapp.example", &self.api.url_for(""))?;
-        example.replace("https://dr.payapp.example", &self.dr_api.url_for(""))?;
+        example.replace("https://{region}.payapp.example", &self.regional.url_for("/{region}"))?;
         example.replace("https://status.example.com/api", &self.status_page.url_for("/api"))?;
         example.replace(
-            "cloudflare.dns = { zone",
-            &format!("cloudflare.dns = {{ base_url = \"{}\", zone", self.cloudflare.url),
+            "traffic.cloudflare = { zone",
+            &format!("traffic.cloudflare = {{ base_url = \"{}\", zone", self.cloudflare.url),
         )?;
         for provider in [
             "api.charges.example",
@@ -136,26 +144,23 @@ impl Payapp {
         }
         example.replace("  causes.provider_event = \"down\" }", "")?;
         example.replace("prometheus.url = ", "# ")?;
-        example.replace("probes.ZONE.tcp.address = \"ZONE.ingress.payapp.example:443\"", "")?;
-        let mut zones = "[probes]\n".to_owned();
+        let mut by_region = |address: &str, east: &str, west: &str| {
+            example.replace(&format!("\"{address}\""), &format!("{{ {EAST} = \"{east}\", {WEST} = \"{west}\" }}"))
+        };
+        let dr_site = self.dr_cluster.address();
         for (zone, listener) in ["a", "b", "c"].into_iter().zip(&self.zones) {
             let address = listener.as_ref().context("it is there")?.address();
-            zones += &format!("us-east-1{zone}.tcp.address = \"{address}\"\n");
+            by_region(&format!("{{region}}{zone}.ingress.payapp.example:443"), address, dr_site)?;
         }
-        example.replace("[probes]\n", &zones)?;
-        let cluster = self.cluster.as_ref().context("it is there")?;
-        example.replace("kubernetes.us-east-1.payapp.example:6443", cluster.address())?;
-        example.replace("kubernetes.us-west-2.payapp.example:6443", self.dr_cluster.address())?;
-        for (name, port) in [
-            ("postgres-a", self.db.port()),
-            ("postgres-b", self.standby.port()),
-            ("postgres-dr", self.dr.port()),
-            ("postgres-spare", port()?),
-            ("redis-a", self.cache.port()),
-            ("redis-b", self.replica.port()),
-            ("redis-dr", self.dr_cache.port()),
+        by_region("kubernetes.{region}.payapp.example:6443", &self.cluster_address, dr_site)?;
+        for (name, east, west) in [
+            ("postgres-a", self.db.port(), self.dr.port()),
+            ("postgres-b", self.standby.port(), port()?),
+            ("postgres-spare", port()?, port()?),
+            ("redis-a", self.cache.port(), self.dr_cache.port()),
+            ("redis-b", self.replica.port(), port()?),
         ] {
-            example.replace(&format!("{name}.payapp.example"), &local_address(port))?;
+            by_region(&format!("{name}.{{region}}.payapp.example"), &local_address(east), &local_address(west))?;
         }
         example.write_file("/etc/failoverd/ledger.url", &self.db.url())?;
         example.write_file("/etc/failoverd/cache.url", &self.cache.url())?;
@@ -164,8 +169,6 @@ impl Payapp {
         example.replace(pagerduty, "sns.topic = \"arn:aws:sns:us-west-2:123456789012:pagerduty\"")?;
         example.write_file("/etc/failoverd/status-page.authorization", "Bearer canary")?;
         example.write_file("/etc/failoverd/cloudflare.token", &format!("{CANARY}-token"))?;
-        // The environment does not speed up the scenarios that are generated for each tier.
-        example.replace("confirm_for = \"1m\", plan", "confirm_for = \"200ms\", plan")?;
         example.env(self.moto.env());
         example.speed_up();
         for topic in ["in-app", "pagerduty"] {
@@ -175,7 +178,7 @@ impl Payapp {
         let bucket = ["s3api", "create-bucket", "--bucket", "payapp-audit", "--create-bucket-configuration", &location];
         self.moto.cli(WEST, &bucket).await?;
         // Nothing is deployed in the DR region during normal operation, and a provider requires an API key.
-        self.dr_api.set(Some(MockResponse::status(503)));
+        self.regional.set_path("/us-west-2/payment/health", Some(MockResponse::status(503)));
         self.charges.set(Some(MockResponse::status(401)));
         Ok(self)
     }
@@ -183,7 +186,11 @@ impl Payapp {
     pub fn use_clusters(&mut self, prod: &Kube, dr: &Kube) -> Result<()> {
         // Staging has its own context but shares the production server, because API servers are expensive to start.
         self.example.kubeconfig(&[("payapp-prod", prod), ("payapp-dr", dr), ("payapp-staging", prod)])?;
-        let manifests = self.example.path("/etc/failoverd/manifests/dr");
+        [EAST, WEST].into_iter().try_for_each(|region| self.write_manifests(region))
+    }
+
+    fn write_manifests(&self, region: &str) -> Result<()> {
+        let manifests = self.example.path("/etc/failoverd/manifests").join(region);
         std::fs::create_dir_all(&manifests)?;
         let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": NAMESPACE } });
         std::fs::write(manifests.join("namespace.json"), namespace.to_string())?;
@@ -201,7 +208,7 @@ impl Payapp {
         for plan in plans {
             self.example.dry_run(plan, &[]).await.with_context(|| (*plan).to_owned())?;
         }
-        self.example.start_with(&["dr-payment"]).await
+        self.example.start_with(&["payapp-health-us-west-2"]).await
     }
 
     /// Marks all open tasks as done.
