@@ -421,6 +421,9 @@ async fn dr_site_starts_from_a_dump_on_a_real_api_server() -> Result<()> {
     assert_done_except(&finished, &[("restore.fence", Failed), ("task", Parked)])?;
     let failover = ["failover", "payapp@us-west-2", "--allow-data-loss", "3h", "--yes"];
     eventually(TIMEOUT, "the probe to see the copy", async || payapp.example.run_ok(&failover).await).await?;
+    // The copy has none of the old primary's log, so a guard asks once more.
+    let approval = ["step", "approve", "promote-postgres", "--run", "payapp", "--yes"];
+    eventually(TIMEOUT, "the guard", async || payapp.example.run_ok(&approval).await).await?;
     tokio::try_join!(payapp.example.wait_for_run(), serve_once_deployed(&payapp.regional, &payapp.cloudflare, &dr))?;
     assert_eq!(payapp.cloudflare.records()[0]["content"], "us-west-2.payapp.example");
     assert_eq!(psql(&new.url(), "INSERT INTO ledger VALUES (0, 0); SELECT count(*) FROM ledger")?, "201");

@@ -125,7 +125,11 @@ fn runbook_examples_load_without_warnings() {
         let loaded = load(&LoadOptions::file_only(&file)).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
         assert!(loaded.warnings.is_empty(), "{}", loaded.warnings);
         let readme = std::fs::read_to_string(dir.join("README.md")).unwrap();
-        for plan in &loaded.settings.plans {
+        let is_generated = |plan: &str| {
+            let mut declared = loaded.settings.services.iter().filter(|service| service.placement.is_some());
+            declared.any(|service| plan.starts_with(&format!("{}-", service.name)))
+        };
+        for plan in loaded.settings.plans.iter().filter(|plan| !is_generated(plan.name.as_str())) {
             assert!(readme.contains(&format!("`{}`", plan.name)), "{}: {} is not told", dir.display(), plan.name);
         }
         let empty = readme.lines().filter(|line| line.starts_with('|') && line.contains("|  |")).count();
