@@ -161,6 +161,13 @@ impl Validator<'_> {
     }
 
     fn validate_placeholders(&self, text: &str, at: &Path, report: &mut Report<'_>) {
+        // In a step or a command, these may be meant for a shell or a message template.
+        let is_plain =
+            !self.has_from && !at.0.iter().any(|segment| matches!(segment, Segment::Key(key) if key == "argv"));
+        let foreign = ["${region}", "$region", "{{region}}", "{{ region }}", "<region>"];
+        if let Some(written) = foreign.into_iter().find(|written| is_plain && text.contains(written)) {
+            report.error("unknown_placeholder", at, format!("`{written}` is not filled in"), "write `{region}`");
+        }
         for (_, word) in placeholders(text) {
             let is_misspelled = word != REGION && suggest::nearest(word, [REGION]).is_some();
             if is_misspelled || (word == FROM && !self.has_from) {

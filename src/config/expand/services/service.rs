@@ -9,6 +9,8 @@ use crate::config::deserialize::read_table;
 use crate::config::expand::regional::{Scope, Validator, Written};
 use crate::config::raw::declaration::{Active, Declaration, UserStage};
 use crate::config::raw::{self, Probe};
+use providers::aws::route53::misspelled_region;
+use providers::registry::actions::AWS_FAMILIES;
 use providers::registry::probes::KINDS;
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::diagnostics::suggest;
@@ -53,6 +55,7 @@ impl<'a> Service<'a> {
         let parse = |table: &Value| serde_path_to_error::deserialize::<_, Declaration>(table);
         let declaration = read_table(&table, &at, parse, report)?;
         validate_regions(&declaration.regions, context, &at.key("regions"), report);
+        validate_aws_regions(&declaration, &at.key("regions"), report);
         if report.has_errors_below(&at.key("regions")) {
             return None;
         }
@@ -160,7 +163,14 @@ impl<'a> Service<'a> {
         let inherits_rpo = self.context.severities.get(severity).is_some_and(|table| table.get("rpo").is_some());
         if self.has(Tier::Database) && declaration.rpo.is_none() && !inherits_rpo {
             let message = "`rpo` is missing: a service with a database must limit the data that a failover may lose";
-            report.error("missing_key", at, message, "add `rpo = \"10s\"`");
+            let is_read_from_api = |part: &DeclaredPart| {
+                part.probe(0).is_some_and(|probe| probe.get("rds").or(probe.get("elasticache")).is_some())
+            };
+            let fix = match self.parts_of(Tier::Database).any(is_read_from_api) {
+                true => "add `rpo = \"10m\"`. CloudWatch cannot prove a loss of seconds; that takes a login (`url`)",
+                false => "add `rpo = \"10s\"`",
+            };
+            report.error("missing_key", at, message, fix);
         }
         let (has_database, is_active_in_all) = (self.has(Tier::Database), self.is_active_in_all());
         for (key, applies, condition) in [
@@ -301,6 +311,26 @@ fn validate_regions(regions: &[String], context: &Context, at: &Path, report: &m
                 None => format!("add [regions.{region}] with role = \"backup\""),
             };
             report.error("unknown_name", &at, format!("there is no region `{region}`"), fix);
+        }
+    }
+}
+
+/// Rejects a misspelled region, if the service passes the names of its regions to AWS.
+fn validate_aws_regions(declaration: &Declaration, at: &Path, report: &mut Report<'_>) {
+    let mut kinds = declaration.database.keys().chain(declaration.compute.keys());
+    let has_aws_part = kinds.any(|kind| kind == "aurora" || AWS_FAMILIES.contains(kind.as_str()));
+    let has_aws_target = declaration.traffic.values().map(Value::to_string).any(|part| {
+        part.contains("{region}.elb.amazonaws.")
+            || part.contains("elb.{region}.amazonaws.")
+            || part.contains("\"load_balancer\"")
+    });
+    if !has_aws_part && !has_aws_target {
+        return;
+    }
+    for (index, region) in declaration.regions.iter().enumerate() {
+        if let Some(meant) = misspelled_region(region) {
+            let message = format!("`{region}` is not an AWS region");
+            report.error("unknown_name", &at.index(index), message, format!("did you mean `{meant}`?"));
         }
     }
 }

@@ -294,3 +294,32 @@ fn services_of_one_server_get_the_strictest_settings() {
     let apart = config(&format!("{SHOP}{}", cart.replace("redis://", "redis://cart."))).load_ok();
     assert!(!apart.warnings.to_string().contains("shares a database"), "{}", apart.warnings);
 }
+
+#[test]
+fn common_mistakes_in_the_ten_lines_are_named() {
+    let right = r#"[services.shop]
+regions = ["us-east-1", "us-west-2"]
+rto = "15m"
+rpo = "10m"
+health = "https://api.{region}.shop.example/health"
+database.rds.instance = "shop"
+traffic.route53 = { zone = "Z123", name = "api.shop.example", target = "lb.{region}.elb.amazonaws.com" }
+"#;
+    for (old, new, advice) in [
+        (", target = \"lb.{region}.elb.amazonaws.com\"", "", "`target` is missing"),
+        ("api.{region}", "api.${region}", "`${region}` is not filled in"),
+        ("lb.{region}", "lb.{{region}}", "`{{region}}` is not filled in"),
+        ("\"15m\"", "“15m”", "typographic quote"),
+        ("rto = ", "rto =\u{a0}", "no-break space"),
+        ("us-west-2", "us-wset-2", "did you mean `us-west-2`?"),
+        ("us-west-2", "us-west2", "did you mean `us-west-2`?"),
+        ("rpo = \"10m\"", "", "add `rpo = \"10m\"`"),
+    ] {
+        let errors = ConfigDir::new(&right.replace(old, new)).errors();
+        let first = &errors.0[0];
+        assert!(format!("{} {}", first.message, first.fix).contains(advice), "{new}: {errors}");
+    }
+    // AWS opens regions that this release does not know.
+    let (without_traffic, _) = right.split_once("traffic").unwrap();
+    ConfigDir::new(&without_traffic.replace("us-west-2", "us-west-3")).load_ok();
+}

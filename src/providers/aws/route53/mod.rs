@@ -22,6 +22,7 @@ use crate::sdk::traits::{AnyAction, ParameterError};
 pub use part::Route53Part;
 pub use settings::{ROUTE53_REGION, Route53UpsertAlias};
 pub use shift_settings::Route53Shift;
+pub use target_zones::misspelled_region;
 
 actions! {
     /// Amazon Route 53.

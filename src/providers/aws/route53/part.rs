@@ -139,6 +139,12 @@ impl Part for Route53Part {
             let mut firsts = sites.iter().enumerate();
             firsts.any(|(index, a)| sites[index + 1..].iter().any(|b| test(a.settings, b.settings)))
         };
+        if any(|part| !part.shifts() && part.load_balancer.is_none() && part.target.is_none() && part.values.is_none())
+        {
+            let fix =
+                "add `target = \"lb.{region}.elb.amazonaws.com\"`, or `load_balancer`, `values` or `set_identifier`";
+            return report.error("missing_key", at, "`target` is missing: the record has nothing to point to", fix);
+        }
         let mut reject = |is_wrong: bool, key: &str, problem: &str, fix: &str| {
             if is_wrong {
                 report.error("bad_record", &at.key(key), problem, fix);

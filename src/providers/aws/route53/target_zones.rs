@@ -47,6 +47,20 @@ const LOAD_BALANCER_ZONES: &[[&str; 3]] = &[
     ["us-west-2", "Z1H1FL5HABSF5", "Z18D5FSROUN65G"],
 ];
 
+/// Returns the AWS region that was probably meant. A name made of known words may be a new region, and gets `None`.
+#[doc(hidden)]
+pub fn misspelled_region(name: &str) -> Option<&'static str> {
+    let regions = || LOAD_BALANCER_ZONES.iter().map(|row| row[0]);
+    let is_known =
+        |word: &str| word.parse::<u8>().is_ok() || regions().any(|region| region.split('-').any(|own| own == word));
+    // The first word is a country or a continent, and AWS adds more of those.
+    if name.split('-').count() > 2 && name.split('-').skip(1).all(is_known) {
+        return None;
+    }
+    let distances = regions().map(|region| (strsim::damerau_levenshtein(name, region), region));
+    distances.filter(|(distance, _)| *distance <= 2).min().map(|(_, region)| region)
+}
+
 /// Infers a target's hosted zone from its name, if possible.
 pub(super) fn infer(target: &str) -> Option<&'static str> {
     let name = target.trim_end_matches('.').to_ascii_lowercase();

@@ -386,6 +386,7 @@ pub fn syntax_diagnostics(
     found
         .into_iter()
         .map(|found| {
+            let (message, fix) = describe_syntax_error(text, &found);
             let mut diagnostic = ConfigDiagnostic {
                 level: Level::Error,
                 code: "syntax",
@@ -394,8 +395,8 @@ pub fn syntax_diagnostics(
                 column: 0,
                 span: None,
                 path: String::new(),
-                message: redact(&format!("this is not TOML: {}", found.message), &[]),
-                fix: "see https://toml.io for how it is written".into(),
+                message,
+                fix: fix.into(),
                 text: None,
                 labelled: false,
                 layer,
@@ -404,6 +405,20 @@ pub fn syntax_diagnostics(
             diagnostic
         })
         .collect()
+}
+
+/// Returns the message and the fix. Text that was pasted from a document has characters that only look right.
+fn describe_syntax_error(text: &str, error: &SyntaxError) -> (String, &'static str) {
+    let line_start = text.get(..error.span.start).and_then(|before| before.rfind('\n')).map_or(0, |at| at + 1);
+    let line = text[line_start..].lines().next().unwrap_or_default();
+    let code = line.split(" #").next().unwrap_or_default();
+    if let Some(quote) = code.chars().find(|c| "“”„‘’«»".contains(*c)) {
+        return (format!("{quote} is a typographic quote, which TOML does not accept"), "write straight quotes: \"…\"");
+    }
+    if code.contains('\u{a0}') {
+        return ("this line has a no-break space, which TOML does not accept".into(), "write ordinary spaces");
+    }
+    (redact(&format!("this is not TOML: {}", error.message), &[]), "see https://toml.io for how it is written")
 }
 
 /// Creates a diagnostic about a file as a whole.
