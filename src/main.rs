@@ -5,7 +5,6 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::Parser;
 use failoverd::cli::args::{Cli, CliCommand};
 use failoverd::cli::context::load_options;
 use failoverd::cli::exit::{Exit, Failure};
@@ -25,7 +24,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 fn main() -> ExitCode {
     // All clients share one TLS provider. An error means that the same provider is already installed.
     let _installed = rustls::crypto::aws_lc_rs::default_provider().install_default();
-    let cli = Cli::parse();
+    let cli = Cli::from_arguments();
     let result = match &cli.verb {
         CliCommand::Run { alert_only } => run(&cli.global, Mode::Daemon { alert_only: *alert_only }),
         CliCommand::Witness { name } => run(&cli.global, Mode::Witness { name }),

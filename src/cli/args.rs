@@ -1,6 +1,6 @@
 //! The command line: the list of subcommands. Their options are defined next to their code, in [`super::commands`].
 
-use clap::{Parser, Subcommand};
+use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::commands::changes::{diff, test};
 use super::commands::cluster;
@@ -24,6 +24,26 @@ pub struct Cli {
     /// What to do.
     #[command(subcommand)]
     pub verb: CliCommand,
+}
+
+impl Cli {
+    /// Parses the arguments of this process. Exits after a mistake, and after `--help` or `--help-all`.
+    #[doc(hidden)]
+    pub fn from_arguments() -> Self {
+        let mut command = Self::command();
+        if std::env::args_os().any(|argument| argument == "--help-all") {
+            let flag = Arg::new("help-all").long("help-all").action(ArgAction::HelpShort).hide(true);
+            command = command.help_template(help::FULL_TEMPLATE).arg(flag);
+        }
+        let matches = command.get_matches();
+        let mut cli = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+        if let Some(status) = matches.subcommand_matches("status")
+            && let Some(service) = status.get_one::<String>("service")
+        {
+            cli.verb = CliCommand::ServiceStatus { service: service.clone(), all: status.get_flag("all") };
+        }
+        cli
+    }
 }
 
 /// What to do.
@@ -143,7 +163,7 @@ pub enum CliCommand {
     Rbac(permissions::RbacArgs),
     /// Dry run: show what each step of a plan would find now, without changing anything
     Plan {
-        /// Name of the plan; optional if there is only one
+        /// Service, or name of a plan; optional if there is only one
         #[arg(conflicts_with = "region")]
         name: Option<String>,
         /// The plans of a whole region
@@ -159,9 +179,19 @@ pub enum CliCommand {
     /// Show whether each plan could run, as of the daemon's last check
     Readiness(readiness::ReadinessArgs),
     /// Show an overview: what has failed, and what is being done about it
+    #[command(arg = Arg::new("service").value_name("SERVICE").help("Show only this service, and what it waits for"))]
     Status {
         /// List everything, including what is healthy
         #[arg(long)]
+        all: bool,
+    },
+    /// `status SERVICE`. [`Self::Status`] keeps the fields that earlier releases have published.
+    #[command(skip)]
+    #[doc(hidden)]
+    ServiceStatus {
+        /// The service.
+        service: String,
+        /// As in [`Self::Status`].
         all: bool,
     },
     /// Show where each service runs, whether it is protected, and its predicted recovery time and data loss
@@ -193,7 +223,7 @@ pub enum CliCommand {
     },
     /// Show why no failover happens now, what would change that, and when
     Explain {
-        /// Show only this scenario
+        /// Show only this service or scenario
         scenario: Option<String>,
         /// Also list the guards that pass or do not apply
         #[arg(long)]
@@ -204,7 +234,7 @@ pub enum CliCommand {
     /// Deny a failover; `failoverd approve` undoes that
     #[command(mut_arg("except", options::without_required_region))]
     Deny {
-        /// Regional event or incident to deny; optional if only one waits for approval
+        /// Service, regional event or incident to deny; optional if only one waits for approval
         #[arg(conflicts_with = "region")]
         incident: Option<String>,
         /// Deny for a whole region
@@ -213,7 +243,7 @@ pub enum CliCommand {
     },
     /// Acknowledge a regional event or an incident
     Ack {
-        /// Regional event or incident to acknowledge; optional if only one is open
+        /// Service, regional event or incident to acknowledge; optional if only one is open
         incident: Option<String>,
     },
     /// Open an incident for something that no probe can see, such as a leaked key
@@ -228,7 +258,7 @@ pub enum CliCommand {
     },
     /// Abort a run and undo its changes; after the point of no return, only give up one that a guard stopped
     Abort {
-        /// Run to abort [default: the active one]
+        /// Service or run to abort [default: the active one]
         run: Option<String>,
         /// Abort all runs that can be aborted
         #[arg(long, conflicts_with = "run")]
@@ -260,9 +290,13 @@ pub enum CliCommand {
         /// New mode
         mode: mode::ModeArg,
     },
-    /// Run the plan of a scenario now
+    /// Fail a service over now, or retry its failover if a step has failed
     Failover(failover::FailoverArgs),
-    /// Move a service back to its region, with the scenario's `failback` plan
+    /// Bring a service back to its first region without losing a write
+    ///
+    /// That region is first made a standby, if it is none yet. The command waits for that, and then switches over. If
+    /// you interrupt it, the service stays where it is, and you can repeat the command. For a scenario of your own, it
+    /// runs the scenario's `failback` plan.
     Failback(failover::FailbackArgs),
     /// Move a service to another of its regions without losing a write
     Switchover(switchover::SwitchoverArgs),
@@ -287,7 +321,7 @@ pub enum CliCommand {
     Slo,
     /// List the runs, or show one with its steps
     Runs {
-        /// Run to show
+        /// Run to show, or a service for its newest run
         id: Option<String>,
         /// Show the newest N [default: 100 at a terminal, otherwise all]
         #[arg(long, value_name = "N", conflicts_with = "id")]
@@ -354,7 +388,6 @@ pub enum CliCommand {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory;
 
     #[test]
     fn clap_definition_is_valid() {
@@ -363,15 +396,21 @@ mod tests {
 
     #[test]
     fn help_lists_each_subcommand_once_within_80_columns() {
-        let groups = help::TEMPLATE.split("\n\n").filter(|group| !group.starts_with("Start here"));
-        let entries = groups.flat_map(str::lines).filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
-        let (mut listed, cli): (Vec<&str>, _) = (entries.collect(), Cli::command());
+        let [short, mut listed]: [Vec<&str>; 2] = [help::TEMPLATE, help::FULL_TEMPLATE]
+            .map(|text| text.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).collect());
+        assert_eq!(short.iter().filter(|name| listed.contains(name)).count(), 10);
+        let cli = Cli::command();
         let visible = cli.get_subcommands().filter(|command| !command.is_hide_set());
         let mut defined: Vec<&str> = visible.map(clap::Command::get_name).collect();
         listed.sort_unstable();
         defined.sort_unstable();
         assert_eq!(listed, defined);
-        assert!(help::TEMPLATE.lines().chain(help::AFTER_HELP.lines()).all(|line| line.len() <= 80));
+        assert!(
+            [help::TEMPLATE, help::FULL_TEMPLATE, help::AFTER_HELP]
+                .into_iter()
+                .flat_map(str::lines)
+                .all(|line| line.len() <= 80)
+        );
     }
 
     #[test]

@@ -1,15 +1,35 @@
 //! The text of `failoverd --help`. clap cannot group subcommands, so their list is written here.
 
-/// The template of the first page of help, with the subcommands grouped by task.
+/// The template of `--help`: the commands that take declared services through an outage and back.
 pub(super) const TEMPLATE: &str = "\
 {about-with-newline}
 {usage-heading} {usage}
 
 Start here:
-  1. failoverd init      write a configuration
-  2. failoverd check     validate it
-  3. failoverd run       start the daemon
-  4. failoverd status    see what it watches
+  init         Write a first configuration
+  check        Check the configuration, and show the timing of each service
+  run          Run the daemon
+  status       Show what has failed, what is being done, and what you can do
+
+In an outage:
+  approve      Approve a failover, after you have seen what it costs
+  deny         Deny a failover
+  failover     Fail a service over now, or retry its failover
+
+Afterwards:
+  reprotect    Make a region that has returned a standby again
+  failback     Bring a service back to its first region without losing a write
+  switchover   Move a service to any of its regions without losing a write
+
+`failoverd --help-all` lists all commands.
+
+Options:
+{options}{after-help}";
+
+/// The template of `--help-all`, with all subcommands grouped by task.
+pub(super) const FULL_TEMPLATE: &str = "\
+{about-with-newline}
+{usage-heading} {usage}
 
 Set up:
   init         Write a first configuration
@@ -50,7 +70,7 @@ In an incident:
   ack          Acknowledge a regional event or an incident
   approve      Approve a failover
   deny         Deny a failover
-  failover     Run the plan of a scenario now
+  failover     Fail a service over now, or retry its failover
   watch        Follow the status live
   runs         List the runs, or show one with its steps
   step         Retry, skip, approve or complete a step
@@ -60,7 +80,7 @@ In an incident:
 
 Afterwards:
   reprotect    Make a region that has returned a standby again
-  failback     Move a service back to its region
+  failback     Bring a service back to its first region
   report       Print the report of an incident
   follow-up    List or complete the follow-ups of incidents
   matrix       Compare measured recovery times with the objectives

@@ -17,14 +17,17 @@ mod progress;
 mod reference;
 mod remote;
 pub mod render;
+mod service_names;
 
 use clap::CommandFactory;
 
 use self::args::{Cli, CliCommand};
+use self::commands::operate::step::StepCommand;
 use self::commands::operate::watch::Until;
 use self::context::Context;
 use self::exit::{Exit, Failure, print, print_json, print_verbatim};
 use self::options::Global;
+use self::service_names::Wanted;
 use crate::agent::{self, AgentError};
 use kernel::Command;
 
@@ -36,6 +39,11 @@ pub use crate::compat::cli::*;
 /// # Errors
 /// Returns a [`Failure`] with the exit code documented in the help text.
 pub async fn dispatch(global: &Global, subcommand: &CliCommand) -> Result<(), Failure> {
+    let mut subcommand = subcommand.clone();
+    if let Some((name, wanted)) = id_argument(&mut subcommand) {
+        service_names::resolve(global, name, wanted).await?;
+    }
+    let subcommand = &subcommand;
     match subcommand {
         CliCommand::Run { .. } | CliCommand::Witness { .. } => {
             Err(Failure::new(Exit::Failed, "internal", "this command is not handled here"))
@@ -77,6 +85,25 @@ pub async fn dispatch(global: &Global, subcommand: &CliCommand) -> Result<(), Fa
     }
 }
 
+/// Returns the argument of a subcommand that names an incident or a run.
+fn id_argument(subcommand: &mut CliCommand) -> Option<(&mut String, Wanted)> {
+    Some(match subcommand {
+        CliCommand::Approve(args) => (args.incident.as_mut()?, Wanted::OpenIncident),
+        CliCommand::Deny { incident, .. } | CliCommand::Ack { incident } => (incident.as_mut()?, Wanted::OpenIncident),
+        CliCommand::Incidents { id, .. } => (id.as_mut()?, Wanted::NewestIncident),
+        CliCommand::Report(args) if args.state.is_none() => (&mut args.incident, Wanted::NewestIncident),
+        CliCommand::Grade(args) => (&mut args.incident, Wanted::NewestIncident),
+        CliCommand::Runs { id, .. } => (id.as_mut()?, Wanted::NewestRun),
+        CliCommand::Abort { run, .. } | CliCommand::Pause { run, .. } | CliCommand::Resume { run, .. } => {
+            (run.as_mut()?, Wanted::ActiveRun)
+        }
+        CliCommand::Step(
+            StepCommand::Retry { of, .. } | StepCommand::Skip { of, .. } | StepCommand::Approve { of, .. },
+        ) => (of.run.as_mut()?, Wanted::ActiveRun),
+        _ => return None,
+    })
+}
+
 /// Executes the subcommands that connect to the daemon.
 async fn dispatch_to_daemon(context: &Context, subcommand: &CliCommand) -> Result<(), Failure> {
     use commands::cluster::members;
@@ -90,6 +117,7 @@ async fn dispatch_to_daemon(context: &Context, subcommand: &CliCommand) -> Resul
     let send = async |command| context.send_command(command).await.map(drop);
     match subcommand {
         CliCommand::Status { all } => status::status(context, *all).await,
+        CliCommand::ServiceStatus { service, all } => status::service_status(context, service, *all).await,
         CliCommand::Watch { until_run_ends } => {
             watch::watch(context, if *until_run_ends { Until::NextRunEnds } else { Until::Stopped }).await
         }
@@ -110,8 +138,7 @@ async fn dispatch_to_daemon(context: &Context, subcommand: &CliCommand) -> Resul
         CliCommand::Close { incident, note } => declare::close(context, incident.as_deref(), note.clone()).await,
         CliCommand::Failover(args) if args.of.region.is_some() => region::failover_region(context, args).await,
         CliCommand::Failover(args) => failover::failover(context, args).await,
-        CliCommand::Failback(args) if args.of.region.is_some() => region::failback_region(context, args).await,
-        CliCommand::Failback(args) => failover::failback(context, args).await,
+        CliCommand::Failback(args) => services::failback::failback(context, args).await,
         CliCommand::Services { service } => services::list::services(context, service.as_deref()).await,
         CliCommand::Switchover(args) => services::switchover::switchover(context, args).await,
         CliCommand::Reprotect(args) => services::reprotect::reprotect(context, args).await,

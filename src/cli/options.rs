@@ -40,6 +40,16 @@ pub(crate) fn without_required_region(except: clap::Arg) -> clap::Arg {
     except.requires(clap::builder::Resettable::<clap::Id>::Reset)
 }
 
+/// Calls the option `--from`, for a subcommand that moves services out of the region.
+pub(crate) fn region_as_source(region: clap::Arg) -> clap::Arg {
+    region.long("from").visible_alias("region").help("All services that run in this region, dependencies first")
+}
+
+/// Calls the option `--to`, for a subcommand that brings services back to the region.
+pub(crate) fn region_as_destination(region: clap::Arg) -> clap::Arg {
+    region.long("to").visible_alias("region").help("All services that have left this region, dependencies first")
+}
+
 /// An argument that is not of the form `NAME=VALUE`.
 #[derive(Debug, thiserror::Error)]
 #[error("write NAME=VALUE")]

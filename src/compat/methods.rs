@@ -237,7 +237,7 @@ impl crate::cli::context::Context {
         &self,
         args: &crate::cli::commands::operate::failover::FailbackArgs,
     ) -> Result<(), crate::cli::exit::Failure> {
-        crate::cli::commands::operate::failover::failback(self, args).await
+        crate::cli::commands::operate::services::failback::failback(self, args).await
     }
     #[deprecated = "use `cli::dispatch`"]
     pub async fn failover(

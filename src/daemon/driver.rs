@@ -19,6 +19,7 @@ use super::voting::ever_up::EverUp;
 use super::voting::vote_publisher::VotePublisher;
 use crate::metrics::Metrics;
 use crate::store::etcd::Reply;
+use kernel::engine::summaries::Summaries;
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::{Alert, AlertCause, AlertKey, CallOutcome, Importance, Notice, NoticeKind, Now, Record, VantageId};
 use kernel::report::view::{ConfigView, StatusView};
@@ -53,6 +54,7 @@ pub(crate) struct EngineDriver {
     adapters: Adapters,
     pacing: Pacing,
     vote_log: VoteLog,
+    summaries: Summaries,
     /// A requested leadership transfer, performed once all earlier effects are executed.
     requested_transfer: Option<(Option<VantageId>, StepDownReason)>,
 }
@@ -67,6 +69,7 @@ impl EngineDriver {
             adapters,
             pacing: Pacing::new(Instant::now()),
             vote_log: VoteLog::default(),
+            summaries: Summaries::default(),
             requested_transfer: None,
         };
         driver.restore_alerts();
@@ -286,7 +289,12 @@ impl EngineDriver {
         for effect in effects {
             match effect {
                 Effect::Journal(more) => records.extend(more),
-                Effect::Notify(notice) => self.address(notice, &mut notices),
+                Effect::Notify(notice) => {
+                    let (settings, ledger) = (self.engine.settings(), self.engine.ledger());
+                    for notice in self.summaries.filter(settings, ledger, self.clock.now(), notice) {
+                        self.address(notice, &mut notices);
+                    }
+                }
                 Effect::ProbeNow(probe) => self.adapters.runner.probe_now(&probe),
                 Effect::Call(call) if is_mutating(call.phase) => mutations.push(*call),
                 Effect::Call(call) => self.adapters.executor.start(*call),
@@ -365,6 +373,12 @@ impl EngineDriver {
     /// See [`OpenAlerts::inherit`].
     pub(crate) fn inherit_alert(&mut self, cause: AlertCause) {
         self.adapters.alerts.inherit(&self.engine, self.clock.now(), &cause.into());
+    }
+
+    /// Sends the summaries that are due.
+    pub(crate) fn send_summaries(&mut self) -> Result<(), JournalError> {
+        let due = self.summaries.take_due(self.engine.settings(), self.engine.ledger(), self.clock.now());
+        due.into_iter().try_for_each(|notice| self.send_as_leader(notice))
     }
 
     /// Resolves the alerts that have ended, and sends the open ones that a receiver lacks.

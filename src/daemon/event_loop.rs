@@ -230,6 +230,7 @@ impl EventLoop {
                 .into_iter()
                 .for_each(|cause| self.driver.observe_alerts(cause, |_| false)),
         }
+        self.driver.send_summaries()?;
         self.driver.reconcile_alerts()
     }
 

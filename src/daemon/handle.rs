@@ -135,13 +135,14 @@ fn refuse(code: &str, message: String) -> Refusal {
     Refusal { code: code.to_owned(), message }
 }
 
-fn not_ready(command: &Command, plan: &PlanName, obstacles: &[String]) -> Refusal {
+fn not_ready(command: &Command, plan: &PlanName, obstacles: &[String], status: &StatusView) -> Refusal {
+    let name = status.plan_label(plan);
     let override_hint = match command {
         Command::Execute { .. } => "--anyway".to_owned(),
         Command::Failback { .. } | Command::Switchover { .. } => {
-            format!("`failoverd execute {plan} --graceful --anyway`")
+            format!("`failoverd execute {name} --graceful --anyway`")
         }
-        _ => format!("`failoverd execute {plan} --anyway`"),
+        _ => format!("`failoverd execute {name} --anyway`"),
     };
     let obstacles = obstacles.join("; ");
     refuse(
@@ -238,7 +239,7 @@ impl crate::api::Handle for DaemonHandle {
         if let Ok(run) = planned_run.await {
             let obstacles = self.readiness.obstacles(&run).await;
             if !obstacles.is_empty() {
-                let refusal = not_ready(&command, &run.plan, &obstacles);
+                let refusal = not_ready(&command, &run.plan, &obstacles, &self.status.borrow());
                 self.audit_refused(by, format!("{} {}: {}", command.name(), run.plan, refusal.message));
                 return Err(refusal);
             }

@@ -46,7 +46,7 @@ const RULES: &[(&str, Kind, &str)] = &[
     ("step *: done: *", Success, "Step $1 is done"),
     ("step *: stopped: *", Problem, "Step $1 stopped: $2"),
     ("step *: parked: *", Problem, "Step $1 stopped: $2"),
-    ("step *: failed: *", Problem, "Step $1 failed: $2"),
+    ("step *: failed: *", Note, "Step $1 failed: $2"),
     ("step *: guard overruled by *", Progress, "$2 overruled the guard of step $1"),
     ("step *: retried by *", Progress, "$2 retried step $1"),
     ("step *: tried again by *", Progress, "$2 retried step $1"),

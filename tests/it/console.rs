@@ -91,3 +91,26 @@ async fn api_is_served_over_tls() -> Result<()> {
 async fn loss_above_rpo_needs_typed_confirmation_in_a_browser() -> Result<()> {
     run_node_test("loss", &[&port()?.to_string(), &port()?.to_string()]).await
 }
+
+/// Runs a test on the twelve services of `declared.mjs`, which needs seven ports.
+async fn run_with_declared_services(name: &str, arguments: &[&str]) -> Result<()> {
+    let ports = (0..7).map(|_| Ok(port()?.to_string())).collect::<Result<Vec<_>>>()?;
+    let arguments: Vec<&str> = arguments.iter().copied().chain(ports.iter().map(String::as_str)).collect();
+    run_node_test(name, &arguments).await
+}
+
+#[tokio::test]
+async fn two_outages_and_the_way_back_on_phone_in_a_browser() -> Result<()> {
+    run_with_declared_services("cycle", &["phone"]).await
+}
+
+#[tokio::test]
+#[ignore = "make faults"]
+async fn two_outages_and_the_way_back_on_desktop_in_a_browser() -> Result<()> {
+    run_with_declared_services("cycle", &["desktop"]).await
+}
+
+#[tokio::test]
+async fn outage_of_twelve_services_needs_few_pages_and_only_their_names() -> Result<()> {
+    run_with_declared_services("pages", &[]).await
+}

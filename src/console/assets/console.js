@@ -56,7 +56,10 @@ function prepare(root) {
 function show(html) {
   const tiles = () => [...main.querySelectorAll("a.tile")];
   const before = new Map(tiles().map((tile) => [tile.dataset.key, [tile, tile.getBoundingClientRect()]]));
+  const wasQuiet = main.querySelector(".live.quiet");
   merge(main, prepare(new DOMParser().parseFromString(html, "text/html").body));
+  // The reply to a button is not about the next outage.
+  if (wasQuiet && main.querySelector(".live.outage")) document.getElementById("said")?.remove();
   document.title = `${main.querySelector("h1")?.textContent} · failoverd`;
   if (matchMedia("(prefers-reduced-motion)").matches) return;
   for (const tile of tiles()) {

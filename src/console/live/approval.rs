@@ -11,10 +11,14 @@ use super::inputs::Inputs;
 use kernel::model::access::{is_program, is_same_person, user_name};
 use kernel::model::time_format::{format_allowance, format_span, format_whole_seconds};
 use kernel::model::{EventName, HumanDuration, IncidentId, RequestVersion, ServiceName, Severity, WallTime};
+use kernel::report::request_text::{describe_impacts, describe_irreversible};
 use kernel::report::view::{RequestView, RequestedLoss, RequestedService};
 
 /// Maximum number of services that can be left out on the page of the whole event.
 const MAX_CHOICES: usize = 100;
+
+/// Maximum number of services whose changes are listed. The others show theirs on their own pages.
+const MAX_CHANGES: usize = 20;
 
 /// The data losses that an approver would have to accept.
 #[derive(Clone, Copy)]
@@ -43,6 +47,9 @@ pub(in crate::console) struct Question {
     /// The comparison rows: the aspect, the result of waiting, and the result of failing over.
     stakes: Vec<(&'static str, String, String)>,
     notes: Vec<Line>,
+    /// What is done to which server, and what of that cannot be undone.
+    changes: Vec<String>,
+    irreversible: Option<String>,
     /// The prompt for the text that must be typed to accept the loss.
     typed: Option<String>,
     must_type: bool,
@@ -121,6 +128,8 @@ pub(super) fn question(cx: &Inputs<'_>) -> Option<Question> {
         deadline: format_deadline(cx, request, &asked),
         stakes: comparison(cx, request, &asked),
         notes: notes(cx, request, &asked, &requests[1..]),
+        changes: describe_impacts(asked.iter().copied(), MAX_CHANGES),
+        irreversible: describe_irreversible(asked.iter().copied()),
         typed,
         must_type: losses.is_required,
         choices: choices

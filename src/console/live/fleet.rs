@@ -247,6 +247,19 @@ impl<'a> Service<'a> {
         self.run.filter(|run| run.ended.is_none())
     }
 
+    /// Returns the service that it waits for, if that needs an operator.
+    pub(super) fn stuck_behind(&self) -> Option<&'a str> {
+        match &self.scenario.decision {
+            Some(Decision::Hold(HoldReason::ServiceStuck { service, .. })) => Some(service.as_str()),
+            _ => None,
+        }
+    }
+
+    /// Returns the region to which its switchover runs, or will run when its turn comes.
+    pub(super) fn switching_to(&self) -> Option<&'a RegionName> {
+        self.placement?.switching_to.as_ref()
+    }
+
     /// Returns the start of its outage and the end of its RTO.
     pub(super) fn outage(&self) -> Option<(WallTime, WallTime)> {
         let of_scenario = self.scenario.outage_start.zip(self.scenario.deadline).filter(|_| self.is_down);
@@ -263,7 +276,7 @@ impl<'a> Service<'a> {
         // The last steps of a run may follow the recovery.
         let is_restored = run.is_some() && member == Some(MemberState::Back);
         self.is_down = (self.is_down || run.is_some_and(is_leaving)) && !is_restored;
-        let is_switching = self.placement.is_some_and(|placement| placement.switching_to.is_some());
+        let is_switching = self.switching_to().is_some();
         let is_recent = |at: WallTime| now.since(at) < SHOW_FINISHED_FOR;
         let has_recovered = self.moved.is_some_and(is_recent)
             || self.run.is_some_and(|run| {
@@ -312,6 +325,10 @@ impl<'a> Service<'a> {
             ))
             | Some(Decision::AskApproval { .. })
             | None => State::Down,
+            // An approval overrules these.
+            Some(Decision::Hold(
+                HoldReason::CoolDown { .. } | HoldReason::FailoverLimit { .. } | HoldReason::Flapping { .. },
+            )) if self.expected_back.is_some() => State::Down,
             Some(Decision::Hold(_) | Decision::Alert) => State::Blocked,
         }
     }

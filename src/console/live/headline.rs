@@ -32,7 +32,9 @@ pub(super) fn headline(cx: &Inputs<'_>) -> (Tone, String) {
         );
     }
     let (tone, text) = without_outage(cx);
-    let text = failed_over_sentence(cx).map_or_else(|| text.clone(), |moved| format!("{text} {moved}"));
+    let text = switchover_sentence(cx)
+        .or_else(|| failed_over_sentence(cx))
+        .map_or_else(|| text.clone(), |moved| format!("{text} {moved}"));
     (if cx.is_stale() { Tone::Warn } else { tone }, text)
 }
 
@@ -71,6 +73,14 @@ fn without_outage(cx: &Inputs<'_>) -> (Tone, String) {
         ([service], _) => (tone, format!("{} is up.", service.name)),
         (services, _) => (tone, format!("All {} services are up.", services.len())),
     }
+}
+
+fn switchover_sentence(cx: &Inputs<'_>) -> Option<String> {
+    let moving: Vec<&Service<'_>> =
+        cx.services.iter().copied().filter(|service| service.switching_to().is_some()).collect();
+    let to = common_value(moving.iter().map(|service| service.switching_to()))?;
+    let verb = if moving.len() == 1 { "is" } else { "are" };
+    Some(format!("{} {verb} switching over to {to}.", format_services(&names(&moving))))
 }
 
 fn failed_over_sentence(cx: &Inputs<'_>) -> Option<String> {

@@ -14,6 +14,7 @@ use kernel::Command;
 use kernel::event::permissions::rule_for;
 use kernel::model::access::{Role, is_same_person};
 use kernel::model::{IncidentId, WallTime, time_format};
+use kernel::report::request_text::count_services;
 use kernel::report::view::{EventView, IncidentView, RunView, StatusView};
 
 /// The event loop publishes its status every second. A status older than this is stale.
@@ -105,6 +106,14 @@ impl<'a> Inputs<'a> {
 
     pub(super) fn down_services(&self) -> Vec<&'a Service<'a>> {
         self.services.iter().copied().filter(|service| service.is_down).collect()
+    }
+
+    /// Returns the sentence on the services that cannot recover before this one, after a space.
+    pub(super) fn describe_dependents(&self, name: &str) -> String {
+        match self.fleet.services.iter().filter(|other| other.stuck_behind() == Some(name)).count() {
+            0 => String::new(),
+            count => format!(" It holds up {}.", count_services(count)),
+        }
     }
 
     pub(super) fn is_allowed(&self, command: &Command) -> bool {

@@ -41,7 +41,7 @@ pub(super) struct Region {
     summary: String,
     pub(super) count: usize,
     rows: Vec<Row>,
-    /// The SVG path of the dependencies.
+    /// On the page of a service: the SVG path of its dependencies and dependents.
     pub(super) edges: String,
     cells: Vec<Tile>,
     omitted: usize,
@@ -197,7 +197,11 @@ fn draw_waves(
                 continue;
             }
             tiles.push(Some(tile(cx, service)));
-            for from in service.scenario.after.iter().filter_map(|name| centers.get(name.as_str())) {
+            // Among all services, lines cross and merge, and seem to join services that do not depend on each other.
+            let own = cx.target.service.as_ref().map(|name| name.as_str());
+            let shown =
+                service.scenario.after.iter().filter(|name| own == Some(service.name) || own == Some(name.as_str()));
+            for from in shown.filter_map(|name| centers.get(name.as_str())) {
                 draw_edge(&mut region.edges, rows, *from, centers[service.name]);
             }
         }

@@ -7,6 +7,7 @@ use super::fleet::Service;
 use super::inputs::{Inputs, names};
 use kernel::Command;
 use kernel::model::{Mode, PlanName, Readiness, RegionName};
+use kernel::report::request_text::describe_write_pause;
 use kernel::report::view::{PlacementView, StandbyState, StandbyView};
 
 /// Up to this many services each have a line. More are handled by region, or on their own pages.
@@ -70,7 +71,7 @@ fn switchover(cx: &Inputs<'_>, placed: Placed<'_>, standby: &StandbyView, unread
     }
     let command =
         Command::Switchover { service: Some(name.clone()), region: None, except: Vec::new(), to: Some(to.clone()) };
-    let warning = format!("{name} moves from {from} to {to}. Writes pause briefly, and none is lost.");
+    let warning = format!("{name} moves from {from} to {to}. {}", describe_write_pause([standby]));
     let button = cx.button(&format!("Switch over to {to}"), &format!("{name}:{from}:{to}"), command);
     Line::new(Tone::Plain, format!("{name} runs in {from}, and {to} is ready."))
         .with_buttons(button.map(|button| button.with_warning(warning)))
@@ -96,7 +97,10 @@ fn region_switchover(
     let digest =
         fingerprint(moving.iter().map(|(service, placement)| (service.name, &placement.target)).collect::<Vec<_>>());
     let destination = to.map(|to| format!(" to {to}")).unwrap_or_default();
-    let mut warning = format!("They leave {region}, dependencies first. Writes pause briefly, and none is lost.");
+    let targets = moving
+        .iter()
+        .filter_map(|(_, placement)| placement.standbys.iter().find(|standby| standby.region == placement.target));
+    let mut warning = format!("They leave {region}, dependencies first. {}", describe_write_pause(targets));
     if !staying.is_empty() {
         let staying: Vec<&Service<'_>> = staying.iter().map(|(service, _)| *service).collect();
         warning += &format!(" These cannot move now, and stay: {}.", format_names(&names(&staying)));
@@ -135,5 +139,5 @@ fn reprotects(cx: &Inputs<'_>, placed: &[Placed<'_>]) -> Vec<Line> {
         let button = cx.batch_button(&label, &digest, commands.collect()).map(|button| button.with_warning(WARNING));
         Line::new(Tone::Warn, format!("{place} is not a standby of {}.", format_names(&services))).with_buttons(button)
     };
-    needed.chunks(if needed.len() <= MAX_SINGLE { 1 } else { MAX_BATCH }).map(line).collect()
+    needed.chunks(if placed.len() <= MAX_SINGLE { 1 } else { MAX_BATCH }).map(line).collect()
 }

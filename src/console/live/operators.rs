@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use super::elements::{Line, MAX_BATCH, Tone, fingerprint, merge_alike, truncate_lines};
+use super::elements::{Line, Link, MAX_BATCH, Tone, fingerprint, merge_alike, truncate_lines};
 use super::fleet::{Service, State};
 use super::inputs::{Inputs, incident_subject};
 use kernel::Command;
@@ -118,11 +118,17 @@ pub(super) fn to_do(cx: &Inputs<'_>) -> Vec<Line> {
 
 /// Returns the guards that block a failover, each with its remedy. Waiting for one's turn is not listed.
 pub(super) fn blocked(cx: &Inputs<'_>) -> Vec<Line> {
+    let shown: HashSet<&str> = cx.services.iter().map(|service| service.name).collect();
+    let causes: HashSet<&str> = cx.services.iter().filter_map(|service| service.stuck_behind()).collect();
     let reason = |service: &Service<'_>| {
         let scenario = service.scenario;
         let reason = match scenario.decision.as_ref()? {
             Decision::Act | Decision::AskApproval { .. } | Decision::Hold(HoldReason::RunActive { .. }) => return None,
             Decision::Hold(HoldReason::AfterService { .. }) if cx.target.service.is_none() => return None,
+            // The cause is named once, on the line of the service that has it.
+            Decision::Hold(HoldReason::ServiceStuck { service: cause, .. }) if shown.contains(cause.as_str()) => {
+                return None;
+            }
             Decision::Alert => {
                 return Some("the mode is alert-only. To allow a failover: `failoverd mode approve`".to_owned());
             }
@@ -138,11 +144,18 @@ pub(super) fn blocked(cx: &Inputs<'_>) -> Vec<Line> {
     };
     let mut down = cx.down_services();
     down.sort_by_key(|service| service.state);
+    let mut lines = Vec::new();
+    for cause in down.extract_if(.., |service| causes.contains(service.name)) {
+        let Some(reason) = reason(cause) else { continue };
+        let text = format!("{}: {reason}.{}", cause.name, cx.describe_dependents(cause.name));
+        let link = Link { text: format!("Decide on {}", cause.name), href: cx.service_href(cause.name) };
+        lines.push(Line { link: Some(link), ..Line::new(Tone::Bad, text) });
+    }
     let items = down.into_iter().filter_map(|service| {
         let tone = if service.state == State::Blocked { Tone::Bad } else { Tone::Plain };
         Some((tone, service.name, reason(service)?))
     });
-    merge_alike(items.collect())
+    truncate_lines(lines).into_iter().chain(merge_alike(items.collect())).collect()
 }
 
 /// Returns the reasons that services could not be failed over now. An outage on the page has priority.

@@ -65,6 +65,7 @@ fn region(count: usize) -> StatusView {
             ..template.clone()
         };
         services.push(RequestedService {
+            impact: Default::default(),
             service: service.clone(),
             scenario: scenario.name.clone(),
             incident: incident.clone(),
@@ -133,11 +134,13 @@ fn declared(state: StandbyState) -> StatusView {
         region: "us-west-2".into(),
         state,
         switchover: Some("switch".into()),
+        write_pause: Some(HumanDuration::secs(240)),
         reprotect: Some("rejoin".into()),
     };
     status.placements = vec![PlacementView {
         service: "shop".into(),
         active: "us-east-1".into(),
+        home: None,
         since: None,
         moved_by: None,
         target: "us-west-2".into(),
@@ -182,7 +185,7 @@ fn outage_says_what_is_down_what_is_asked_and_when_it_is_back() {
     );
     assert_eq!(labels(&live), ["Acknowledge all", "Pause everything"]);
     let map = live.map.unwrap();
-    assert_eq!((map.is_grid, map.regions[0].count, map.regions[0].edges.matches('M').count()), (false, 12, 11));
+    assert_eq!((map.is_grid, map.regions[0].count, map.regions[0].edges.matches('M').count()), (false, 12, 0));
 }
 
 #[test]
@@ -247,12 +250,12 @@ fn search_finds_services_by_name_and_state() {
 fn rejected_commands_have_no_button() {
     let view_as = |role| view(sample::failing_over(), role);
     assert!(labels(&view_as(Role::Viewer)).is_empty());
-    assert_eq!(labels(&view_as(Role::Operator)), ["Acknowledge", "Pause everything", "Pause this run", "Retry"]);
+    assert_eq!(labels(&view_as(Role::Operator)), ["Acknowledge", "Pause everything", "Retry", "Pause this run"]);
     assert!(labels(&view_as(Role::Approver)).contains(&"Skip"));
     let mut status = sample::failing_over();
     status.run.as_mut().unwrap().past_no_return = false;
     status.paused_by = Some("bob".into());
-    assert_eq!(labels(&view(status, Role::Operator)), ["Acknowledge", "Pause this run", "Abort", "Retry"]);
+    assert_eq!(labels(&view(status, Role::Operator)), ["Acknowledge", "Retry", "Pause this run", "Abort"]);
     assert!(!view(region(1), Role::Operator).question.unwrap().may_answer);
 }
 

@@ -1,15 +1,16 @@
 //! The timeline, in sentences. What happens to many services of an event is one entry.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use serde::Serialize;
 
 use super::elements::{Tone, likeness, mask_service};
 use super::inputs::{Inputs, incident_subject};
-use crate::console::snapshot::MAX_RECORDS;
+use super::runs::episode::Planned;
+use crate::console::snapshot::{MAX_RECORDS, SHOW_FINISHED_FOR};
 use crate::report::sentences::{Kind, sentence};
-use kernel::model::WallTime;
 use kernel::model::time_format::format_clock_seconds;
+use kernel::model::{RunResult, WallTime};
 
 /// Maximum number of entries on the overview, and on the page of an event or a service.
 const MAX_ENTRIES: [usize; 2] = [8, 30];
@@ -57,7 +58,7 @@ pub(super) fn entries(cx: &Inputs<'_>) -> Vec<Entry> {
             group.count += 1;
         }
     }
-    let mut groups: Vec<Group<'_>> = groups.into_values().collect();
+    let mut groups: Vec<Group<'_>> = groups.into_values().chain(planned_runs(cx)).collect();
     groups.sort_unstable_by(|a, b| (b.at, b.position, a.service, &a.text).cmp(&(a.at, a.position, b.service, &b.text)));
     let is_sample = cx.snapshot.records.incidents.len() >= MAX_RECORDS && cx.services.len() > MAX_RECORDS;
     let entry = |group: Group<'_>| {
@@ -66,7 +67,7 @@ pub(super) fn entries(cx: &Inputs<'_>) -> Vec<Entry> {
             1 => (format!("{}:", group.service), group.text),
             count => {
                 let bound = if is_sample { "At least " } else { "" };
-                (format!("{bound}{count} services:"), mask_service(&group.text, group.service))
+                (format!("{bound}{count} services:"), for_several(&group.text, group.service))
             }
         };
         let tone = match group.kind {
@@ -78,4 +79,40 @@ pub(super) fn entries(cx: &Inputs<'_>) -> Vec<Entry> {
         Entry { at: group.at, clock: format_clock_seconds(cx.now, group.at), subject, text, tone }
     };
     groups.into_iter().take(MAX_ENTRIES[usize::from(!cx.is_overview())]).map(entry).collect()
+}
+
+/// Rewrites a sentence about one service for all that it applies to.
+fn for_several(text: &str, service: &str) -> String {
+    mask_service(text, service).replace("*-", "").replace('*', "each")
+}
+
+/// Returns the switchovers and reprotects, which belong to no incident.
+fn planned_runs<'a>(cx: &Inputs<'a>) -> Vec<Group<'a>> {
+    let mut groups: Vec<Group<'a>> = Vec::new();
+    // The newest group of each sentence, with its services.
+    let mut newest: HashMap<String, (usize, HashSet<&str>)> = HashMap::new();
+    for run in cx.snapshot.records.runs.iter().rev().filter(|run| cx.shows_run(run)) {
+        let Some((planned, service)) = Planned::of(run).zip(cx.fleet.of_scenario(&run.scenario)) else { continue };
+        let region = run.scenario.as_str().rsplit_once("-to-").map_or("the other region", |(_, to)| to);
+        let (kind, text) = match (planned, run.result) {
+            (Planned::Switchover, None) => (Kind::Progress, format!("The switchover to {region} began.")),
+            (Planned::Switchover, Some(RunResult::Done)) => (Kind::Success, format!("Switched over to {region}.")),
+            (Planned::Switchover, Some(_)) => (Kind::Problem, format!("The switchover to {region} was aborted.")),
+            (Planned::Reprotect, None) => (Kind::Progress, format!("The reprotect of {region} began.")),
+            (Planned::Reprotect, Some(RunResult::Done)) => (Kind::Success, format!("{region} is a standby again.")),
+            (Planned::Reprotect, Some(_)) => (Kind::Problem, format!("The reprotect of {region} was aborted.")),
+        };
+        let at = run.ended.unwrap_or(run.started);
+        if let Some((index, services)) = newest.get_mut(&text)
+            && at.since(groups[*index].at) < SHOW_FINISHED_FOR
+            && services.insert(service.name)
+        {
+            let group = &mut groups[*index];
+            (group.at, group.count) = (group.at.max(at), group.count + 1);
+        } else {
+            newest.insert(text.clone(), (groups.len(), HashSet::from([service.name])));
+            groups.push(Group { at, position: 0, kind, text, service: service.name, count: 1 });
+        }
+    }
+    groups
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::order::{Entry, Queue};
 use super::route::{ReceiverKind, Route};
 use kernel::model::time_format::format_deadline;
-use kernel::model::{EventName, Importance, Notice, NoticeKind, RegionName, Severity, WallTime};
+use kernel::model::{EventName, Importance, Notice, NoticeKind, RegionName, ScenarioName, Severity, WallTime};
 use providers::sdk::traits::OutboxItem;
 
 /// This many pending notices count as a backlog.
@@ -164,6 +164,12 @@ fn incident_digest(items: &[&OutboxItem], newest: &Notice, severities: &[Severit
     }
 }
 
+/// Returns the service of a scenario that a declaration has generated for the loss of `region`, or else its own name.
+/// A stored notice may be older than the settings, so only the name tells.
+fn label<'a>(scenario: &'a ScenarioName, region: &RegionName) -> &'a str {
+    scenario.as_str().rsplit_once(&format!("-{region}-to-")).map_or(scenario.as_str(), |(service, _)| service)
+}
+
 /// Merges the notices of several services in a region. The subject gives their number and the highest severity, and
 /// the body lists each.
 fn regional_digest(
@@ -174,8 +180,10 @@ fn regional_digest(
     let items = by_severity(items, severities);
     let first = &items[0].notice;
     let mut scenarios: Vec<&str> =
-        items.iter().filter_map(|item| item.notice.scenario.as_ref()).map(|name| name.as_str()).collect();
+        items.iter().filter_map(|item| item.notice.scenario.as_ref()).map(|name| label(name, region)).collect();
     scenarios.dedup();
+    let mut names = items.iter().filter_map(|item| item.notice.scenario.as_ref());
+    let noun = if names.all(|name| label(name, region) != name.as_str()) { "services" } else { "scenarios" };
     let severity = first.severity.as_ref();
     let most_severe = items.iter().filter(|item| item.notice.severity.as_ref() == severity).count();
     let severity_suffix =
@@ -187,11 +195,11 @@ fn regional_digest(
         .map(|request| format!(" Answer by {}.", format_deadline(first.at, request.until)))
         .unwrap_or_default();
     let headline = match kind {
-        NoticeKind::IncidentOpened => format!("{region} is DOWN for {count} scenarios{severity_suffix}"),
-        NoticeKind::IncidentClosed => format!("{region}: over for {count} scenarios{severity_suffix}"),
+        NoticeKind::IncidentOpened => format!("{region} is DOWN for {count} {noun}{severity_suffix}"),
+        NoticeKind::IncidentClosed => format!("{region}: over for {count} {noun}{severity_suffix}"),
         NoticeKind::ApprovalAsked => {
             format!(
-                "Fail over {count} scenarios of {region}{severity_suffix}?{deadline_text} `failoverd approve --region {region}`"
+                "Fail over {count} {noun} of {region}{severity_suffix}?{deadline_text} `failoverd approve --region {region}`"
             )
         }
         NoticeKind::IncidentAcknowledged => format!("{region}: {count} incidents are acknowledged{severity_suffix}"),
@@ -201,7 +209,7 @@ fn regional_digest(
         NoticeKind::RunStarted => format!("{region}: {count} failovers have begun{severity_suffix}"),
         NoticeKind::RunRecovered => format!("{region}: {count} services are back{severity_suffix}"),
         NoticeKind::RunEnded => format!("{region}: {count} runs have ended{severity_suffix}"),
-        _ => format!("{region}: {count} scenarios wait{severity_suffix}"),
+        _ => format!("{region}: {count} {noun} wait{severity_suffix}"),
     };
     let names = scenarios.iter().take(MAX_SUBJECT_SCENARIOS).copied().collect::<Vec<_>>().join(", ");
     let overflow = scenarios.len().saturating_sub(MAX_SUBJECT_SCENARIOS);

@@ -60,7 +60,7 @@ fn notify_unknown(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, sc
     if state.truth != Truth::Unknown {
         state.unknown_since = None;
         if std::mem::take(&mut cx.notifier.scenario_mut(index).is_unevaluable) && !state.is_silenced {
-            let subject = format!("the condition of {} can be evaluated again", scenario.name);
+            let subject = format!("the condition of {} can be evaluated again", scenario.label());
             cx.notify_alert(now, NoticeKind::Blind, Importance::Info, Alert::resolved(key()), subject);
         }
         return;
@@ -78,7 +78,7 @@ fn notify_unknown(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, sc
     }
     cx.notifier.scenario_mut(index).is_unevaluable = true;
     let reason = cx.monitor.describe_unknown(&scenario.when, now.mono);
-    let subject = format!("cannot evaluate the condition of {}: {reason}; doing nothing", scenario.name);
+    let subject = format!("cannot evaluate the condition of {}: {reason}; doing nothing", scenario.label());
     cx.notify_alert(now, NoticeKind::Blind, Importance::Page, Alert::firing(key()), subject);
 }
 
@@ -97,7 +97,7 @@ fn notify_flapping(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, s
                 "{} {}: {probe} is flapping; nothing moves by itself until it is steady ({until} at the earliest) or has \
                  been down for {threshold} in all",
                 scenario.severity,
-                scenario.name,
+                scenario.label(),
                 until = format_dated(until),
                 threshold = format_span(DowntimeLimits::for_scenario(scenario).threshold)
             );
@@ -118,7 +118,7 @@ fn notify_flapping(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, s
                 }
                 None => "it has stopped flapping, and the condition is met".to_owned(),
             };
-            let subject = format!("{} {}: {change}: {}", scenario.severity, scenario.name, scenario.when);
+            let subject = format!("{} {}: {change}: {}", scenario.severity, scenario.label(), scenario.when);
             cx.notify(now, NoticeKind::IncidentOpened, Importance::Page, Some(&incident), subject);
         }
         _ => {}

@@ -118,7 +118,7 @@ fn ways_out(cx: GuardContext<'_>, id: &IncidentId, reason: &HoldReason) -> Strin
         }
         None => String::new(),
     };
-    if text.is_empty() { format!(". To see what must change: `failoverd explain {}`", scenario.name) } else { text }
+    if text.is_empty() { format!(". To see what must change: `failoverd explain {}`", scenario.label()) } else { text }
 }
 
 /// True if an approval would start the run, because nothing but restraints hold it.
@@ -180,7 +180,7 @@ pub(crate) fn announce(
                     format!(
                         "{} {}: the failover is {}: {reason}{remedy}",
                         scenario.severity,
-                        scenario.name,
+                        scenario.label(),
                         reason.label(),
                     )
                 };
@@ -188,7 +188,7 @@ pub(crate) fn announce(
             }
         }
         Decision::Alert => {
-            let subject = || format!("{} {}: alert-only, it would act now", scenario.severity, scenario.name);
+            let subject = || format!("{} {}: alert-only, it would act now", scenario.severity, scenario.label());
             notify_once(cx, now, index, id, ("alert", NoticeKind::WouldAct), subject);
         }
         Decision::AskApproval { until } => request_approval(cx, now, index, scenario, id, *until),

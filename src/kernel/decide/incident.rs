@@ -119,7 +119,11 @@ fn open_incident(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, sce
             format!("; {} runs there since {}{}", scenario.service, run.id, failback.unwrap_or_default())
         });
         let moved_note = moved_note.or(serving_note).unwrap_or_default();
-        let subject = format!("{} {}: {}{extent_note}{moved_note}", scenario.severity, scenario.name, scenario.when);
+        let problem = match scenario.declared_direction() {
+            Some(pair) => format!("{} is down in {}", scenario.service, pair.from),
+            None => format!("{}: {}", scenario.name, scenario.when),
+        };
+        let subject = format!("{} {problem}{extent_note}{moved_note}", scenario.severity);
         if let Some(incident) = &incident {
             stop_drill(cx, now, &format!("incident {} of {} opened", incident.id, scenario.name));
         }
@@ -215,7 +219,10 @@ fn close_with_reason(
     if cx.commit(now, Entry::IncidentClosed { incident: incident.id.clone(), why: reason }) {
         cx.notifier.scenario_mut(index).reasons.clear();
         cx.notifier.set_brief(index, false);
-        let subject = format!("{} {} is over", scenario.severity, scenario.name);
+        let subject = match scenario.declared_direction() {
+            Some(_) => format!("{} {}: the outage is over", scenario.severity, scenario.service),
+            None => format!("{} {} is over", scenario.severity, scenario.name),
+        };
         cx.notify(now, NoticeKind::IncidentClosed, Importance::Info, Some(&incident), subject);
         close_public(&mut cx.notify_context(), now, &incident.id);
     }

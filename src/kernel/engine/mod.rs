@@ -15,6 +15,8 @@ mod hanging_commits;
 pub(crate) mod observe;
 mod probe_down;
 pub mod recording;
+#[doc(hidden)]
+pub mod summaries;
 pub(crate) mod views;
 
 use std::sync::Arc;

@@ -53,7 +53,7 @@ pub(crate) fn track_down_probes(
     }
     let was_reported = cx.notifier.scenario_mut(index).probe_down.take().is_some_and(|down| down.reported.is_some());
     if was_reported && truth == Truth::False {
-        let subject = format!("{} {}: all probes are up again", scenario.severity, scenario.name);
+        let subject = format!("{} {}: all probes are up again", scenario.severity, scenario.label());
         let alert = Alert::resolved(AlertKey::new(AlertCause::ProbeDown, &scenario.name));
         notify(cx, now, scenario, Importance::Info, alert, subject);
     }
@@ -133,7 +133,9 @@ fn describe(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, probes: &
     };
     format!(
         "{} {}: {names} {verb} down{backup}. Nothing fails over, because the condition is not met: {}",
-        scenario.severity, scenario.name, scenario.when
+        scenario.severity,
+        scenario.label(),
+        scenario.when
     )
 }
 

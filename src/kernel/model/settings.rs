@@ -93,7 +93,30 @@ pub struct Settings {
     pub maintenance: Vec<PlannedMaintenance>,
 }
 
+/// True if this is the name that a declared service gives its scenario for one direction.
+pub(crate) fn is_generated(name: &ScenarioName, service: &ServiceName, from: &RegionName, to: &RegionName) -> bool {
+    name.as_str() == format!("{service}-{from}-to-{to}")
+}
+
+impl ScenarioSettings {
+    /// Returns its direction if a declared service has generated it.
+    pub(crate) fn declared_direction(&self) -> Option<&RegionPair> {
+        self.regions.as_deref().filter(|pair| is_generated(&self.name, &self.service, &pair.from, &pair.to))
+    }
+
+    /// Returns the name that its user wrote: that of a declared service, or else its own.
+    pub(crate) fn label(&self) -> &str {
+        if self.declared_direction().is_some() { self.service.as_str() } else { self.name.as_str() }
+    }
+}
+
 impl Settings {
+    /// Returns the name that the user of a scenario wrote: that of a declared service, or else its own.
+    #[doc(hidden)]
+    pub fn label<'a>(&'a self, scenario: &'a ScenarioName) -> &'a str {
+        self.scenario(scenario).map_or(scenario.as_str(), ScenarioSettings::label)
+    }
+
     /// Returns the plan with the given name.
     pub fn plan(&self, name: &PlanName) -> Option<&Plan> {
         find_by_name(&self.plans, name, |plan| &plan.name)

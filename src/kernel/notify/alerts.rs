@@ -106,7 +106,7 @@ pub(crate) fn restate_incidents(
     for mut incidents in events.into_values() {
         incidents.sort_unstable_by_key(|incident| (is_quiet(incident), &incident.id));
         let notice = |kind, importance, incident: &Incident, text: String| {
-            let subject = format!("{} {}: {text}", incident.severity, incident.scenario);
+            let subject = format!("{} {}: {text}", incident.severity, settings.label(&incident.scenario));
             build_notice(inputs, now, kind, importance, Some(incident), subject)
         };
         let first = incidents[0];

@@ -74,7 +74,11 @@ pub(crate) fn remind_of_duties(cx: &mut NotifyContext<'_>, now: Now) {
         };
         let subject = format!(
             "{} {}: follow-up {} is open, {due_text}: {} (failoverd follow-up done {id} {})",
-            incident.severity, incident.scenario, duty.name, duty.message, duty.name
+            incident.severity,
+            cx.settings.label(&incident.scenario),
+            duty.name,
+            duty.message,
+            duty.name
         );
         // A reminder is informational while there is time left, and pages once the duty is nearly due.
         let importance = if overdue || is_nearly_due(at, now.wall, duty.remind_before.get()) {

@@ -57,7 +57,7 @@ pub(crate) fn escalate(cx: &mut NotifyContext<'_>, now: Now, id: &IncidentId, fl
         let subject = format!(
             "{} {}: {status_text} {}, escalated to {to}: failoverd ack {name}",
             incident.severity,
-            incident.scenario,
+            cx.settings.label(&incident.scenario),
             whole_seconds(age)
         );
         notify_receivers(cx, now, NoticeKind::Escalated, Importance::Page, id, Some(level.routes.clone()), subject);
@@ -68,7 +68,8 @@ pub(crate) fn escalate(cx: &mut NotifyContext<'_>, now: Now, id: &IncidentId, fl
         }
         let subject = format!(
             "{} {}: NOT ACKNOWLEDGED within {within}: failoverd ack {name}",
-            incident.severity, incident.scenario
+            incident.severity,
+            cx.settings.label(&incident.scenario)
         );
         let routes = incident_receivers(cx.settings, &cx.journal.ledger().incidents[id]);
         notify_receivers(cx, now, NoticeKind::Unanswered, Importance::Page, id, routes, subject);
@@ -114,7 +115,7 @@ pub(crate) fn send_status_update(cx: &mut NotifyContext<'_>, now: Now, id: &Inci
     let subject = format!(
         "{} {}: {} for {}, {}",
         incident.severity,
-        incident.scenario,
+        cx.settings.label(&incident.scenario),
         situation.stage.name(),
         format_span(whole_seconds(now.wall.since(incident.outage_start)).get()),
         situation.doing

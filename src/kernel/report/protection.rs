@@ -13,6 +13,9 @@ pub use crate::report::view::protection::{Protection, Reason, Unprotected};
 
 /// A change is announced once it has lasted this long.
 const DEBOUNCE: Duration = Duration::from_secs(10);
+
+/// It then waits for the changes of other services, so that they share one notice, until it has lasted this long.
+const MAX_DELAY: Duration = Duration::from_secs(30);
 /// A plan whose readiness check fails to run this many times in a row no longer protects its service.
 const MAX_UNCHECKED_ROUNDS: u32 = 3;
 /// Maximum number of services listed in one notice.
@@ -132,7 +135,7 @@ impl Announcer {
         importance: impl Fn(&Protection) -> Importance,
     ) -> Vec<Notice> {
         self.services.retain(|service, _| protections.binary_search_by(|entry| entry.service.cmp(service)).is_ok());
-        let changed = protections.iter().filter(|protection| self.has_changed(now.mono, protection));
+        let changed = self.take_due(now.mono, protections).into_iter();
         let (restored, lost): (Vec<_>, Vec<_>) = changed.partition(|protection| protection.unprotected.is_none());
         let (planned, lost): (Vec<_>, Vec<_>) =
             lost.into_iter().partition(|protection| protection.reason() == Some(Reason::Maintenance));
@@ -160,12 +163,26 @@ impl Announcer {
         key.subject.split(',').filter_map(find).any(|index| is_open(&protections[index]))
     }
 
-    fn has_changed(&mut self, now: MonoTime, protection: &Protection) -> bool {
+    /// Returns the changes to announce now, and records them as announced.
+    fn take_due<'a>(&mut self, now: MonoTime, protections: &'a [Protection]) -> Vec<&'a Protection> {
+        let changes = protections.iter().filter_map(|entry| Some((entry, self.changed_for(now, entry)?)));
+        let (due, recent): (Vec<_>, Vec<_>) = changes.partition(|(_, age)| *age >= DEBOUNCE);
+        if !recent.is_empty() && due.iter().all(|(_, age)| *age < MAX_DELAY) {
+            return Vec::new();
+        }
+        for (entry, _) in &due {
+            self.services.insert(entry.service.clone(), AnnouncedState { reason: entry.reason(), differs_since: None });
+        }
+        due.into_iter().map(|(entry, _)| entry).collect()
+    }
+
+    /// Returns the time for which the service's state has differed from the announced one.
+    fn changed_for(&mut self, now: MonoTime, protection: &Protection) -> Option<Duration> {
         let reason = protection.reason();
         if matches!(reason, Some(Reason::RunActive | Reason::WarmingUp)) {
             // These end by themselves, and runs have notices of their own.
             self.services.entry(protection.service.clone()).and_modify(|announced| announced.differs_since = None);
-            return false;
+            return None;
         }
         // A state that the configuration asks for is not announced at startup.
         let initial = reason.filter(|reason| matches!(reason, Reason::AlertOnly | Reason::NoPlan));
@@ -173,14 +190,10 @@ impl Announcer {
         let announced = announced.or_insert(AnnouncedState { reason: initial, differs_since: None });
         let since = announced.differs_since.take().unwrap_or(now);
         if announced.reason == reason {
-            return false;
+            return None;
         }
-        let is_due = now.since(since) >= DEBOUNCE;
-        match is_due {
-            true => announced.reason = reason,
-            false => announced.differs_since = Some(since),
-        }
-        is_due
+        announced.differs_since = Some(since);
+        Some(now.since(since))
     }
 }
 

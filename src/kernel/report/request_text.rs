@@ -1,11 +1,12 @@
 //! The text of a regional event's approval request.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use crate::model::text::escape_line;
 use crate::model::time_format::{format_allowance, format_deadline, format_span};
 use crate::model::{Severity, WallTime};
-use crate::report::view::{RequestView, RequestedLoss, RequestedService, UnreadyPlan};
+use crate::report::view::{Impact, RequestView, RequestedLoss, RequestedService, StandbyView, UnreadyPlan};
 
 /// Maximum number of services named in a list.
 const MAX_NAMES: usize = 8;
@@ -33,15 +34,67 @@ fn names_where(request: &RequestView, is_match: impl Fn(&RequestedService) -> bo
     Some(list_names(matching.map(|entry| entry.service.as_str()))).filter(|names| !names.is_empty())
 }
 
+/// Returns a space and a sentence on the writes that these failovers give up; nothing if they promote no database.
+#[doc(hidden)]
+pub fn describe_loss<'a>(impacts: impl IntoIterator<Item = &'a Impact>) -> String {
+    let with_data = impacts.into_iter().filter(|impact| impact.loss.is_some() || !impact.promotes.is_empty());
+    let losses: Option<Vec<_>> = with_data.map(|impact| impact.loss).collect();
+    match losses.map(|known| known.into_iter().max()) {
+        None => " The loss of writes is unknown.".to_owned(),
+        Some(None) => String::new(),
+        Some(Some(loss)) if loss.get().is_zero() => " This loses no write.".to_owned(),
+        Some(Some(loss)) => format!(" This loses up to {} of writes.", format_span(loss.get())),
+    }
+}
+
+/// Returns a line for each service with what is done to which server, the largest loss first.
+#[doc(hidden)]
+pub fn describe_impacts<'a>(services: impl IntoIterator<Item = &'a RequestedService>, limit: usize) -> Vec<String> {
+    let mut services: Vec<_> = services.into_iter().filter(|entry| !entry.impact.changes.is_empty()).collect();
+    services.sort_by_key(|entry| Reverse((entry.loss == RequestedLoss::Unknown, entry.impact.loss)));
+    let line = |entry: &&RequestedService| {
+        format!("{}: {}.{}", entry.service, entry.impact.changes.join("; "), describe_loss([&entry.impact]))
+    };
+    let mut lines: Vec<String> = services.iter().take(limit).map(line).collect();
+    if let more @ 1.. = services.len().saturating_sub(limit) {
+        lines.push(format!("And {more} more, which lose no more. `failoverd plan SERVICE` lists their steps."));
+    }
+    lines
+}
+
+/// Returns the sentence on what an abort does not undo.
+#[doc(hidden)]
+pub fn describe_irreversible<'a>(services: impl IntoIterator<Item = &'a RequestedService>) -> Option<String> {
+    let services: Vec<_> = services.into_iter().filter(|entry| entry.impact.irreversible.is_some()).collect();
+    let names = list_names(services.iter().map(|entry| entry.service.as_str()));
+    let change = match services[..] {
+        [] => return None,
+        [only] => only.impact.irreversible.clone()?,
+        _ if services.iter().all(|entry| !entry.impact.promotes.is_empty()) => format!("the promotions of {names}"),
+        _ => format!("the moves of {names}"),
+    };
+    Some(format!("Cannot be undone: {change}."))
+}
+
+/// Returns the sentence on what the switchovers to these standbys cost.
+#[doc(hidden)]
+pub fn describe_write_pause<'a>(standbys: impl IntoIterator<Item = &'a StandbyView>) -> String {
+    match standbys.into_iter().filter_map(|standby| standby.write_pause).max() {
+        Some(pause) => format!("Writes pause for about {}, and none is lost.", format_span(pause.get())),
+        None => "No database moves.".to_owned(),
+    }
+}
+
 /// Formats the request in one line: the problem, the proposed action, the deadline, and the result of not responding.
 pub(crate) fn format_request(request: &RequestView, severity: &Severity, now: WallTime) -> String {
     let region = request.region.as_ref().map_or("a region", |region| region.as_str());
     let to = request.to.as_ref().map(|region| format!(" to {region}")).unwrap_or_default();
     let by = request.until.map(|until| format!(" by {}", format_deadline(now, until))).unwrap_or_default();
+    let loss = describe_loss(request.services.iter().map(|entry| &entry.impact));
     let otherwise = names_where(request, |entry| entry.acts_unanswered)
         .map_or("nothing is done".to_owned(), |names| format!("{names} will fail over"));
     format!(
-        "{severity} {region} is down. Fail over {}{to}? Answer{by}: failoverd approve {}. No answer: {otherwise}.",
+        "{severity} {region} is down. Fail over {}{to}?{loss} Answer{by}: failoverd approve {}. No answer: {otherwise}.",
         count_services(request.service_count()),
         request.event
     )
@@ -64,7 +117,9 @@ pub fn describe_request(request: &RequestView, now: WallTime) -> Vec<String> {
     lines.extend(late.map(|names| format!("RTO missed even with an approval now: {names}")));
     let blocked = request.services.iter().filter_map(|entry| Some((&entry.service, entry.blocked.as_ref()?)));
     lines.extend(blocked.take(MAX_NAMES).map(|(service, reason)| format!("{service} is blocked: {reason}")));
+    lines.extend(describe_irreversible(&request.services));
     lines.extend(describe_missing(request));
+    lines.extend(describe_impacts(&request.services, MAX_NAMES));
     lines.iter().map(|line| escape_line(line).into_owned()).collect()
 }
 

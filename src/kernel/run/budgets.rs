@@ -52,13 +52,15 @@ pub(crate) fn check_budgets(cx: &mut RunContext<'_>, now: Now) {
 fn notify_budget(cx: &mut RunContext<'_>, now: Now, updated: &Budget, fits: bool) {
     let scenario = cx.settings.scenario(&updated.scenario);
     let (total, rto) = (updated.total, updated.rto);
+    let name = cx.settings.label(&updated.scenario);
+    let argument = if name == updated.scenario.as_str() { updated.plan.as_str() } else { name };
     let subject = if fits {
-        format!("{}: plan {} fits into the RTO of {rto} again: it takes {total}", updated.scenario, updated.plan)
+        format!("{}: plan {} fits into the RTO of {rto} again: it takes {total}", name, updated.plan)
     } else {
         format!(
             "{}: plan {} no longer fits into the RTO of {rto}: by what was measured it takes {total} ({} before it \
              begins, p95 {}): failoverd plan {}",
-            updated.scenario, updated.plan, updated.before, updated.p95, updated.plan
+            name, updated.plan, updated.before, updated.p95, argument
         )
     };
     let importance = if fits { Importance::Info } else { Importance::Page };

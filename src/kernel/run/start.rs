@@ -113,7 +113,7 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
     let started = cx.journal.run(&run);
     let note =
         if started.is_outage_switchover() { "; the database works, so it is switched over without loss" } else { "" };
-    let subject = format!("{} {}: run {run} started, {trigger}{note}", scenario.severity, scenario.name);
+    let subject = format!("{} {}: run {run} started, {trigger}{note}", scenario.severity, scenario.label());
     let is_routine = started.is_planned_switchover()
         || trigger.is_automatic_failback()
         || trigger.is_lifting_fence()

@@ -149,10 +149,10 @@ fn parse_order(arguments: &[&str], options: &mut Options<'_>, names: Names<'_>) 
             let modes = [Mode::Auto, Mode::Approve, Mode::AlertOnly];
             Command::Mode { mode: modes.into_iter().find(|mode| mode.to_string() == *name) }
         }
-        ["failover", scenario] => Command::Failover {
-            scenario: names.scenario(scenario)?,
-            allow_data_loss: options.take_duration("--allow-data-loss")?,
-        },
+        ["failover", name] => {
+            names.scope(name.split_once('@').map_or(*name, |(service, _)| service))?;
+            Command::Failover { scenario: (*name).into(), allow_data_loss: options.take_duration("--allow-data-loss")? }
+        }
         ["failback", scenario] => {
             Command::Failback { scenario: names.scenario(scenario)?, discard: options.take("--discard").is_some() }
         }

@@ -44,8 +44,12 @@ fn example_config() -> PathBuf {
 fn help_lists_subcommands_and_exit_codes() {
     let (code, help, _) = run(&["--help"]);
     assert_eq!(code, 0);
-    for word in ["status", "approve", "failover", "explain", "completions", "Exit codes:", "4  the daemon cannot"] {
+    for word in ["status", "approve", "failover", "failback", "--help-all", "Exit codes:", "4  the daemon cannot"] {
         assert!(help.contains(word), "{word} is not in\n{help}");
+    }
+    let (_, all, _) = run(&["--help-all"]);
+    for word in ["explain", "completions"] {
+        assert!(all.contains(word) && !help.contains(word), "{word}");
     }
     assert_eq!(run(&["explode"]).0, 2, "an unknown verb");
     assert_eq!(run(&[]).0, 2, "no verb");

@@ -20,7 +20,7 @@ use kernel::report::view::{EventView, Page};
 /// `failoverd report`.
 #[derive(Clone, Debug, Args)]
 pub struct ReportArgs {
-    /// Incident or regional event to report on
+    /// Incident or regional event to report on, or a service for its newest incident
     pub incident: String,
     /// Report on all services of its regional event, with a section for each
     #[arg(long)]

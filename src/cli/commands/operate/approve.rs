@@ -13,7 +13,7 @@ use crate::cli::context::{Context, confirm, is_interactive, now};
 use crate::cli::exit::{Failure, print_stderr};
 use crate::cli::options::{RegionArgs, without_required_region};
 use crate::cli::render::operate::event::render_unready;
-use crate::cli::render::operate::impact::format_impact;
+use crate::cli::render::operate::impact::{format_impact, format_question};
 use crate::cli::render::operate::incident::render_incident;
 use crate::cli::render::style::Style;
 use kernel::Command;
@@ -24,7 +24,7 @@ use kernel::report::view::{IncidentView, RequestView, StatusView};
 #[derive(Clone, Debug, Args)]
 #[command(mut_arg("except", without_required_region))]
 pub struct ApproveArgs {
-    /// Regional event or incident to approve; optional if only one waits for approval
+    /// Service, regional event or incident to approve; optional if only one waits for approval
     #[arg(conflicts_with_all = ["step", "region"])]
     pub incident: Option<String>,
     /// Answer for a whole region
@@ -111,15 +111,14 @@ pub(crate) async fn approve(context: &Context, args: &ApproveArgs) -> Result<(),
     // An incident that was denied or is blocked by data loss can also be approved by name; the daemon decides the
     // outcome. The approval is bound to the plan as shown now.
     let requested_hash = incident.approval.as_ref().map(|approval| approval.plan_hash.clone());
-    let plan_hash = requested_hash.or_else(|| scenario.and_then(|scenario| scenario.plan_hash));
+    let plan_hash = requested_hash.or_else(|| scenario.as_ref().and_then(|scenario| scenario.plan_hash.clone()));
     // Without a terminal, naming the incident counts as confirmation. The plan hash binds the approval.
     let is_interactive = is_interactive();
     if !args.yes && !is_interactive && args.incident.is_none() {
         return Err(Failure::usage("there is no terminal to ask on: name the incident, or add --yes"));
     }
     if !args.yes && is_interactive {
-        let plan = plan_hash.as_ref().map_or(String::new(), |hash| format!(" by plan {}", hash.short()));
-        confirm(&format!("Fail over{plan} now?"))?;
+        confirm(&scenario.as_ref().map_or_else(|| "Fail over now?".to_owned(), format_question))?;
     }
     let epoch = incident.approval.as_ref().map(|approval| approval.epoch);
     let command =

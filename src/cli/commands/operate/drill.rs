@@ -7,12 +7,13 @@ use crate::cli::context::{Context, confirm, now};
 use crate::cli::exit::{Failure, not_found};
 use crate::cli::options::RegionArgs;
 use crate::cli::render::operate::drill::{render_confirmation, render_drills};
+use crate::cli::service_names::failover_scenario;
 use kernel::Command;
 
 /// `failoverd drill`.
 #[derive(Clone, Debug, Args)]
 pub struct DrillArgs {
-    /// Plan to rehearse
+    /// Service or plan to rehearse
     #[arg(required_unless_present_any = ["list", "region"], conflicts_with_all = ["list", "region"])]
     pub plan: Option<String>,
     /// Rehearse a whole region
@@ -41,6 +42,14 @@ pub(crate) async fn drill(context: &Context, args: &DrillArgs) -> Result<(), Fai
     let Some(plan) = &args.plan else {
         return context.print_view(&view.drills, || render_drills(&view, now(), &context.style));
     };
+    let mut plan = plan.clone();
+    if view.drills.iter().all(|drill| drill.plan.as_str() != plan) {
+        let status = context.client.status().await?;
+        if let Some(failover) = failover_scenario(&status, &plan)?.and_then(|scenario| scenario.plan.as_ref()) {
+            plan = failover.to_string();
+        }
+    }
+    let plan = &plan;
     let plan_drills: Vec<_> = view.drills.iter().filter(|drill| drill.plan.as_str() == plan).collect();
     if plan_drills.is_empty() {
         return Err(not_found("plan with a drill", plan, view.drills.iter().map(|drill| drill.plan.as_str())));

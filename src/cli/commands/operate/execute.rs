@@ -7,7 +7,8 @@ use crate::cli::context::{Context, confirm};
 use crate::cli::exit::Failure;
 use crate::cli::options::parse_key_value;
 use kernel::Command;
-use kernel::model::{HumanDuration, RunKind};
+use kernel::model::{HumanDuration, PlanName, RunKind};
+use kernel::report::view::StatusView;
 
 /// `failoverd execute`.
 #[derive(Clone, Debug, Args)]
@@ -48,14 +49,28 @@ pub(crate) async fn execute(context: &Context, args: &ExecuteArgs) -> Result<(),
         let arguments = if arguments.is_empty() { String::new() } else { format!(" with {}", arguments.join(", ")) };
         confirm(&format!("Run plan {}{arguments} now ({kind})?", args.plan))?;
     }
-    let parameters = args.set.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect();
-    let command = Command::Execute {
-        plan: args.plan.as_str().into(),
-        parameters,
+    let command = |plan: PlanName| Command::Execute {
+        plan,
+        parameters: args.set.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect(),
         kind,
         allow_data_loss: args.allow_data_loss,
         incident: args.incident.as_deref().map(Into::into),
         anyway: args.anyway,
     };
-    start_run(context, command, args.watch).await
+    match start_run(context, command(args.plan.as_str().into()), args.watch).await {
+        Err(failure) if failure.code == "not_found" && args.anyway => {
+            let plan = move_of_service(&context.client.status().await?, args).ok_or(failure)?;
+            start_run(context, command(plan), args.watch).await
+        }
+        result => result,
+    }
+}
+
+/// Returns the failover of the service that is named in place of a plan, or with `--graceful` its switchover.
+fn move_of_service(view: &StatusView, args: &ExecuteArgs) -> Option<PlanName> {
+    let placement = view.placement(&args.plan.as_str().into())?;
+    if args.graceful {
+        return placement.standbys.iter().find(|standby| standby.region == placement.target)?.switchover.clone();
+    }
+    view.scenarios.iter().find(|scenario| scenario.name == placement.scenario)?.plan.clone()
 }

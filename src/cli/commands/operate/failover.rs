@@ -1,21 +1,24 @@
-//! `failoverd failover` and `failoverd failback`: move one service away from its region, and back.
+//! `failoverd failover`: moves one service away from its region. Also the options of `failoverd failback`.
 
 use clap::Args;
 
-use super::watch::start_run;
+use super::watch::{Until, start_run, watch};
 use crate::cli::context::{Context, confirm, now};
 use crate::cli::exit::{Exit, Failure, not_found, print_stderr};
-use crate::cli::options::RegionArgs;
-use crate::cli::render::operate::impact::{format_impact, format_voters};
+use crate::cli::options::{RegionArgs, region_as_destination, region_as_source};
+use crate::cli::render::operate::impact::{format_impact, format_question, format_voters};
 use crate::cli::render::style::sanitize;
+use crate::cli::service_names::failover_scenario;
 use kernel::Command;
 use kernel::model::{HumanDuration, ScenarioName};
+use kernel::report::view::{RunView, ScenarioView, StatusView, StepStateView, StepView};
 
 /// `failoverd failover`.
 #[derive(Clone, Debug, Args)]
+#[command(mut_arg("region", region_as_source))]
 pub struct FailoverArgs {
-    /// Scenario whose plan is run, or SERVICE@REGION to make that region the primary
-    #[arg(required_unless_present = "region", conflicts_with = "region")]
+    /// Service or scenario to fail over, or SERVICE@REGION to make that region the primary
+    #[arg(required_unless_present = "region", conflicts_with = "region", value_name = "SERVICE")]
     pub scenario: Option<String>,
     /// Fail over a whole region
     #[command(flatten)]
@@ -39,9 +42,10 @@ pub struct FailoverArgs {
 
 /// `failoverd failback`.
 #[derive(Clone, Debug, Args)]
+#[command(mut_arg("region", region_as_destination))]
 pub struct FailbackArgs {
-    /// Scenario whose service is moved back
-    #[arg(required_unless_present = "region", conflicts_with = "region")]
+    /// Service to bring back, or a scenario with a `failback` plan
+    #[arg(required_unless_present = "region", conflicts_with = "region", value_name = "SERVICE")]
     pub scenario: Option<String>,
     /// Fail back a whole region
     #[command(flatten)]
@@ -63,7 +67,7 @@ pub struct FailbackArgs {
 /// Returns a [`Failure`] if the scenario is unknown, the user declines, or the request fails.
 pub(crate) async fn failover(context: &Context, args: &FailoverArgs) -> Result<(), Failure> {
     let scenario_name = args.scenario.as_deref().unwrap_or_default();
-    let name = ScenarioName::from(scenario_name);
+    let mut name = ScenarioName::from(scenario_name);
     let mut view = context.client.status().await?;
     if args.without_cluster {
         view.scenarios.iter_mut().for_each(|scenario| scenario.guards.retain(|guard| guard.name != "leads"));
@@ -82,11 +86,17 @@ pub(crate) async fn failover(context: &Context, args: &FailoverArgs) -> Result<(
         };
         format!("{} is active in {}. {cost} Make {region} its primary now?", placement.service, placement.active)
     } else {
-        let scenario = view.scenarios.iter().find(|scenario| scenario.name == name).ok_or_else(|| {
-            not_found("scenario", scenario_name, view.scenarios.iter().map(|scenario| scenario.name.as_str()))
+        let scenario = failover_scenario(&view, scenario_name)?.ok_or_else(|| {
+            not_found("service or scenario", scenario_name, view.scenarios.iter().map(ScenarioView::label))
         })?;
+        if let Some((run, step)) = failed_step(&view, scenario)
+            && scenario.name != name
+        {
+            return retry(context, args, run, step).await;
+        }
+        name = scenario.name.clone();
         print_stderr(&format_impact(scenario, args.allow_data_loss, now(), &context.style));
-        format!("Fail over {name} now?")
+        format_question(scenario)
     };
     print_stderr(&format_voters(&view.vantages));
     if !args.yes {
@@ -97,17 +107,20 @@ pub(crate) async fn failover(context: &Context, args: &FailoverArgs) -> Result<(
     start_run(context, command, args.watch).await
 }
 
-/// Runs `failoverd failback`.
-///
-/// # Errors
-/// Returns a [`Failure`] if the user declines or the request fails.
-pub(crate) async fn failback(context: &Context, args: &FailbackArgs) -> Result<(), Failure> {
-    let name = ScenarioName::from(args.scenario.as_deref().unwrap_or_default());
+/// Returns the scenario's failover and its step, if that has failed and waits for a retry.
+fn failed_step<'a>(view: &'a StatusView, scenario: &ScenarioView) -> Option<(&'a RunView, &'a StepView)> {
+    let run = view.active_runs().iter().find(|run| run.scenario == scenario.name && !run.planned)?;
+    let has_failed = |step: &&StepView| step.state == StepStateView::Parked && step.stopped_by.is_none();
+    Some((run, run.steps.iter().find(has_failed)?))
+}
+
+async fn retry(context: &Context, args: &FailoverArgs, run: &RunView, step: &StepView) -> Result<(), Failure> {
+    print_stderr(&format!("The failover is stopped at {}: {}\n", sanitize(step.name.as_str()), sanitize(&step.detail)));
     if !args.yes {
-        let discard = if args.discard { ", and discard the data that only the old primary has" } else { "" };
-        confirm(&format!("Fail back {name} now{discard}?"))?;
+        confirm("Retry that step?")?;
     }
-    start_run(context, Command::Failback { scenario: name, discard: args.discard }, args.watch).await
+    context.send_command(Command::StepRetry { run: Some(run.id.clone()), all: false, step: step.name.clone() }).await?;
+    if args.watch { watch(context, Until::Ends(run.id.clone())).await } else { Ok(()) }
 }
 
 /// Handles `--without-cluster`: makes the contacted member lead without the cluster, if necessary.

@@ -11,6 +11,7 @@ use crate::cli::exit::{Exit, Failure, not_found, print, print_json};
 use crate::cli::options::Global;
 use crate::cli::render::Style;
 use crate::cli::render::operate::readiness::render_readiness;
+use crate::cli::service_names::{failover_plan, plan_named};
 use crate::readiness::{Baseline, Evaluator, PeerCertificates, ReadinessConfig, baseline_path};
 use kernel::model::{HumanDuration, PlanReadiness};
 use kernel::report::view::ReadinessView;
@@ -21,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// `failoverd readiness`.
 #[derive(Clone, Debug, Args)]
 pub struct ReadinessArgs {
-    /// Show only this plan
+    /// Show only this plan, or the failover of this service
     pub plan: Option<String>,
     /// Make the daemon check now, and wait for the result (role: operator)
     #[arg(long, conflicts_with = "local")]
@@ -48,9 +49,14 @@ pub async fn readiness(global: &Global, args: &ReadinessArgs) -> Result<(), Fail
     let plan_names = view.plans.iter().map(|plan| plan.plan.as_str());
     let plans: Vec<&PlanReadiness> = match &args.plan {
         None => view.plans.iter().collect(),
+        Some(_) if args.local => view.plans.iter().collect(),
         Some(_) if view.rounds == 0 => Vec::new(),
         Some(name) => {
-            let matching = view.plans.iter().find(|plan| plan.plan.as_str() == name);
+            let find = |name: &str| view.plans.iter().find(|plan| plan.plan.as_str() == name);
+            let matching = match find(name) {
+                None => failover_plan(global, name).await.and_then(|plan| find(plan.as_str())),
+                found => found,
+            };
             vec![matching.ok_or_else(|| not_found("plan", name, plan_names))?]
         }
     };
@@ -98,8 +104,9 @@ async fn check_locally(global: &Global, args: &ReadinessArgs) -> Result<Readines
     // A caller who cannot read the stored state sees no diff.
     let stored = state.and_then(|path| Baseline::read(&path).ok()).unwrap_or_default();
     let mut view = ReadinessView { rounds: 1, ..ReadinessView::default() };
+    let only = plan_named(global, &loaded.settings, args.plan.as_deref()).await;
     for plan in &subject.plans {
-        if args.plan.as_ref().is_none_or(|name| plan.name.as_str() == name) {
+        if only.as_ref().is_none_or(|name| plan.name == *name) {
             let last_good = stored.good.get(&plan.name);
             view.plans.push(evaluator.evaluate(&subject, plan, now(), None, &BTreeMap::new(), last_good).await);
         }

@@ -203,7 +203,7 @@ async fn send_all(context: &Context, commands: &[ServiceCommand<'_>]) -> Result<
         // The rest of the batch has been sent too, so its responses are printed before an error ends the command.
         let mut failure = None;
         for ((scenario, _), response) in batch.iter().zip(responses) {
-            let scenario = scenario.name.as_str();
+            let (label, scenario) = (scenario.label(), scenario.name.as_str());
             let (text, line) = match response {
                 Ok(Answer { text, run }) => {
                     let line = json!({ "scenario": scenario, "text": text, "run": run });
@@ -220,7 +220,7 @@ async fn send_all(context: &Context, commands: &[ServiceCommand<'_>]) -> Result<
                 }
             };
             if !context.json {
-                print(&format!("{}: {}\n", sanitize(scenario), kernel::model::text::escape_lines(&text)))?;
+                print(&format!("{}: {}\n", sanitize(label), kernel::model::text::escape_lines(&text)))?;
             }
             results.push(line);
         }
@@ -272,7 +272,7 @@ fn format_impact_table(context: &Context, scenarios: &[&ScenarioView]) -> String
         };
         let plan = scenario.plan.as_ref().map_or("none", |plan| plan.as_str());
         table.add_row([
-            context.style.cell(Tone::Head, scenario.name.as_str()),
+            context.style.cell(Tone::Head, scenario.label()),
             context.style.cell(Tone::Plain, scenario.severity.to_string()),
             context.style.cell(Tone::Plain, time(scenario.outage_start)),
             context.style.cell(Tone::Plain, plan),
@@ -324,6 +324,13 @@ fn region_scenarios<'a>(view: &'a StatusView, scope: &RegionArgs) -> Result<Vec<
         view.scenarios.iter().filter(|scenario| region(scenario) == Some(region_name)).collect();
     if in_region.is_empty() {
         let candidates: BTreeSet<&str> = view.scenarios.iter().filter_map(region).collect();
+        let mut standbys = view.placements.iter().flat_map(|placement| &placement.standbys);
+        if standbys.any(|standby| standby.region.as_str() == region_name) {
+            let message = format!(
+                "no service runs in {region_name}; `failoverd failback --to {region_name}` moves services back there"
+            );
+            return Err(Failure::new(Exit::Failed, "not_found", message));
+        }
         return Err(not_found("region", region_name, candidates.into_iter()));
     }
     let service = |scenario: &'a ScenarioView| scenario.service.as_ref().map(|service| service.as_str());

@@ -71,7 +71,7 @@ pub enum StepCommand {
 pub struct StepArgs {
     /// Name of the step
     pub step: String,
-    /// Run that the step belongs to [default: the active one]
+    /// Service or run that the step belongs to [default: the active one]
     #[arg(long, value_name = "ID")]
     pub run: Option<String>,
 }

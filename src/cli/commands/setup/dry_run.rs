@@ -12,6 +12,7 @@ use crate::cli::options::Global;
 use crate::cli::progress::progress_bar;
 use crate::cli::render::Style;
 use crate::cli::render::setup::plan::{DryRun, DryStep, StepObservation, render_plan};
+use crate::cli::service_names::plan_named;
 use crate::config::Loaded;
 use crate::readiness::{Evaluator, PeerCertificates, ReadinessConfig};
 use kernel::journal::evidence::Budget;
@@ -53,7 +54,8 @@ pub async fn plan(
     set: &[(String, String)],
 ) -> Result<(), Failure> {
     let loaded = load_with_roles(global).await?;
-    DryRunner::new(global, &loaded, timeout).await.run(name, set).await
+    let name = plan_named(global, &loaded.settings, name).await;
+    DryRunner::new(global, &loaded, timeout).await.run(name.as_ref().map(PlanName::as_str), set).await
 }
 
 /// Dry-runs plans of one configuration, with one set of clients.

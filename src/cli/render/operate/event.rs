@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use crate::cli::render::style::{Style, Tone, sanitize};
 use crate::cli::render::time::{format_span, relative, table_time, timestamp};
 use kernel::model::{WallTime, time_format};
-use kernel::report::request_text::{count_services, describe_request, describe_unready, list_names};
+use kernel::report::request_text::{count_services, describe_loss, describe_request, describe_unready, list_names};
 use kernel::report::view::{EventView, MemberState, RequestView, RequestedLoss, StatusView, StopKind};
 
 /// Maximum number of services in the table of a request. The lines below it cover all of them.
@@ -90,10 +90,14 @@ pub(crate) fn render_event(event: &EventView, status: &StatusView, now: WallTime
 
 /// Renders what an approver confirms: each service with its plan and loss, and then the consequences for all.
 pub(crate) fn render_request(request: &RequestView, now: WallTime, style: &Style) -> String {
-    let mut table = style.table(&["WAVE", "SERVICE", "SEV", "PLAN", "BACK AFTER", "RTO ENDS", "LOSS"]);
+    let mut table = style.table(&["WAVE", "SERVICE", "SEV", "BACK AFTER", "RTO ENDS", "LOSS"]);
     for entry in request.services.iter().take(MAX_REQUEST_ROWS) {
         let (tone, loss) = match entry.loss {
-            RequestedLoss::Within => (Tone::Plain, "-".to_owned()),
+            RequestedLoss::Within => match entry.impact.loss {
+                Some(loss) => (Tone::Plain, format_span(loss.get())),
+                None if entry.impact.promotes.is_empty() => (Tone::Plain, "-".to_owned()),
+                None => (Tone::Warn, "not measured".to_owned()),
+            },
             RequestedLoss::Above(loss) => (Tone::Bad, format!("{}, above the RPO", format_span(loss.get()))),
             RequestedLoss::Unknown => (Tone::Bad, "UNKNOWN".to_owned()),
         };
@@ -101,14 +105,12 @@ pub(crate) fn render_request(request: &RequestView, now: WallTime, style: &Style
             style.cell(Tone::Plain, entry.wave.to_string()),
             style.cell(Tone::Head, entry.service.as_str()),
             style.cell(Tone::Plain, entry.severity.to_string()),
-            style.cell(Tone::Plain, entry.plan.as_str()),
             style.cell(Tone::Plain, format_span(entry.back_in.get())),
             style.cell(Tone::Plain, relative(now, entry.deadline)),
             style.cell(tone, loss),
         ]);
     }
-    let mut text =
-        format!("{}\n{}", style.paint(Tone::Head, &sanitize(&question(request))), style.fit(table, &[3, 2, 5]));
+    let mut text = format!("{}\n{}", style.paint(Tone::Head, &sanitize(&question(request))), style.fit(table, &[2, 4]));
     if let more @ 1.. = request.services.len().saturating_sub(MAX_REQUEST_ROWS) {
         let _ = writeln!(text, "and {more} more: `failoverd events {}`", request.event);
     }
@@ -137,7 +139,9 @@ pub(crate) fn render_request_hint(request: &RequestView, now: WallTime, style: &
     let (event, duration) = (&request.event, format_span(request.duration.get()));
     let until = request.until.map(|until| format!(" Answer by {}.", time_format::format_deadline(now, until)));
     let deny = if request.denied_by.is_some() { String::new() } else { format!(" or `failoverd deny {event}`") };
-    let summary = format!("→ {} All back about {duration} later.{}", question(request), until.unwrap_or_default());
+    let loss = describe_loss(request.services.iter().map(|entry| &entry.impact));
+    let summary =
+        format!("→ {}{loss} All back about {duration} later.{}", question(request), until.unwrap_or_default());
     let (summary, commands) = (sanitize(&summary), format!("  `failoverd approve {event}`{deny}"));
     let unready = render_unready(request, style);
     format!("{}\n{unready}{}\n", style.paint(Tone::Warn, &summary), style.paint(Tone::Warn, &commands))

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use super::status::{format_decision, truth_label};
+use crate::cli::render::operate::impact::format_subject;
 use crate::cli::render::style::{Style, Tone, render_table, sanitize};
 use crate::cli::render::time::{format_span, relative, timestamp};
 use kernel::model::{Decision, HoldReason, Mode, Truth, WallTime};
@@ -39,7 +40,7 @@ fn render_overview(scenarios: &[ScenarioView], style: &Style) -> String {
         let mut names: Vec<&str> = blocking_guards(scenario).iter().map(|guard| guard.name.as_str()).collect();
         names.extend(matches!(scenario.decision, Some(Decision::AskApproval { .. })).then_some("approval"));
         table.add_row([
-            style.cell(Tone::Head, scenario.name.as_str()),
+            style.cell(Tone::Head, format_subject(scenario)),
             style.cell(tone, condition),
             style.cell(Tone::Plain, if names.is_empty() { "-".to_owned() } else { names.join(", ") }),
         ]);
@@ -62,7 +63,7 @@ fn render_scenario(scenario: &ScenarioView, all_guards: bool, now: WallTime, sty
     let _ = writeln!(
         text,
         "{}  {}, mode {}: {}",
-        style.paint(Tone::Head, scenario.name.as_str()),
+        style.paint(Tone::Head, &format_subject(scenario)),
         sanitize(&scenario.severity.to_string()),
         scenario.mode,
         style.paint(tone, condition_label)
@@ -144,7 +145,7 @@ fn next_action(scenario: &ScenarioView, now: WallTime) -> String {
         }
         (Some(Decision::Hold(HoldReason::AlreadyRun { run, left: true })), _) => format!(
             "→ {run} has already failed the service over. If it was moved back manually: `failoverd failover {}`.",
-            sanitize(scenario.name.as_str())
+            sanitize(scenario.label())
         ),
         (Some(Decision::Hold(HoldReason::AlreadyRun { run, left: false })), _) => {
             format!("→ It has acted for this incident and will not act again: `failoverd runs {run}`.")

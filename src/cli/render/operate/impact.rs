@@ -16,13 +16,16 @@ pub(crate) fn format_impact(
 ) -> String {
     let mut text = String::new();
     let plan = scenario.plan.as_ref().map_or("none", |plan| plan.as_str());
+    let plan = if scenario.declared_service().is_some() { "the failover" } else { plan };
     let _ = writeln!(text, "  plan         {plan}, takes {}", format_span(scenario.budget.get()));
     if let Some(deadline) = scenario.deadline {
         let _ = writeln!(text, "  RTO          ends {}", timestamp(now, deadline));
     }
     for line in &scenario.stakes {
         let (label, costs) = line.split_once(": ").unwrap_or(("", line));
-        let _ = writeln!(text, "  {:<12} {}", sanitize(label), sanitize(costs));
+        let costs =
+            if label == "changes" { sanitize(costs).replace("; ", "\n               ") } else { sanitize(costs) };
+        let _ = writeln!(text, "  {:<12} {costs}", sanitize(label));
     }
     let is_acceptable = match (scenario.predicted_loss, scenario.rpo) {
         (_, None) => true,
@@ -51,6 +54,25 @@ pub(crate) fn format_impact(
         let _ = writeln!(text, "{}", style.paint(Tone::Warn, &line));
     }
     text
+}
+
+/// Formats a direction of a declared service as `shop (east → west)`, and any other scenario by its name.
+pub(crate) fn format_subject(scenario: &ScenarioView) -> String {
+    match (scenario.declared_service(), &scenario.region, &scenario.fails_over_to) {
+        (Some(service), Some(from), Some(to)) => format!("{service} ({from} → {to})"),
+        _ => scenario.name.to_string(),
+    }
+}
+
+/// Formats the question that follows the impact.
+pub(crate) fn format_question(scenario: &ScenarioView) -> String {
+    let to = scenario.fails_over_to.as_ref().map(|region| format!(" to {region}")).unwrap_or_default();
+    let loss = match (scenario.predicted_loss, scenario.rpo) {
+        (Some(loss), _) => format!(" This loses up to {} of writes.", format_span(loss.get())),
+        (None, Some(_)) => " The loss of writes is unknown.".to_owned(),
+        (None, None) => String::new(),
+    };
+    sanitize(&format!("Fail over {}{to} now?{loss}", scenario.label()))
 }
 
 /// Names the vantages whose votes the decision rests on, if others are silent.

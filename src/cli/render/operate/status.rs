@@ -7,9 +7,11 @@ use super::event::{render_headlines, render_request_hint, render_stopped_groups,
 use super::moves::render_moves;
 use super::run::render_active_within;
 use crate::cli::render::history::scorecard::slo_lines;
+use crate::cli::render::operate::impact::format_subject;
 use crate::cli::render::style::{Style, Tone, render_table, sanitize};
 use crate::cli::render::time::{format_span, format_whole_seconds, relative, timestamp};
 use kernel::model::{Decision, Facts, Health, HoldReason, Readiness, Role, Truth, WallTime, time_format};
+use kernel::report::request_text::list_names;
 use kernel::report::view::{ProbeView, ScenarioView, StatusView};
 
 /// Maximum number of rows in a table. Longer tables show only unhealthy rows.
@@ -86,6 +88,10 @@ fn render_protection(view: &StatusView, style: &Style, max_rows: usize) -> Strin
         (services, 0) => (Tone::Good, format!("all {} services are protected", services.len())),
         (services, count) => (Tone::Bad, format!("unprotected: {count} of {} services", services.len())),
     };
+    // "Protected" says that a failover is possible. Alone at the top, it would read as "all is well".
+    let outages = view.scenarios.iter().filter(|scenario| scenario.incident.is_some() && scenario.recovered.is_none());
+    let down = list_names(outages.filter_map(|scenario| Some(scenario.declared_service()?.as_str())));
+    let (tone, first) = if down.is_empty() { (tone, first) } else { (Tone::Bad, format!("DOWN: {down}; {first}")) };
     let mut text = format!("{}\n", style.paint(tone, &sanitize(&first)));
     let shown = max_incidents(max_rows);
     for entry in unprotected.iter().take(shown).filter(|_| view.protection.len() > 1) {
@@ -218,7 +224,9 @@ fn warnings(view: &StatusView, now: WallTime) -> Vec<String> {
 }
 
 fn render_scenarios(view: &StatusView, now: WallTime, style: &Style, max_rows: usize) -> String {
-    let mut table = style.table(&["SCENARIO", "SEV", "MODE", "CONDITION", "DECISION", "PLAN / RTO", "LOSS / RPO"]);
+    let is_declared = view.scenarios.iter().all(|scenario| scenario.declared_service().is_some());
+    let subject = if is_declared { "SERVICE" } else { "SCENARIO" };
+    let mut table = style.table(&[subject, "SEV", "MODE", "CONDITION", "DECISION", "PLAN / RTO", "LOSS / RPO"]);
     let is_quiet = |scenario: &ScenarioView| scenario.truth == Truth::False && scenario.incident.is_none();
     let (shown, more) = limit_rows("scenarios", &view.scenarios, max_rows, is_quiet);
     if shown.is_empty() {
@@ -227,7 +235,7 @@ fn render_scenarios(view: &StatusView, now: WallTime, style: &Style, max_rows: u
     for scenario in shown {
         let (tone, truth) = truth_label(scenario.truth);
         table.add_row([
-            style.cell(Tone::Head, scenario.name.as_str()),
+            style.cell(Tone::Head, format_subject(scenario)),
             style.cell(Tone::Plain, scenario.severity.to_string()),
             style.cell(Tone::Plain, scenario.mode.to_string()),
             style.cell(tone, truth),
@@ -366,9 +374,9 @@ fn hint(scenario: &ScenarioView, now: WallTime) -> Option<String> {
         }
         _ => scenario
             .remedy()
-            .unwrap_or_else(|| format!("`failoverd incidents {incident}`, `failoverd explain {}`", scenario.name)),
+            .unwrap_or_else(|| format!("`failoverd incidents {incident}`, `failoverd explain {}`", scenario.label())),
     };
-    Some(format!("→ {} {}{extent}{since}{deadline}\n  {action}", sanitize(&scenario.severity.0), scenario.name))
+    Some(format!("→ {} {}{extent}{since}{deadline}\n  {action}", sanitize(&scenario.severity.0), scenario.label()))
 }
 
 fn render_vantages(view: &StatusView, now: WallTime, style: &Style) -> String {

@@ -45,17 +45,37 @@ pub(super) fn step_buttons(cx: &Inputs<'_>, run: &RunView, view: &StepView) -> V
     proceed.into_iter().chain(skip).collect()
 }
 
-/// Returns the lines for the stopped and the paused runs. A single one has none: it is open in the chart.
+/// Returns the step that waits for an operator, if the page has only one. Its buttons are at the top.
+pub(super) fn only_stopped_step<'a>(cx: &Inputs<'a>) -> Option<(&'a RunView, &'a StepView)> {
+    let runs = cx.status.active_runs().iter().filter(|run| cx.shows_run(run));
+    let steps = runs.flat_map(|run| run.steps.iter().map(move |step| (run, step)));
+    let mut stopped = steps.filter(|(_, step)| step.state == StepStateView::Parked);
+    match (stopped.next(), stopped.next()) {
+        (only, None) => only,
+        _ => None,
+    }
+}
+
+fn only_stopped_line(cx: &Inputs<'_>) -> Option<Line> {
+    let (run, step) = only_stopped_step(cx)?;
+    let name = cx.fleet.of_scenario(&run.scenario).map_or(run.scenario.as_str(), |service| service.name);
+    let reason = step.detail.trim_end_matches('.');
+    let text = format!("{name} is stopped at {}: {reason}.{}", step.name, cx.describe_dependents(name));
+    Some(Line::new(Tone::Bad, text).with_buttons(step_buttons(cx, run, step)))
+}
+
+/// Returns the lines for the stopped and the paused runs.
 pub(in crate::console::live) fn stopped_lines(cx: &Inputs<'_>) -> Vec<Line> {
     let active = cx.status.active_runs().iter().filter(|run| cx.shows_run(run));
     let shown: HashMap<&RunId, &RunView> = active.clone().map(|run| (&run.id, run)).collect();
     let mut groups = cx.status.stopped_groups();
     groups.iter_mut().for_each(|group| group.steps.retain(|step| shown.contains_key(&step.run)));
     groups.retain(|group| !group.steps.is_empty());
+    let mut lines = Vec::new();
     if groups.iter().map(|group| group.steps.len()).sum::<usize>() < 2 {
         groups.clear();
+        lines.extend(only_stopped_line(cx));
     }
-    let mut lines = Vec::new();
     let retryable = || groups.iter().filter(|group| group.kind != StopKind::Approval);
     if retryable().count() > 1 {
         let steps: Vec<StepRef> = retryable().flat_map(|group| group.steps.iter().cloned()).collect();

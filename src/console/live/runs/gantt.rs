@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::controls::{run_buttons, step_buttons};
+use super::controls::{only_stopped_step, run_buttons, step_buttons};
+use super::episode::{Episode, Planned};
 use super::schedule::{Period, ScheduledStep, expected_end, is_due, is_stopped, needs_operator, schedule};
 use crate::console::live::elements::{Button, Tone, round_percent};
 use crate::console::live::figures::all_back;
@@ -187,16 +188,22 @@ fn entries<'a>(cx: &Inputs<'a>) -> Vec<Entry<'a>> {
     let records = &cx.snapshot.records;
     let finished: HashSet<&RunId> = records.runs.iter().filter(|run| run.ended.is_some()).map(|run| &run.id).collect();
     let active = cx.status.active_runs().iter().filter(|run| !finished.contains(&run.id) && cx.shows_run(run));
+    let episode = Episode::of(cx);
     let mut entries: Vec<Entry<'a>> = active.map(|run| run_entry(cx, run)).collect();
+    if matches!(episode, Episode::Switchover { .. }) {
+        // A service that has moved counts as done while its old region becomes a standby.
+        let is_reprotect = |entry: &Entry<'_>| entry.run.and_then(Planned::of) == Some(Planned::Reprotect);
+        entries.retain(|entry| entry.state == State::Stopped || !is_reprotect(entry));
+    }
+    let is_outage = matches!(episode, Episode::Outage { .. });
     let mut listed: HashSet<&str> =
-        entries.iter().filter(|entry| entry.outage.is_some()).map(|entry| entry.name).collect();
+        entries.iter().filter(|entry| !is_outage || entry.outage.is_some()).map(|entry| entry.name).collect();
     let is_recent = |at: WallTime| !cx.is_overview() || cx.now.since(at) < SHOW_FINISHED_FOR;
-    let is_outage = cx.services.iter().any(|service| service.is_down);
     for run in records.runs.iter().filter(|run| run.ended.is_some_and(is_recent) && cx.shows_run(run)) {
         let entry = run_entry(cx, run);
         // An earlier run does not stand in for a service that is down now.
         let is_superseded = |service: &Service<'_>| service.is_down && service.state != State::Blocked;
-        let is_relevant = !is_outage || entry.outage.is_some();
+        let is_relevant = episode.includes(run, entry.service);
         if is_relevant && !entry.service.is_some_and(is_superseded) && listed.insert(entry.name) {
             entries.push(entry);
         }
@@ -221,6 +228,8 @@ fn entries<'a>(cx: &Inputs<'a>) -> Vec<Entry<'a>> {
             };
             let remaining = service.expected_back.map(|end| (start(end).max(cx.now), end));
             entries.push(Entry { remaining, outage: service.outage(), ..entry });
+        } else if !is_outage && service.switching_to().is_some() {
+            entries.push(Entry { state: State::Queued, ..entry });
         } else if let Some(member) = member.filter(|member| member.run.is_some() && member.back.is_some_and(is_recent))
         {
             // Its run is not among the newest of a large outage.
@@ -288,7 +297,11 @@ pub(in crate::console::live) fn gantt(cx: &Inputs<'_>, has_stopped_lines: bool) 
     let all = if deadline.is_some() { "All back" } else { "Ended" };
     let ending = back.map(|at| format!(" {all} at {} UTC.", format_clock_seconds(cx.now, at))).unwrap_or_default();
     Some(Gantt {
-        title: if is_forecast { "Forecast" } else { "Runs" },
+        title: match Episode::of(cx) {
+            _ if is_forecast => "Forecast",
+            Episode::Switchover { .. } => "Switchover",
+            _ => "Runs",
+        },
         summary: if is_forecast {
             ending.trim().to_owned()
         } else {
@@ -432,10 +445,12 @@ fn step_row(cx: &Inputs<'_>, axis: &Axis, run: &RunView, scheduled: &ScheduledSt
         StepStateView::Verifying => (Tone::Busy, "verifying"),
         StepStateView::Done => (Tone::Good, "done"),
         StepStateView::AlreadyDone => (Tone::Good, "was done"),
+        StepStateView::Failed if run.aborting_by.is_none() => (Tone::Plain, "failed, went on"),
         StepStateView::Parked | StepStateView::Failed => (Tone::Bad, "failed"),
         StepStateView::Skipped => (Tone::Plain, "skipped"),
         StepStateView::Compensated => (Tone::Plain, "undone"),
     };
+    let is_at_top = || step.state == StepStateView::Parked && only_stopped_step(cx).is_some();
     let is_over = step.state.is_terminal() || run.ended.is_some();
     let estimate = format_span(step.estimate.get());
     let details = [format!("{} {}", step.kind, step.target), step.detail.clone()];
@@ -454,9 +469,12 @@ fn step_row(cx: &Inputs<'_>, axis: &Axis, run: &RunView, scheduled: &ScheduledSt
             remaining: (!is_over).then(|| axis.bar((start.max(cx.now), end))),
             ..Track::default()
         },
-        details: details.into_iter().filter(|text| tone <= Tone::Busy && !text.is_empty()).collect(),
+        details: details
+            .into_iter()
+            .filter(|text| (tone <= Tone::Busy || step.state == StepStateView::Failed) && !text.is_empty())
+            .collect(),
         output: step.output.join("\n"),
         is_point_of_no_return: run.point_of_no_return.as_ref() == Some(&step.name),
-        buttons: if is_waiting { step_buttons(cx, run, step) } else { Vec::new() },
+        buttons: if is_waiting && !is_at_top() { step_buttons(cx, run, step) } else { Vec::new() },
     }
 }

@@ -6,6 +6,7 @@ use sha2::{Digest, Sha256};
 
 use crate::decide::approval::authorization::{current_authorization, valid_approvals};
 use crate::decide::approval::forecast::forecast;
+use crate::decide::approval::impact::impact;
 use crate::decide::context::Inputs;
 use crate::decide::guards::limits::restraint;
 use crate::decide::guards::target::data_loss_hold;
@@ -166,6 +167,7 @@ fn build_request(
                 && unproven_benefit(inputs, now, candidate.index).is_none()
                 && restraint(inputs, now, candidate.index).is_none(),
             blocked: blocking_reason(incident),
+            impact: impact(inputs, now, scenario),
         });
     }
     services.sort_by_cached_key(|entry| (entry.wave, inputs.decider.severity_rank(&entry.severity)));

@@ -1,5 +1,6 @@
 //! The text of an approval request, including the cost of waiting and the cost of failing over.
 
+use crate::decide::approval::impact::impact;
 use crate::decide::context::Inputs;
 use crate::decide::decider::Decider;
 use crate::decide::guards::limits::restraint;
@@ -12,16 +13,30 @@ use crate::model::{EffectKind, HumanDuration, Now, OnNoAnswer, PlanName, Scenari
 use crate::plan::moves::effect;
 use crate::plan::resolver_time;
 use crate::plan::{home_region, target_region};
+use crate::report::request_text::describe_loss;
 use crate::report::slo::error_budget;
 
-/// Returns one line on the cost of waiting and one on the cost of acting.
+/// Returns one line on the cost of waiting and one on the cost of acting, and then the changes.
 pub(crate) fn describe_stakes(
     inputs: Inputs<'_>,
     now: Now,
     scenario: &ScenarioSettings,
     outage_start: WallTime,
 ) -> Vec<String> {
-    vec![cost_of_waiting(inputs, now, scenario, outage_start), cost_of_acting(inputs, now, scenario)]
+    let costs = [cost_of_waiting(inputs, now, scenario, outage_start), cost_of_acting(inputs, now, scenario)];
+    costs.into_iter().chain(describe_changes(inputs, now, scenario)).collect()
+}
+
+/// Returns one line on what the plan does to which server, and one on what cannot be undone.
+pub(crate) fn describe_changes(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> Vec<String> {
+    let (impact, mut lines) = (impact(inputs, now, scenario), Vec::new());
+    if !impact.changes.is_empty() {
+        lines.push(format!("changes: {}", impact.changes.join("; ")));
+    }
+    if let Some(change) = impact.irreversible {
+        lines.push(format!("irreversible: {change}"));
+    }
+    lines
 }
 
 fn cost_of_acting(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> String {
@@ -57,8 +72,13 @@ pub(crate) fn format_approval_request(
 ) -> String {
     let Inputs { settings, decider, .. } = inputs;
     let scenario = &settings.scenarios[index];
-    let ScenarioSettings { severity, name, .. } = scenario;
-    let down = incident.extent.as_ref().map(|extent| format!(": {} down", extent.brief())).unwrap_or_default();
+    let (severity, name) = (&scenario.severity, scenario.label());
+    let down = match (scenario.declared_direction(), &incident.extent) {
+        (Some(pair), _) => format!(" is down in {}", pair.from),
+        (None, Some(extent)) => format!(": {} down", extent.brief()),
+        (None, None) => String::new(),
+    };
+    let loss = describe_loss([&impact(inputs, now, scenario)]);
     let since = time_format::format_clock(now.wall, incident.outage_start);
     let no_quorum = no_quorum_reason(inputs.monitor, decider, now, index, scenario);
     let doubt = unproven_benefit(inputs, now, index);
@@ -84,7 +104,7 @@ pub(crate) fn format_approval_request(
     };
     let deadline = time_format::format_deadline(now.wall, until);
     format!(
-        "{severity} {name}{down} since {since}.{notes} {action}? {answer} by {deadline}: failoverd approve {}. No answer: {otherwise}.",
+        "{severity} {name}{down} since {since}.{notes} {action}?{loss} {answer} by {deadline}: failoverd approve {}. No answer: {otherwise}.",
         incident.id
     )
 }

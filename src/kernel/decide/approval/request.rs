@@ -206,7 +206,9 @@ fn send_single_request(cx: &mut DecideContext<'_>, now: Now, due: &DueRequest) {
     let scenario = &cx.settings.scenarios[index];
     let subject = format_approval_request(cx.inputs(), now, index, incident, due.deadline);
     let mut lines = describe_stakes(cx.inputs(), now, scenario, incident.outage_start);
-    lines.push(format!("plan {} ({})", plan_name(scenario), request.plan_hash.short()));
+    if scenario.declared_direction().is_none() {
+        lines.push(format!("plan {} ({})", plan_name(scenario), request.plan_hash.short()));
+    }
     send_request(cx, now, due, &subject, &lines);
 }
 

@@ -16,6 +16,8 @@ enum DependencyState {
     Recovering(String),
     /// The service needs an operator.
     Stuck(String),
+    /// The service itself waits for one that needs an operator. Only that one is worth naming.
+    Behind(HoldReason),
 }
 
 /// Returns the guard that makes a service wait for its dependencies, and reports one that cannot be recovered.
@@ -29,6 +31,7 @@ pub(crate) fn dependency_guard(cx: GuardContext<'_>) -> Guard {
             Some(HoldReason::AfterService { service: service.clone(), what: detail })
         }
         DependencyState::Stuck(detail) => Some(HoldReason::ServiceStuck { service: service.clone(), what: detail }),
+        DependencyState::Behind(cause) => Some(cause),
     });
     Guard::new(GuardName::After, hold_reason)
 }
@@ -38,7 +41,7 @@ fn dependency_state(inputs: Inputs<'_>, service: &ServiceName, now: Now) -> Depe
     for (_, scenario) in inputs.decider.services().scenarios(inputs.settings, service) {
         let state = scenario_recovery_state(inputs, scenario, now);
         match state {
-            DependencyState::Stuck(_) => return state,
+            DependencyState::Stuck(_) | DependencyState::Behind(_) => return state,
             DependencyState::Recovering(_) => worst = state,
             DependencyState::Recovered => {}
         }
@@ -81,6 +84,10 @@ fn scenario_recovery_state(inputs: Inputs<'_>, scenario: &ScenarioSettings, now:
         Some(Decision::Hold(HoldReason::ExplainedBy { .. })) => DependencyState::Recovered,
         _ if incident.is_asked_despite_restraint() && incident.answered.is_none() => {
             DependencyState::Recovering("it waits for an approval".to_owned())
+        }
+        Some(Decision::Hold(cause @ HoldReason::ServiceStuck { .. })) => DependencyState::Behind(cause.clone()),
+        Some(Decision::Hold(HoldReason::AfterService { service, .. })) => {
+            DependencyState::Recovering(format!("it waits for {service}"))
         }
         Some(Decision::Hold(reason)) if reason.pages() || *reason == HoldReason::NoPlan => {
             DependencyState::Stuck(reason.to_string())

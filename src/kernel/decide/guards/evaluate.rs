@@ -191,7 +191,7 @@ fn denial_guard(cx: GuardContext<'_>) -> Guard {
 pub(crate) fn standalone_guard(cx: GuardContext<'_>) -> Option<Guard> {
     cx.inputs.status.is_standalone().then(|| {
         let what =
-            format!("without the cluster, runs start only on command: `failoverd failover {}`", cx.scenario.name);
+            format!("without the cluster, runs start only on command: `failoverd failover {}`", cx.scenario.label());
         Guard::new(GuardName::Cluster, Some(HoldReason::StateInDoubt { what }))
     })
 }

@@ -17,7 +17,7 @@ pub(crate) fn describe_conflict(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, conf
             "another daemon, {}, manages the same database with a state of its own, so this one changes nothing. Stop \
              one of them, or make them members of one cluster. If it was lost with its region: `failoverd failover {}`",
             other_daemon(inputs.ledger, service).unwrap_or_default(),
-            leg.scenario.name
+            leg.scenario.label()
         ),
         Conflict::UnknownEpoch if !inputs.status.can_skip_epochs() => format!(
             "a target holds epoch {}, so the state is older than the servers. It cannot be adopted until every member \

@@ -138,7 +138,7 @@ pub(crate) fn notify_two_primaries(
         None => (Importance::Info, "one primary again".to_owned()),
     };
     let about = Some((scenario.name.clone(), scenario.severity.clone()));
-    let subject = format!("{} {}: {message}", scenario.severity, scenario.name);
+    let subject = format!("{} {}: {message}", scenario.severity, scenario.label());
     cx.notify_of_scenario(now, NoticeKind::TwoPrimaries, importance, about, subject);
     reported.filter(|_| !is_fence_started).map(|(old, _)| old)
 }

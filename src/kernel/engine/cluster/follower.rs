@@ -32,7 +32,7 @@ pub(crate) fn not_leading(settings: &Settings, status: &DaemonStatus) -> Refusal
     let hint = match status.membership() {
         Membership::Follows { leader: Some(leader) } => &format!("{leader} is the leader: send the command there"),
         _ if status.store_error().is_some() => {
-            "there is no leader, because etcd cannot be used: `failoverd failover SCENARIO --without-cluster` works \
+            "there is no leader, because etcd cannot be used: `failoverd failover SERVICE --without-cluster` works \
              without it"
         }
         _ => "there is no leader: wait for the election, or see `failoverd members`",

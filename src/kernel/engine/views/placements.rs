@@ -1,11 +1,15 @@
 //! Builds the views of the services that have several regions, and of the roles of targets.
 
+use std::time::Duration;
+
 use crate::decide::context::Inputs;
 use crate::decide::roles::standby::standby_state;
 use crate::decide::roles::stored::{Leg, active_legs};
 use crate::decide::roles::target::{best_leg, open_incident};
 use crate::journal::state::ledger::Ledger;
-use crate::model::{Now, ServiceSettings};
+use crate::model::{EffectKind, HumanDuration, Now, ServiceSettings};
+use crate::plan::moves::effect;
+use crate::plan::{ancestors, critical_path_total, resolver_time};
 use crate::report::view::{PlacementView, StandbyView, TargetRoleView};
 
 /// Returns the views, sorted by service.
@@ -22,6 +26,7 @@ fn placement_view(inputs: Inputs<'_>, now: Now, service: &ServiceSettings) -> Op
         region: leg.pair.to.clone(),
         state: standby_state(inputs, now, *leg),
         switchover: leg.pair.switchover.clone(),
+        write_pause: write_pause(inputs, *leg),
         reprotect: leg.pair.reprotect.clone(),
     };
     let running = legs.iter().find(|leg| leg.active_run(inputs.ledger).is_some_and(|run| run.is_switchover()));
@@ -33,6 +38,7 @@ fn placement_view(inputs: Inputs<'_>, now: Now, service: &ServiceSettings) -> Op
         dormant: dormant.collect(),
         service: service.name.clone(),
         active: target.pair.from.clone(),
+        home: placement.regions.first().cloned(),
         since: roles.and_then(|roles| roles.moved_at),
         moved_by: roles.and_then(|roles| roles.moved_by.clone()),
         target: target.pair.to.clone(),
@@ -42,6 +48,20 @@ fn placement_view(inputs: Inputs<'_>, now: Now, service: &ServiceSettings) -> Op
         switching_to: running.map(|leg| &leg.pair.to).or(requested).cloned(),
         next_switchover: schedule.and_then(|times| times.schedule.next_after(now.wall, &times.blocked)),
     })
+}
+
+/// Returns the time from the fence of a switchover until its clients have moved.
+fn write_pause(inputs: Inputs<'_>, leg: Leg<'_>) -> Option<HumanDuration> {
+    let plan = inputs.settings.plan(leg.pair.switchover.as_ref()?)?;
+    let first = plan.steps.iter().find(|step| matches!(effect(step), Some(EffectKind::Fence | EffectKind::Promote)))?;
+    let earlier = ancestors(plan, &first.name);
+    let pause = critical_path_total(plan, |step| {
+        if earlier.contains(&step.name) {
+            return Duration::ZERO;
+        }
+        inputs.ledger.measured_p95(&plan.name, &step.name, &step.work.kind()).unwrap_or(step.estimate.get())
+    });
+    Some(HumanDuration(pause + resolver_time(plan)))
 }
 
 /// Returns the roles of targets that another server has than the configuration says.

@@ -167,6 +167,23 @@ pub struct RequestedService {
     pub acts_unanswered: bool,
     /// The reason that a guard would keep it from starting even with an approval.
     pub blocked: Option<String>,
+    /// What an approval changes and gives up.
+    #[serde(default)]
+    pub impact: Impact,
+}
+
+/// What a failover changes and gives up.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Impact {
+    /// The predicted data loss; `None` if it is unknown, or if nothing is promoted.
+    pub loss: Option<HumanDuration>,
+    /// The servers that are promoted. A promotion cannot be undone.
+    pub promotes: Vec<String>,
+    /// The changes in their order, each with what it acts on.
+    pub changes: Vec<String>,
+    /// The change from which on an abort no longer undoes the run.
+    pub irreversible: Option<String>,
 }
 
 /// A predicted data loss relative to the RPO.

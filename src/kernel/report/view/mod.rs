@@ -16,7 +16,9 @@ mod status;
 mod stopped;
 
 pub use cluster::{MemberView, MembershipView};
-pub use event::{EventMember, EventView, MemberState, RequestView, RequestedLoss, RequestedService, UnreadyPlan};
+pub use event::{
+    EventMember, EventView, Impact, MemberState, RequestView, RequestedLoss, RequestedService, UnreadyPlan,
+};
 pub use incident::{ApprovalView, IncidentView, TimelineView};
 pub use notification::{DeclaredView, DutyView, EscalationView, NoticeState, NoticeView};
 pub use page::Page;

@@ -5,7 +5,9 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Assignment, PlanName, RegionName, RunId, ScenarioName, ServiceName, TargetRole, WallTime};
+use crate::model::{
+    Assignment, HumanDuration, PlanName, RegionName, RunId, ScenarioName, ServiceName, TargetRole, WallTime,
+};
 
 /// A role of a target that a run has given to another server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -25,6 +27,9 @@ pub struct PlacementView {
     pub service: ServiceName,
     /// The region in which it runs.
     pub active: RegionName,
+    /// The first of its `regions`, to which `failoverd failback` returns it.
+    #[serde(default)]
+    pub home: Option<RegionName>,
     /// The time of its last move; `None` if it has never moved.
     pub since: Option<WallTime>,
     /// The run that made the last move; `None` if there was none, or if it was made by hand.
@@ -55,6 +60,9 @@ pub struct StandbyView {
     /// The plan that switches the service over to it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub switchover: Option<PlanName>,
+    /// The time for which that switchover is expected to pause writes; `None` without a database.
+    #[serde(default)]
+    pub write_pause: Option<HumanDuration>,
     /// The plan that makes it a standby again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reprotect: Option<PlanName>,

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::decision_code;
+use crate::model::settings::is_generated;
 use crate::model::{
     Choice, Decision, Extent, HumanDuration, IncidentId, Mode, PlanHash, PlanName, ProbeName, RegionName, RunId,
     ScenarioName, ServiceName, Severity, Truth, WallTime, Writes,
@@ -88,6 +89,19 @@ pub struct ScenarioView {
 }
 
 impl ScenarioView {
+    /// Returns the declared service that has generated this scenario.
+    #[doc(hidden)]
+    pub fn declared_service(&self) -> Option<&ServiceName> {
+        let (from, to) = (self.region.as_ref()?, self.fails_over_to.as_ref()?);
+        self.service.as_ref().filter(|service| is_generated(&self.name, service, from, to))
+    }
+
+    /// Returns the name that its user wrote: that of a declared service, or else its own.
+    #[doc(hidden)]
+    pub fn label(&self) -> &str {
+        self.declared_service().map_or(self.name.as_str(), ServiceName::as_str)
+    }
+
     /// Returns the command with which an operator can let the scenario act.
     pub fn remedy(&self) -> Option<String> {
         match &self.decision {

@@ -17,7 +17,9 @@ use super::scenario::{MovedView, ScenarioView};
 use super::stopped::{StoppedGroup, group_stopped};
 use crate::journal::evidence::Budget;
 use crate::model::settings::{index_by_name, scenario_position};
-use crate::model::{Epoch, EventName, MaintenanceWindow, Mode, ProbeName, ScenarioName, ServiceName, WallTime};
+use crate::model::{
+    Epoch, EventName, MaintenanceWindow, Mode, PlanName, ProbeName, ScenarioName, ServiceName, WallTime,
+};
 use crate::report::scorecard::GradeCount;
 use crate::report::slo::ServiceLevel;
 
@@ -162,6 +164,20 @@ pub enum FileState {
 }
 
 impl StatusView {
+    /// Returns the declared service whose next failover or switchover this plan is, or else the plan's own name.
+    #[doc(hidden)]
+    pub fn plan_label<'a>(&'a self, plan: &'a PlanName) -> &'a str {
+        let owner = self.scenarios.iter().find_map(|scenario| {
+            let placement = self.placement(scenario.service.as_ref()?).filter(|own| own.scenario == scenario.name)?;
+            let target = placement.standbys.iter().find(|standby| standby.region == placement.target)?;
+            if [&scenario.plan, &target.switchover].iter().all(|own| own.as_ref() != Some(plan)) {
+                return None;
+            }
+            scenario.declared_service()
+        });
+        owner.map_or(plan.as_str(), |service| service.as_str())
+    }
+
     /// Returns the active runs, most urgent first. Also works for older daemons that report only one run.
     pub fn active_runs(&self) -> &[RunView] {
         if self.runs.is_empty() { self.run.as_slice() } else { &self.runs }

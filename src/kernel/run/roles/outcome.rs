@@ -17,7 +17,7 @@ use crate::journal::roles::PendingRegion;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
 use crate::model::response::saved_copy::SavedCopy;
-use crate::model::{EffectKind, Importance, Now, RunId, RunResult, Settings, StepEnd, Truth};
+use crate::model::{EffectKind, Importance, Notice, NoticeKind, Now, RunId, RunResult, Settings, StepEnd, Truth};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 
@@ -76,15 +76,14 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
         list_copies(cx, now, leg, copies);
         let summary = format!("{summary} (run {id})");
         if has_writes {
-            // This page has an alert of its own, because that of the run ends with it.
-            leg.notify(cx, now, Importance::Page, format!("{}: {summary}", leg.service()));
+            page_about_leftovers(cx, now, leg, id, format!("{}: {summary}", leg.service()));
         }
         if let Some(incident) = incident {
             nothing_depends_on(cx.commit(now, RoleChange::Stranded { incident, summary }.to_entry()));
         }
     }
     for follow_up in follow_ups {
-        leg.notify(cx, now, Importance::Page, format!("{}: follow-up of run {id}: {follow_up}", leg.service()));
+        page_about_leftovers(cx, now, leg, id, format!("{}: follow-up of run {id}: {follow_up}", leg.service()));
     }
     if result == RunResult::Done {
         nothing_depends_on(store_pending(
@@ -94,6 +93,17 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
             Some(PendingRegion { needs_run: false, ..pending }),
         ));
     }
+}
+
+/// Pages about what a reprotect has left for an operator.
+fn page_about_leftovers(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, run: &RunId, subject: String) {
+    let (kind, scenario) = (NoticeKind::Protection, leg.scenario);
+    let is_silenced = cx.notifier.maintenance.silences(kind, &scenario.name);
+    let importance = if is_silenced { Importance::Info } else { Importance::Page };
+    let notice = cx.notice(now, kind, importance, None, subject).about_scenario(&scenario.name, &scenario.severity);
+    // This page has an alert of its own, because that of the run ends with it.
+    let alert = notice.alert();
+    cx.effects.notify(Notice { run: Some(run.clone()), ..notice }.with_alert(alert));
 }
 
 /// Adds copies to the list of the service. A later step may report the same one again.

@@ -163,7 +163,9 @@ fn request_names_plan_and_timeout_behavior() {
         let request = &harness.notices_of(NoticeKind::ApprovalAsked)[0];
         let (subject, body) = (&request.subject, &request.body);
         assert!(
-            subject.contains(" down since ") && subject.contains("? Answer by ") && subject.ends_with(expected_suffix),
+            subject.contains(" down since ")
+                && subject.contains("? This loses up to 1.1 s of writes. Answer by ")
+                && subject.ends_with(expected_suffix),
             "{subject}"
         );
         assert!(body.contains("\nplan regional ("), "{body}");

@@ -11,7 +11,7 @@ use crate::cli::render::operate::event::render_request;
 use crate::cli::render::style::sanitize;
 use kernel::Command;
 use kernel::model::{EventName, HumanDuration, ServiceName};
-use kernel::report::request_text::{count_services, list_names};
+use kernel::report::request_text::{count_services, describe_loss, list_names};
 use kernel::report::view::{EventMember, MemberState, RequestView, StatusView};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -106,7 +106,9 @@ pub(crate) async fn approve_requests(
     shown.iter().for_each(|request| print_stderr(&render_request(request, now(), &context.style)));
     // Without a terminal, naming the event counts as confirmation.
     if !approval.yes && (is_interactive() || !matches!(selection, Selection::Named(_))) {
-        confirm(&format!("Fail over {} now?", count_services(shown.iter().map(RequestView::service_count).sum())))?;
+        let count = count_services(shown.iter().map(RequestView::service_count).sum());
+        let loss = describe_loss(shown.iter().flat_map(|request| &request.services).map(|entry| &entry.impact));
+        confirm(&format!("Fail over {count} now?{loss}"))?;
     }
     let commands = shown.iter().map(|request| {
         // As for one service, an allowance accepts an unknown loss, unless it is meant for a known one.

@@ -1,5 +1,6 @@
-//! The subcommands that act on services: `services`, `switchover`, `reprotect`, and maintenance windows.
+//! The subcommands that act on services: `services`, `switchover`, `reprotect`, `failback`, and maintenance windows.
 
+pub(crate) mod failback;
 pub(crate) mod list;
 pub mod pause;
 pub mod reprotect;

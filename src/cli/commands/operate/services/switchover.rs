@@ -8,10 +8,11 @@ use clap::Args;
 use crate::cli::commands::operate::watch::{Until, watch};
 use crate::cli::context::{Context, confirm};
 use crate::cli::exit::{Exit, Failure, print_stderr};
-use crate::cli::options::RegionArgs;
+use crate::cli::options::{RegionArgs, region_as_source};
 use crate::cli::render::style::sanitize;
 use kernel::Command;
 use kernel::model::{Readiness, RegionName, ServiceName};
+use kernel::report::request_text::describe_write_pause;
 use kernel::report::view::{PlacementView, StatusView};
 use providers::sdk::readiness::ACCEPT_AS;
 
@@ -20,6 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// `failoverd switchover`.
 #[derive(Clone, Debug, Args)]
+#[command(mut_arg("region", region_as_source))]
 pub struct SwitchoverArgs {
     /// Service to move
     #[arg(required_unless_present = "region", conflicts_with = "region")]
@@ -38,6 +40,18 @@ pub struct SwitchoverArgs {
     pub watch: bool,
 }
 
+impl SwitchoverArgs {
+    fn moves(&self, placement: &PlacementView) -> bool {
+        match &self.service {
+            Some(service) => placement.service.as_str() == service,
+            None => {
+                self.of.region.as_deref() == Some(placement.active.as_str())
+                    && !self.of.except.contains(&placement.service.to_string())
+            }
+        }
+    }
+}
+
 /// Runs `failoverd switchover`.
 ///
 /// # Errors
@@ -46,15 +60,20 @@ pub(crate) async fn switchover(context: &Context, args: &SwitchoverArgs) -> Resu
     let region: Option<RegionName> = args.of.region.as_deref().map(Into::into);
     let except: Vec<ServiceName> = args.of.except.iter().map(|service| service.as_str().into()).collect();
     if !args.yes {
-        for cost in known_costs(context, args).await? {
-            print_stderr(&format!("warning: {}\n", sanitize(&cost)));
-        }
+        let status = context.client.status().await?;
+        let moved: Vec<_> = status.placements.iter().filter(|placement| args.moves(placement)).collect();
+        warn_of_costs(context, &status, &moved).await?;
+        let targets = moved.iter().filter_map(|placement| {
+            let to = args.to.as_deref().unwrap_or(placement.target.as_str());
+            placement.standbys.iter().find(|standby| standby.region.as_str() == to)
+        });
+        let pause = describe_write_pause(targets);
         let subject = match &region {
             Some(region) => format!("all services of {region}"),
             None => args.service.clone().unwrap_or_default(),
         };
         let target = args.to.as_ref().map(|to| format!(" to {to}")).unwrap_or_default();
-        confirm(&sanitize(&format!("Switch over {subject}{target} now? Writes pause until the promotion is done.")))?;
+        confirm(&sanitize(&format!("Switch over {subject}{target} now? {pause}")))?;
     }
     let command = Command::Switchover {
         service: args.service.as_deref().map(Into::into),
@@ -70,18 +89,15 @@ pub(crate) async fn switchover(context: &Context, args: &SwitchoverArgs) -> Resu
     }
 }
 
-/// Returns the readiness findings that do not stop the switchover, such as a replication slot that it loses. They are
+/// Prints the readiness findings that do not stop the switchover, such as a replication slot that it loses. They are
 /// those of the failovers from the active region, because readiness defers the checks of a switchover plan.
-async fn known_costs(context: &Context, args: &SwitchoverArgs) -> Result<BTreeSet<String>, Failure> {
-    let (status, readiness) = (context.client.status().await?, context.client.readiness().await?);
-    let is_moved = |placement: &&PlacementView| match &args.service {
-        Some(service) => placement.service.as_str() == service,
-        None => {
-            args.of.region.as_deref() == Some(placement.active.as_str())
-                && !args.of.except.contains(&placement.service.to_string())
-        }
-    };
-    let moved: BTreeSet<_> = status.placements.iter().filter(is_moved).map(|placement| &placement.service).collect();
+pub(super) async fn warn_of_costs(
+    context: &Context,
+    status: &StatusView,
+    moved: &[&PlacementView],
+) -> Result<(), Failure> {
+    let readiness = context.client.readiness().await?;
+    let moved: BTreeSet<_> = moved.iter().map(|placement| &placement.service).collect();
     let plans: BTreeSet<_> = status
         .scenarios
         .iter()
@@ -95,7 +111,10 @@ async fn known_costs(context: &Context, args: &SwitchoverArgs) -> Result<BTreeSe
         }
         _ => None,
     });
-    Ok(costs.collect())
+    for cost in costs.collect::<BTreeSet<_>>() {
+        print_stderr(&format!("warning: {}\n", sanitize(&cost)));
+    }
+    Ok(())
 }
 
 /// Waits until no service of the region is moving or waits for its turn.

@@ -96,7 +96,7 @@ pub(crate) fn collect_approval(
     );
     waiting.push(pending);
     let incident = scenario.and_then(|scenario| cx.journal.ledger().open_incident(&scenario.name)).cloned();
-    let prefix = scenario.map_or_else(String::new, |scenario| format!("{} {}: ", scenario.severity, scenario.name));
+    let prefix = scenario.map_or_else(String::new, |scenario| format!("{} {}: ", scenario.severity, scenario.label()));
     let subject = format!("{prefix}{}, by hand: {text}", change.description);
     let notice = cx.notice(now, NoticeKind::ApprovalAsked, Importance::Page, incident.as_ref(), subject);
     cx.effects.notify(notice.with_alert(Alert::firing(AlertKey::of_pending_command())));

@@ -45,7 +45,7 @@ pub(crate) enum FailoverTarget<'a> {
     ActiveRegion(Leg<'a>),
 }
 
-/// Looks up a scenario by its name, or a region by `SERVICE@REGION`.
+/// Looks up a scenario by its name or that of its service, or a region by `SERVICE@REGION`.
 pub(crate) fn require_failover_target<'a>(
     settings: &'a Settings,
     inputs: Inputs<'_>,
@@ -54,7 +54,14 @@ pub(crate) fn require_failover_target<'a>(
     if let Some(scenario) = settings.scenario(name) {
         return Ok(FailoverTarget::Scenario(scenario));
     }
-    let (service, region) = name.as_str().split_once('@').ok_or_else(|| no_such_scenario(settings, name))?;
+    let Some((service, region)) = name.as_str().split_once('@') else {
+        let legs = active_legs(settings, inputs, &name.as_str().into());
+        return match (open_incident(inputs, &legs), &legs[..]) {
+            (Some((leg, _)), _) | (None, &[leg]) => Ok(FailoverTarget::Scenario(leg.scenario)),
+            (None, []) => Err(no_such_scenario(settings, name)),
+            (None, _) => Err(refuse(RefusalCode::BadParameters, format!("name the region too: {name}@REGION"))),
+        };
+    };
     let legs = require_legs(settings, inputs, &service.into())?;
     match legs.first().filter(|leg| leg.pair.from.as_str() == region) {
         Some(first) => Ok(FailoverTarget::ActiveRegion(*first)),

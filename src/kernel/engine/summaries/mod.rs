@@ -1,0 +1,63 @@
+//! Replaces the routine notices of declared services that move together by a few summaries.
+//!
+//! The engine reports on each service. People need to know that a region is down, what they are asked, that all is
+//! back, that the region has returned, and that it is a standby again. Requests, stopped runs and other dangers pass
+//! unchanged. Nothing here is stored: after a restart, a summary may be repeated, or cover only the rest.
+
+mod notices;
+mod outage;
+mod planned;
+mod returned;
+
+use self::notices::{Inputs, muted};
+use self::outage::Outages;
+use self::planned::PlannedRuns;
+use self::returned::Returns;
+use crate::journal::state::ledger::Ledger;
+use crate::model::{Notice, NoticeKind, Now, Settings};
+
+/// The summaries that are being collected.
+#[derive(Debug, Default)]
+pub struct Summaries {
+    outages: Outages,
+    returns: Returns,
+    planned: PlannedRuns,
+}
+
+impl Summaries {
+    /// Returns the notices to send in place of this one.
+    pub fn filter(&mut self, settings: &Settings, ledger: &Ledger, now: Now, notice: Notice) -> Vec<Notice> {
+        let inputs = Inputs { settings, ledger, now };
+        let scenario = notice.scenario.as_ref().and_then(|name| settings.scenario(name));
+        let is_public = notice.situation.as_ref().is_some_and(|situation| situation.is_for_public);
+        let Some((scenario, pair)) = scenario.and_then(|scenario| Some((scenario, scenario.declared_direction()?)))
+        else {
+            return vec![notice];
+        };
+        if is_public {
+            return vec![notice];
+        }
+        if let Some(incident) = notice.incident.as_ref().and_then(|id| ledger.incidents.get(id)) {
+            return self.outages.filter(inputs, incident, notice);
+        }
+        let run = notice.run.as_ref().and_then(|id| ledger.runs.get(id));
+        let is_covered = match run {
+            Some(run) if run.is_reprotect() || run.is_planned_switchover() => {
+                return vec![self.planned.filter(inputs, pair, run, notice)];
+            }
+            Some(run) => self.returns.covers_fence(inputs, scenario, run, &notice),
+            None if notice.kind == NoticeKind::TwoPrimaries => self.returns.covers_primaries(inputs, scenario, &notice),
+            None => false,
+        };
+        vec![if is_covered { muted(notice) } else { notice }]
+    }
+
+    /// Returns the summaries that are due. Call it about once a second.
+    pub fn take_due(&mut self, settings: &Settings, ledger: &Ledger, now: Now) -> Vec<Notice> {
+        let inputs = Inputs { settings, ledger, now };
+        let mut due = self.outages.take_due(inputs);
+        due.extend(self.returns.take_due(inputs));
+        due.extend(self.planned.take_due(inputs, &mut self.returns));
+        due
+    }
+}

@@ -1,0 +1,224 @@
+//! Summarizes a regional event: the region is down, the failovers have begun, and all services are back.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::notices::{Inputs, body, demoted, muted};
+use crate::journal::lookup::Group;
+use crate::journal::queries::{event_incidents, is_explained};
+use crate::journal::state::incident::Incident;
+use crate::journal::state::run::RunLedger;
+use crate::model::time_format::format_span;
+use crate::model::{
+    Decision, HoldReason, Importance, IncidentId, MonoTime, Notice, NoticeKind, RouteName, RunResult, ServiceName,
+    Trigger,
+};
+use crate::notify::receivers::incident_receivers;
+use crate::report::request_text::{count_services, list_names};
+
+/// Services that go down this soon after the first are delivered in one message with it.
+const SAME_MESSAGE: Duration = Duration::from_millis(1500);
+
+/// Those that follow within this time do not page the same receivers again.
+const SAME_PAGE: Duration = Duration::from_secs(60);
+
+/// The interval at which the progress of a long recovery is reported.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(300);
+
+/// The open regional events, by their first incident.
+#[derive(Debug, Default)]
+pub(super) struct Outages(BTreeMap<IncidentId, Outage>);
+
+#[derive(Debug, Default)]
+struct Outage {
+    /// The time of the last notice that was sent on each topic.
+    sent: BTreeMap<Topic, MonoTime>,
+    /// The newest recovery that no page has covered, and the time at which the progress is reported.
+    unreported: Option<(Notice, MonoTime)>,
+    /// The services that a page has called back.
+    reported: BTreeSet<ServiceName>,
+}
+
+/// What makes notices repeat each other. Each team is told once, and a more severe incident has an alert of its own.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Topic {
+    kind: NoticeKind,
+    alert: IncidentId,
+    routes: Option<Vec<RouteName>>,
+}
+
+impl Outages {
+    pub(super) fn filter(&mut self, inputs: Inputs<'_>, incident: &Incident, notice: Notice) -> Vec<Notice> {
+        let (event, now) = (incident.event_id(), inputs.now.mono);
+        let run = notice.run.as_ref().and_then(|id| inputs.ledger.runs.get(id));
+        let is_shared = inputs.ledger.events.get(event).is_some_and(|event| event.newest.is_some());
+        let is_page = notice.importance == Importance::Page;
+        let topic = Topic { kind: notice.kind, alert: incident.alert_id().clone(), routes: notice.routes.clone() };
+        let outage = self.0.entry(event.clone()).or_default();
+        let notice = match notice.kind {
+            NoticeKind::IncidentOpened if is_page => {
+                let paged = outage.sent.entry(topic).or_insert(now);
+                if now.since(*paged) >= SAME_PAGE {
+                    *paged = now;
+                }
+                if now.since(*paged) < SAME_MESSAGE { notice } else { muted(notice) }
+            }
+            // Whoever has approved it knows.
+            NoticeKind::RunStarted if !is_shared && run.is_some_and(is_approved) => demoted(notice),
+            _ if !is_shared => notice,
+            NoticeKind::RunStarted if outage.sent.contains_key(&topic) => muted(notice),
+            NoticeKind::RunStarted => {
+                outage.sent.insert(topic, now);
+                let subject = format!("{}. The other services are reported together", notice.subject);
+                demoted(Notice { subject, ..notice })
+            }
+            // The service that it waits for has paged with the cause.
+            NoticeKind::Holding if waits_for_stuck_member(inputs, incident) => {
+                if outage.sent.insert(topic, now).is_some() { muted(notice) } else { demoted(notice) }
+            }
+            NoticeKind::RunRecovered | NoticeKind::RunEnded if run.is_some_and(has_moved) => {
+                if run.is_some_and(|run| !outage.reported.contains(&run.service)) {
+                    let due = outage.unreported.take().map_or(now + PROGRESS_INTERVAL, |(_, due)| due);
+                    outage.unreported = Some((notice.clone(), due));
+                }
+                muted(notice)
+            }
+            NoticeKind::IncidentClosed if notice.situation.as_ref().is_some_and(|own| own.event_goes_on) => {
+                muted(notice)
+            }
+            // The summary must come before the end of its alert.
+            NoticeKind::IncidentClosed => {
+                let subject = format!("{}. It was the last that this alert waited for", notice.subject);
+                return outage.take_due(inputs, event).into_iter().chain([Notice { subject, ..notice }]).collect();
+            }
+            _ => notice,
+        };
+        vec![notice]
+    }
+
+    pub(super) fn take_due(&mut self, inputs: Inputs<'_>) -> Vec<Notice> {
+        let due = self.0.iter_mut().filter_map(|(event, outage)| outage.take_due(inputs, event)).collect();
+        self.0.retain(|event, _| inputs.ledger.open_in(&Group::Event(event.clone())).next().is_some());
+        due
+    }
+}
+
+fn is_approved(run: &RunLedger) -> bool {
+    matches!(run.trigger, Trigger::Approved { .. })
+}
+
+fn has_moved(run: &RunLedger) -> bool {
+    run.has_moved_roles && !matches!(run.ended, Some((RunResult::Aborted, _)))
+}
+
+fn waits_for_stuck_member(inputs: Inputs<'_>, incident: &Incident) -> bool {
+    let Some(Decision::Hold(HoldReason::ServiceStuck { service, .. })) = &incident.decision else { return false };
+    inputs
+        .ledger
+        .open_in(&Group::Event(incident.event_id().clone()))
+        .any(|other| service_of(inputs, other) == Some(service))
+}
+
+fn service_of<'a>(inputs: Inputs<'a>, incident: &Incident) -> Option<&'a ServiceName> {
+    inputs.settings.scenario(&incident.scenario).map(|scenario| &scenario.service)
+}
+
+/// True if the service is not back yet, and will be without a person.
+fn is_under_way(inputs: Inputs<'_>, incident: &Incident) -> bool {
+    use HoldReason::{AfterService, Confirming, Correlating, LowerLayersFirst, Tilt, TooManyAtOnce};
+    match inputs.ledger.newest_run_of(incident).filter(|run| run.ended.is_none()) {
+        Some(run) => !run.is_recovered() && !run.is_parked(),
+        None => matches!(
+            incident.decision,
+            Some(
+                Decision::Act
+                    | Decision::Hold(
+                        AfterService { .. }
+                            | Confirming { .. }
+                            | Correlating { .. }
+                            | LowerLayersFirst { .. }
+                            | Tilt { .. }
+                            | TooManyAtOnce { .. }
+                    )
+            )
+        ),
+    }
+}
+
+impl Outage {
+    /// Returns a page once no service is on its way any more, and until then the progress now and then.
+    fn take_due(&mut self, inputs: Inputs<'_>, event: &IncidentId) -> Option<Notice> {
+        let (newest, progress_at) = self.unreported.as_mut()?;
+        let is_settled = !inputs.ledger.open_in(&Group::Event(event.clone())).any(|open| is_under_way(inputs, open));
+        if !is_settled && inputs.now.mono < *progress_at {
+            return None;
+        }
+        *progress_at = inputs.now.mono + PROGRESS_INTERVAL;
+        let recovery = Recovery::of(inputs, event);
+        let notice = Notice {
+            at: inputs.now.wall,
+            importance: Importance::Page,
+            subject: recovery.subject(),
+            body: body(&recovery.lines),
+            routes: recovery.routes.map(Vec::from_iter),
+            ..newest.clone()
+        };
+        if !is_settled {
+            return Some(demoted(notice));
+        }
+        (self.unreported, self.reported) = (None, recovery.back.into_iter().cloned().collect());
+        Some(notice)
+    }
+}
+
+/// The services of an event that are back, and those that are not.
+#[derive(Default)]
+struct Recovery<'a> {
+    back: BTreeSet<&'a ServiceName>,
+    down: BTreeSet<&'a ServiceName>,
+    regions: BTreeSet<&'a str>,
+    longest: Duration,
+    lines: Vec<String>,
+    /// The receivers of all its incidents; `None` for every receiver.
+    routes: Option<BTreeSet<RouteName>>,
+}
+
+impl<'a> Recovery<'a> {
+    fn of(inputs: Inputs<'a>, event: &IncidentId) -> Self {
+        let mut recovery = Self { routes: Some(BTreeSet::new()), ..Self::default() };
+        for incident in event_incidents(inputs.ledger, event, None).iter().filter(|incident| !is_explained(incident)) {
+            let Some(service) = service_of(inputs, incident) else { continue };
+            match (&mut recovery.routes, incident_receivers(inputs.settings, incident)) {
+                (Some(all), Some(own)) => all.extend(own),
+                (all, _) => *all = None,
+            }
+            let run = inputs.ledger.newest_run_of(incident);
+            let Some(recovered) = incident.recovered_at(run) else {
+                recovery.down.insert(service);
+                continue;
+            };
+            let downtime = recovered.since(incident.outage_start);
+            let mut line = format!("{service}: back after {}", format_span(downtime));
+            if let Some(run) = run.filter(|run| has_moved(run)) {
+                line += &format!(" (RTO {}, run {})", run.rto, run.id);
+                recovery.regions.extend(inputs.ledger.active_region(service).map(|region| region.as_str()));
+            }
+            recovery.longest = recovery.longest.max(downtime);
+            recovery.lines.push(line);
+            recovery.back.insert(service);
+        }
+        recovery.back.retain(|service| !recovery.down.contains(service));
+        recovery.lines.sort();
+        recovery
+    }
+
+    fn subject(&self) -> String {
+        let all = count_services(self.back.len() + self.down.len());
+        let moved = format!("after {}, by failover to {}", format_span(self.longest), list_names(self.regions.clone()));
+        if self.down.is_empty() {
+            return format!("All back: {all} are up again {moved}");
+        }
+        let down = list_names(self.down.iter().map(|service| service.as_str()));
+        format!("{} of {all} are back {moved}. Still down: {down}", self.back.len())
+    }
+}

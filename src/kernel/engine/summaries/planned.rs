@@ -1,0 +1,157 @@
+//! Summarizes the switchovers and the reprotects that several services make together.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::notices::{Inputs, as_page, body, muted, summary};
+use super::returned::{Returns, awaiting, thread_of};
+use crate::journal::state::run::RunLedger;
+use crate::model::{
+    Alert, Importance, IncidentId, MonoTime, Notice, NoticeKind, RegionName, RegionPair, RunResult, ServiceName,
+};
+use crate::report::request_text::{count_services, list_names};
+
+/// A summary waits this long for the next run.
+const QUIET: Duration = Duration::from_secs(5);
+
+/// It waits no longer than this for the runs that are under way.
+const MAX_WAIT: Duration = Duration::from_secs(600);
+
+/// What the runs of a batch make of a region.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Goal {
+    Active(RegionName),
+    Standby(RegionName),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct PlannedRuns(BTreeMap<Goal, Batch>);
+
+#[derive(Debug)]
+struct Batch {
+    thread: Option<IncidentId>,
+    began: MonoTime,
+    changed: MonoTime,
+    done: BTreeSet<ServiceName>,
+    results: Vec<String>,
+    /// The saved writes and the follow-ups. The first has paged.
+    leftovers: Vec<String>,
+}
+
+/// Returns the number of services whose switchover runs, or waits for its turn.
+fn count_switchovers(inputs: Inputs<'_>) -> usize {
+    let running = inputs.ledger.active_runs().filter(|run| run.is_planned_switchover() && !run.is_parked());
+    running.count() + inputs.ledger.roles.values().filter(|roles| roles.request.is_some()).count()
+}
+
+/// True if the region is being made a standby, or will be after a switchover that leaves it.
+fn expects_reprotect(inputs: Inputs<'_>, region: &RegionName) -> bool {
+    let concerns_region = |run: &RunLedger| {
+        let pair = inputs.settings.scenario(&run.scenario).and_then(|scenario| scenario.regions.as_ref());
+        pair.is_some_and(|pair| {
+            (run.is_reprotect() && pair.to == *region) || (run.is_planned_switchover() && pair.from == *region)
+        })
+    };
+    inputs.ledger.active_runs().any(|run| !run.is_parked() && concerns_region(run))
+        || inputs.ledger.roles.values().any(|roles| roles.request.is_some() && roles.active == *region)
+}
+
+impl PlannedRuns {
+    pub(super) fn filter(&mut self, inputs: Inputs<'_>, pair: &RegionPair, run: &RunLedger, notice: Notice) -> Notice {
+        let goal = if run.is_reprotect() { Goal::Standby(pair.to.clone()) } else { Goal::Active(pair.to.clone()) };
+        let now = inputs.now.mono;
+        let Some(batch) = self.0.get_mut(&goal) else {
+            if notice.kind == NoticeKind::RunEnded || notice.kind == NoticeKind::RunStarted {
+                return self.begin(inputs, goal, pair, run, notice);
+            }
+            return notice;
+        };
+        batch.changed = now;
+        match notice.kind {
+            NoticeKind::RunStarted => {}
+            NoticeKind::RunEnded if matches!(run.ended, Some((RunResult::Done, _))) => {
+                batch.done.insert(run.service.clone());
+                batch.results.push(notice.subject.clone());
+            }
+            NoticeKind::Protection if notice.importance == Importance::Page => {
+                batch.leftovers.push(notice.subject.clone());
+                // The first is not held back, so that a crash cannot hide that there are any.
+                if batch.leftovers.len() == 1 {
+                    let subject = format!("{}. Other services may have some too: `failoverd services`", notice.subject);
+                    return Notice { subject, incident: batch.thread.clone(), ..notice };
+                }
+            }
+            _ => return notice,
+        }
+        muted(notice)
+    }
+
+    /// Opens a batch if other services are on the same way.
+    fn begin(&mut self, inputs: Inputs<'_>, goal: Goal, pair: &RegionPair, run: &RunLedger, notice: Notice) -> Notice {
+        let has_company = match &goal {
+            Goal::Active(_) => count_switchovers(inputs) > 1,
+            Goal::Standby(region) => {
+                self.0.contains_key(&Goal::Active(pair.from.clone())) || awaiting(inputs, region).nth(1).is_some()
+            }
+        };
+        if !has_company {
+            return notice;
+        }
+        let of_switchover = || self.0.get(&Goal::Active(pair.from.clone()))?.thread.clone();
+        let (now, thread) = (inputs.now.mono, thread_of(inputs, &run.service).or_else(of_switchover));
+        let subject = format!("{}. The other services are reported together", notice.subject);
+        let first = summary(inputs, notice.kind, thread.as_ref(), &subject);
+        let batch = Batch {
+            thread,
+            began: now,
+            changed: now,
+            done: BTreeSet::new(),
+            results: Vec::new(),
+            leftovers: Vec::new(),
+        };
+        self.0.insert(goal, batch);
+        match notice.kind {
+            NoticeKind::RunStarted => Notice { run: notice.run, scenario: notice.scenario, ..first },
+            _ => self.filter(inputs, pair, run, notice),
+        }
+    }
+
+    pub(super) fn take_due(&mut self, inputs: Inputs<'_>, returns: &mut Returns) -> Vec<Notice> {
+        let now = inputs.now.mono;
+        let is_due = |goal: &Goal, batch: &mut Batch| {
+            let is_busy = match goal {
+                Goal::Active(_) => count_switchovers(inputs) > 0,
+                Goal::Standby(region) => returns.is_collecting(region) || expects_reprotect(inputs, region),
+            };
+            (!is_busy && now >= batch.changed + QUIET) || (now >= batch.began + MAX_WAIT && !batch.done.is_empty())
+        };
+        let due: Vec<(Goal, Batch)> = self.0.extract_if(.., is_due).collect();
+        let mut ended = returns.take_ended(inputs, |region| self.0.contains_key(&Goal::Standby(region.clone())));
+        let mut notices = Vec::new();
+        for (goal, batch) in due.into_iter().filter(|(_, batch)| !batch.done.is_empty()) {
+            let notice = batch.summary(inputs, &goal);
+            let alert = if let Goal::Standby(region) = &goal { ended.remove(region) } else { None };
+            // It ends the alert of the region's return, and so wakes nobody.
+            notices.push(match alert {
+                Some(key) => as_page(notice, Alert::resolved(key)),
+                None => notice,
+            });
+        }
+        notices
+    }
+}
+
+impl Batch {
+    fn summary(&self, inputs: Inputs<'_>, goal: &Goal) -> Notice {
+        let (count, names) = (count_services(self.done.len()), list_names(self.done.iter().map(ServiceName::as_str)));
+        let subject = match goal {
+            Goal::Active(region) => format!("{count} switched over to {region}: {names}"),
+            Goal::Standby(region) => match list_names(awaiting(inputs, region).map(ServiceName::as_str)).as_str() {
+                "" => format!("Protected again: {region} is a standby for {count}: {names}"),
+                others => format!("{region} is a standby again for {count}: {names}. Not yet for {others}"),
+            },
+        };
+        let body = body(&[self.leftovers.as_slice(), &self.results].concat());
+        Notice { body, ..summary(inputs, NoticeKind::RunEnded, self.thread.as_ref(), &subject) }
+    }
+}
