@@ -93,6 +93,19 @@ fn target_that_clients_may_have_found_is_given_up_only_by_an_operator() {
 }
 
 #[test]
+fn page_after_a_lost_state_offers_the_region_that_serves() {
+    for serving in [B, C] {
+        let mut sim = Simulation::new(Setup { regions: 3, ..Setup::default() });
+        sim.command(switchover(SHOP, serving)).expect("started");
+        sim.expect_protected(serving);
+        sim.world.promote(SHOP, A);
+        sim.restore_state(&[]);
+        sim.follow_advice("older than the servers");
+        sim.expect_protected(serving);
+    }
+}
+
+#[test]
 fn hold_ends_while_the_standby_is_away_and_pages_nobody() {
     for mode in [Mode::Auto, Mode::Approve] {
         let mut sim = Simulation::new(Setup { mode, ..Setup::default() });
