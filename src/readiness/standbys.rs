@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use super::applicable::is_dormant;
+use super::applicable::{is_dormant, is_in_outage};
 use super::inputs::ReadinessConfig;
-use kernel::model::{Facts, Lag, OffsetUnit, ProbeName, ScenarioName};
+use kernel::model::{Facts, Lag, OffsetUnit, ProbeName, Readiness, ScenarioName, ScenarioSettings};
 use kernel::report::readiness::LagHistory;
 use kernel::report::view::StatusView;
 
@@ -14,6 +14,8 @@ pub(crate) struct Standbys {
     lags: BTreeMap<ProbeName, LagHistory>,
     /// The directions whose target has caught up since it last became a standby.
     established: HashSet<ScenarioName>,
+    /// The scenarios with a standby whose lag does not fit the RPO.
+    lagging: HashSet<ScenarioName>,
 }
 
 impl Standbys {
@@ -21,15 +23,19 @@ impl Standbys {
         &self.lags
     }
 
-    /// Records the current lags. Returns the directions with a standby that they lacked at the last sample.
+    /// Records the current lags. Returns the scenarios with a standby that is new or has caught up.
     pub(crate) fn sample(&mut self, config: &ReadinessConfig, status: &StatusView) -> Vec<ScenarioName> {
         let before = std::mem::take(&mut self.established);
         // Each standby, with the loss that is predicted for its scenario.
         let mut probes = BTreeMap::new();
+        let mut in_outage = HashSet::new();
         for scenario in config.scenarios.iter().filter(|scenario| !is_dormant(Some(status), scenario)) {
             let standbys = || scenario.replication.iter().map(|pair| &pair.standby);
             let predicted = status.scenario(&scenario.name).and_then(|view| view.predicted_loss);
             probes.extend(standbys().map(|probe| (probe, predicted)));
+            if is_in_outage(status, scenario) {
+                in_outage.extend(standbys());
+            }
             let is_symmetric = scenario.regions.is_some() || scenario.failback_after.is_some();
             let Some(view) = status.scenario(&scenario.name).filter(|_| is_symmetric) else { continue };
             let passes = |name: &str| view.guards.iter().all(|guard| guard.name != name || guard.passes);
@@ -41,6 +47,8 @@ impl Standbys {
             standbys().filter(|_| !was_established).for_each(|probe| drop(self.lags.remove(probe)));
         }
         self.lags.retain(|name, _| probes.contains_key(name));
+        // Every standby lags behind a primary that is down. That must not count against it for the next hour.
+        probes.retain(|name, _| !in_outage.contains(name));
         for (name, predicted) in probes {
             // MySQL reports no lag of its own, because it cannot be trusted.
             let by_position = |facts: &Facts| {
@@ -51,7 +59,16 @@ impl Standbys {
             let lag = facts.and_then(|facts| facts.missing.or(facts.lag).or_else(|| by_position(facts)));
             self.lags.entry(name.clone()).or_default().sample(lag);
         }
-        self.established.difference(&before).cloned().collect()
+        let lagging = config.scenarios.iter().filter(|scenario| self.exceeds_rpo(scenario));
+        let lagging = lagging.map(|scenario| scenario.name.clone()).collect();
+        let lagged = std::mem::replace(&mut self.lagging, lagging);
+        self.established.difference(&before).chain(lagged.difference(&self.lagging)).cloned().collect()
+    }
+
+    fn exceeds_rpo(&self, scenario: &ScenarioSettings) -> bool {
+        let Some(rpo) = scenario.rpo else { return false };
+        let mut lags = scenario.replication.iter().filter_map(|pair| self.lags.get_key_value(&pair.standby));
+        lags.any(|(name, lag)| matches!(lag.evaluate(name.as_str(), rpo).verdict, Readiness::NotReady { .. }))
     }
 }
 
@@ -113,6 +130,35 @@ mod tests {
         let lag = &standbys.lags()[&status.probes[0].name];
         let verdict = |rpo| lag.evaluate("standby", HumanDuration::secs(rpo)).verdict.name();
         assert_eq!((verdict(1), verdict(3)), ("not_ready", "ready"));
+    }
+
+    fn lagging_by(seconds: u64) -> StatusView {
+        let mut status = status("shop-a-to-b", true);
+        let lag = Some(Lag { time: HumanDuration::secs(seconds).get(), bytes: None });
+        status.probes.truncate(1);
+        status.probes[0].name = "shop-redis-b".into();
+        status.probes[0].facts = Some(Box::new(Facts { lag, ..Facts::default() }));
+        status
+    }
+
+    #[test]
+    fn lag_during_an_outage_is_not_held_against_the_standby() {
+        let (config, mut standbys, mut outage) = (config(), Standbys::default(), lagging_by(300));
+        outage.scenarios[0].incident = Some("INC-20260105-001".into());
+        for status in [lagging_by(1), outage, lagging_by(1)] {
+            standbys.sample(&config, &status);
+            assert!(standbys.lagging.is_empty());
+        }
+    }
+
+    #[test]
+    fn standby_that_has_caught_up_is_reported_once() {
+        let (config, mut standbys) = (config(), Standbys::default());
+        for _ in 0..30 {
+            standbys.sample(&config, &lagging_by(1));
+        }
+        let reports = [300, 1, 1].map(|seconds| standbys.sample(&config, &lagging_by(seconds)).len());
+        assert_eq!(reports, [0, 1, 0]);
     }
 
     #[test]

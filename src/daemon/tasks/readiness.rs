@@ -278,7 +278,7 @@ impl ReadinessTask {
         }
     }
 
-    /// Samples the standbys, and renews the results that have not seen a new one.
+    /// Samples the standbys, and renews the results that have not seen one appear or catch up.
     fn sample_standbys(&mut self) {
         let (config, status) = (self.config(), self.latest_status());
         for scenario in self.standbys.sample(&config, &status) {
