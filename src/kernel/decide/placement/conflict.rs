@@ -4,6 +4,7 @@ use crate::decide::context::Inputs;
 use crate::decide::placement::choices::{describe_stay, primary_command};
 use crate::decide::placement::control::{other_daemon, unknown_epoch};
 use crate::decide::placement::next_move::Conflict;
+use crate::decide::placement::state::{Database, Traffic};
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::source::check_source;
 use crate::decide::roles::stored::{Leg, active_legs};
@@ -28,7 +29,7 @@ pub(crate) fn describe_conflict(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, conf
             "a target holds epoch {}, so the state is older than the servers. Nothing is changed until every database \
              answers, one takes writes, and the traffic agrees{}",
             unknown_epoch(inputs.ledger, service).unwrap_or_default(),
-            choices("")
+            describe_both_ways(inputs, now, rival(inputs, now, leg), "")
         ),
         Conflict::ActiveLostData => format!(
             "the database in {from} is empty, older or another one: {to} has data that it lacks, and is not \
@@ -60,6 +61,15 @@ pub(crate) fn describe_conflict(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, conf
     }
 }
 
+/// Returns the leg to the region that is in use, which has writes that the others lack. If there is none, it is `leg`.
+fn rival<'a>(inputs: Inputs<'a>, now: Now, leg: Leg<'a>) -> Leg<'a> {
+    let idleness = |leg: &Leg<'_>| {
+        let observed = Observed::new(inputs, now, *leg);
+        (!observed.target().takes_writes(), observed.traffic(&leg.pair.to) != Traffic::Here)
+    };
+    std::iter::once(leg).chain(active_legs(inputs.settings, inputs, leg.service())).min_by_key(idleness).unwrap_or(leg)
+}
+
 /// Returns the sentences on leaving the active region and on staying. They name no amount, because a conflict is
 /// announced again whenever its text changes.
 fn describe_both_ways(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, reprotect_option: &str) -> String {
@@ -70,9 +80,18 @@ fn describe_both_ways(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, reprotect_opti
         let command = primary_command(service, to, Some("1h"));
         text += &format!(". To run in {to}, without the writes that only {from} has: {command}");
     }
-    if check_source(inputs, now, leg).is_ok() && Observed::new(inputs, now, leg).target().answers() {
+    let observed = Observed::new(inputs, now, leg);
+    if check_source(inputs, now, leg).is_ok() && observed.target().answers() {
         let command = format!("`failoverd reprotect {service}{reprotect_option}`");
-        text += &format!(". To stay in {from}, without those that only {} has: {command}", leg.pair.to);
+        let to = &leg.pair.to;
+        // Someone in a hurry runs the first command, so that must keep what the clients are writing.
+        let has_clients = observed.traffic(from) == Traffic::Here && observed.traffic(to) == Traffic::Elsewhere;
+        if has_clients && observed.source() == Database::Writable && reprotect_option.is_empty() {
+            return format!(
+                ". Clients go to {from}. To stay in {from}, without the writes that only {to} has: {command}{text}"
+            );
+        }
+        text += &format!(". To stay in {from}, without those that only {to} has: {command}");
     } else if let Some(stay) = describe_stay(inputs, now, service) {
         text += &format!(". {stay}");
     }

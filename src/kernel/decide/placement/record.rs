@@ -6,7 +6,6 @@ use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::conflict::describe_conflict;
 use crate::decide::placement::control::{can_adopt, take_control, unknown_epoch};
 use crate::decide::placement::next_move::{Conflict, Move};
-use crate::decide::placement::state::Traffic;
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::stored::{Leg, roles_after_move, store_roles, wake_at};
 use crate::decide::sizes::pending::resize_after_move;
@@ -46,12 +45,7 @@ fn find<'a>(inputs: Inputs<'_>, now: Now, moves: &[(Leg<'a>, Move)], reported: O
             _ => {}
         }
     }
-    // Some conflicts concern every leg. The page offers the region that is in use, which has writes that the others lack.
-    let priority = |&(conflict, leg): &(Conflict, Leg<'_>)| {
-        let observed = Observed::new(inputs, now, leg);
-        (conflict, !observed.target().takes_writes(), observed.traffic(&leg.pair.to) != Traffic::Here)
-    };
-    if let Some((conflict, leg)) = conflicts.into_iter().min_by_key(priority) {
+    if let Some((conflict, leg)) = conflicts.into_iter().min_by_key(|(conflict, _)| *conflict) {
         let text = describe_conflict(inputs, now, leg, conflict);
         return (reported != Some(&text)).then_some(Finding::Conflict(text));
     }

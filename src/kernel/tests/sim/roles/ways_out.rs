@@ -106,6 +106,20 @@ fn page_after_a_lost_state_offers_the_region_that_serves() {
 }
 
 #[test]
+fn page_after_a_lost_state_offers_to_stay_where_the_clients_are() {
+    let mut sim = Simulation::new(Setup { regions: 3, ..Setup::default() });
+    for region in [B, A] {
+        sim.command(switchover(SHOP, region)).expect("started");
+        sim.expect_protected(region);
+    }
+    sim.world.promote(SHOP, C);
+    sim.restore_state(&[]);
+    sim.follow_advice("older than the servers");
+    sim.expect_protected(A);
+    assert_eq!(sim.missing_writes(SHOP), 0);
+}
+
+#[test]
 fn hold_ends_while_the_standby_is_away_and_pages_nobody() {
     for mode in [Mode::Auto, Mode::Approve] {
         let mut sim = Simulation::new(Setup { mode, ..Setup::default() });
