@@ -17,7 +17,10 @@ assert.match(request.body, /^auth: fence .*redis:.*; promote .*redis:.*move traf
 assert.match(request.body, /^Cannot be undone: /m);
 assert.match(await run("status"), /^DOWN: admin, auth/);
 for (const verb of ["status", "explain", "incidents", "ack"]) assert.match(await run(`${verb} pay`), /pay|INC-/);
-for (const verb of ["plan", "readiness"]) assert.match((await cli(`${verb} pay`)).out, /pay-failover-us-east-1-to-us-west-2/);
+// The first readiness round may not have ended yet.
+for (const verb of ["plan", "readiness"]) {
+  await until(`${verb} of pay`, async () => (await cli(`${verb} pay`)).out.includes("pay-failover-us-east-1-to-us-west-2"));
+}
 assert.match(await run("approve --yes"), /auth .* \d+(\.\d+)? m?s *\n/);
 await paged(/^All back: 12 services/);
 for (const verb of ["runs", "report"]) assert.match(await run(`${verb} pay`), /promote-redis/);
