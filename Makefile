@@ -3,7 +3,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help build test test-simulator test-daemon lint sim mutants faults fuzz packages from-source demo screenshots bench bench-detect bench-runtime bench-cost clean
+.PHONY: help build test test-simulator test-daemon lint sim mutants faults chaos fuzz packages from-source demo screenshots bench bench-detect bench-runtime bench-cost clean
 export PATH := $(PATH):$(HOME)/.cargo/bin
 # Property tests try the same cases each time; another number tries others.
 export PROPTEST_RNG_SEED ?= 1
@@ -102,6 +102,10 @@ screenshots: build ## The pictures of docs/console.md, from a real browser
 	for test in "region.mjs 12 desktop provider" "region.mjs 12 phone link" "region.mjs 300 desktop link" \
 	"outage.mjs phone link" "moves.mjs 16379 16380"; do node tests/console/$$test; done; \
 	for picture in docs/images/*.png; do cp "$$SCREENSHOTS/$${picture##*/}" "$$picture"; done
+
+chaos: build ## Random overlapping faults on real servers, as root (tests/chaos/README.md). SEEDS="7 12"
+	@tests/fleet/install.sh tests chaos
+	@tests/chaos/run.py $(or $(CARGO_TARGET_DIR),target)/release/failoverd $(or $(SEEDS),$$(seq 30))
 
 fuzz: ## Fuzzes each parser of foreign bytes in turn: make fuzz SECONDS=60
 	@tests/fuzz/run.sh $(or $(SECONDS),60) $(TARGETS)

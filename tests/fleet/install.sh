@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs what the demo, the tests or the benches need: a compiler, and the real servers that they start.
-#   install.sh [demo|tests|benches|packages]...    (default: tests)
+#   install.sh [demo|tests|chaos|benches|packages]...    (default: tests)
 # Made for a fresh Debian 12 (root, or a user with sudo). Safe to run again: it returns at once when everything is
 # there. It leaves no service running and none enabled that it brought along.
 set -euo pipefail
@@ -54,6 +54,10 @@ tests          shellcheck                    shellcheck
 tests          ruff==0.17.8                  -
 tests          mypy==2.5.0                   -
 tests          bubblewrap                    bwrap
+chaos          python3-dnspython             /usr/lib/python3/dist-packages/dns
+chaos          python3-psycopg2              /usr/lib/python3/dist-packages/psycopg2
+chaos          python3-pymysql               /usr/lib/python3/dist-packages/pymysql
+chaos          python3-redis                 /usr/lib/python3/dist-packages/redis
 packages       mmdebstrap                    mmdebstrap
 packages       umoci                         umoci
 packages       openssh-client                ssh-keygen
@@ -130,7 +134,7 @@ pip_install() {
 
 wanted=all
 for name in "${@:-tests}"; do
-  [[ $name =~ ^(demo|tests|benches|packages)$ ]] || die "there is no '$name': demo, tests, benches or packages"
+  [[ $name =~ ^(demo|tests|chaos|benches|packages)$ ]] || die "there is no '$name': demo, tests, chaos, benches or packages"
   wanted+="|$name"
 done
 # First what nobody but the user can mend: it should not come after minutes of installing.

@@ -1,0 +1,173 @@
+"""The product, as a black box: its configuration, its daemons and agents, and its commands."""
+
+import json
+import shutil
+import subprocess
+from datetime import datetime
+from pathlib import Path
+
+import sites
+from databases import POSTGRES, Database, data
+from record import Period
+from schedule import Layout
+from sites import ENVIRONMENT, HUB, ROOT, address, run
+from timing import CONFIRM_FOR, FACTOR, RPO, RTO, TTL, duration, scaled_defaults
+
+# The name of a link is that of its process, by which a fault finds it.
+DAEMON, AGENT = ROOT / "daemon", ROOT / "agent"
+# The executor logs each call of a step, and faults are aimed at those lines.
+LOG_FILTER = "info,failoverd::daemon::executor=debug,failoverd::daemon::tasks::readiness=warn"
+
+
+def state(site: str) -> Path:
+    return ROOT / f"state-{site}"
+
+
+def identity(name: str, site: str) -> str:
+    run(DAEMON, "certs", "issue", name, "--domain", site, "--host", address(site), "--folder", ROOT)
+    files = {"ca_file": "ca.pem", "certificate_file": f"{name}.pem", "key_file": f"{name}.key"}
+    return "[vantage_tls]\n" + "".join(f'{key} = "{ROOT / file}"\n' for key, file in files.items())
+
+
+class Daemons:
+    def __init__(self, binary: str, layout: Layout, database: Database) -> None:
+        self.layout, self.database = layout, database
+        self.sites = ["control", "east", "west"][: layout.daemons]
+        # The agent's user may not be able to reach the binary where it is.
+        DAEMON.touch()
+        run("mount", "--bind", binary, DAEMON)
+        AGENT.symlink_to(DAEMON)
+        run(DAEMON, "certs", "init", "--folder", ROOT)
+        for site in self.sites:
+            state(site).mkdir()
+            (ROOT / f"{site}.toml").write_text(self.configuration(site))
+            run(DAEMON, "check", "-c", ROOT / f"{site}.toml")
+        for region in database.regions if database.has_agent else []:
+            (ROOT / f"agent-{region}.toml").write_text(self.agent_configuration(region))
+            shutil.chown(ROOT / f"db-{region}.key", "postgres")
+
+    def configuration(self, site: str) -> str:
+        regions = self.database.regions
+        store, cluster = f"sqlite:{state(site)}/state.db", ""
+        if len(self.sites) > 1:
+            store = "etcd://" + ",".join(f"{address(member)}:2379" for member in self.sites) + "/shop"
+            cluster = (
+                f'[quorum]\nvantages = 2\n[etcd]\nttl = "{round(10 / FACTOR)}s"\nlocal = "{state(site)}/state.db"\n'
+            )
+            for member in self.sites:
+                cluster += f'[members.{member}]\ndomain = "{member}"\nurl = "https://{address(member)}:7946"\n'
+        values = ", ".join(f'{region} = ["{address(region)}"]' for region in regions)
+        return f"""
+[daemon]
+name = "{site}"
+mode = "{self.layout.mode}"
+failure_domain = "{site}"
+state = "{store}"
+socket = "{ROOT}/{site}.socket"
+[services.shop]
+regions = {json.dumps(regions)}
+rto = {duration(RTO)}
+rpo = {duration(RPO)}
+confirm_for = {duration(CONFIRM_FOR)}
+health = {self.database.by_region("http://{}:8080/health")}
+{self.database.declaration()}
+[services.shop.traffic.dns]
+server = "{HUB}"
+zone = "shop.example"
+name = "api.shop.example"
+ttl = "{TTL}s"
+values = {{ {values} }}
+key_name = "chaos"
+key.file = "{ROOT}/tsig.key"
+[anchors]
+tcp = ["{HUB}:8080"]
+[readiness]
+every = {duration(300 / FACTOR)}
+tell = "page"
+ports = [8080]
+places."{HUB}" = "anywhere"
+[notify]
+pager.pagerduty = {{ url = "http://{HUB}:8080", routing_key.file = "{ROOT}/tsig.key" }}
+chat = {{ from = "info", webhook.url = "http://{HUB}:8080/chat" }}
+{scaled_defaults()}{cluster}{identity(site, site)}"""
+
+    def agent_configuration(self, region: str) -> str:
+        others = [other for other in self.database.regions if other != region]
+        peers = ", ".join(f'{other} = "postgresql://postgres@{address(other)}/postgres"' for other in others)
+        return f"""
+service = "shop"
+region = "{region}"
+daemons = {json.dumps(self.sites)}
+[postgres]
+url = "postgresql://postgres@127.0.0.1/postgres"
+data_directory = "{data(region)}"
+bin_directory = "{POSTGRES}"
+peers = {{ {peers} }}
+{identity(f"db-{region}", region)}"""
+
+    def start_daemon(self, site: str) -> None:
+        if site in self.sites and not sites.processes(site, "daemon"):
+            sites.spawn(
+                site, f"daemon-{site}", "env", f"FAILOVERD_LOG={LOG_FILTER}", DAEMON, "run", "-c", ROOT / f"{site}.toml"
+            )
+
+    def start_agent(self, site: str) -> None:
+        if self.database.has_agent and site in self.database.regions and not sites.processes(site, "agent"):
+            command = [*sites.as_user("postgres"), AGENT, "agent", "-c", ROOT / f"agent-{site}.toml"]
+            sites.spawn(site, f"agent-{site}", *command)
+
+    def start_etcd(self, site: str) -> None:
+        if len(self.sites) == 1 or site not in self.sites or sites.processes(site, "etcd"):
+            return
+        client, peer = (f"http://{address(site)}:{port}" for port in (2379, 2380))
+        options = {
+            "name": site,
+            "data-dir": ROOT / f"etcd-{site}",
+            "listen-client-urls": client,
+            "advertise-client-urls": client,
+            "listen-peer-urls": peer,
+            "initial-advertise-peer-urls": peer,
+            "initial-cluster": ",".join(f"{member}=http://{address(member)}:2380" for member in self.sites),
+        }
+        sites.spawn(site, f"etcd-{site}", "etcd", *(f"--{key}={value}" for key, value in options.items()))
+
+    def command(self, line: str) -> tuple[bool, str]:
+        """Runs a command at the first daemon that answers. Returns whether it succeeded, and its output."""
+        unreachable = 4
+        for site in self.sites:
+            argv = [DAEMON, "--socket", f"{ROOT}/{site}.socket", *line.split()]
+            try:
+                result = subprocess.run(
+                    argv, input="", text=True, capture_output=True, env=ENVIRONMENT, timeout=40, check=False
+                )
+            except subprocess.TimeoutExpired:
+                continue
+            if result.returncode != unreachable:
+                return result.returncode == 0, result.stderr + result.stdout if result.returncode else result.stdout
+        return False, "no daemon answers"
+
+    def view(self, line: str):
+        succeeded, output = self.command(f"{line} --json")
+        return json.loads(output) if succeeded else None
+
+    def steps(self, origin: float) -> list[Period]:
+        """Returns a period for each step of each run, from its first call to its last, in seconds since `origin`."""
+        periods: dict[str, Period] = {}
+        lines = [line for log in Path().glob("daemon-*.log") for line in log.read_text().splitlines()]
+        for call in map(json.loads, sorted(line for line in lines if '"message":"call"' in line)):
+            name, at = f"{call['run']} {call['step']}", datetime.fromisoformat(call["timestamp"]).timestamp() - origin
+            period = periods.setdefault(name, Period(name, at))
+            period.end, period.text = at, f"{call['phase']}, attempt {call['attempt']}"
+        return list(periods.values())
+
+    def why_unprotected(self) -> str | None:
+        """The cool-down and the failover limit do not count. They outlast a history, and an approval overrules them."""
+        status = self.view("status")
+        if not status:
+            return "no daemon answers"
+        for standby in status["placements"][0]["standbys"]:
+            if standby["state"] != "ready":
+                return f"{standby['region']} is {standby['state']}"
+        unprotected = status["protection"][0].get("unprotected")
+        is_protected = not unprotected or unprotected["reason"] in ("cool_down", "limit_reached")
+        return None if is_protected else unprotected["detail"]

@@ -1,0 +1,90 @@
+#!/usr/bin/python3 -B
+"""Plays seeded histories of overlapping faults on real servers, and reports those that the referee rejects. As root."""
+
+import argparse
+import dataclasses
+import json
+import shutil
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import referee
+from schedule import Schedule, draw
+
+# The shell is the first process, and reaps the orphans. Everything that a history has started ends with it.
+ISOLATED = ["unshare", "--net", "--mount", "--ipc", "--pid", "--fork", "--mount-proc", "--kill-child"]
+REAPING = ["bash", "-c", '"$@"; exit', "bash"]
+MAX_SECONDS = 900
+# Servers that are set up at the same moment would starve the probes of the other histories.
+STAGGER_SECONDS = 6
+
+
+def play(binary: Path, schedule: Schedule, folder: Path, has_daemon: bool = True) -> dict:
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir(parents=True)
+    order = json.dumps({**dataclasses.asdict(schedule), "binary": str(binary.resolve()), "has_daemon": has_daemon})
+    argv = [*ISOLATED, *REAPING, sys.executable, "-B", Path(__file__).resolve().with_name("history.py")]
+    try:
+        ended = subprocess.run(
+            argv, input=order, text=True, cwd=folder, capture_output=True, timeout=MAX_SECONDS, check=False
+        )
+    except subprocess.TimeoutExpired:
+        return {"findings": ["harness: the history did not end"]}
+    if ended.returncode or "Traceback" in ended.stderr:
+        return {"findings": [f"harness: {ended.stderr[-1500:]}"]}
+    return json.loads((folder / "result.json").read_text())
+
+
+def judge(binary: Path, schedule: Schedule, folder: Path) -> list[str]:
+    result = play(binary, schedule, folder)
+    if result["findings"] or not schedule.is_harmless or not referee.harm(result["downtime"], 0):
+        return result["findings"]
+    control = play(binary, schedule, folder / "without-daemon", has_daemon=False)
+    return referee.harm(result["downtime"], control["downtime"]) if "downtime" in control else control["findings"]
+
+
+def shrink(binary: Path, schedule: Schedule, rule: str, folder: Path) -> Schedule:
+    """Leaves out each fault that the rule is broken without."""
+    for index, fault in enumerate(schedule.faults):
+        shorter = dataclasses.replace(schedule, faults=[other for other in schedule.faults if other is not fault])
+        if shorter.faults and any(own.startswith(rule) for own in judge(binary, shorter, folder / f"without-{index}")):
+            schedule = shorter
+    return schedule
+
+
+def report(options: argparse.Namespace, seed: int) -> bool:
+    schedule, folder = draw(seed), options.out / str(seed)
+    findings = judge(options.binary, schedule, folder)
+    lines = [f"{'FAIL' if findings else 'ok  '} seed {seed} {schedule.layout}: {'; '.join(map(str, schedule.faults))}"]
+    if findings:
+        lines += [*findings, f"timeline: {folder}/timeline.svg"]
+        rule = findings[0].partition(":")[0]
+        if options.shrink and rule != "harness":
+            lines.append("shortest: " + "; ".join(map(str, shrink(options.binary, schedule, rule, folder).faults)))
+    print("\n     ".join(lines), flush=True)
+    return not findings
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("binary", type=Path)
+    parser.add_argument("seeds", type=int, nargs="+")
+    parser.add_argument("--jobs", type=int, default=6, help="histories at a time; they mostly wait")
+    parser.add_argument("--out", type=Path, default=Path("target/chaos"), help="folder for logs and timelines")
+    parser.add_argument("--shrink", action=argparse.BooleanOptionalAction, default=True)
+    options = parser.parse_args()
+    with ThreadPoolExecutor(options.jobs) as threads:
+        results = []
+        for seed in options.seeds:
+            results.append(threads.submit(report, options, seed))
+            time.sleep(STAGGER_SECONDS if len(results) < options.jobs else 0)
+    passed = sum(result.result() for result in results)
+    print(f"{passed} of {len(results)} histories passed")
+    return int(passed < len(results))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
