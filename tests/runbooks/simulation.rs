@@ -312,9 +312,12 @@ impl Simulation {
                 let scenario = self.engine.ledger().runs.get(&call.run).map(|run| run.scenario.clone());
                 let scenario = scenario.and_then(|name| self.engine.settings().scenario(&name).cloned());
                 let pairs = scenario.into_iter().flat_map(|scenario| scenario.replication);
+                // A reprotect fences the region that becomes the standby.
+                let run = self.engine.ledger().runs.get(&call.run);
+                let is_reprotect = run.is_some_and(|run| matches!(run.trigger, Trigger::Reprotect { .. }));
                 match call.spec.effect {
                     EffectKind::Promote => self.promoted.extend(pairs.map(|pair| pair.standby)),
-                    EffectKind::Fence => {
+                    EffectKind::Fence if !is_reprotect => {
                         let primaries = pairs.filter_map(|pair| pair.primary);
                         self.fenced.extend(primaries.filter(|primary| !self.faults.down.contains(primary)));
                     }
