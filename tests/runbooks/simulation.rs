@@ -311,13 +311,14 @@ impl Simulation {
             Phase::Apply | Phase::Compensate => {
                 let scenario = self.engine.ledger().runs.get(&call.run).map(|run| run.scenario.clone());
                 let scenario = scenario.and_then(|name| self.engine.settings().scenario(&name).cloned());
+                // These runs fence the region that has returned, which is the standby of their direction.
+                let trigger = self.engine.ledger().runs.get(&call.run).map(|run| &run.trigger);
+                let is_for_standby = scenario.as_ref().is_some_and(|scenario| scenario.regions.is_some())
+                    && matches!(trigger, Some(Trigger::Reprotect { .. } | Trigger::TwoPrimaries { .. }));
                 let pairs = scenario.into_iter().flat_map(|scenario| scenario.replication);
-                // A reprotect fences the region that becomes the standby.
-                let run = self.engine.ledger().runs.get(&call.run);
-                let is_reprotect = run.is_some_and(|run| matches!(run.trigger, Trigger::Reprotect { .. }));
                 match call.spec.effect {
                     EffectKind::Promote => self.promoted.extend(pairs.map(|pair| pair.standby)),
-                    EffectKind::Fence if !is_reprotect => {
+                    EffectKind::Fence if !is_for_standby => {
                         let primaries = pairs.filter_map(|pair| pair.primary);
                         self.fenced.extend(primaries.filter(|primary| !self.faults.down.contains(primary)));
                     }
