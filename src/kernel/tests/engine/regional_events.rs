@@ -88,7 +88,7 @@ fn one_request_and_one_approval_cover_all_waves() {
     let mut harness = asking(slow_plans(30));
     let shown = request(&harness);
     assert_eq!((asked(&shown), shown.waves, shown.duration), (CHAIN.to_vec(), 3, HumanDuration::secs(90)));
-    let subject = "P0 east is down. Fail over 3 services? ";
+    let subject = "P0 east is down. Fail over 3 services? The loss of writes is unknown. Answer by";
     assert!(pages(&harness)[0].starts_with(subject) && pages(&harness)[0].contains(shown.event.as_str()));
     let reply = approve_request(&mut harness, "ann");
     assert_eq!(reply, format!("approved 3 services of {}: 1 started, 2 to follow", shown.event));
