@@ -4,6 +4,7 @@
 import argparse
 import dataclasses
 import json
+import os
 import shutil
 import subprocess
 import sys
@@ -76,6 +77,10 @@ def main() -> int:
     parser.add_argument("--out", type=Path, default=Path("target/chaos"), help="folder for logs and timelines")
     parser.add_argument("--shrink", action=argparse.BooleanOptionalAction, default=True)
     options = parser.parse_args()
+    if os.geteuid() != 0:
+        parser.error("a history creates namespaces and mounts; run this as root")
+    if not options.binary.is_file():
+        parser.error(f"{options.binary} does not exist; `make build` makes target/release/failoverd")
     with ThreadPoolExecutor(options.jobs) as threads:
         results = []
         for seed in options.seeds:
