@@ -1,8 +1,10 @@
 //! Replaces the routine notices of declared services that move together by a few summaries.
 //!
 //! The engine reports on each service. People need to know that a region is down, what they are asked, that all is
-//! back, that the region has returned, and that it is a standby again. Requests, stopped runs and other dangers pass
-//! unchanged. Nothing here is stored: after a restart, a summary may be repeated, or cover only the rest.
+//! back, that the region has returned, and that it is a standby again. Requests and stopped runs pass unchanged. A page
+//! about two primaries waits briefly for the fence.
+//!
+//! Nothing here is stored: after a restart, a summary may be repeated, or cover only the rest.
 
 mod notices;
 mod outage;
