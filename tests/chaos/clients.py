@@ -1,86 +1,18 @@
-"""The way of a write: the name in BIND, the application of a region, and its database. Clients keep their receipts."""
+"""The way of a write: the name, the application of a region, and its database. Clients keep their receipts."""
 
-import base64
-import contextlib
 import itertools
-import os
-import threading
 import time
 from collections.abc import Callable
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-import dns.exception
-import dns.message
-import dns.query
-import dns.tsigkeyring
-import dns.update
 import sites
-from databases import ERRORS, Database
+from http_server import Response, serve
+from names import Dns
 from record import Ack, Record
-from sites import HUB, ROOT, address
+from sites import in_background
 from timing import TTL
+from worlds.database import ERRORS, Database
 
-NAME = "api.shop.example"
-WRITE_INTERVAL = 0.2
-
-
-def in_background(function: Callable, *arguments: object) -> None:
-    threading.Thread(target=function, args=arguments, daemon=True).start()
-
-
-def serve(listener, respond: Callable[[str, bytes], int]) -> None:
-    """Answers each HTTP request with the status that `respond` gives for its path and body."""
-
-    class Handler(BaseHTTPRequestHandler):
-        protocol_version = "HTTP/1.1"
-
-        def do_GET(self) -> None:
-            self.send_response_only(respond(self.path, self.rfile.read(int(self.headers["content-length"] or 0))))
-            self.send_header("content-length", "0")
-            self.end_headers()
-
-        def do_HEAD(self) -> None:
-            self.do_GET()
-
-        def do_POST(self) -> None:
-            self.do_GET()
-
-        def handle(self) -> None:
-            with contextlib.suppress(OSError):
-                super().handle()
-
-    server = ThreadingHTTPServer(("", 0), Handler, bind_and_activate=False)
-    server.socket = listener
-    in_background(server.serve_forever)
-
-
-class Dns:
-    def __init__(self) -> None:
-        self.key = base64.b64encode(os.urandom(32)).decode()
-        (ROOT / "tsig.key").touch(0o600)
-        (ROOT / "tsig.key").write_text(self.key)
-        records = ["@ SOA ns admin 1 60 60 60 60", "@ NS ns", f"ns A {HUB}", f"api A {address('east')}"]
-        (ROOT / "zone").write_text(f"$TTL {TTL}\n" + "\n".join(records) + "\n")
-        (ROOT / "named.conf").write_text(
-            f'key chaos {{ algorithm hmac-sha256; secret "{self.key}"; }};\ncontrols {{ }};\n'
-            f'options {{ directory "{ROOT}"; pid-file none; recursion no; dnssec-validation no; notify no; }};\n'
-            'zone shop.example { type primary; file "zone"; allow-update { key chaos; }; };\n'
-        )
-        sites.spawn(None, "named", "named", "-g", "-4", "-n", "1", "-c", ROOT / "named.conf")
-
-    def resolve(self) -> str:
-        """Returns the region that the name points to. No fault touches BIND, but it may be starting or busy."""
-        for _ in range(60):
-            with contextlib.suppress(dns.exception.Timeout):
-                for records in dns.query.udp(dns.message.make_query(NAME, "A"), HUB, timeout=1).answer:
-                    return next(site for site in sites.SITES if address(site) == records[0].address)
-            time.sleep(0.2)
-        raise RuntimeError("BIND does not answer")
-
-    def point_to(self, region: str) -> None:
-        update = dns.update.Update("shop.example", keyring=dns.tsigkeyring.from_text({"chaos": self.key}))
-        update.replace("api", TTL, "A", address(region))
-        dns.query.tcp(update, HUB, timeout=10)
+WRITE_INTERVAL = 0.3
 
 
 class Session:
@@ -107,7 +39,7 @@ class Application:
         self.can_read = dict.fromkeys(database.regions, True)
         self.numbers = itertools.count()
         for region in database.regions:
-            serve(sites.listen(region, 8080), lambda _path, _body, region=region: self.health(region))
+            serve(sites.listen(region, 8080), lambda _, region=region: Response(self.health(region)))
             in_background(self.check_database, region)
         in_background(self.write_for_ever, "caching")
         in_background(self.write_for_ever, "sticky")

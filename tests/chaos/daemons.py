@@ -7,11 +7,12 @@ from datetime import datetime
 from pathlib import Path
 
 import sites
-from databases import POSTGRES, Database, data
 from record import Period
 from schedule import Layout
 from sites import ENVIRONMENT, HUB, ROOT, address, run
-from timing import CONFIRM_FOR, FACTOR, RPO, RTO, TTL, duration, scaled_defaults
+from timing import CONFIRM_FOR, FACTOR, duration, scaled_defaults
+from worlds.database import Database, data
+from worlds.postgres import POSTGRES
 
 # The name of a link is that of its process, by which a fault finds it.
 DAEMON, AGENT = ROOT / "daemon", ROOT / "agent"
@@ -23,8 +24,8 @@ def state(site: str) -> Path:
     return ROOT / f"state-{site}"
 
 
-def identity(name: str, site: str) -> str:
-    run(DAEMON, "certs", "issue", name, "--domain", site, "--host", address(site), "--folder", ROOT)
+def identity(name: str, site: str, domain: str) -> str:
+    run(DAEMON, "certs", "issue", name, "--domain", domain, "--host", address(site), "--folder", ROOT)
     files = {"ca_file": "ca.pem", "certificate_file": f"{name}.pem", "key_file": f"{name}.key"}
     return "[vantage_tls]\n" + "".join(f'{key} = "{ROOT / file}"\n' for key, file in files.items())
 
@@ -47,7 +48,7 @@ class Daemons:
             shutil.chown(ROOT / f"db-{region}.key", "postgres")
 
     def configuration(self, site: str) -> str:
-        regions = self.database.regions
+        database = self.database
         store, cluster = f"sqlite:{state(site)}/state.db", ""
         if len(self.sites) > 1:
             store = "etcd://" + ",".join(f"{address(member)}:2379" for member in self.sites) + "/shop"
@@ -55,41 +56,35 @@ class Daemons:
                 f'[quorum]\nvantages = 2\n[etcd]\nttl = "{round(10 / FACTOR)}s"\nlocal = "{state(site)}/state.db"\n'
             )
             for member in self.sites:
-                cluster += f'[members.{member}]\ndomain = "{member}"\nurl = "https://{address(member)}:7946"\n'
-        values = ", ".join(f'{region} = ["{address(region)}"]' for region in regions)
+                cluster += f'[members.{member}]\ndomain = "{database.region_name(member)}"\n'
+                cluster += f'url = "https://{address(member)}:7946"\n'
+        health = database.by_region('"http://{}:8080/health"')
         return f"""
 [daemon]
 name = "{site}"
 mode = "{self.layout.mode}"
-failure_domain = "{site}"
+failure_domain = "{database.region_name(site)}"
 state = "{store}"
 socket = "{ROOT}/{site}.socket"
 [services.shop]
-regions = {json.dumps(regions)}
-rto = {duration(RTO)}
-rpo = {duration(RPO)}
+regions = {json.dumps([database.region_name(region) for region in database.regions])}
+rto = {duration(database.rto)}
+rpo = {duration(database.rpo)}
 confirm_for = {duration(CONFIRM_FOR)}
-health = {self.database.by_region("http://{}:8080/health")}
-{self.database.declaration()}
-[services.shop.traffic.dns]
-server = "{HUB}"
-zone = "shop.example"
-name = "api.shop.example"
-ttl = "{TTL}s"
-values = {{ {values} }}
-key_name = "chaos"
-key.file = "{ROOT}/tsig.key"
+health = {health}
+{database.declaration()}
+{database.traffic_declaration()}
 [anchors]
 tcp = ["{HUB}:8080"]
 [readiness]
 every = {duration(300 / FACTOR)}
 tell = "page"
 ports = [8080]
-places."{HUB}" = "anywhere"
+places = {{ "{HUB}" = "anywhere", "127.0.0.1" = "anywhere" }}
 [notify]
 pager.pagerduty = {{ url = "http://{HUB}:8080", routing_key.file = "{ROOT}/tsig.key" }}
 chat = {{ from = "info", webhook.url = "http://{HUB}:8080/chat" }}
-{scaled_defaults()}{cluster}{identity(site, site)}"""
+{scaled_defaults()}{cluster}{identity(site, site, database.region_name(site))}"""
 
     def agent_configuration(self, region: str) -> str:
         others = [other for other in self.database.regions if other != region]
@@ -103,7 +98,7 @@ url = "postgresql://postgres@127.0.0.1/postgres"
 data_directory = "{data(region)}"
 bin_directory = "{POSTGRES}"
 peers = {{ {peers} }}
-{identity(f"db-{region}", region)}"""
+{identity(f"db-{region}", region, region)}"""
 
     def start_daemon(self, site: str) -> None:
         if site in self.sites and not sites.processes(site, "daemon"):

@@ -8,17 +8,17 @@ from collections import Counter
 from signal import SIGCONT, SIGKILL, SIGSTOP
 
 import sites
-from clients import Application, in_background
+from clients import Application
 from daemons import Daemons, state
-from databases import ERRORS, data
 from on_call import OnCall
 from record import Period
 from schedule import Fault
-from sites import ROOT, address, run
+from sites import ROOT, address, in_background, run
+from worlds.database import ERRORS, data
 
 # The conditions of the faults that have others than the one of their own name.
 CONDITIONS = {
-    "lose": ["isolate", "kill-agent", "kill", "kill-daemon", "kill-etcd"],
+    "lose": ["isolate", "kill-agent", "kill", "kill-dcs", "kill-daemon", "kill-etcd"],
     "old-disk": ["kill-agent", "kill", "old-disk"],
     "move-by-hand": ["kill-agent", "kill", "move-by-hand"],
     "old-state": ["kill-daemon", "old-state"],
@@ -36,21 +36,23 @@ class Injector:
         self.periods: dict[tuple[str, str], Period] = {}
         self.lock = threading.RLock()
         self.programs = {
-            "kill": self.database.program,
-            "freeze": self.database.program,
-            "kill-agent": "agent",
-            "kill-daemon": "daemon",
-            "freeze-daemon": "daemon",
-            "kill-etcd": "etcd",
+            "kill": self.database.programs,
+            "freeze": self.database.programs,
+            # A service manager ends the agent's tools with it.
+            "kill-agent": ("agent", "pg_rewind", "pg_basebackup", "pg_ctl"),
+            "kill-daemon": ("daemon",),
+            "freeze-daemon": ("daemon",),
+            "kill-etcd": ("etcd",),
+            "kill-dcs": ("dcs",),
         }
 
     def prepare(self, fault: Fault) -> None:
         """Takes the snapshot that the fault restores."""
         site = fault.subject
         if fault.kind == "old-disk":
-            sites.signal(site, self.database.program, SIGSTOP)
+            sites.signal(site, self.database.programs, SIGSTOP)
             run("cp", "-aT", data(site), ROOT / f"old-disk-{site}")
-            sites.signal(site, self.database.program, SIGCONT)
+            sites.signal(site, self.database.programs, SIGCONT)
         if fault.kind == "old-state" and self.on_call:
             live, copy = sqlite3.connect(state(site) / "state.db"), sqlite3.connect(ROOT / f"old-state-{site}")
             with contextlib.closing(live), contextlib.closing(copy):
@@ -65,6 +67,7 @@ class Injector:
                     self.periods[key] = Period(condition, self.record.now(), text=fault.subject)
                     self.record.conditions.append(self.periods[key])
                     self.enter(*key)
+                    self.database.follow_conditions(set(+self.held))
 
     def end(self, fault: Fault) -> None:
         with self.lock:
@@ -73,6 +76,7 @@ class Injector:
                 self.held[key] -= 1
                 if not self.held[key]:
                     self.leave(*key)
+                    self.database.follow_conditions(set(+self.held))
                     self.periods[key].end = self.record.now()
 
     def enter(self, condition: str, subject: str) -> None:
@@ -95,9 +99,9 @@ class Injector:
         elif condition == "move-by-hand":
             with contextlib.suppress(*ERRORS):
                 self.database.promote("west")
-                self.application.names.point_to("west")
+                self.database.move_traffic("west")
         elif condition == "command" and self.on_call:
-            in_background(self.on_call.run, subject)
+            in_background(self.on_call.run, subject.replace("west", self.database.region_name("west")))
         else:
             self.update_firewall()
 
@@ -115,12 +119,9 @@ class Injector:
         if condition in ("kill", "full-disk") and not self.held["kill", subject]:
             self.database.start(subject)
 
-    def kill(self, site: str, program: str) -> None:
-        # A service manager ends the agent's tools with it.
-        tools = ["pg_rewind", "pg_basebackup", "pg_ctl"] if program == "agent" else []
-        for name in [program, *tools]:
-            while sites.processes(site, name):
-                sites.signal(site, name, SIGKILL)
+    def kill(self, site: str, programs: tuple[str, ...]) -> None:
+        while sites.processes(site, *programs):
+            sites.signal(site, programs, SIGKILL)
 
     def fill_disk(self, region: str) -> None:
         def shrink() -> bool:
@@ -133,7 +134,7 @@ class Injector:
         sites.require("a full disk", shrink, interval=0)
 
     def restore_disk(self, region: str) -> None:
-        self.kill(region, self.database.program)
+        self.kill(region, self.database.programs)
         run("mount", "-o", "remount,size=2g", ROOT / region)
         shutil.rmtree(data(region))
         run("cp", "-a", ROOT / f"old-disk-{region}", data(region))
@@ -157,6 +158,12 @@ class Injector:
         for condition, subject in +self.held:
             if condition == "isolate":
                 rules += [f"ip saddr {address(subject)}", f"ip daddr {address(subject)}"]
+            elif condition == "hide":
+                others = "{ " + ", ".join(address(site) for site in sites.SITES if site != subject) + " }"
+                rules += [
+                    f"ip saddr {address(subject)} ip daddr {others}",
+                    f"ip saddr {others} ip daddr {address(subject)}",
+                ]
             elif condition.startswith("cut"):
                 one, other = map(address, subject.split())
                 there, back = f"ip saddr {one} ip daddr {other}", f"ip saddr {other} ip daddr {one}"

@@ -10,27 +10,28 @@ from pathlib import Path
 import picture
 import referee
 import sites
-from clients import Application, Dns, in_background
+from clients import Application
 from daemons import Daemons
-from databases import DATABASES
 from faults import Injector
+from names import Dns
 from on_call import OnCall
 from record import Record
 from schedule import Fault, Layout
-from timing import REACTION, REPROTECT, RTO, TTL
+from timing import REACTION, REPROTECT, TTL
+from worlds import DATABASES
 
 
 class History:
     def __init__(self, binary: str, layout: Layout, has_daemon: bool) -> None:
         sites.create()
         self.names = Dns()
-        self.database = DATABASES[layout.database](sites.SITES[: layout.regions])
+        self.database = DATABASES[layout.database](sites.SITES[: layout.regions], self.names)
         self.database.create()
         self.daemons = Daemons(binary, layout, self.database)
         self.record = Record()
         application = Application(self.database, self.names, self.record)
         self.injector = Injector(application, self.daemons, OnCall(self.daemons, self.record) if has_daemon else None)
-        in_background(self.supervise)
+        sites.in_background(self.supervise)
 
     def supervise(self) -> None:
         while True:
@@ -42,7 +43,7 @@ class History:
             logs = Path().glob("daemon-*.log") if fault.step else []
             return any(f'"step":"{fault.step}' in log.read_text() for log in logs)
 
-        sites.wait(fault.at, has_logged_step, interval=0.03)
+        sites.wait(fault.at, has_logged_step, interval=0.05)
         self.injector.begin(fault)
         time.sleep(fault.lasts)
         self.injector.end(fault)
@@ -65,8 +66,8 @@ class History:
         healed, findings = record.now(), []
         # The daemon may be about to act on the last fault.
         time.sleep(TTL)
-        if not sites.wait(RTO, self.is_writable):
-            findings.append(f"rto: not writable {RTO:.0f} s after the last fault")
+        if not sites.wait(self.database.rto, self.is_writable):
+            findings.append(f"rto: not writable {self.database.rto:.0f} s after the last fault")
         elif has_daemon and not sites.wait(REPROTECT, self.is_settled, interval=4):
             findings.append(f"unprotected: {self.daemons.why_unprotected()}")
         downtime = sum(up - down for down, up in record.outages(start, record.now()))
@@ -82,7 +83,9 @@ class History:
     def judge_at_rest(self) -> list[str]:
         sites.wait(2 * REACTION, lambda: not referee.open_pages(self.record))
         acks = list(self.record.acks)
-        return referee.open_pages(self.record) + referee.lost_writes(self.record, acks, self.read_writes())
+        saved = self.database.read_saved("\n".join(notice.text for notice in self.record.notices + self.record.alerts))
+        lost = referee.lost_writes(self.record, acks, self.read_writes(), saved, self.database.rpo)
+        return referee.open_pages(self.record) + lost
 
     def lose_active_region(self) -> list[str]:
         """The daemon has called the service protected."""
@@ -90,7 +93,7 @@ class History:
         time.sleep(2)
         self.injector.begin(Fault("lose", self.names.resolve(), at=0))
         time.sleep(3)
-        if not sites.wait(RTO, self.is_writable):
+        if not sites.wait(self.database.rto, self.is_writable):
             return ["false protection: the service did not survive the loss of its region"]
         missing = before - self.read_writes()
         return [f"false protection: the standby lacked {len(missing)} older writes"] if missing else []

@@ -8,10 +8,10 @@ import re
 import socket
 import time
 
-from clients import in_background, serve
 from daemons import Daemons
+from http_server import Request, Response, serve
 from record import Period, Record
-from sites import HUB
+from sites import HUB, in_background
 
 # The time that the operator needs to read a page, and to see whether a command has helped.
 READING, PATIENCE = 3, 10
@@ -27,17 +27,17 @@ class OnCall:
         serve(socket.create_server((HUB, 8080)), self.receive)
         in_background(self.answer_pages)
 
-    def receive(self, path: str, body: bytes) -> int:
-        event, now = json.loads(body or "{}"), self.record.now()
+    def receive(self, request: Request) -> Response:
+        event, now = json.loads(request.body or "{}"), self.record.now()
         action, key = event.get("event_action"), event.get("dedup_key")
-        if path == "/chat" and event:
+        if request.path == "/chat" and event:
             self.record.notices.append(Period(event["kind"], now, now, event["subject"]))
         if action in ("trigger", "resolve") and key in self.open:
             self.open.pop(key).end = now
         if action == "trigger":
             self.open[key] = Period(key, now, text=event["payload"]["summary"])
             self.record.alerts.append(self.open[key])
-        return 202
+        return Response(202)
 
     def run(self, line: str) -> None:
         start = self.record.now()

@@ -3,7 +3,7 @@
 import re
 
 from record import Ack, Record
-from timing import REACTION, RPO, TTL
+from timing import REACTION, TTL
 
 # Alerts about single events and failed runs have no end to observe. They expire after a day.
 EXPIRING = re.compile(r"/\d{13}$|run/RUN-")
@@ -13,11 +13,13 @@ SILENCING = ("kill-daemon", "freeze-daemon")
 ACCEPTING = re.compile(r"^(?!refused).*(--allow-data-loss|--allow-unknown-loss|--discard|step approve)")
 
 
-def lost_writes(record: Record, acks: list[Ack], present: set[int]) -> list[str]:
+def lost_writes(record: Record, acks: list[Ack], present: set[int], saved: set[int], rpo: float) -> list[str]:
     """A missing write must be saved and reported. Those from before another side took over must be within the RPO."""
     findings = []
     is_discarded = any("--discard" in command.name and ACCEPTING.search(command.name) for command in record.commands)
-    is_accepted = any(ACCEPTING.search(command.name) for command in record.commands)
+    # A page must not lead its reader to give up writes of a service that works.
+    accepted = [command for command in record.commands if ACCEPTING.search(command.name)]
+    is_accepted = any(record.outages(command.start - 2, command.start) for command in accepted)
     is_accepted |= any(condition.name == "move-by-hand" for condition in record.conditions)
     for region in sorted({ack.region for ack in acks if ack.number not in present}):
         missing = [ack for ack in acks if ack.region == region and ack.number not in present]
@@ -29,12 +31,15 @@ def lost_writes(record: Record, acks: list[Ack], present: set[int]) -> list[str]
             if not any(alert.overlaps(rollbacks[0].start, record.now()) for alert in record.alerts):
                 findings.append(f"loss: {text} are gone, and nobody was paged")
             continue
-        is_saved = any(re.search(r"(only \w+ had|former data of).*saved to", notice.text) for notice in record.notices)
-        if not is_saved and not is_discarded:
-            findings.append(f"loss: {text} are gone, and no saved copy was reported")
+        unsaved = [ack for ack in missing if ack.number not in saved]
+        if unsaved and not is_discarded:
+            findings.append(f"loss: {text} are gone, and {len(unsaved)} of them are in no copy that was reported")
         taken_over = next((ack.at for ack in acks if ack.at > missing[0].at and ack.region != region), record.now())
-        seconds = {int(ack.at) for ack in missing if ack.at < taken_over}
-        if len(seconds) > RPO + TTL and not is_accepted:
+        # The RPO does not cover what a primary accepts while it is cut off from the daemon and from its standbys.
+        hidden = [own for own in record.conditions if own.name == "hide"]
+        visible = [ack for ack in missing if not any(own.overlaps(ack.at, ack.at) for own in hidden)]
+        seconds = {int(ack.at) for ack in visible if ack.at < taken_over}
+        if len(seconds) > rpo + TTL and not is_accepted:
             findings.append(f"rpo: {text} were given up without a person")
     return findings
 

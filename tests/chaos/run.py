@@ -8,6 +8,8 @@ import os
 import shutil
 import subprocess
 import sys
+import tempfile
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -18,9 +20,10 @@ from schedule import Schedule, draw
 # The shell is the first process, and reaps the orphans. Everything that a history has started ends with it.
 ISOLATED = ["unshare", "--net", "--mount", "--ipc", "--pid", "--fork", "--mount-proc", "--kill-child"]
 REAPING = ["bash", "-c", '"$@"; exit', "bash"]
-MAX_SECONDS = 900
+MAX_SECONDS = 1500
 # Servers that are set up at the same moment would starve the probes of the other histories.
-STAGGER_SECONDS = 6
+STAGGER_SECONDS = 8
+STARTING = threading.Lock()
 
 
 def play(binary: Path, schedule: Schedule, folder: Path, has_daemon: bool = True) -> dict:
@@ -28,6 +31,8 @@ def play(binary: Path, schedule: Schedule, folder: Path, has_daemon: bool = True
     folder.mkdir(parents=True)
     order = json.dumps({**dataclasses.asdict(schedule), "binary": str(binary.resolve()), "has_daemon": has_daemon})
     argv = [*ISOLATED, *REAPING, sys.executable, "-B", Path(__file__).resolve().with_name("history.py")]
+    with STARTING:
+        time.sleep(STAGGER_SECONDS)
     try:
         ended = subprocess.run(
             argv, input=order, text=True, cwd=folder, capture_output=True, timeout=MAX_SECONDS, check=False
@@ -81,12 +86,10 @@ def main() -> int:
         parser.error("a history creates namespaces and mounts; run this as root")
     if not options.binary.is_file():
         parser.error(f"{options.binary} does not exist; `make build` makes target/release/failoverd")
-    with ThreadPoolExecutor(options.jobs) as threads:
-        results = []
-        for seed in options.seeds:
-            results.append(threads.submit(report, options, seed))
-            time.sleep(STAGGER_SECONDS if len(results) < options.jobs else 0)
-    passed = sum(result.result() for result in results)
+    with tempfile.TemporaryDirectory() as templates, ThreadPoolExecutor(options.jobs) as threads:
+        os.environ["CHAOS_TEMPLATES"] = templates
+        results = list(threads.map(lambda seed: report(options, seed), options.seeds))
+    passed = sum(results)
     print(f"{passed} of {len(results)} histories passed")
     return int(passed < len(results))
 

@@ -3,9 +3,9 @@
 import random
 from dataclasses import dataclass
 
-from timing import CONFIRM_FOR
+from timing import CONFIRM_FOR, PATRONI_GRACE
 
-DATABASES = ["redis", "postgres", "mariadb"]
+DATABASES = ["redis", "postgres", "mariadb", "patroni", "mysql", "rds"]
 
 
 @dataclass
@@ -53,7 +53,7 @@ def draw(seed: int) -> Schedule:
     )
     standbys = ["west", "north"][: layout.regions - 1]
     is_harmless = dice.random() < 1 / 3
-    faults = [] if is_harmless else [draw_move(dice)]
+    faults = [] if is_harmless else [draw_move(dice, layout)]
     for _ in range(dice.choice([2, 3]) - len(faults)):
         fault = draw_side_fault(dice, layout, standbys if is_harmless else ["east", *standbys], is_harmless)
         if not is_harmless and dice.random() < 0.6:
@@ -62,12 +62,13 @@ def draw(seed: int) -> Schedule:
     return Schedule(layout, faults, is_harmless)
 
 
-def draw_move(dice: random.Random) -> Fault:
-    """Returns a fault that moves the service, or should."""
-    kind = dice.choice(["lose", "lose", "isolate", "kill", "freeze", "bad-release", "command", "move-by-hand"])
+def draw_move(dice: random.Random, layout: Layout) -> Fault:
+    """Returns a fault that moves the service, or should. A hidden region is cut off from all but its clients."""
+    kind = dice.choice(["lose", "lose", "isolate", "hide", "kill", "freeze", "bad-release", "command", "move-by-hand"])
     if kind == "command":
         return Fault(kind, dice.choice(["switchover shop", "failover shop@west"]), at=5)
-    return Fault(kind, "east", at=5, lasts=dice.uniform(1.1, 3) * CONFIRM_FOR)
+    grace = PATRONI_GRACE / 2 if layout.database == "patroni" else 0
+    return Fault(kind, "east", at=5, lasts=grace + dice.uniform(1.1, 3) * CONFIRM_FOR)
 
 
 def draw_side_fault(dice: random.Random, layout: Layout, regions: list[str], is_harmless: bool) -> Fault:
@@ -75,13 +76,16 @@ def draw_side_fault(dice: random.Random, layout: Layout, regions: list[str], is_
     daemon = dice.choice(["control", "east", "west"][: layout.daemons])
     group = dice.choice(["region", "region", "partition", "daemon", "command", "moment"])
     if group == "region":
-        kinds = ["lose", "isolate", "kill", "freeze", "bad-release", "old-disk", "full-disk"]
+        kinds = ["lose", "isolate", "kill", "freeze", "bad-release"]
+        kinds += ["bad-api"] if layout.database == "rds" else ["old-disk", "full-disk"]
         return Fault(dice.choice(kinds), dice.choice(regions), at, lasts)
     if group == "partition":
         ends = dice.sample(["control", "east", "west", "north"][: layout.regions + 1], 2)
         return Fault(dice.choice(["cut", "cut-one-way", "cut-database"]), " ".join(ends), at, lasts)
     if group == "daemon" and layout.database == "postgres" and dice.random() < 0.4:
         return Fault("kill-agent", dice.choice(["east", "west"]), at, lasts)
+    if group == "daemon" and layout.database == "patroni" and dice.random() < 0.4:
+        return Fault("kill-dcs", dice.choice(regions), at, lasts)
     if group == "daemon":
         return Fault(dice.choice(["kill-daemon", "freeze-daemon", "old-state", "lost-state"]), daemon, at, lasts)
     if group == "command":

@@ -5,6 +5,7 @@ import ctypes
 import os
 import socket
 import subprocess
+import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -30,6 +31,10 @@ def run(*argv: object, stdin: str = "") -> str:
     if result.returncode:
         raise RuntimeError(f"{' '.join(words)}: {result.stdout}{result.stderr}")
     return result.stdout
+
+
+def in_background(function: Callable, *arguments: object) -> None:
+    threading.Thread(target=function, args=arguments, daemon=True).start()
 
 
 def wait(seconds: float, is_met: Callable[[], object], interval: float = 0.3) -> bool:
@@ -88,30 +93,30 @@ def spawn(site: str | None, log: str, *argv: object) -> subprocess.Popen:
         return subprocess.Popen(words, env=ENVIRONMENT, cwd="/", stdout=output, stderr=output, start_new_session=True)
 
 
-def processes(site: str, program: str) -> list[int]:
+def processes(site: str, *programs: str) -> list[int]:
     """Finds processes by their name, because an agent may have started them."""
     found, namespace = [], f"/run/netns/{site}"
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
-            if (process / "comm").read_text().strip() == program and (process / "ns/net").samefile(namespace):
+            if (process / "comm").read_text().strip() in programs and (process / "ns/net").samefile(namespace):
                 found.append(int(process.name))
     return found
 
 
-def signal(site: str, program: str, number: int) -> None:
-    for pid in processes(site, program):
+def signal(site: str, programs: tuple[str, ...], number: int) -> None:
+    for pid in processes(site, *programs):
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, number)
 
 
-def listen(site: str, port: int) -> socket.socket:
+def listen(site: str, port: int, host: str = "") -> socket.socket:
     """Returns a socket that listens within a site."""
 
     def in_namespace() -> socket.socket:
         with open(f"/run/netns/{site}") as namespace:
             if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET):
                 raise OSError(ctypes.get_errno(), "setns")
-        return socket.create_server((address(site), port))
+        return socket.create_server((host, port))
 
     with ThreadPoolExecutor(1) as thread:
         return thread.submit(in_namespace).result()

@@ -1,13 +1,12 @@
-"""The daemon's default timings and the service's objectives, all divided by one factor. In seconds."""
+"""The daemon's default timings, all divided by one factor. In seconds."""
 
 import os
 
 FACTOR = float(os.environ.get("CHAOS_FACTOR", "2"))
 
-RTO = 180 / FACTOR
-RPO = 30 / FACTOR
 TTL = round(15 / FACTOR)
 CONFIRM_FOR = 30 / FACTOR
+PATRONI_GRACE = 45 / FACTOR
 # An outage of this length must have paged, and two sides must not take writes together for longer.
 REACTION = 20 + 20 / FACTOR
 # The time for a copy of the database. The daemon's waits before it are not settings, so they are not scaled.

@@ -16,18 +16,27 @@ from settings import DELAYS, LOCK
 ROWS = {}
 # The time at which the link of a replica was cut, by DbiResourceId.
 CUT_AT = {}
+# The regions whose instances answer nobody, although their status does not say so.
+OFFLINE: list[str] = []
 
 
 def rows(instance):
     return ROWS.setdefault(instance.dbi_resource_id, [])
 
 
-def write(region, id, row, group):
+def connect(region: str, id: str, group: str) -> bool:
     try:
-        primary = find(rds_backends[ACCOUNT][region], id)
+        instance = find(rds_backends[ACCOUNT][region], id)
     except RDSClientError:
         return False
-    if primary.is_replica or not accepts_connections(primary) or group not in groups_in_effect(primary):
+    return region not in OFFLINE and accepts_connections(instance) and group in groups_in_effect(instance)
+
+
+def write(region, id, row, group):
+    if not connect(region, id, group):
+        return False
+    primary = find(rds_backends[ACCOUNT][region], id)
+    if primary.is_replica:
         return False
     rows(primary).append(row)
     for _, _, replica in instances():
@@ -35,6 +44,21 @@ def write(region, id, row, group):
         if follows and replica.dbi_resource_id not in CUT_AT:
             rows(replica).append(row)
     return True
+
+
+def set_network(offline: list[str], broken: list[list[str]]) -> dict:
+    """Cuts the replicas that cannot reach their source. All others catch up."""
+    OFFLINE[:] = offline
+    by_arn = {instance.db_instance_arn: instance for _, _, instance in instances()}
+    for region, _, replica in instances():
+        source = by_arn.get(replica.source_db_instance_identifier)
+        if not replica.is_replica or not source:
+            continue
+        if region in offline or source.region in offline or [source.region, region] in broken:
+            CUT_AT.setdefault(replica.dbi_resource_id, time.time())
+        elif CUT_AT.pop(replica.dbi_resource_id, None):
+            ROWS[replica.dbi_resource_id] = list(rows(source))
+    return {}
 
 
 def cut(region, id):

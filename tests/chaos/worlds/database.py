@@ -1,0 +1,116 @@
+"""What all worlds have in common: a database server in each region, and the sessions of its clients."""
+
+import contextlib
+import fcntl
+import os
+import re
+from collections.abc import Callable
+from pathlib import Path
+
+import psycopg2
+import pymysql
+import redis
+from names import NAME, Dns
+from sites import HUB, ROOT, address, processes, require, run, spawn
+from timing import FACTOR, TTL
+
+TIMEOUT = 2
+ERRORS = (OSError, psycopg2.Error, pymysql.Error, redis.RedisError)
+CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "failoverd"
+
+
+def data(region: str) -> Path:
+    return ROOT / region / "data"
+
+
+def row(number: int) -> str:
+    """Each database stores this text as it is, so that it can be found in a dump, a log or a copy of the files."""
+    return f"write-{number}."
+
+
+def numbers_in(content: bytes) -> set[int]:
+    return {int(number) for number in re.findall(rb"write-(\d+)\.", content)}
+
+
+def copy_template(name: str, initialize: Callable[[], object], regions: list[str]) -> None:
+    """Gives the regions the data that `initialize` creates in east. Only the first history of a run pays for that."""
+    template = Path(os.environ["CHAOS_TEMPLATES"]) / name
+    with open(f"{template}.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not template.exists():
+            initialize()
+            run("mv", data("east"), template)
+    for region in regions:
+        run("cp", "-a", "--sparse=always", template, data(region))
+
+
+class Database:
+    # The names of its processes. The first one starts the others.
+    programs: tuple[str, ...] = ()
+    port: int
+    has_agent = False
+    rto, rpo = 180 / FACTOR, 30 / FACTOR
+
+    def __init__(self, regions: list[str], names: Dns) -> None:
+        self.regions, self.names = regions, names
+
+    def region_name(self, site: str) -> str:
+        """Returns the name that the daemon has for a site."""
+        return site
+
+    def by_region(self, template: str) -> str:
+        """Returns a TOML table with each region's address in this TOML value."""
+        values = (f"{self.region_name(region)} = {template.format(address(region))}" for region in self.regions)
+        return "{ " + ", ".join(values) + " }"
+
+    def traffic_declaration(self) -> str:
+        values = self.by_region('["{}"]')
+        return f"""[services.shop.traffic.dns]
+server = "{HUB}"
+zone = "shop.example"
+name = "{NAME}"
+ttl = "{TTL}s"
+values = {values}
+key_name = "chaos"
+key.file = "{ROOT}/tsig.key"
+"""
+
+    def move_traffic(self, region: str) -> None:
+        self.names.point_to(region)
+
+    def follow_conditions(self, held: set[tuple[str, str]]) -> None:
+        """Reacts to the faults in effect. Most worlds need not, because signals and firewalls reach their servers."""
+
+    def start(self, region: str) -> None:
+        if not processes(region, self.programs[0]):
+            spawn(region, f"database-{region}", *self.command(region))
+
+    def start_and_wait(self, region: str) -> None:
+        self.start(region)
+        require(f"the database in {region}", lambda: self.answers(region))
+
+    def answers(self, region: str) -> bool:
+        with contextlib.suppress(*ERRORS), contextlib.closing(self.connect(region, is_admin=True)) as session:
+            self.ping(session)
+            return True
+        return False
+
+    def administer(self, region: str, *statements: str) -> None:
+        with contextlib.closing(self.connect(region, is_admin=True)) as session:
+            for statement in statements:
+                self.execute(session, statement)
+
+    def ping(self, session) -> None:
+        self.execute(session, "SELECT 1")
+
+    def write(self, session, number: int) -> None:
+        self.execute(session, f"INSERT INTO writes VALUES ('{row(number)}')")
+
+    def read_all(self, session) -> set[int]:
+        return numbers_in("".join(text for (text,) in self.execute(session, "SELECT id FROM writes")).encode())
+
+    def read_saved(self, notices: str) -> set[int]:
+        """Returns the writes in the copies that the notices name."""
+        copies = [Path(path) for path in set(re.findall(rf"saved to (?:[\d.]+:)?({ROOT}[\w/.-]*\w)", notices))]
+        files = [file for copy in copies for file in [copy, *copy.rglob("*")] if file.is_file()]
+        return {number for file in files for number in numbers_in(file.read_bytes())}
