@@ -26,6 +26,7 @@ use super::voting::cert_renewal::RenewalRequest;
 use super::voting::exchange::VoteExchange;
 use crate::api::health::Heartbeat;
 use crate::config::Loaded;
+use crate::daemon::tasks::standby_reminder::StandbyReminder;
 use crate::readiness::ReadinessConfig;
 use crate::store::etcd::StoreEvent;
 use crate::vantage::poll::PollResult;
@@ -65,6 +66,7 @@ pub(crate) struct EventLoop {
     pub(crate) roles: RoleFollower,
     pub(crate) readiness: ReadinessMonitor,
     pub(crate) protection: Announcer,
+    pub(crate) standby_reminder: StandbyReminder,
     pub(crate) anchors: AnchorSchedule,
     pub(crate) outside_heartbeat: HeartbeatSender,
     pub(crate) heartbeat: Heartbeat,
@@ -218,9 +220,15 @@ impl EventLoop {
         let changes = self.protection.update_each(self.driver.now(), &status.protection, |protection| {
             self.readiness.importance_of(protection, self.driver.engine().settings(), &status)
         });
-        changes.into_iter().try_for_each(|notice| self.driver.send_as_leader(notice))?;
-        self.driver
-            .observe_alerts(AlertCause::Protection, |key| self.protection.is_alert_open(key, &status.protection));
+        let reminder = self.standby_reminder.update(self.driver.now(), &status.placements, self.readiness.importance());
+        changes.into_iter().chain(reminder).try_for_each(|notice| self.driver.send_as_leader(notice))?;
+        self.driver.observe_alerts(AlertCause::Protection, |key| {
+            if *key == StandbyReminder::alert_key() {
+                self.standby_reminder.is_alert_open()
+            } else {
+                self.protection.is_alert_open(key, &status.protection)
+            }
+        });
         self.driver.observe_alerts(AlertCause::Readiness, |key| self.readiness.is_alert_open(key));
         self.driver.observe_alerts(AlertCause::Exited, |_| self.started.elapsed() < RECOVERED_AFTER);
         match &mut self.member {

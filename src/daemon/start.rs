@@ -45,6 +45,8 @@ use super::voting::witness_poller::WitnessPoller;
 use crate::api::socket::SocketPath;
 use crate::config::load::{LoadOptions, Loaded};
 use crate::config::raw::Vantages;
+use crate::daemon::delivery::alert_copies::AlertCopies;
+use crate::daemon::tasks::standby_reminder::StandbyReminder;
 use crate::metrics::Metrics;
 use crate::readiness::{ReadinessConfig, baseline_path};
 use crate::store::{LockedStore, Replay, Replayed, SqliteState, history_path, inputs_path};
@@ -219,7 +221,12 @@ async fn set_up(
         status,
         history: HistoryRecorder::start(&file.history, history_path(&state_file), &metrics),
         recording: InputRecorder::start(&file.recording, inputs_path(&state_file), &metrics),
-        notices: NoticeDispatcher::start(Arc::new(Mutex::new(outbox)), routes, &metrics),
+        notices: NoticeDispatcher::start(
+            Arc::new(Mutex::new(outbox)),
+            AlertCopies::beside(socket_path),
+            routes,
+            &metrics,
+        ),
         alerts: OpenAlerts::new(cluster_name(file)),
         metrics,
         systemd,
@@ -233,6 +240,7 @@ async fn set_up(
         roles,
         readiness,
         protection: Announcer::default(),
+        standby_reminder: StandbyReminder::default(),
         anchors: AnchorSchedule::new(file.audit.clone()),
         heartbeat,
         outside_heartbeat,

@@ -1,6 +1,7 @@
 //! Notice delivery: the outbox workers, digests, open alerts, report uploads and fatal alerts.
 
 pub(super) mod address_book;
+pub(super) mod alert_copies;
 pub(super) mod audit_anchors;
 pub(super) mod digest;
 pub(super) mod fatal_alert;

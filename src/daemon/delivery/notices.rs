@@ -11,6 +11,7 @@ use futures::FutureExt;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use super::alert_copies::AlertCopies;
 use super::route::{Route, receivers_of};
 use super::worker::{DeliveryWorker, Shared, Timing};
 use crate::daemon::clock::wall_now;
@@ -37,13 +38,28 @@ pub(crate) struct NoticeDispatcher {
 
 impl NoticeDispatcher {
     /// Starts a worker for each receiver.
-    pub(crate) fn start(outbox: Arc<Mutex<dyn Outbox>>, routes: Vec<Route>, metrics: &Metrics) -> Self {
-        Self::with_timing(outbox, routes, metrics, Timing::default())
+    pub(crate) fn start(
+        outbox: Arc<Mutex<dyn Outbox>>,
+        alert_copies: AlertCopies,
+        routes: Vec<Route>,
+        metrics: &Metrics,
+    ) -> Self {
+        Self::with_timing(outbox, alert_copies, routes, metrics, Timing::default())
     }
 
-    fn with_timing(outbox: Arc<Mutex<dyn Outbox>>, routes: Vec<Route>, metrics: &Metrics, timing: Timing) -> Self {
+    fn with_timing(
+        outbox: Arc<Mutex<dyn Outbox>>,
+        alert_copies: AlertCopies,
+        routes: Vec<Route>,
+        metrics: &Metrics,
+        timing: Timing,
+    ) -> Self {
+        if let Err(error) = alert_copies.restore(&mut *lock(&outbox), &routes) {
+            tracing::error!(%error, "the outbox cannot be written");
+        }
         let shared = Shared {
             outbox,
+            alert_copies,
             metrics: metrics.clone(),
             timing,
             severities: Mutex::default(),
@@ -98,10 +114,10 @@ impl NoticeDispatcher {
     /// Forgets the alerts of a receiver that is removed or leads elsewhere. Returns one attempt to resolve them at a
     /// pager. A status page is left as it is, because customers would read that the outage is over.
     fn retire(&self, route: &Route) -> impl Future<Output = ()> + Send + use<> {
-        let mut outbox = lock(&self.shared.outbox);
+        let open = lock(&self.shared.outbox).alerts(&route.name).unwrap_or_default();
         let mut resolutions = Vec::new();
-        for alert in outbox.alerts(&route.name).unwrap_or_default().iter().map(Notice::alert) {
-            if let Err(error) = outbox.set_alert(&route.name, &alert.key, None) {
+        for alert in open.iter().map(Notice::alert) {
+            if let Err(error) = self.shared.set_alert(route, &alert.key, None) {
                 tracing::error!(%error, "the outbox cannot be written");
             }
             let resolved = resolution(wall_now(), &alert.key, alert.labels.unwrap_or_default(), [route.name.clone()]);

@@ -10,6 +10,7 @@ use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::alert_copies::AlertCopies;
 use super::digest::{self, DeliveryBatch};
 use super::order::{Bypassed, Overtaking, Queue};
 use super::route::{ReceiverKind, Route};
@@ -67,6 +68,7 @@ impl Default for Timing {
 /// The state that the event loop and all workers share. It outlives reloads.
 pub(super) struct Shared {
     pub(super) outbox: Arc<Mutex<dyn Outbox>>,
+    pub(super) alert_copies: AlertCopies,
     pub(super) metrics: Metrics,
     pub(super) timing: Timing,
     /// The severities, the most severe first.
@@ -80,6 +82,17 @@ pub(super) struct Shared {
 }
 
 impl Shared {
+    /// Records that an alert may be open at a receiver or, without a notice, that it is resolved there.
+    pub(super) fn set_alert(
+        &self,
+        route: &Route,
+        key: &AlertKey,
+        opening: Option<&Notice>,
+    ) -> Result<(), JournalError> {
+        self.alert_copies.set(route, key, opening);
+        lock(&self.outbox).set_alert(&route.name, key, opening)
+    }
+
     pub(super) fn update_abandoned_metrics(&self) {
         if let Ok(counts) = lock(&self.outbox).given_up() {
             counts.iter().for_each(|(route, count)| self.metrics.notifications_given_up(route, *count));
@@ -240,14 +253,14 @@ impl DeliveryWorker {
             && self.shown.insert(alert.key.clone(), notice.clone()).is_none()
         {
             // Stored first, because the attempt may succeed without our learning of it.
-            lock(&self.shared.outbox).set_alert(&name, &alert.key, Some(&notice))?;
+            self.shared.set_alert(&self.route, &alert.key, Some(&notice))?;
         }
         let result = self.attempt(std::slice::from_ref(&notice)).await;
         self.shared.metrics.notification(&name, if result.is_ok() { "delivered" } else { "failed" });
         let Err(error) = &result else {
             self.failures = 0;
             if alert.status == AlertStatus::Resolved && self.shown.remove(&alert.key).is_some() {
-                lock(&self.shared.outbox).set_alert(&name, &alert.key, None)?;
+                self.shared.set_alert(&self.route, &alert.key, None)?;
             }
             if let Some(unconfirmed) = self.unconfirmed.get_mut(&alert.key) {
                 unconfirmed.latest = Some(notice);

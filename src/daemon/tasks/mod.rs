@@ -10,3 +10,4 @@ mod readiness_results;
 pub(super) mod receiver_addresses;
 mod receivers;
 pub(super) mod row_counts;
+pub(super) mod standby_reminder;

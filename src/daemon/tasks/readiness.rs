@@ -111,7 +111,7 @@ impl ReadinessMonitor {
     }
 
     /// Returns the importance of a notice that a plan is not ready or a service is unprotected.
-    fn importance(&self) -> Importance {
+    pub(crate) fn importance(&self) -> Importance {
         match self.0.config.borrow().table.tell {
             NotifyFrom::Page => Importance::Page,
             _ => Importance::Info,

@@ -203,7 +203,13 @@ impl Daemon {
         let mut daemon = Self {
             engine: Engine::new(settings.clone(), &[], now).unwrap(),
             alerts: OpenAlerts::new(Some("cluster-a".into())),
-            notices: NoticeDispatcher::with_timing(outbox, routes, &Metrics::new().unwrap(), TIMING),
+            notices: NoticeDispatcher::with_timing(
+                outbox,
+                AlertCopies::beside(&dir.path().join("socket")),
+                routes,
+                &Metrics::new().unwrap(),
+                TIMING,
+            ),
             now,
             records: Vec::new(),
             health: BTreeMap::new(),

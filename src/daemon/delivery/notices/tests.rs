@@ -64,6 +64,7 @@ fn route(name: &str, notifier: &Arc<FakeNotifier>) -> Route {
 /// An outbox on disk, which must outlive its workers.
 struct Fixture {
     outbox: Arc<Mutex<dyn Outbox>>,
+    socket: std::path::PathBuf,
     _resources: Box<dyn std::any::Any>,
 }
 
@@ -71,7 +72,11 @@ impl Fixture {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let (journal, outbox, authority) = SqliteState::open(&dir.path().join("state.db")).unwrap().split();
-        Self { outbox: Arc::new(Mutex::new(outbox)), _resources: Box::new((dir, journal, authority)) }
+        Self {
+            outbox: Arc::new(Mutex::new(outbox)),
+            socket: dir.path().join("socket"),
+            _resources: Box::new((dir, journal, authority)),
+        }
     }
 
     fn put(&self, routes: &[&str], subject: &str) {
@@ -80,8 +85,30 @@ impl Fixture {
     }
 
     fn start(&self, routes: Vec<Route>) -> NoticeDispatcher {
-        NoticeDispatcher::start(Arc::clone(&self.outbox), routes, &Metrics::new().unwrap())
+        NoticeDispatcher::start(
+            Arc::clone(&self.outbox),
+            AlertCopies::beside(&self.socket),
+            routes,
+            &Metrics::new().unwrap(),
+        )
     }
+}
+
+#[tokio::test]
+async fn open_alerts_outlast_the_state() {
+    use kernel::model::AlertCause::{Paused, Takeover};
+
+    let (fixture, notifier) = (Fixture::new(), FakeNotifier::rejecting("nothing"));
+    let pager = Route { kind: ReceiverKind::Pager, ..route("pager", &notifier) };
+    for alert in [Alert::firing(Paused), Alert::firing(Takeover), Alert::resolved(Takeover)] {
+        lock(&fixture.outbox).put(&["pager".to_owned()], &notice("a page").with_alert(alert)).unwrap();
+    }
+    fixture.start(vec![pager.clone()]).finish(Duration::from_secs(30)).await;
+    std::fs::write(fixture.socket.with_extension("alerts").join("damaged"), "{").unwrap();
+
+    let without_state = Fixture { socket: fixture.socket.clone(), ..Fixture::new() };
+    let open = without_state.start(vec![pager]).alerts_after_delivery().unwrap();
+    assert_eq!(open.iter().map(|(_, notice)| notice.alert().key).collect::<Vec<_>>(), [Paused.into()]);
 }
 
 #[tokio::test]
