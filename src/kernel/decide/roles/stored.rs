@@ -203,6 +203,8 @@ pub(crate) fn roles_after_move(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: 
             ..PendingRegion::default()
         },
         Some(earlier) => PendingRegion {
+            // When it returns, it follows the old primary, and may get writes from it that the new one lacks.
+            reason: if earlier.reason == PendingReason::Lost { PendingReason::Orphaned } else { earlier.reason },
             needs_run: true,
             consent: match earlier.consent {
                 Consent::Refused | Consent::Withdrawn => Consent::Refused,

@@ -8,6 +8,7 @@ use super::commands::recommended_commands;
 use super::setup::{Setup, Standby};
 use super::simulation::Simulation;
 use super::switchover;
+use super::world::Partition;
 
 impl Simulation {
     /// Waits for a notice that contains `text`, and carries out the first command after it.
@@ -277,4 +278,21 @@ fn reprotect_without_progress_pages_once() {
     sim.run_for(60);
     assert_eq!(sim.pages("makes no progress"), 1);
     sim.follow_advice("To stop it");
+}
+
+#[test]
+fn third_region_with_stranded_writes_is_no_sign_that_the_new_primary_lost_data() {
+    let mut sim = Simulation::new(Setup { regions: 3, ..Setup::default() });
+    (sim.world.counts_keys, sim.world.is_up[C]) = (false, false);
+    sim.run_for(5);
+    sim.world.partition = Some(Partition::Region(A));
+    sim.expect(30, |sim| sim.world.serves(SHOP, B));
+    // It gets the stranded writes before the old primary is rebuilt, and then has a longer log than the new one.
+    sim.world.server_mut(SHOP, C).log = sim.world.server(SHOP, A).log.clone();
+    (sim.world.hanging, sim.world.is_up[C]) = (Some("follow"), true);
+    sim.run_for(20);
+    assert_eq!(sim.pages("has data that it lacks"), 0, "{}", sim.trace());
+    (sim.world.hanging, sim.world.partition) = (None, None);
+    sim.expect_protected(B);
+    assert_eq!(sim.missing_writes(SHOP), 0);
 }

@@ -120,6 +120,8 @@ pub struct World {
     pub shares_database: bool,
     /// True if the servers report that a promotion is final, as under Sentinel.
     pub has_manager: bool,
+    /// True if the servers report how many keys they have, as only Redis does.
+    pub counts_keys: bool,
     now: u64,
     histories: u64,
 }
@@ -150,6 +152,7 @@ impl World {
             partition: None,
             shares_database: false,
             has_manager: false,
+            counts_keys: true,
             now: 0,
             histories: 0,
         }
@@ -325,6 +328,9 @@ impl World {
         if kind == "traffic" {
             facts.set_epoch(self.services[service].traffic_epoch);
         } else if self.provider.is_none() {
+            if !self.counts_keys {
+                facts.keys = None;
+            }
             if self.has_manager {
                 facts.set_flag(Facts::PROMOTION_IS_FINAL);
             }
