@@ -86,7 +86,7 @@ fn notify_unknown(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, sc
 /// when the flapping ends while an incident remains.
 fn notify_flapping(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, scenario: &ScenarioSettings) {
     let state = &cx.decider.scenarios[index];
-    let flapping = cx.monitor.flapping_probe(now.mono, scenario).filter(|_| !state.downtime.is_confirmed());
+    let flapping = if state.downtime.is_confirmed() { None } else { cx.monitor.flapping_probe(now.mono, scenario) };
     let is_met = state.truth == Truth::True;
     let notices = cx.notifier.scenario_mut(index);
     match (flapping, notices.is_flapping) {
@@ -109,14 +109,17 @@ fn notify_flapping(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, s
             // Reasons that were reported without a page may page from now on.
             notices.reasons.clear();
             let incident = cx.journal.ledger().open_incident(&scenario.name).cloned();
-            let Some(incident) = incident.filter(|_| is_met) else { return };
-            let change = match state.met_since.filter(|_| state.downtime.is_confirmed()) {
-                Some(since) => {
+            let Some(incident) = incident else { return };
+            if !is_met {
+                return;
+            }
+            let change = match state.met_since {
+                Some(since) if state.downtime.is_confirmed() => {
                     let limits = DowntimeLimits::for_scenario(scenario);
                     let total = format_span(state.downtime.total(now.mono, since, limits));
                     format!("down for {total} of the last {}, so this is an outage", format_span(limits.window))
                 }
-                None => "it has stopped flapping, and the condition is met".to_owned(),
+                _ => "it has stopped flapping, and the condition is met".to_owned(),
             };
             let subject = format!("{} {}: {change}: {}", scenario.severity, scenario.label(), scenario.when);
             cx.notify(now, NoticeKind::IncidentOpened, Importance::Page, Some(&incident), subject);

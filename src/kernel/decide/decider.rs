@@ -224,7 +224,10 @@ fn hash_plans(
     let hash = |plan: &Plan| {
         let is_unchanged =
             previous.and_then(|previous| previous.plan(&plan.name)).is_some_and(|previous| previous == plan);
-        cached.get(&plan.name).filter(|_| is_unchanged).cloned().unwrap_or_else(|| with_defaults(plan).hash())
+        match cached.get(&plan.name) {
+            Some(hash) if is_unchanged => hash.clone(),
+            _ => with_defaults(plan).hash(),
+        }
     };
     settings.plans.iter().map(|plan| (plan.name.clone(), hash(plan))).collect()
 }

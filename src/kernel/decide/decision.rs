@@ -107,7 +107,9 @@ fn ways_out(cx: GuardContext<'_>, id: &IncidentId, reason: &HoldReason) -> Strin
     };
     let text = match remedy {
         Some(remedy) => {
-            match describe_stay(inputs, now, &scenario.service).filter(|_| inputs.ledger.paused.is_none()) {
+            let stay =
+                if inputs.ledger.paused.is_none() { describe_stay(inputs, now, &scenario.service) } else { None };
+            match stay {
                 Some(stay) => format!(". {remedy}. {stay}"),
                 None => format!(". {remedy}"),
             }

@@ -36,7 +36,7 @@ pub(crate) fn scenario_moved_by(
         candidates.map(|(scenario, _, direction)| (scenario.clone(), direction))
     };
     let shares_move = |scenario: &ScenarioSettings, name: &PlanName| {
-        let scenario_plan = settings.plan(name).filter(|_| !scenario.replication.is_empty());
+        let scenario_plan = if scenario.replication.is_empty() { None } else { settings.plan(name) };
         scenario_plan
             .into_iter()
             .flat_map(moves)
@@ -65,7 +65,10 @@ pub(crate) fn stored_loss(inputs: Inputs<'_>, failback: &ScenarioSettings) -> Op
             incident.replication.iter().find(|evidence| evidence.standby == pair.standby)?;
         let (source, target) = (inputs.monitor.primary_of(failback, pair)?, inputs.monitor.detector(&pair.standby)?);
         let is_unchanged = stored.received?.1 == target.received.as_ref()?.offset;
-        let (measured, lag) = stored.lag.filter(|_| source.facts_at.is_none() && is_unchanged)?;
+        if source.facts_at.is_some() || !is_unchanged {
+            return None;
+        }
+        let (measured, lag) = stored.lag?;
         let loss = lag.time + stored.down_since?.since(measured);
         Some(if stored.synchronous { HumanDuration::ZERO } else { HumanDuration(loss) })
     };

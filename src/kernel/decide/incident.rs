@@ -109,7 +109,8 @@ fn open_incident(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, sce
     if cx.commit(now, entry) {
         let incident = cx.journal.ledger().open_incident(&scenario.name).cloned();
         let left_by = incident.as_ref().and_then(|incident| incident.left_by.as_ref());
-        let moved_note = left_by.filter(|_| !is_reopened(cx.inputs(), scenario)).map(|run| {
+        let moved_by = if is_reopened(cx.inputs(), scenario) { None } else { left_by };
+        let moved_note = moved_by.map(|run| {
             let service = &scenario.service;
             format!("; {service} was failed over by {run} and not brought back, so this is not an outage of it")
         });
@@ -195,9 +196,10 @@ pub(crate) fn close_incident(cx: &mut DecideContext<'_>, now: Now, index: Scenar
         Some(until) => state.wake = Some(until),
         None => {
             let roles = ledger.roles.get(&scenario.service);
-            let reason = match roles.filter(|_| scenario.regions.is_some() && is_dormant(ledger, scenario)) {
-                Some(roles) => format!("{} runs in {} now", scenario.service, roles.active),
-                None => format!("the condition is no longer met: {}", scenario.when),
+            let has_moved = scenario.regions.is_some() && is_dormant(ledger, scenario);
+            let reason = match roles {
+                Some(roles) if has_moved => format!("{} runs in {} now", scenario.service, roles.active),
+                _ => format!("the condition is no longer met: {}", scenario.when),
             };
             close_with_reason(cx, now, index, scenario, reason);
         }

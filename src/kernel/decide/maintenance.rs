@@ -59,8 +59,10 @@ pub(crate) fn blocking_window<'a>(inputs: Inputs<'a>, scenario: &ScenarioSetting
     let subjects = watched.into_iter().chain(&scenario.requires).flat_map(Condition::subjects);
     let probes = subjects.map(|subject| &subject.probe).chain(scenario.replication.iter().map(|pair| &pair.standby));
     let of_probes = probes.filter_map(|probe| maintenance.of_probe(probe));
-    let sharing =
-        inputs.decider.shared_databases().group_of(&scenario.service).iter().filter(|_| scenario.regions.is_some());
-    let of_services = sharing.chain([&scenario.service]).filter_map(|service| maintenance.of_service(service));
+    let sharing = match scenario.regions {
+        Some(_) => inputs.decider.shared_databases().group_of(&scenario.service),
+        None => &[],
+    };
+    let of_services = sharing.iter().chain([&scenario.service]).filter_map(|service| maintenance.of_service(service));
     of_probes.chain(of_services).max_by_key(|window| window.end)
 }

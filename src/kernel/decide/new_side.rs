@@ -46,7 +46,10 @@ pub(crate) fn has_left_region(ledger: &Ledger, scenario: &ScenarioSettings) -> b
 pub(crate) fn new_side_incident<'a>(inputs: Inputs<'a>, scenario: &ScenarioName) -> Option<&'a Incident> {
     // Each watcher directly follows its scenario in the settings.
     let watcher = inputs.settings.scenarios.get(inputs.decider.scenario_index(scenario)?.0 + 1)?;
-    inputs.ledger.open_incident(&watcher.name).filter(|_| watcher.watches_after.as_ref() == Some(scenario))
+    if watcher.watches_after.as_ref() != Some(scenario) {
+        return None;
+    }
+    inputs.ledger.open_incident(&watcher.name)
 }
 
 /// Evaluates a scenario's condition.
@@ -59,8 +62,9 @@ pub(crate) fn evaluate_condition(inputs: Inputs<'_>, now: Now, scenario: &Scenar
     // A failback takes this side down on purpose.
     let is_leaving = |run: &RunLedger| run.is_failback() && run.has_changes() && !is_open;
     let is_leaving = inputs.ledger.active_run_of(&scenario.service).is_some_and(is_leaving);
-    let run = serving_since(inputs.ledger, scenario).filter(|_| !is_leaving);
-    let Some(run) = run.filter(|_| !is_broken(Sabotage::NewSideUnwatched)) else {
+    let is_watched = !is_leaving && !is_broken(Sabotage::NewSideUnwatched);
+    let run = if is_watched { serving_since(inputs.ledger, scenario) } else { None };
+    let Some(run) = run else {
         return Outage { truth: Truth::False, lacks_quorum: false };
     };
     let truth = scenario.when.evaluate(&mut |subject: &Subject| {

@@ -85,7 +85,7 @@ impl ScenarioState {
     /// Adds the condition's current value to the summed downtime. Call it before [`Self::confirm`].
     pub(crate) fn track_downtime(&mut self, now: MonoTime, outage: Outage, limits: DowntimeLimits) -> Option<MonoTime> {
         // S4: only what a quorum saw counts.
-        let met_since = self.met_since.filter(|_| !self.lacks_quorum);
+        let met_since = if self.lacks_quorum { None } else { self.met_since };
         match (outage.truth, met_since) {
             (Truth::True, _) if outage.lacks_quorum => None,
             (Truth::True, Some(since)) => self.downtime.confirm(now, since, limits),

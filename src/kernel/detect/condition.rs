@@ -80,7 +80,9 @@ impl Monitor {
         for subject in condition.subjects() {
             let Some(&index) = self.index.get(&subject.probe) else { continue };
             let detector = &self.detectors[index];
-            if let Some(vote) = detector.vote().filter(|_| detector.is_fresh(now.mono)) {
+            if let Some(vote) = detector.vote()
+                && detector.is_fresh(now.mono)
+            {
                 evidence.push(VoteEvidence {
                     probe: subject.probe.clone(),
                     vantage: self.settings.name.clone(),

@@ -273,7 +273,8 @@ impl Detector {
         let flags = [Facts::HELD, Facts::REPLICATION_BROKEN].map(|flag| self.has_flag(flag));
         let role = (self.role(), self.is_fenced(), self.is_writable_replica(), flags);
         let marks = (self.epoch(), self.other_daemon().is_some(), self.setback.as_deref().copied());
-        (role, streaming.filter(|_| self.role() == Some(Role::Replica)), marks)
+        let streaming = if self.role() == Some(Role::Replica) { streaming } else { None };
+        (role, streaming, marks)
     }
 
     /// Returns the epoch that the target last reported.
@@ -398,7 +399,7 @@ impl Detector {
         }
         self.positions.record(started, &facts);
         // The response came after the attempt started, so this is a lower bound.
-        let age = facts.last_message.filter(|_| facts.streaming == Some(true));
+        let age = if facts.streaming == Some(true) { facts.last_message } else { None };
         self.primary_contact = age.map(|age| (started, started.minus(age)));
         if facts.synchronous.is_some() {
             self.waits_for = Some(Box::new((started, WaitsFor::Reported(facts.waits_for.clone()))));
@@ -421,7 +422,11 @@ impl Detector {
         if let Some(keys) = facts.keys {
             let previous =
                 self.facts.as_ref().filter(|previous| previous.keys > Some(0) && previous.history != facts.history);
-            self.emptied_at = previous.map(|_| started).or(self.emptied_at).filter(|_| keys == 0);
+            if keys > 0 {
+                self.emptied_at = None;
+            } else if previous.is_some() {
+                self.emptied_at = Some(started);
+            }
         }
         if facts.role == Some(Role::Replica) && facts.streaming == Some(true) {
             (self.streamed_at, self.setback) = (Some(started), None);

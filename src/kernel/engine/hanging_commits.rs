@@ -21,7 +21,7 @@ const CLEAR_AFTER: Duration = Duration::from_secs(10);
 /// Follows a probe's newest result, and reports the start and the end of such an outage.
 pub(super) fn track_hanging_commits(cx: &mut DecideContext<'_>, now: Now, index: usize) {
     let (detector, probe) = (cx.monitor.detector_at(index), &cx.settings.probes[index].name);
-    let facts = detector.facts.as_ref().filter(|_| detector.has_current_facts(now.mono));
+    let facts = if detector.has_current_facts(now.mono) { detector.facts.as_ref() } else { None };
     let waited = facts.and_then(|facts| facts.commits_hang).filter(|waited| *waited > MAX_COMMIT_WAIT);
     let known = cx.notifier.hanging_commits.get(probe).copied();
     if waited.is_some() && !detector.is_fenced() {

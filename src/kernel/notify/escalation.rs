@@ -35,7 +35,7 @@ pub(crate) fn escalate(cx: &mut NotifyContext<'_>, now: Now, id: &IncidentId, fl
         && is_escalating(cx.settings, cx.journal.ledger(), incident);
     let awaits_response = incident.told.answered.is_none();
     let unanswered = severity.respond_within.filter(|within| within.get() <= age && !incident.told.unanswered);
-    let unanswered = unanswered.filter(|_| awaits_response);
+    let unanswered = if awaits_response { unanswered } else { None };
     if (!escalates && unanswered.is_none()) || is_suppressed(incident, flapping) {
         return;
     }
@@ -146,7 +146,9 @@ fn notify_receivers(
         has_approval_request(cx.settings, cx.journal.ledger(), incident) && incident.answered.is_none()
     });
     let request = request.and_then(|incident| incident.asked.clone()).filter(|request| now.wall < request.until);
-    if let Some(request) = request.filter(|_| matches!(kind, NoticeKind::Escalated | NoticeKind::Unanswered)) {
+    if let Some(request) = request
+        && matches!(kind, NoticeKind::Escalated | NoticeKind::Unanswered)
+    {
         let ApprovalRequest { plan_hash, epoch, until, .. } = request;
         let prompt = {
             let until = format_deadline(now.wall, until);
@@ -169,14 +171,10 @@ pub(crate) fn next_notification(
 ) -> Option<MonoTime> {
     let severity = severity_settings(inputs.settings, incident)?;
     let age = incident_age(inputs.times, now, incident);
-    let levels = severity
-        .escalate
-        .iter()
-        .map(|level| level.after.get())
-        .filter(|_| is_escalating(inputs.settings, inputs.ledger, incident));
-    let response_deadline =
-        severity.respond_within.map(HumanDuration::get).filter(|_| incident.told.answered.is_none());
-    let waiting = levels.chain(response_deadline);
+    let levels =
+        if is_escalating(inputs.settings, inputs.ledger, incident) { severity.escalate.as_slice() } else { &[] };
+    let respond_within = if incident.told.answered.is_none() { severity.respond_within } else { None };
+    let waiting = levels.iter().map(|level| level.after).chain(respond_within).map(HumanDuration::get);
     let due = waiting.chain(next_update(inputs.settings, incident)).filter(|due| *due > age).min();
     // Notifications are suppressed while a probe flaps, and no record marks the end of flapping, so poll.
     let flap_poll = (is_escalating(inputs.settings, inputs.ledger, incident) && is_suppressed(incident, flapping))

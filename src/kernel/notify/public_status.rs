@@ -85,7 +85,7 @@ pub(crate) fn update_public(cx: &mut NotifyContext<'_>, now: Now, incident: &Inc
     }
     let Some(outage) = public_outage(cx.settings, cx.journal.ledger(), incident) else { return };
     let is_representative = outage.open.first().is_some_and(|first| first.id == *incident);
-    if let Some(stage) = outage.ongoing_stage().filter(|_| is_representative) {
+    if is_representative && let Some(stage) = outage.ongoing_stage() {
         let id = outage.id.clone();
         publish_update(cx, now, incident, &id, NoticeKind::StatusUpdate, stage);
     }
@@ -227,8 +227,10 @@ fn public_outage<'a>(settings: &'a Settings, ledger: &'a Ledger, incident: &Inci
 /// Returns the first open public incident of the same outage that did not open earlier. [`public_outage`] is certain to
 /// include it, which spares most of a region's incidents from building their outage.
 fn public_peer<'a>(settings: &Settings, ledger: &'a Ledger, incident: &IncidentId) -> Option<&'a IncidentId> {
-    let incident = ledger.incidents.get(incident).filter(|_| !settings.public_routes.is_empty())?;
-    let incident = Some(incident).filter(|incident| is_public(settings, incident))?;
+    if settings.public_routes.is_empty() {
+        return None;
+    }
+    let incident = ledger.incidents.get(incident).filter(|incident| is_public(settings, incident))?;
     let mut members = ledger.lookup().members(&Group::Outage(incident.outage_id().clone()), incident.opened);
     members.find(|member| is_public(settings, &ledger.incidents[*member]))
 }
@@ -278,10 +280,10 @@ fn build_update(
     let importance = if stage < Stage::Monitoring { Importance::Page } else { Importance::Info };
     let mut notice = build_notice(inputs, now, kind, importance, Some(current), subject);
     let run = inputs.ledger.newest_run_of(current);
-    let recovered_at = current.recovered_at(run).filter(|_| stage >= Stage::Monitoring);
+    let recovered_at = if stage >= Stage::Monitoring { current.recovered_at(run) } else { None };
     if let Some(situation) = notice.situation.take() {
         let outage = Some(outage.clone());
-        let next_update = situation.next_update.filter(|_| stage != Stage::Resolved);
+        let next_update = if stage == Stage::Resolved { None } else { situation.next_update };
         let public_situation = Situation {
             stage,
             outage,

@@ -18,7 +18,7 @@ use crate::notify::receivers::severity_settings;
 pub(crate) fn summarize(inputs: NotifyInputs<'_>, now: Now, incident: &Incident) -> Situation {
     let run = inputs.ledger.newest_run_of(incident);
     let age = incident_age(inputs.times, now, incident);
-    let due = next_update(inputs.settings, incident).filter(|_| incident.closed.is_none());
+    let due = if incident.closed.is_none() { next_update(inputs.settings, incident) } else { None };
     Situation {
         stage: incident_stage(incident, run),
         outage_start: incident.outage_start,

@@ -113,7 +113,7 @@ pub(crate) fn schedule<'s>(
             free.push(Reverse(back));
         }
         let is_late = start > failovers[index].lead_time;
-        let after = waits_for[index].filter(|_| is_late && start == ready_at);
+        let after = if is_late && start == ready_at { waits_for[index] } else { None };
         recoveries.push((
             index,
             ScheduledRecovery { scenario: failovers[index].scenario, back, after, wave: wave[index], is_late },

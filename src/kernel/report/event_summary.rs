@@ -55,7 +55,7 @@ pub(crate) fn summarize_event(ledger: &Ledger, id: &IncidentId, incidents: &[&In
         name: EventName::of(id),
         severity: most_severe.map(|incident| incident.severity.clone()),
         ended: latest(incidents.iter().map(|incident| incident.closed)),
-        acknowledged_by: acknowledged_by.filter(|_| !needs_acknowledgement),
+        acknowledged_by: if needs_acknowledgement { None } else { acknowledged_by },
         responses: stored.map(|event| event.responses.clone()).unwrap_or_default(),
         all_back: latest(members.iter().map(|member| member.back)),
         members,

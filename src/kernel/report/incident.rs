@@ -291,7 +291,8 @@ fn objective_results(
         _ => None,
     });
     let target = objectives.map(|objectives| objectives.rto).or_else(|| runs.last().map(|run| run.rto));
-    let ended_at = recovered.or(incident.closed.filter(|_| runs.iter().all(|run| run.ended.is_some())));
+    let have_runs_ended = runs.iter().all(|run| run.ended.is_some());
+    let ended_at = if have_runs_ended { recovered.or(incident.closed) } else { recovered };
     let actual = ended_at.map(|at| HumanDuration(at.since(incident.outage_start)));
     let note = match (recovered, ended_at) {
         (Some(_), _) => "from the first failed check to the end of the recovery",
@@ -409,7 +410,8 @@ fn run_report(run: &RunLedger, records: &[&ChainedRecord]) -> RunReport {
             matches!(&record.entry, Entry::StepIntent { run: of, step, .. } if *of == run.id && *step == definition.name)
         });
         let took = ledger.took.map(truncate_to_millis);
-        let ended = ledger.changed.filter(|_| ledger.is_finished() || matches!(ledger.state, StepState::Undone(_)));
+        let has_ended = ledger.is_finished() || matches!(ledger.state, StepState::Undone(_));
+        let ended = if has_ended { ledger.changed } else { None };
         let derived_start = ended.zip(took).map(|(ended, took)| ended.minus(took.get()));
         StepReport {
             name: definition.name.clone(),

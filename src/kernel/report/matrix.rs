@@ -201,8 +201,10 @@ fn matrix_row(
     let is_current = scenario.regions.as_ref().is_none_or(|pair| {
         ledger.roles.get(&scenario.service).map_or(pair.is_initial, |roles| roles.active == pair.from)
     });
-    let drill_every =
-        scenario.plan.as_ref().filter(|_| is_current).and_then(|plan| settings.drills.every.get(plan)).copied();
+    let drill_every = match &scenario.plan {
+        Some(plan) if is_current => settings.drills.every.get(plan).copied(),
+        _ => None,
+    };
     let mut row = MatrixRow {
         scenario: scenario.name.clone(),
         tier: scenario.severity.clone(),

@@ -87,8 +87,10 @@ fn drive_once(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, barriers: 
         // Announce each task to its owner, even if no other step is left.
         let is_unannounced =
             |index: &StepIndex| run.is_follow_up_task(*index) && driver.steps[*index].state == ActivityState::Idle;
-        let unannounced = run.step_indexes().find(is_unannounced).filter(|_| !cx.is_suspended(&driver.run));
-        if unannounced.is_some_and(|index| begin_step(cx, now, driver, index)) {
+        if let Some(index) = run.step_indexes().find(is_unannounced)
+            && !cx.is_suspended(&driver.run)
+            && begin_step(cx, now, driver, index)
+        {
             return true;
         }
         end_run(cx, now, driver, RunResult::Done);

@@ -33,7 +33,7 @@ pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result
         RunResult::Done => {
             let is_down = !run.is_failback() && new_side_incident(cx.inputs(), &run.scenario).is_some();
             let caveat = if is_down { ", but the side that it moved to is down" } else { "" };
-            let roles = cx.journal.ledger().roles.get(&run.service).filter(|_| run.has_moved_roles);
+            let roles = if run.has_moved_roles { cx.journal.ledger().roles.get(&run.service) } else { None };
             let place =
                 roles.map(|roles| format!("; {} runs in {} now", run.service, roles.active)).unwrap_or_default();
             format!("run {} done{}{place}{caveat}", run.id, describe_time(run, recovered))

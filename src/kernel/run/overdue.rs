@@ -42,8 +42,9 @@ pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driv
     let time_left = has_rto.then(|| (run.outage_start + run.rto.get()).since(now.wall));
     let due = time_left.filter(|time_left| !time_left.is_zero()).map(|time_left| now.mono + time_left);
     let has_passed = std::mem::replace(&mut driver.overdue.is_ahead, due.is_some()) && due.is_none();
-    let slowest = first_overrun(run, driver).filter(|_| !driver.overdue.has_warned);
-    let warn_at = slowest.filter(|_| !cx.is_suspended(&run.id)).map(|(at, _)| match due {
+    let slowest = if driver.overdue.has_warned { None } else { first_overrun(run, driver) };
+    let overrun = if cx.is_suspended(&run.id) { None } else { slowest };
+    let warn_at = overrun.map(|(at, _)| match due {
         // Warn early enough to leave an operator a quarter of the RTO.
         Some(due) if at <= now.mono => at.max(due.minus(remaining_estimate(run) + run.rto.get() / 4)),
         _ => at,
@@ -87,7 +88,8 @@ fn check_progress(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) {
             && matches!(run.steps[index].state, StepState::Pending | StepState::Intended | StepState::Applied(_));
         let is_stalled = activity.last_error.as_deref().is_some_and(Verified::is_stalled);
         let patience = if is_stalled { MAX_STALL } else { step.estimate.get().max(MAX_SILENCE) };
-        Some((activity.progressed.or(activity.started).filter(|_| is_running)? + patience, index))
+        let silent_since = activity.progressed.or(activity.started)?;
+        is_running.then(|| (silent_since + patience, index))
     };
     let Some((due, index)) = run.step_indexes().filter_map(due_at).min() else { return };
     if now.mono < due {
@@ -112,7 +114,8 @@ fn first_overrun(run: &RunLedger, driver: &Driver) -> Option<(MonoTime, StepInde
             && !activity.has_resumed
             && !step.terms.post_recovery;
         let estimate = step.estimate.get();
-        Some((activity.started.filter(|_| is_running)? + estimate + estimate.max(MIN_OVERRUN), index))
+        let started = activity.started?;
+        is_running.then(|| (started + estimate + estimate.max(MIN_OVERRUN), index))
     };
     run.step_indexes().filter_map(overrun).min()
 }

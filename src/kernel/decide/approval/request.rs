@@ -82,7 +82,7 @@ pub(crate) fn request_approval(
     let is_auto = effective_mode(cx.settings, cx.journal.ledger(), scenario) == Mode::Auto;
     let was_lapsing = is_asked_in_auto(cx.journal.ledger(), scenario, id);
     // Like a request for want of a quorum, one that only a restraint has caused ends with its reason.
-    let restraint = restraint(cx.inputs(), now, index).filter(|_| is_auto && is_first);
+    let restraint = if is_auto && is_first { restraint(cx.inputs(), now, index) } else { None };
     let without_quorum = without_quorum.or(restraint.map(|reason| format!("{OVERRULING}{reason}")));
     let lapses = is_auto && without_quorum.is_none() && (is_first || was_lapsing);
     if lapses != was_lapsing

@@ -149,7 +149,10 @@ fn pending_probe(
     grace: Option<MonoTime>,
 ) -> Option<(MonoTime, ProbeName)> {
     let related = &inputs.decider.related[index];
-    let met_since = inputs.decider.scenarios[index].met_since.filter(|_| !related.broader.is_empty())?;
+    if related.broader.is_empty() {
+        return None;
+    }
+    let met_since = inputs.decider.scenarios[index].met_since?;
     let start = inputs.monitor.outage_start(&scenario.when, now.mono)?;
     let confirmed = (met_since + scenario.confirm_for.get()).max(grace.unwrap_or(MonoTime::ZERO));
     let possible = related.broader.iter().filter(|other| {

@@ -121,8 +121,10 @@ fn already_run_guard(cx: GuardContext<'_>) -> Guard {
     let has_failback = incident
         .and_then(|incident| settings.scenario(&incident.scenario))
         .is_some_and(|scenario| scenario.failback.is_some());
-    let moved_away = incident.filter(|_| has_failback).and_then(|incident| incident.left_by.clone());
-    let moved_away = moved_away.filter(|_| !is_reopened(cx.inputs, cx.scenario));
+    let moved_away = match incident {
+        Some(incident) if has_failback && !is_reopened(cx.inputs, cx.scenario) => incident.left_by.clone(),
+        _ => None,
+    };
     let reversed = || ledger.targets.reversed_by(settings.plan(cx.scenario.plan.as_ref()?)?).cloned();
     let moved_away = moved_away.or_else(|| if ledger.targets.is_empty() { None } else { reversed() });
     let moved_away = moved_away.map(|run| HoldReason::AlreadyRun { run, left: true });
@@ -150,7 +152,7 @@ fn confirmation_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Guard {
     let GuardContext { inputs: Inputs { notifier, decider, .. }, now, scenario, .. } = cx;
     let state = &decider.scenarios[index];
     let is_confirmed_by_sum = state.downtime.is_confirmed() && !state.lacks_quorum;
-    let met_since = state.met_since.filter(|_| !is_confirmed_by_sum);
+    let met_since = if is_confirmed_by_sum { None } else { state.met_since };
     let since = met_since.max(standby_recovered_at(cx.inputs, now, index));
     let not_before = state.not_before.max(settled_at(cx.inputs, now, scenario));
     let confirmed = since.map(|since| since + scenario.confirm_for.get()).max(not_before);

@@ -55,7 +55,8 @@ pub(crate) fn limit_guards(cx: GuardContext<'_>) -> [Guard; 3] {
 
 pub(crate) fn flapping_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Guard {
     let is_outage = cx.inputs.decider.state(index).downtime.is_confirmed();
-    let (hold_reason, until) = cx.inputs.monitor.flap_hold(cx.now, cx.scenario).filter(|_| !is_outage).unzip();
+    let hold = if is_outage { None } else { cx.inputs.monitor.flap_hold(cx.now, cx.scenario) };
+    let (hold_reason, until) = hold.unzip();
     Guard { name: GuardName::Flapping, hold_reason, until }
 }
 

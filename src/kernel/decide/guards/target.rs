@@ -72,7 +72,10 @@ pub(crate) fn data_loss_hold(
         // The standby holds different data. This cannot be accepted as a loss, and it blocks even without an RPO.
         return Some(foreign.into());
     }
-    let rpo = scenario.rpo.filter(|_| !is_broken(Sabotage::RpoGuard))?;
+    let rpo = scenario.rpo?;
+    if is_broken(Sabotage::RpoGuard) {
+        return None;
+    }
     let max_loss = allowed.map_or(rpo, |(loss, _)| rpo.max(loss));
     match predicted {
         Ok(Some((predicted, probe))) if predicted > max_loss => Some(HoldReason::LagAboveRpo { probe, predicted, rpo }),

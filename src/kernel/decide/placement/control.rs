@@ -90,7 +90,10 @@ enum Mark {
 
 fn read_mark<'a>(databases: impl Iterator<Item = &'a Detector>, now: Now) -> Mark {
     let mut mark = Mark::None;
-    for database in databases.filter(|_| !is_caused(Harm::MarksIgnored)) {
+    for database in databases {
+        if is_caused(Harm::MarksIgnored) {
+            break;
+        }
         if !database.has_current_facts(now.mono) {
             mark = Mark::Unknown;
         } else if let Some(name) = database.other_daemon() {

@@ -91,7 +91,10 @@ fn may_have_more(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
 
 /// True if a restarted primary does not show the position that its standby has reached.
 fn is_held_behind(source: &Detector, standby: &Detector) -> bool {
-    let received = standby.received.as_ref().filter(|_| standby.role() == Some(Role::Replica));
+    if standby.role() != Some(Role::Replica) {
+        return false;
+    }
+    let received = standby.received.as_ref();
     source.has_flag(Facts::HELD)
         && source.facts.as_ref().and_then(|facts| facts.offset) < received.map(|received| received.proven())
 }

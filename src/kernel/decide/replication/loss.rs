@@ -44,7 +44,7 @@ pub(crate) fn compare_primaries(monitor: &Monitor, now: Now, pair: &ReplicationP
         let observed_at = detector.latest.as_ref().map(|latest| latest.started);
         newest.is_some_and(|at| observed_at <= Some(at) && now.mono.since(at) <= detector.settings.max_age.get())
     };
-    let Some(old_facts) = old.facts.as_deref().filter(|_| is_fresh(old)) else {
+    let (Some(old_facts), true) = (old.facts.as_deref(), is_fresh(old)) else {
         return unknown(format!("{name} does not answer"));
     };
     if !same_cluster(old, new) {
@@ -60,7 +60,7 @@ pub(crate) fn compare_primaries(monitor: &Monitor, now: Now, pair: &ReplicationP
             Ok(()) => unknown(format!("{name} is a replica, and does not stream")),
         };
     }
-    let Some(new_facts) = new.facts.as_deref().filter(|_| is_fresh(new)) else {
+    let (Some(new_facts), true) = (new.facts.as_deref(), is_fresh(new)) else {
         return unknown(format!("{} does not answer", pair.standby));
     };
     let Some((promoted, promoted_transaction)) = new.positions.promoted() else {

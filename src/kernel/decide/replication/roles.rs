@@ -16,8 +16,9 @@ pub(crate) fn sync_roles(cx: &mut DecideContext<'_>) {
     for scenario in &cx.settings.scenarios {
         if let Some(pair) = scenario.regions.as_ref().filter(|pair| is_active(ledger, &scenario.service, pair)) {
             let pending = ledger.roles.get(&scenario.service).and_then(|stored| stored.pending.get(&pair.to));
-            let stale = scenario.replication.iter().filter(|_| pending.is_some_and(|pending| pending.is_stale));
-            roles.stale.extend(stale.filter_map(|pair| probe_index(&pair.standby)));
+            if pending.is_some_and(|pending| pending.is_stale) {
+                roles.stale.extend(scenario.replication.iter().filter_map(|pair| probe_index(&pair.standby)));
+            }
         }
         let active = ledger.active_run_of(&scenario.service).filter(|run| run.scenario == scenario.name);
         let run = ledger.last_failover(&scenario.name).or(active.filter(|run| !run.is_failback()));

@@ -36,8 +36,8 @@ fn two_primaries(monitor: &Monitor, scenario: &ScenarioSettings, since: MonoTime
     let observed_at = |detector: &Detector| detector.latest.as_ref().map(|latest| latest.started);
     let accepts_writes = |detector: &Detector| {
         // Do not use the vote's age, because the vote may expire while a returning server is rising.
-        let facts = detector.facts.as_deref().filter(|_| detector.has_current_facts(now));
-        facts.is_some_and(|facts| facts.role == Some(Role::Primary) && facts.read_only != Some(true))
+        let Some(facts) = &detector.facts else { return false };
+        detector.has_current_facts(now) && facts.role == Some(Role::Primary) && facts.read_only != Some(true)
     };
     let (mut is_conclusive, mut pairs) = (true, Vec::new());
     for pair in &scenario.replication {
@@ -110,7 +110,10 @@ pub(crate) fn notify_two_primaries(
     }
     let unreported = pairs.iter().find(|(old, _)| !notices.second_primaries.contains(old)).cloned();
     if unreported.is_none() && pairs.is_empty() != notices.has_two_primaries {
-        return pairs.into_iter().next().filter(|_| !notices.is_fence_started).map(|(old, _)| old);
+        if notices.is_fence_started {
+            return None;
+        }
+        return pairs.into_iter().next().map(|(old, _)| old);
     }
     notices.is_fence_started &= !pairs.is_empty();
     notices.has_two_primaries = !pairs.is_empty();
@@ -140,7 +143,7 @@ pub(crate) fn notify_two_primaries(
     let about = Some((scenario.name.clone(), scenario.severity.clone()));
     let subject = format!("{} {}: {message}", scenario.severity, scenario.label());
     cx.notify_of_scenario(now, NoticeKind::TwoPrimaries, importance, about, subject);
-    reported.filter(|_| !is_fence_started).map(|(old, _)| old)
+    if is_fence_started { None } else { reported.map(|(old, _)| old) }
 }
 
 fn is_to_be_fenced(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {

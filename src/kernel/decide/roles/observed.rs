@@ -17,7 +17,8 @@ const MAX_CACHE_AGE: Duration = Duration::from_secs(600);
 fn database_state(detector: &Detector, since: Option<MonoTime>, now: MonoTime) -> Database {
     let is_reported = detector.has_current_facts(now) && detector.facts_at >= since;
     let is_writable_replica = detector.is_writable_replica() && !is_caused(Harm::WritableStandbyIgnored);
-    match (detector.role().filter(|_| is_reported), detector.health()) {
+    let role = if is_reported { detector.role() } else { None };
+    match (role, detector.health()) {
         (Some(Role::Primary), _) if detector.is_fenced() => Database::Fenced,
         (Some(Role::Primary), _) => Database::Writable,
         (Some(Role::Replica), _) if is_writable_replica => Database::WritableStandby,
@@ -61,7 +62,10 @@ impl<'a> Observed<'a> {
 
     fn traffic_probe(self, region: &RegionName) -> Option<&'a Detector> {
         let probe = placement(self.inputs.settings, self.leg.service())?.traffic_probes.get(region)?;
-        self.inputs.monitor.detector(probe).filter(|_| !is_caused(Harm::TrafficIgnored))
+        if is_caused(Harm::TrafficIgnored) {
+            return None;
+        }
+        self.inputs.monitor.detector(probe)
     }
 
     /// Returns the traffic probes of both regions.
@@ -145,7 +149,10 @@ impl<'a> Observed<'a> {
         };
         let is_current =
             detector.is_fresh(now) && !detector.in_doubt() && Some(detector.seen()) >= detector.attempted_at();
-        match detector.health().filter(|_| is_current) {
+        if !is_current {
+            return Traffic::Unknown;
+        }
+        match detector.health() {
             None | Some(Health::Unknown) => Traffic::Unknown,
             _ if moved_at.is_some_and(|at| now.since(at) < MAX_CACHE_AGE && shows_former_region(at)) => {
                 Traffic::Unobserved

@@ -19,7 +19,10 @@ pub(crate) fn awaited_move<'a>(inputs: Inputs<'a>, leg: Leg<'_>) -> Option<&'a R
 /// Returns the run that this one accompanies.
 pub(crate) fn lead_of<'a>(ledger: &'a Ledger, run: &RunLedger) -> Option<&'a RunLedger> {
     let shared = ledger.roles.get(&run.service)?.shared_move.as_ref()?;
-    ledger.runs.get(&shared.lead).filter(|_| shared.run.as_ref() == Some(&run.id))
+    if shared.run.as_ref() != Some(&run.id) {
+        return None;
+    }
+    ledger.runs.get(&shared.lead)
 }
 
 /// True if it is for this service to fence and rejoin the database in the leg's `to`, and not for one before it in its

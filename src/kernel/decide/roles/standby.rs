@@ -167,11 +167,10 @@ fn measure_stranded_writes(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>) {
     let untouched = leg.pending(ledger).filter(|pending| pending.attempts == 0);
     let Some(run) = untouched.and_then(|pending| ledger.runs.get(pending.failover.as_ref()?)) else { return };
     let is_last_move = ledger.roles.get(leg.service()).is_some_and(|roles| roles.moved_by.as_ref() == Some(&run.id));
-    let index = cx
-        .decider
-        .scenario_index(&run.scenario)
-        .filter(|_| is_last_move && matches!(run.ended, Some((RunResult::Done, _))));
-    if let Some(index) = index {
+    if is_last_move
+        && matches!(run.ended, Some((RunResult::Done, _)))
+        && let Some(index) = cx.decider.scenario_index(&run.scenario)
+    {
         let id = run.id.clone();
         record_loss_of(cx, now, &settings.scenarios[index], &id);
     }
@@ -188,7 +187,7 @@ fn return_truth(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Truth {
             let was_active = leg
                 .pending(inputs.ledger)
                 .is_some_and(|pending| pending.reason == PendingReason::WasActive && pending.attempts == 0);
-            let back = leg.reversed(inputs.settings, inputs).filter(|_| was_active);
+            let back = if was_active { leg.reversed(inputs.settings, inputs) } else { None };
             let is_over = back.map(|back| Condition::Not(Box::new(back.scenario.when.clone())));
             truth(&Condition::All(leg.scenario.requires.iter().cloned().chain(is_over).collect()))
         }

@@ -237,7 +237,10 @@ pub(crate) fn roles_after_move(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: 
 pub(crate) fn reset_removed_regions(cx: &mut DecideContext<'_>, now: Now) {
     let removed = cx.journal.ledger().roles.iter().filter_map(|(service, roles)| {
         let regions = &placement(cx.settings, service)?.regions;
-        let first = regions.first().filter(|_| !regions.contains(&roles.active))?;
+        if regions.contains(&roles.active) {
+            return None;
+        }
+        let first = regions.first()?;
         Some((service.clone(), roles.active.clone(), first.clone()))
     });
     for (service, removed, first) in removed.collect::<Vec<_>>() {

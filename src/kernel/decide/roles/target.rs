@@ -111,7 +111,10 @@ pub(crate) fn is_spare(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, truth: Truth)
 /// the target changes only for a fitter one, so that an approval request stays valid.
 pub(crate) fn reconsider_target(cx: &mut DecideContext<'_>, now: Now, legs: &[Leg<'_>]) {
     let inputs = cx.inputs();
-    let Some((owner, incident)) = open_incident(inputs, legs).filter(|_| legs.len() > 1) else { return };
+    if legs.len() < 2 {
+        return;
+    }
+    let Some((owner, incident)) = open_incident(inputs, legs) else { return };
     let met_since = inputs.decider.state(owner.index).met_since;
     if met_since.is_none_or(|since| now.mono < since + owner.scenario.confirm_for.get()) {
         return;

@@ -57,7 +57,9 @@ impl Monitor {
         for index in primaries.iter().filter_map(|primary| self.index.get(primary)) {
             // Prefer this process's own observations to times from another machine's clock. A fast clock would extend
             // the trust in a standby past the primary's failure.
-            if let Some(at) = evidence.primary_up.filter(|_| self.detectors[*index].last_up.is_none()) {
+            if let Some(at) = evidence.primary_up
+                && self.detectors[*index].last_up.is_none()
+            {
                 self.detectors[*index].restore_last_up(now.mono_of(at).min(now.mono));
             }
             if evidence.synchronous && evidence.down_since.is_some() {

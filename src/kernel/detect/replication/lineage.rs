@@ -50,7 +50,10 @@ pub(crate) fn check_lineage(primary: &Detector, standby: &Detector) -> Result<()
     if !same_cluster(primary, standby) {
         return Err(UnknownLoss::OtherCluster { standby: name.clone(), primary: primary_name.clone() });
     }
-    let Some(received) = standby.received.as_ref().filter(|_| !is_broken(Sabotage::LineageIgnored)) else {
+    if is_broken(Sabotage::LineageIgnored) {
+        return Ok(());
+    }
+    let Some(received) = &standby.received else {
         return Ok(());
     };
     let diverged = |reason: String| Err(UnknownLoss::OtherHistory { standby: name.clone(), why: reason });
@@ -84,7 +87,7 @@ fn is_ahead(primary: &Detector, standby: &Detector) -> bool {
     let Some(received) = &standby.received else { return false };
     received.replayed.is_some_and(|(since, replayed)| {
         let newest = primary.positions.newest().filter(|(_, position)| position.offset < replayed);
-        let newest = newest.filter(|_| primary.role() == Some(Role::Primary)).map(|(at, _)| at);
+        let newest = if primary.role() == Some(Role::Primary) { newest.map(|(at, _)| at) } else { None };
         let timed_out = since + standby.settings.timeout.get();
         let replayed_by = received.replayed_by.map_or(timed_out, |answered| answered.min(timed_out));
         newest.max(primary.log_history.last_below(replayed)) > Some(replayed_by)
@@ -120,7 +123,7 @@ pub(crate) fn may_have_returned_with_less(old: &Detector, promoted: &Detector) -
 
 /// True if a standby has a part of the log that its primary has lost.
 pub(crate) fn has_lost_log_of(primary: &Detector, standby: &Detector) -> bool {
-    let Some(received) = standby.received.as_ref().filter(|_| standby.role() == Some(Role::Replica)) else {
+    let (Some(Role::Replica), Some(received)) = (standby.role(), &standby.received) else {
         return false;
     };
     if let Some(SetbackKind::Older { offset }) = setback_since_stream(primary, standby) {

@@ -50,7 +50,9 @@ impl Position {
 impl Positions {
     pub(crate) fn record(&mut self, at: MonoTime, facts: &crate::model::Facts) {
         let reached = facts.replay_ended_at.or(facts.promoted_at);
-        self.promoted = reached.or(self.promoted.filter(|_| facts.role != Some(Role::Replica)));
+        if reached.is_some() || facts.role == Some(Role::Replica) {
+            self.promoted = reached;
+        }
         let Some(offset) = facts.offset else { return };
         let position = Position { offset, transaction: facts.transaction };
         if facts.role == Some(Role::Replica) {

@@ -46,8 +46,8 @@ impl Monitor {
     pub(crate) fn last_writes_of(&self, index: usize, now: MonoTime) -> LastWrites {
         let local = &self.detectors[index];
         let mut elsewhere = Cow::Borrowed(&local.peer_last_up);
-        let mut first_failure =
-            local.failing_since().filter(|_| local.health() == Some(Health::Down) && local.is_fresh(now));
+        let is_down_locally = local.health() == Some(Health::Down) && local.is_fresh(now);
+        let mut first_failure = if is_down_locally { local.failing_since() } else { None };
         for peer in self.peers[index].iter().filter(|peer| peer.is_fresh(now, local.settings.max_age)) {
             if let (Health::Down, Some(first)) = (peer.health, peer.first_bad) {
                 first_failure = first_failure.max(Some(first));
@@ -57,7 +57,8 @@ impl Monitor {
         }
         let is_down = self.down_since(index, now).is_some();
         // One successful response does not make it Up, but a server that responds may accept writes.
-        let ended = first_failure.filter(|_| is_down).map(|first_failure| {
+        let down_since = if is_down { first_failure } else { None };
+        let ended = down_since.map(|first_failure| {
             local.last_up.max(elsewhere.latest()).map_or(first_failure, |up| up.max(first_failure))
                 + local.time_to_failure()
         });
@@ -83,7 +84,10 @@ impl Monitor {
         let standby = self.detectors.get(*self.index.get(&pair.standby)?)?;
         let down = self.required_down(scenario).map(|index| &self.detectors[index]);
         let mut primaries = down.filter(|primary| !primary.log_history.is_empty() && same_cluster(primary, standby));
-        primaries.next().filter(|_| primaries.next().is_none())
+        match (primaries.next(), primaries.next()) {
+            (Some(only), None) => Some(only),
+            _ => None,
+        }
     }
 
     /// True if every commit on the primary waited for this standby, for as long as it accepted writes.
@@ -232,7 +236,10 @@ impl Monitor {
             target.forked_at().and_then(|fork| source.log_history.complete_until(fork))
         };
         let is_observed = source.has_current_facts(now) || source.is_fenced();
-        let last_write = source.log_history.last_write().filter(|_| is_observed).or(writes.ended_at).unwrap_or(now);
+        let last_write = match source.log_history.last_write() {
+            Some(at) if is_observed => at,
+            _ => writes.ended_at.unwrap_or(now),
+        };
         Some(diverged_at.map(|since| last_write.since(since)).ok_or_else(unknown))
     }
 

@@ -69,7 +69,9 @@ pub(crate) fn verdict(params: &QuorumParams<'_>, local: &Detector, peers: &[Peer
         }
         None => domains.push((domain, vote)),
     };
-    if let Some(health) = local.health().filter(|_| local.is_fresh(params.now)) {
+    if let Some(health) = local.health()
+        && local.is_fresh(params.now)
+    {
         let health = if health == Health::Down && params.isolated.is_some() { Health::Unknown } else { health };
         add(params.domain, DomainVote { health, first_bad: local.first_bad() });
     }
@@ -110,7 +112,9 @@ fn tally_votes<'a>(
     }
     Verdict::Inconclusive(if up + down >= required {
         Inconclusive::Split
-    } else if let Some(reason) = params.isolated.filter(|_| local.health() == Some(Health::Down)) {
+    } else if let Some(reason) = params.isolated
+        && local.health() == Some(Health::Down)
+    {
         reason
     } else if up + down + unknown > 0 {
         Inconclusive::TooFewVotes

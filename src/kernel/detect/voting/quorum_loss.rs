@@ -71,7 +71,7 @@ impl Monitor {
         domains.dedup();
         let enough = domains.len() + 1 >= self.settings.quorum as usize;
         let first = fresh.iter().filter_map(|vote| vote.first_bad).chain([first_bad]).min();
-        first.filter(|_| in_failed_domain && is_down_locally && agree && enough && !self.is_tilted(now))
+        if in_failed_domain && is_down_locally && agree && enough && !self.is_tilted(now) { first } else { None }
     }
 
     /// Returns the outage start of a probe that is down according to a quorum or to the remaining vantages.

@@ -73,7 +73,10 @@ impl Monitor {
         let detectors =
             self.detectors.iter().filter(|detector| !self.settings.anchors.contains(&detector.settings.name));
         detectors.filter_map(move |detector| {
-            let vote = detector.vote().filter(|_| !tilt && detector.is_fresh(now.mono))?;
+            if tilt || !detector.is_fresh(now.mono) {
+                return None;
+            }
+            let vote = detector.vote()?;
             let isolated = vote.first_bad.is_some_and(|since| self.is_isolated_since(since));
             let health = if isolated && vote.health == Health::Down { Health::Unknown } else { vote.health };
             let age_ms = |at: MonoTime| u64::try_from(now.mono.since(at).as_millis()).unwrap_or(u64::MAX);
@@ -83,7 +86,7 @@ impl Monitor {
                 health,
                 degraded: vote.degraded,
                 age_ms: age_ms(vote.seen),
-                first_bad_ms: vote.first_bad.filter(|_| health == Health::Down).map(age_ms),
+                first_bad_ms: if health == Health::Down { vote.first_bad.map(age_ms) } else { None },
                 cause: vote.cause,
             })
         })
@@ -129,7 +132,7 @@ impl Monitor {
         let peers = self.peers[index].iter().filter(|peer| peer.is_fresh(now, local.settings.max_age));
         let first_failure = peers.clone().filter_map(|peer| peer.first_bad).chain(local.first_bad()).max();
         let last_healthy = peers.filter(|peer| peer.health == Health::Up).map(|peer| peer.seen).chain(local.last_up);
-        let last_healthy = last_healthy.max().filter(|_| verdict == Verdict::Up);
+        let last_healthy = if verdict == Verdict::Up { last_healthy.max() } else { None };
         first_failure.or_else(|| (last_healthy < Some(start)).then_some(start))
     }
 

@@ -53,7 +53,7 @@ impl Engine {
         self.leader_visibility = Visibility::Never;
         let active = self.journal.ledger().active_runs().count();
         let keeps_epoch = is_broken(Sabotage::OldEpochAtTakeOver);
-        let epoch = (active > 0).then(|| self.journal.ledger().epoch.next()).filter(|_| !keeps_epoch);
+        let epoch = (active > 0 && !keeps_epoch).then(|| self.journal.ledger().epoch.next());
         let former = self.journal.ledger().leader.as_ref().map(|(name, _)| name.clone());
         let member = self.settings.name.clone();
         let extra_epochs = active.saturating_sub(1) as u64;

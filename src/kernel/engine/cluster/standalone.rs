@@ -35,7 +35,10 @@ pub(crate) fn authorize_standalone(cx: &mut RunContext<'_>, now: Now, caller: (&
 /// Opens the scenario's incident in standalone mode, where no quorum has opened one. Otherwise the cluster would
 /// open one later and treat it as an outage without a run.
 pub(crate) fn standalone_incident(cx: &mut RunContext<'_>, now: Now, scenario: &ScenarioSettings) -> Option<Incident> {
-    let index = cx.settings.scenario_index(&scenario.name).map(ScenarioIndex).filter(|_| cx.status.is_standalone())?;
+    if !cx.status.is_standalone() {
+        return None;
+    }
+    let index = ScenarioIndex(cx.settings.scenario_index(&scenario.name)?);
     if cx.decider.state(index).truth != Truth::False {
         track_incident(&mut cx.decide_context(), now, index, scenario, Truth::True);
     }

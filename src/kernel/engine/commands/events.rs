@@ -264,7 +264,7 @@ pub(crate) fn describe_approval(inputs: Inputs<'_>, now: Now, recorded: Recorded
     let (covered, others): (Vec<_>, Vec<_>) =
         remaining.iter().partition(|candidate| incidents.contains(&candidate.incident.id));
     let approved = || covered.iter().filter(|candidate| candidate.state == ApprovalState::Approved);
-    let run = runs.first().filter(|_| services == 1).map(|run| run.id.clone());
+    let run = if services == 1 { runs.first().map(|run| run.id.clone()) } else { None };
     let mut lines = vec![match &run {
         Some(run) => format!("approved: run {run} started"),
         None => format!(

@@ -269,7 +269,7 @@ fn start_loss_limit(
         return None;
     }
     // The RPO is for disasters: a working source can still replicate its writes.
-    let rpo = reversed.rpo.filter(|_| is_replica || !is_alive);
+    let rpo = if is_replica || !is_alive { reversed.rpo } else { None };
     let limit = rpo.map(HumanDuration::get).max(allowed).unwrap_or_default();
     // The promotion waits until the target has caught up with a fenced source, so the age of the probe results is
     // not a loss.

@@ -121,8 +121,10 @@ fn start_manual_run(
         }
         _ => cx.journal.ledger().open_incident(&scenario.name).cloned(),
     };
-    let leg =
-        Leg::named(cx.settings, cx.inputs(), &scenario.name).filter(|_| matches!(command, Command::Failover { .. }));
+    let leg = match command {
+        Command::Failover { .. } => Leg::named(cx.settings, cx.inputs(), &scenario.name),
+        _ => None,
+    };
     let replaced = leg.map(|leg| run_to_replace(cx.inputs(), now, leg, allow_data_loss)).transpose()?.flatten();
     let is_outage = incident.is_some() || leg.is_some_and(|leg| needs_recovery(cx.inputs(), leg));
     // In an outage, the operator may know better than the standby's health check.

@@ -193,7 +193,10 @@ fn give_up_resize(
 fn stop_reprotecting(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, id: RunId) -> Result<Answer, Refusal> {
     let run = cx.journal.run(&id);
     let leg = cx.decider.scenario_index(&run.scenario).and_then(|index| Leg::at(cx.settings, index));
-    if let Some(leg) = leg.filter(|_| run.is_reprotect() && !run.trigger.is_resize()) {
+    if let Some(leg) = leg
+        && run.is_reprotect()
+        && !run.trigger.is_resize()
+    {
         let pending = leg.pending(cx.journal.ledger()).cloned();
         let pending = pending.map(|pending| PendingRegion { consent: pending.consent.after_abort(), ..pending });
         require_recorded(store_pending(&mut cx.decide_context(), now, leg, pending))?;

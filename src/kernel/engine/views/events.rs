@@ -88,7 +88,7 @@ fn with_forecast(inputs: Inputs<'_>, now: Now, mut view: EventView) -> EventView
             }
             MemberState::Denied | MemberState::Stopped | MemberState::Back => false,
         };
-        let predicted = forecasts.get(&member.service).filter(|_| will_recover);
+        let predicted = if will_recover { forecasts.get(&member.service) } else { None };
         is_predictable.insert(member.service.clone(), predicted.is_some());
         member.starts = member.starts.or(predicted.map(|predicted| now.wall + predicted.starts_in));
         member.back = predicted.map(|predicted| now.wall + predicted.back_in);

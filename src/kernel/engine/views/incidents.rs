@@ -43,11 +43,11 @@ fn escalation_view(inputs: NotifyInputs<'_>, now: Now, incident: &Incident) -> O
     let at = |due: std::time::Duration| now.wall.minus(age) + due;
     let was_notified = |level: &&EscalationLevel| incident.told.rungs.contains(&level.after);
     let awaits_response = incident.told.answered.is_none();
-    let next = severity
-        .escalate
-        .iter()
-        .find(|level| !was_notified(level))
-        .filter(|_| is_escalating(inputs.settings, inputs.ledger, incident));
+    let next = if is_escalating(inputs.settings, inputs.ledger, incident) {
+        severity.escalate.iter().find(|level| !was_notified(level))
+    } else {
+        None
+    };
     let situation = summarize(inputs, now, incident);
     Some(EscalationView {
         incident: incident.id.clone(),
@@ -55,7 +55,7 @@ fn escalation_view(inputs: NotifyInputs<'_>, now: Now, incident: &Incident) -> O
         severity: incident.severity.clone(),
         stage: situation.stage,
         answered_by: situation.answered_by,
-        respond_by: severity.respond_within.filter(|_| awaits_response).map(|within| at(within.get())),
+        respond_by: if awaits_response { severity.respond_within.map(|within| at(within.get())) } else { None },
         unanswered: awaits_response && incident.told.unanswered,
         told: severity.escalate.iter().filter(was_notified).map(EscalationLevel::label).collect(),
         next: next.map(|level| (level.label(), at(level.after.get()))),

@@ -74,8 +74,8 @@ fn step_view(ledger: &Ledger, driver: Option<&Driver>, now: Now, run: &RunLedger
             },
         },
     };
-    let other = driver.filter(|_| state == StepStateView::Pending && run.is_step_ready(index));
-    let other = other.and_then(|driver| driver.waits_for(ledger, index));
+    let is_waiting = state == StepStateView::Pending && run.is_step_ready(index);
+    let other = if is_waiting { driver.and_then(|driver| driver.waits_for(ledger, index)) } else { None };
     let detail = match other {
         Some((other, step)) => format!("{} changes the same at {}", other.id, other.plan.steps[step].name),
         None => detail,
@@ -107,7 +107,7 @@ fn step_view(ledger: &Ledger, driver: Option<&Driver>, now: Now, run: &RunLedger
         state,
         attempts: recorded.attempts,
         started: activity.and_then(|activity| activity.started).map(|at| now.wall_of(at)),
-        ended: recorded.changed.filter(|_| state.is_terminal()),
+        ended: if state.is_terminal() { recorded.changed } else { None },
         took: recorded.took.map(HumanDuration),
         estimate: ledger
             .measured_p95(&run.plan.name, &step.name, &step.work.kind())

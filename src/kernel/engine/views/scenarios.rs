@@ -83,7 +83,10 @@ fn guard_views(
     let guards = all_guards(GuardContext { inputs, now, scenario, incident }, index);
     let is_met = inputs.decider.state(index).met_since.is_some();
     let views = guards.into_iter().map(|guard| {
-        let unused = why_not_applicable(inputs, scenario, guard.name, is_met).filter(|_| guard.hold_reason.is_none());
+        let unused = match guard.hold_reason {
+            None => why_not_applicable(inputs, scenario, guard.name, is_met),
+            Some(_) => None,
+        };
         let detail = match (&guard.hold_reason, unused) {
             (Some(reason), _) => reason.to_string(),
             (None, Some(why)) => format!("does not apply: {why}"),

@@ -174,7 +174,7 @@ impl Peers {
     pub fn yield_reason(&self, now: Now) -> Option<String> {
         let has_better_candidate =
             self.responding().any(|(name, status)| status.can_lead && self.clock_skew(name, now).is_none());
-        self.clock_skew(&self.local_id, now).filter(|_| has_better_candidate)
+        if has_better_candidate { self.clock_skew(&self.local_id, now) } else { None }
     }
 
     /// Returns the clock warnings for operators, by member. Without a majority, a warning can only state that clocks

@@ -506,7 +506,8 @@ impl Ledger {
         if !ledger.is_drill() {
             self.active_by_service.insert(ledger.service.clone(), run.clone());
         }
-        if let Some(lookup) = self.lookup.0.get_mut().filter(|_| ledger.is_reprotect() || ledger.trigger.is_scheduled())
+        if let Some(lookup) = self.lookup.0.get_mut()
+            && (ledger.is_reprotect() || ledger.trigger.is_scheduled())
         {
             lookup.not_moving.insert(ledger.service.clone());
         }

@@ -41,7 +41,7 @@ impl Outcome {
             scenario: run.scenario.clone(),
             drill: run.drill().map(|terms| terms.target.clone()),
             counts: run.counts(),
-            recovered: run.recovered_at().filter(|_| is_done).map(|at| at.since(run.outage_start)),
+            recovered: if is_done { run.recovered_at().map(|at| at.since(run.outage_start)) } else { None },
             loss: measured.max().or(run.predicted_loss),
             judged: run.judged.clone(),
             is_over: run.ended.is_some(),

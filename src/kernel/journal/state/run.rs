@@ -392,14 +392,14 @@ impl RunLedger {
     /// Returns the time at which the last recovery step finished.
     pub fn recovered_at(&self) -> Option<WallTime> {
         let recovery_steps = self.plan.steps.iter().zip(&self.steps).filter(|(step, _)| !step.terms.post_recovery);
-        recovery_steps.map(|(_, ledger)| ledger.changed).max().flatten().filter(|_| self.is_recovered())
+        if self.is_recovered() { recovery_steps.filter_map(|(_, ledger)| ledger.changed).max() } else { None }
     }
 
     /// Returns the time at which the run restored the service, unless it was aborted. Post-recovery steps do not affect
     /// it.
     pub fn service_restored_at(&self) -> Option<WallTime> {
         let is_aborted = self.aborting.is_some() || matches!(self.ended, Some((RunResult::Aborted, _)));
-        self.recovered_at().filter(|_| !is_aborted)
+        if is_aborted { None } else { self.recovered_at() }
     }
 
     /// Applies a record of this run.

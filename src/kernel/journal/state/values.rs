@@ -100,7 +100,9 @@ impl RunLedger {
             };
             let mut values = outputs;
             values["ended"] = ended.into();
-            if let Some(short) = step.name.as_str().strip_prefix(&terms.scope).filter(|_| !terms.scope.is_empty()) {
+            if !terms.scope.is_empty()
+                && let Some(short) = step.name.as_str().strip_prefix(&terms.scope)
+            {
                 steps.insert(template_identifier(short), values.clone());
             }
             steps.insert(template_identifier(step.name.as_str()), values);

@@ -36,7 +36,7 @@ impl Bucket {
 
     /// Returns the bucket at `index`, or `None` if `index` is [`BUCKETS`] or more.
     pub fn from_index(index: usize) -> Option<Self> {
-        u8::try_from(index).ok().filter(|_| index < BUCKETS).map(Self)
+        if index < BUCKETS { u8::try_from(index).ok().map(Self) } else { None }
     }
 
     /// Returns the bucket's index; 0 holds the shortest durations.

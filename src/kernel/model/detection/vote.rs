@@ -49,8 +49,10 @@ impl VoteEvidence {
     /// Formats the vote as a sentence. An Up vote may carry the cause of a failure that has not made it fall yet,
     /// which is left out.
     pub(crate) fn describe(&self) -> String {
-        let cause = self.cause.as_ref().filter(|_| self.health != Health::Up);
-        let cause = cause.map(|cause| format!(" ({cause})")).unwrap_or_default();
+        let cause = match &self.cause {
+            Some(cause) if self.health != Health::Up => format!(" ({cause})"),
+            _ => String::new(),
+        };
         format!("{} votes {} is {}{cause}", self.vantage, self.probe, self.health)
     }
 }

@@ -67,7 +67,7 @@ impl WindowSettings {
     /// Returns the shortest window, which must hold enough observations.
     pub fn shortest_window(&self) -> Duration {
         let burn = self.burn_rate.map(|burn| burn.short.get());
-        let over = Some(self.over.get()).filter(|_| !self.latency.is_empty() || self.error_ratio.is_some());
+        let over = (!self.latency.is_empty() || self.error_ratio.is_some()).then_some(self.over.get());
         over.into_iter().chain(burn).min().unwrap_or(self.over.get())
     }
 

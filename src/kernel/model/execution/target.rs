@@ -104,9 +104,11 @@ impl StepRoles {
 
 /// Splits `host` or `host:port`. Returns `None` for any other text.
 pub fn split_address(address: &str) -> Option<(&str, Option<u16>)> {
-    let (host, port) = match address.rsplit_once(':').filter(|_| !address.ends_with(']')) {
-        Some((host, port)) => (host, Some(port.parse::<u16>().ok().filter(|port| *port > 0)?)),
-        None => (address, None),
+    let (host, port) = match address.rsplit_once(':') {
+        Some((host, port)) if !address.ends_with(']') => {
+            (host, Some(port.parse::<u16>().ok().filter(|port| *port > 0)?))
+        }
+        _ => (address, None),
     };
     let is_valid = match host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
         Some(ipv6) => ipv6.contains(':') && ipv6.chars().all(|c| c.is_ascii_hexdigit() || ":.".contains(c)),

@@ -120,7 +120,9 @@ fn lex_state(text: &str) -> LexState {
                 _ => ExpectedToken::Anything,
             };
             let clause = ["SELECT", "WHERE", "SET", "BY", "HAVING", "RETURNING", "USING"].contains(&upper.as_str());
-            if let Some(list) = lists.last_mut().filter(|_| clause || next != ExpectedToken::Anything) {
+            if let Some(list) = lists.last_mut()
+                && (clause || next != ExpectedToken::Anything)
+            {
                 *list = next;
             }
         } else {

@@ -91,7 +91,10 @@ pub(crate) fn report_missed_drills(cx: &mut RunContext<'_>, now: Now) {
         while let Some(due) = next_due(drill, at).filter(|due| *due <= now.wall && count < MAX_MISSED_COUNT) {
             (count, last, at) = (count + 1, Some(due), due);
         }
-        let Some(last) = last.filter(|_| is_current(cx, drill)) else { continue };
+        let Some(last) = last else { continue };
+        if !is_current(cx, drill) {
+            continue;
+        }
         let others = match count {
             1 => String::new(),
             MAX_MISSED_COUNT => format!(", as at least {} before it", MAX_MISSED_COUNT - 1),

@@ -77,7 +77,10 @@ impl RunGuards<'_> {
             && inputs.decider.shared_databases().covers(&lead.service, &run.service)
         {
             // The lead knows what was predicted and accepted. Once it has moved its traffic, there is no way back.
-            let promotion = lead.promotions().next().filter(|_| !lead.has_routed() && !lead.is_recovered())?;
+            if lead.has_routed() || lead.is_recovered() {
+                return None;
+            }
+            let promotion = lead.promotions().next()?;
             return RunGuards::new(inputs, now, lead, (promotion, gate))?.data_loss(context);
         }
         // This includes a promotion that was sent and then skipped by an operator.
@@ -104,7 +107,7 @@ impl RunGuards<'_> {
     fn loss_limit(&self, sides: DirectedPair<'_>) -> Duration {
         let is_avoidable =
             |source: &Detector| source.has_current_facts(self.now.mono) && source.has_replaced(sides.target);
-        let rpo = self.scenario.rpo.filter(|_| !sides.source.is_some_and(is_avoidable));
+        let rpo = if sides.source.is_some_and(is_avoidable) { None } else { self.scenario.rpo };
         rpo.map(|rpo| rpo.get()).max(self.accepted_loss()).unwrap_or_default()
     }
 
@@ -138,7 +141,10 @@ impl RunGuards<'_> {
     /// True if a promotion has begun, and nothing since shows that the source takes writes. Its predicted loss then
     /// grows only with the clock, which must not leave the service between two regions.
     fn is_quiet_since_promotion(&self, sides: DirectedPair<'_>) -> bool {
-        let Some(began) = self.promotion_began().filter(|_| self.run.has_outage()) else { return false };
+        if !self.run.has_outage() {
+            return false;
+        }
+        let Some(began) = self.promotion_began() else { return false };
         if self.run.was_stranded || is_broken(Sabotage::GuardsEndAtFirstChange) {
             return false;
         }
@@ -250,7 +256,10 @@ impl RunGuards<'_> {
         let is_alive = |source: &&Detector| {
             source.role() == Some(Role::Primary) && source.has_current_facts(now) && !source.log_history.is_empty()
         };
-        let source = sides.source.filter(is_alive).filter(|_| sides.target.role() == Some(Role::Replica))?;
+        if sides.target.role() != Some(Role::Replica) {
+            return None;
+        }
+        let source = sides.source.filter(is_alive)?;
         let (since, waited) = match (self.gate, context) {
             (Gate::BeforeFence | Gate::BeforePromotion, CheckContext::AtGate(since)) => (since, now.since(since)),
             (Gate::BeforeFence | Gate::BeforePromotion, _) => (now.minus(source.settings.max_age.get()), Duration::MAX),
@@ -421,7 +430,10 @@ impl RunGuards<'_> {
                 && sides.target.facts_at < Some(since)
         };
         let applies = self.gate == Gate::AfterPromotion && !self.is_overruled(StopReason::TargetDown);
-        let target = &self.directed_pairs().filter(|_| applies).find(is_unread)?.pair.standby;
+        if !applies {
+            return None;
+        }
+        let target = &self.directed_pairs().find(is_unread)?.pair.standby;
         let problem = format!("{target} does not answer its probe, so the position that it reached is unknown");
         let cost_to_stay = "nothing more moves; the run continues automatically when it answers";
         Some(self.new_objection(StopReason::TargetDown, problem, "writes may be missing unnoticed", cost_to_stay))

@@ -303,8 +303,11 @@ impl<'a> RunGuards<'a> {
     fn unpromoted_target(&self) -> Option<&ProbeName> {
         let applies =
             self.run.is_failback() && self.gate == Gate::BeforeTraffic && self.run.promotions().next().is_none();
-        let targets = self.scenario.replication.iter().map(|pair| &pair.standby).filter(|_| applies);
-        targets.into_iter().find(|probe| self.detector(probe).and_then(Detector::role) == Some(Role::Replica))
+        if !applies {
+            return None;
+        }
+        let mut targets = self.scenario.replication.iter().map(|pair| &pair.standby);
+        targets.find(|probe| self.detector(probe).and_then(Detector::role) == Some(Role::Replica))
     }
 }
 

@@ -89,8 +89,10 @@ pub(crate) fn pass_gate(
 pub(crate) fn watch_guards(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> bool {
     let run = cx.journal.run(&driver.run);
     let pending = driver.pending_change.take();
-    let watched = watched_step(run, driver).filter(|_| !cx.is_suspended(&run.id));
-    let Some((step, gate, context)) = watched else { return false };
+    if cx.is_suspended(&run.id) {
+        return false;
+    }
+    let Some((step, gate, context)) = watched_step(run, driver) else { return false };
     let Some(guards) = RunGuards::new(cx.inputs(), now, run, (step, gate)) else { return false };
     let objection = guards.objection(context);
     let grace = match (&objection, context) {
@@ -126,7 +128,7 @@ fn watched_step(run: &RunLedger, driver: &Driver) -> Option<(StepIndex, Gate, Ch
     StepIndex::enumerate(&driver.gates).find_map(|(step, gate)| {
         let is_idle = run.steps[step].state == StepState::Pending && driver.steps[step].state == ActivityState::Idle;
         let is_certain = !run.plan.steps[step].terms.is_conditional();
-        gate.filter(|_| is_idle && is_certain).map(|gate| (step, gate, CheckContext::Between))
+        if is_idle && is_certain { gate.map(|gate| (step, gate, CheckContext::Between)) } else { None }
     })
 }
 

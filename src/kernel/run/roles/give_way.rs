@@ -26,7 +26,7 @@ const MIN_LIFT_TIME: Duration = Duration::from_secs(30);
 /// Ends the service's run if the active region is lost and the run would only delay the failover.
 pub(crate) fn give_way_to_failover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
     let state = cx.decider.state(leg.index);
-    let Some(met_since) = state.met_since.filter(|_| state.truth == Truth::True) else { return };
+    let (Truth::True, Some(met_since)) = (state.truth, state.met_since) else { return };
     let Some(run) = cx.journal.ledger().active_run_of(leg.service()).filter(|run| run.aborting.is_none()) else {
         return;
     };
@@ -109,7 +109,10 @@ pub(crate) fn clear_the_way(cx: &mut RunContext<'_>, now: Now, id: &RunId, by: S
 /// while that outage is being confirmed.
 pub(crate) fn give_way_to_drain(cx: &mut RunContext<'_>, now: Now, index: ScenarioIndex) -> bool {
     let scenario = &cx.settings.scenarios[index];
-    let Some(met_since) = cx.decider.state(index).met_since.filter(|_| is_drain(scenario)) else { return false };
+    let Some(met_since) = cx.decider.state(index).met_since else { return false };
+    if !is_drain(scenario) {
+        return false;
+    }
     let ledger = cx.journal.ledger();
     let Some(run) = ledger.active_run_of(&scenario.service) else { return false };
     let is_other_return = run.trigger.is_automatic_failback() && run.scenario != scenario.name;

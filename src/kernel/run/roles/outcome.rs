@@ -37,7 +37,7 @@ const FOLLOW_UP_OUTPUT: &str = "follow_up";
 
 /// Returns the leg that a run belongs to.
 fn leg_of<'a>(settings: &'a Settings, inputs: Inputs<'_>, run: &RunLedger) -> Option<Leg<'a>> {
-    Leg::named(settings, inputs, &run.scenario).filter(|_| !run.is_drill())
+    if run.is_drill() { None } else { Leg::named(settings, inputs, &run.scenario) }
 }
 
 /// Makes the target of a move the active region, once the run has recovered the service there.
@@ -69,7 +69,10 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
     if result == RunResult::Aborted && leg.is_active(ledger) && !is_standby_run(cx.inputs(), run) {
         return record_given_up_move(cx, now, leg, id);
     }
-    let Some(pending) = leg.pending(ledger).filter(|_| run.is_reprotect()).cloned() else { return };
+    if !run.is_reprotect() {
+        return;
+    }
+    let Some(pending) = leg.pending(ledger).cloned() else { return };
     let incident = pending.failover.as_ref().and_then(|failover| ledger.runs.get(failover)?.incident.clone());
     let follow_ups = follow_ups(run);
     if let Some(SavedWrites { summary, has_writes, copies }) = SavedWrites::from_run(leg, run) {
@@ -145,7 +148,10 @@ fn record_given_up_move(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, id: &Ru
 /// Gives the application `confirm_for` to find its database writable again, as far as the RTO allows.
 fn await_application(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, result: RunResult) {
     let legs = active_legs(cx.settings, cx.inputs(), leg.service());
-    let Some((owner, incident)) = open_incident(cx.inputs(), &legs).filter(|_| result == RunResult::Done) else {
+    if result != RunResult::Done {
+        return;
+    }
+    let Some((owner, incident)) = open_incident(cx.inputs(), &legs) else {
         return;
     };
     let wait = owner.scenario.confirm_for.get().min(time_to_decide(cx.inputs(), now, owner.scenario, incident));
@@ -223,8 +229,10 @@ pub(crate) fn describe_end(inputs: Inputs<'_>, run: &RunLedger, result: RunResul
         let region = &leg_of(inputs.settings, inputs, run)?.pair.to;
         return Some((Importance::Info, format!("{} takes writes in {region} again (run {})", run.service, run.id)));
     }
-    let leg =
-        leg_of(inputs.settings, inputs, run).filter(|_| run.is_planned_switchover() || is_standby_run(inputs, run))?;
+    let leg = leg_of(inputs.settings, inputs, run)?;
+    if !run.is_planned_switchover() && !is_standby_run(inputs, run) {
+        return None;
+    }
     let (id, service, from, to) = (&run.id, leg.service(), &leg.pair.from, &leg.pair.to);
     let reason = run.aborting.as_ref().map_or("", |(by, _)| by.as_str());
     let is_exhausted = leg.pending(inputs.ledger).is_some_and(|pending| pending.attempts >= MAX_ATTEMPTS);

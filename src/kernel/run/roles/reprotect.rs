@@ -78,7 +78,7 @@ pub(crate) fn admit_beside(
     occasion: Occasion,
     scenario: &ScenarioSettings,
 ) -> Option<Admitted> {
-    let beside = inputs.ledger.active_run_of(&scenario.service).filter(|_| !inputs.status.serial_runs_only());
+    let beside = if inputs.status.serial_runs_only() { None } else { inputs.ledger.active_run_of(&scenario.service) };
     admit(inputs, now, Request { despite: beside.map(|run| &run.id), ..Request::new(occasion, scenario) }).ok()
 }
 
@@ -108,7 +108,10 @@ fn fence_due(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, pending: &PendingRegion
     }
     let moved_at = inputs.ledger.roles.get(leg.service()).and_then(|roles| roles.moved_at).map(|at| now.mono_of(at));
     let fenced_at = last_run_end(inputs, now, &leg.fence_lane()).filter(|at| Some(*at) >= failed_at.max(moved_at));
-    let due = fenced_at.filter(|_| pending.fences > 0).map_or(MonoTime::ZERO, |at| at + backoff(pending.fences));
+    let due = match fenced_at {
+        Some(at) if pending.fences > 0 => at + backoff(pending.fences),
+        _ => MonoTime::ZERO,
+    };
     admit_beside(inputs, now, Occasion::Fence, leg.scenario).map(|_| due)
 }
 

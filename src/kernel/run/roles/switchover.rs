@@ -155,7 +155,10 @@ pub(crate) fn start_requested(cx: &mut RunContext<'_>, now: Now, legs: &[Leg<'_>
     }
     let roles = ServiceRoles { request: None, ..first.roles(cx.journal.ledger()) };
     let is_stored = store_roles(&mut cx.decide_context(), now, first.service(), roles);
-    let Some(leg) = leg.filter(|_| is_stored) else { return };
+    if !is_stored {
+        return;
+    }
+    let Some(leg) = leg else { return };
     let occasion = if request.by == SCHEDULE_ACTOR { Occasion::ScheduledSwitchover } else { Occasion::Switchover };
     match turn.and_then(|_| check_switchover(cx.inputs(), now, leg, occasion)) {
         Ok(switchover) => drop(start_switchover(cx, now, switchover, request.by)),

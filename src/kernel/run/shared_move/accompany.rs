@@ -37,7 +37,7 @@ pub(crate) fn accompany(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
     let Some((plan, kind)) = choose_plan(cx.inputs(), leg, lead) else { return };
     take_over_incident(&mut cx.decide_context(), now, leg);
     let (ledger, lead) = (cx.journal.ledger(), cx.journal.run(&lead_id));
-    let incident = ledger.open_incident(&leg.scenario.name).filter(|_| !lead.is_planned_switchover()).cloned();
+    let incident = if lead.is_planned_switchover() { None } else { ledger.open_incident(&leg.scenario.name).cloned() };
     let by = format!("{DAEMON_ACTOR}, with the database of {}", lead.service);
     let trigger = match kind {
         _ if incident.is_some() => lead.trigger.clone(),

@@ -79,7 +79,10 @@ impl Driver {
     pub(crate) fn waits_for<'l>(&self, ledger: &'l Ledger, step: StepIndex) -> Option<(&'l RunLedger, StepIndex)> {
         let mut shared_steps = self.shared.iter().chain(&self.delegated).filter(|shared| shared.step == step);
         shared_steps.find_map(|SharedStep { with: (run, other_step), .. }| {
-            let run = ledger.runs.get(run).filter(|_| ledger.is_active(run))?;
+            if !ledger.is_active(run) {
+                return None;
+            }
+            let run = ledger.runs.get(run)?;
             if self.overtakes(ledger, run, *other_step) {
                 return None;
             }

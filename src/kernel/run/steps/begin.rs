@@ -42,7 +42,9 @@ pub(crate) fn begin_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver,
         // Time spent waiting for its conditions does not count against the step's timeout.
         (activity.started, activity.deadline) = (Some(now.mono), Some(now.mono + time_limit(run, index)));
     }
-    if let Some(reason) = wrong_server(cx.inputs(), run, index).filter(|_| run.steps[index].attempts == 0) {
+    if run.steps[index].attempts == 0
+        && let Some(reason) = wrong_server(cx.inputs(), run, index)
+    {
         if run.is_cleanup(index) {
             end_step(cx, now, driver, index, StepEnd::Skipped { by: format!("the drill: {reason}") });
         } else {
@@ -131,10 +133,10 @@ pub(crate) fn prompt_operator(cx: &mut RunContext<'_>, now: Now, driver: &mut Dr
     // The request is sent even if one of its values is missing.
     let message = run.render_message(index, message).unwrap_or_else(|reason| format!("{message} ({reason})"));
     let due = driver.steps[index].deadline.map(|at| now.wall_of(at));
-    let due = due
-        .map(|at| format!(", due {}", time_format::format_deadline(now.wall, at)))
-        .filter(|_| subcommand == "done")
-        .unwrap_or_default();
+    let due = match due {
+        Some(at) if subcommand == "done" => format!(", due {}", time_format::format_deadline(now.wall, at)),
+        _ => String::new(),
+    };
     let prompt = match (subcommand, is_reminder) {
         ("done", false) => "has a task for you",
         ("done", true) => "still has a task for you",

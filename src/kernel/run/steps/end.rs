@@ -74,7 +74,8 @@ pub(crate) fn done(evidence: String, already: bool) -> StepEnd {
 /// Handles a failed step according to its plan's error policy.
 pub(crate) fn fail_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, reason: String) {
     let run = cx.journal.run(&driver.run);
-    if let Some(epoch) = Epoch::from_refusal(&reason).filter(|_| !run.is_drill())
+    if !run.is_drill()
+        && let Some(epoch) = Epoch::from_refusal(&reason)
         && let Some(scenario) = cx.settings.scenario(&run.scenario)
     {
         // No probe may be able to read it, and the next attempt would have a higher epoch.
@@ -230,7 +231,8 @@ pub(crate) fn time_out(
     // The last call usually just ran out of time. An earlier one has the target's own reason.
     let earlier = match &run.steps[index].state {
         StepState::Applied(Applied::Refused { reason, .. } | Applied::Unknown { reason }) => Some(reason),
-        _ => driver.steps[index].last_error.as_ref().filter(|_| phase == Phase::Observe),
+        _ if phase == Phase::Observe => driver.steps[index].last_error.as_ref(),
+        _ => None,
     };
     let reason = match earlier.filter(|earlier| !reason.contains(earlier.as_str())) {
         Some(earlier) => format!("{}; before that: {earlier}", without_output(&reason)),

@@ -235,7 +235,8 @@ pub(crate) fn recheck_target(cx: &mut RunContext<'_>, now: Now, driver: &mut Dri
     let run = cx.journal.run(&driver.run);
     let is_due = !cx.is_suspended(&run.id) && now.wall.since(run.started) < MAX_AUTO_RESUME_AGE;
     let activity = &mut driver.steps[index];
-    match (run.recheck_phase(index).filter(|_| is_due), &activity.state) {
+    let recheck = if is_due { run.recheck_phase(index) } else { None };
+    match (recheck, &activity.state) {
         (None, _) => activity.state = ActivityState::Idle,
         (Some(_), ActivityState::Calling { until, .. }) if now.mono < *until + CALL_GRACE => {}
         (Some(_), ActivityState::Backoff { until }) if now.mono < *until => {}

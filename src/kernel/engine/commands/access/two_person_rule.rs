@@ -81,7 +81,9 @@ pub(crate) fn collect_approval(
     pending.by = counted.into_iter().cloned().collect();
     if let Some(((last, _), earlier)) = pending.by.split_last() {
         let earlier: Vec<&str> = earlier.iter().map(|(approver, _)| approver.as_str()).collect();
-        if let Some(quorum) = ApprovalQuorum::try_new(caller, &earlier, required).filter(|_| last == by) {
+        if let Some(quorum) = ApprovalQuorum::try_new(caller, &earlier, required)
+            && last == by
+        {
             return Ok(Ok(quorum));
         }
     }

@@ -79,7 +79,10 @@ pub(crate) fn needs_recovery(inputs: Inputs<'_>, leg: Leg<'_>) -> bool {
 
 /// Refuses a scenario that would move its service out of a region in which it does not run.
 pub(crate) fn require_active(inputs: Inputs<'_>, scenario: &ScenarioSettings) -> Result<(), Refusal> {
-    let Some(pair) = scenario.regions.as_ref().filter(|_| is_dormant(inputs.ledger, scenario)) else { return Ok(()) };
+    let Some(pair) = &scenario.regions else { return Ok(()) };
+    if !is_dormant(inputs.ledger, scenario) {
+        return Ok(());
+    }
     let message = format!("{} does not run in {}; see `failoverd services`", scenario.service, pair.from);
     Err(refuse(RefusalCode::Guard, message))
 }

@@ -114,8 +114,10 @@ pub(crate) fn run_to_replace(
     leg: Leg<'_>,
     allowed_loss: Option<HumanDuration>,
 ) -> Result<Option<RunId>, Refusal> {
-    let stuck = stuck_run(inputs, now, leg.service()).filter(|_| leg.active_move(inputs.ledger).is_none());
-    let Some(stuck) = stuck else { return Ok(None) };
+    if leg.active_move(inputs.ledger).is_some() {
+        return Ok(None);
+    }
+    let Some(stuck) = stuck_run(inputs, now, leg.service()) else { return Ok(None) };
     let mut legs = active_legs(inputs.settings, inputs, leg.service()).into_iter();
     require_accepted_loss(legs.find(|other| is_target_exposed(inputs, now, *other)), &leg.pair.to, allowed_loss)?;
     Ok(Some(stuck.id.clone()))

@@ -79,7 +79,8 @@ fn regions_in_need<'a>(inputs: Inputs<'_>, now: Now, legs: &[Leg<'a>]) -> Result
         }
     }
     needy.sort_by_key(|leg| leg.active_run(inputs.ledger).is_none());
-    match absent.filter(|_| needy.is_empty()) {
+    let obstacle = if needy.is_empty() { absent } else { None };
+    match obstacle {
         Some((leg, state)) => {
             let message =
                 format!("{}; `--region {}` starts the reprotect anyway", describe_standby(leg, state), leg.pair.to);
