@@ -1,5 +1,6 @@
-//! Selects the plans to check between two rounds: those of a service whose roles have changed, and those whose result
-//! decides protection and is getting old. A change to one service thus costs the calls of that service alone.
+//! Selects the plans to check between two rounds: those of a service whose roles have changed, those whose result
+//! decides protection and is getting old, and those that have failed recently. A change to one service thus costs the
+//! calls of that service alone.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
@@ -90,6 +91,13 @@ impl Renewals {
                 }
                 _ => {}
             }
+        }
+        // One at a time, and none beside a run, so that a fleet of failing plans leaves the APIs to the others.
+        if self.is_empty()
+            && status.run.is_none()
+            && let Some(oldest) = results.due_retries(status.at).min_by_key(|result| result.at)
+        {
+            self.push(&oldest.plan);
         }
     }
 

@@ -12,6 +12,7 @@ use providers::sdk::readiness::database::Question;
 
 /// A result that is older than this decides nothing.
 const MAX_AGE: Duration = Duration::from_secs(600);
+const MIN_RETRY_WAIT: Duration = Duration::from_secs(10);
 
 /// The results of this process.
 #[derive(Default)]
@@ -27,6 +28,8 @@ pub(super) struct CheckedPlan {
     pub(super) summary: PlanReadinessView,
     /// The verdict without the findings that do not concern the service itself.
     deciding: Readiness,
+    /// The time since which no check has found the plan ready, if one has found it not ready.
+    failing_since: Option<WallTime>,
 }
 
 impl Results {
@@ -36,7 +39,22 @@ impl Results {
             summary.unchecked = self.summary(&plan.name).map_or(0, |last| last.unchecked).saturating_add(1);
         }
         let deciding = combine(readiness.findings().filter(|(_, finding)| !is_about_consumers(finding)));
-        self.plans.insert(plan.name.clone(), CheckedPlan { readiness, summary, deciding });
+        let earlier_failure = self.plans.get(&plan.name).and_then(|last| last.failing_since);
+        let failing_since = match summary.verdict {
+            Readiness::Ready => None,
+            Readiness::NotReady { .. } => earlier_failure.or(Some(summary.at)),
+            Readiness::Unknown { .. } => earlier_failure,
+        };
+        self.plans.insert(plan.name.clone(), CheckedPlan { readiness, summary, deciding, failing_since });
+    }
+
+    /// Returns the failing plans that are due for another check. Most causes pass quickly, and until the next round their
+    /// results would keep a service unprotected and an alert open. The wait grows with the age of the failure.
+    pub(super) fn due_retries(&self, now: WallTime) -> impl Iterator<Item = &PlanReadinessView> {
+        self.plans.values().filter_map(move |CheckedPlan { summary, failing_since, .. }| {
+            let wait = (summary.at.since((*failing_since)?) / 3).max(MIN_RETRY_WAIT);
+            (now.since(summary.at) >= wait).then_some(summary)
+        })
     }
 
     pub(super) fn summary(&self, plan: &PlanName) -> Option<&PlanReadinessView> {
