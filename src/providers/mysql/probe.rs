@@ -149,7 +149,7 @@ impl Mysql {
             match self.run_checks(&mut cached.client).await {
                 // The connection broke since the last attempt. The server may be up again.
                 Err(error) if error.is_connection_reset() => {}
-                result => return result.inspect(|_| self.pool.put_back(cached)),
+                result => return self.pool.finish(cached, result),
             }
         }
         let mut fresh = Box::pin(self.connect()).await?;

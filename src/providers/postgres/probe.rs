@@ -273,10 +273,7 @@ impl Postgres {
             match self.run_checks(&pooled.client).await {
                 // The pooled connection broke since the last attempt. The server may be up again, so reconnect.
                 Err(fault) if fault.is_connection_reset() => {}
-                result => {
-                    self.pool.put_back(pooled);
-                    return result;
-                }
+                result => return self.pool.finish(pooled, result),
             }
         }
         let pooled = self.connect().await?;

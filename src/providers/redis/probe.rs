@@ -143,10 +143,7 @@ impl Redis {
             match pooled.client.read_facts().await {
                 // The pooled connection broke since the last attempt. The server may be up again, so reconnect.
                 Err(fault) if fault.is_connection_reset() => {}
-                result => {
-                    self.pool.put_back(pooled);
-                    return result;
-                }
+                result => return self.pool.finish(pooled, result),
             }
         }
         match self.query_new_connection().await {

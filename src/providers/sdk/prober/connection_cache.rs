@@ -1,8 +1,8 @@
 //! Caches one connection between the attempts of a probe.
 //!
 //! A fresh connection per attempt costs the target a handshake and, for PostgreSQL, a process. A cached one hides a
-//! dead listener, a changed address or a changed password. A connection is therefore reused for a bounded number of
-//! attempts. If it is closed between attempts, the runner probes immediately instead of at the next interval. For a web
+//! dead listener, a changed address or a changed password. A connection is therefore reused for a bounded
+//! time. If it is closed between attempts, the runner probes immediately instead of at the next interval. For a web
 //! server that closes idle connections this costs one extra attempt per interval, but a crash is detected as soon as
 //! the connection drops.
 //!
@@ -15,13 +15,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::classify::ProbeError;
 use super::runner::RecheckTrigger;
 
-/// Maximum number of attempts that use one connection.
-const ATTEMPTS_PER_CONNECTION: u32 = 5;
+/// The age at which a connection is replaced. With the default interval, that is every tenth attempt, as for HTTP.
+const MAX_AGE: Duration = Duration::from_secs(20);
 
 /// Number of attempts for which reuse is suspended after a cached connection has failed.
 const SUSPENDED_ATTEMPTS: u16 = 300;
@@ -48,9 +49,16 @@ pub struct CachedConnection<C> {
     /// The client handle.
     pub client: C,
     uses: u32,
+    opened: Instant,
     closed: Arc<AtomicBool>,
     idle: Arc<AtomicBool>,
     _driver: AbortOnDropHandle<()>,
+}
+
+impl<C> CachedConnection<C> {
+    fn is_usable(&self) -> bool {
+        !self.closed.load(Ordering::SeqCst) && self.opened.elapsed() < MAX_AGE
+    }
 }
 
 impl<C> ConnectionCache<C> {
@@ -59,11 +67,11 @@ impl<C> ConnectionCache<C> {
         Self { slot: Mutex::new(Slot::Empty), recheck }
     }
 
-    /// Takes the cached connection, if there is one and it is still open.
+    /// Takes the cached connection, if there is one and it is neither closed nor too old.
     pub fn take(&self) -> Option<CachedConnection<C>> {
         let mut slot = self.lock();
         let (next, connection) = match std::mem::replace(&mut *slot, Slot::Empty) {
-            Slot::Idle(connection) if !connection.closed.load(Ordering::SeqCst) => (Slot::Lent, Some(connection)),
+            Slot::Idle(connection) if connection.is_usable() => (Slot::Lent, Some(connection)),
             Slot::Lent => (Slot::Lost, None),
             Slot::Suspended(attempts) => (Slot::Suspended(attempts), None),
             Slot::Empty | Slot::Idle(_) | Slot::Lost => (Slot::Empty, None),
@@ -86,22 +94,30 @@ impl<C> ConnectionCache<C> {
                 recheck.fire();
             }
         });
-        CachedConnection { client, uses: 0, closed, idle, _driver: AbortOnDropHandle::new(driver) }
+        CachedConnection { client, uses: 0, opened: Instant::now(), closed, idle, _driver: AbortOnDropHandle::new(driver) }
     }
 
-    /// Caches a connection after a successful attempt, unless it has reached its use limit.
+    /// Caches a connection after a successful attempt.
     pub fn put_back(&self, mut connection: CachedConnection<C>) {
         connection.uses += 1;
         let mut slot = self.lock();
         *slot = match *slot {
             Slot::Lost if connection.uses == 1 => Slot::Suspended(SUSPENDED_ATTEMPTS),
             Slot::Suspended(attempts @ 1..) => Slot::Suspended(attempts - 1),
-            _ if connection.uses < ATTEMPTS_PER_CONNECTION => {
+            _ => {
                 connection.idle.store(true, Ordering::SeqCst);
                 Slot::Idle(connection)
             }
-            _ => Slot::Empty,
         };
+    }
+
+    /// Ends an attempt that got an answer. After an error the next one logs in afresh, because the session may be at fault.
+    pub(crate) fn finish<T>(&self, connection: CachedConnection<C>, result: Result<T, ProbeError>) -> Result<T, ProbeError> {
+        match result {
+            Ok(_) => self.put_back(connection),
+            Err(_) => *self.lock() = Slot::Empty,
+        }
+        result
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Slot<C>> {
@@ -153,6 +169,23 @@ mod tests {
         assert_eq!(failed.collect::<Vec<_>>(), [1]);
         (0..4).for_each(|_| assert!(attempt(&cache, true)));
         assert!(cache.take().is_some(), "reuse resumes");
+    }
+
+    #[tokio::test]
+    async fn connection_is_kept_until_it_is_old_or_has_had_an_error() {
+        let cache = ConnectionCache::new(None);
+        (0..100).for_each(|_| assert!(attempt(&cache, true)));
+        let mut kept = cache.take().unwrap();
+        assert_eq!(kept.uses, 100);
+        kept.opened -= MAX_AGE;
+        cache.put_back(kept);
+        assert!(cache.take().is_none());
+
+        assert!(attempt(&cache, true));
+        let error = ProbeError::target(kernel::model::CauseKind::QueryFailed, "out of memory");
+        assert!(cache.finish::<()>(cache.take().unwrap(), Err(error)).is_err());
+        assert!(attempt(&cache, false), "it connects afresh");
+        assert!(cache.take().is_some(), "an answer is no sign of a firewall");
     }
 
     #[tokio::test]
