@@ -88,9 +88,9 @@ class History:
         return referee.open_pages(self.record) + lost
 
     def lose_active_region(self) -> list[str]:
-        """The daemon has called the service protected."""
-        before = self.read_writes()
-        time.sleep(2)
+        """The daemon has called the service protected, which promises all writes but those of the last RPO."""
+        promised_until = self.record.now() - self.database.rpo
+        before = self.read_writes() & {ack.number for ack in self.record.acks if ack.at < promised_until}
         self.injector.begin(Fault("lose", self.names.resolve(), at=0))
         time.sleep(3)
         if not sites.wait(self.database.rto, self.is_writable):
