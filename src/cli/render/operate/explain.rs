@@ -98,7 +98,7 @@ fn render_scenario(scenario: &ScenarioView, all_guards: bool, now: WallTime, sty
         let _ = writeln!(text, "  decide by  {}", timestamp(now, at));
     }
     if let Some(rpo) = scenario.rpo {
-        let loss = scenario.predicted_loss.map_or("unknown".into(), |loss| format_span(loss.get()));
+        let loss = scenario.predicted_loss.map_or("an unknown amount".into(), |loss| format_span(loss.get()));
         let _ =
             writeln!(text, "  loss       {loss} of data if it fails over now; the RPO is {}", format_span(rpo.get()));
     }
