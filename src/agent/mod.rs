@@ -114,7 +114,9 @@ async fn renew_certificate(files: &VantageTls, mut current: Identity, tls: &watc
             Ok(())
         });
         let error = renewal.err();
-        if let Some(error) = error.as_ref().filter(|_| error != last_error) {
+        if error != last_error
+            && let Some(error) = &error
+        {
             tracing::error!("the former certificate stays in use: {error}");
         }
         last_error = error;

@@ -396,7 +396,8 @@ impl Client {
             let copy = request.try_clone();
             let response = request.send().await.map_err(|error| self.classify_error(&error))?;
             // A request over the rate limit was not executed, so a command can be repeated too.
-            match copy.filter(|_| response.status() == reqwest::StatusCode::TOO_MANY_REQUESTS).zip(retries.next()) {
+            let repeat = if response.status() == reqwest::StatusCode::TOO_MANY_REQUESTS { copy } else { None };
+            match repeat.zip(retries.next()) {
                 Some((copy, _)) => request = copy,
                 None => break response,
             }

@@ -265,7 +265,8 @@ fn add_seconds(schema: &Value, value: &mut Value) {
     let (Some(properties), Some(object)) = (schema["properties"].as_object(), value.as_object_mut()) else { return };
     for (name, property) in properties {
         let Some(inner) = object.get_mut(name) else { continue };
-        match inner.as_str().filter(|_| is_duration(property)).and_then(|text| text.parse::<HumanDuration>().ok()) {
+        let duration = if is_duration(property) { inner.as_str() } else { None };
+        match duration.and_then(|text| text.parse::<HumanDuration>().ok()) {
             Some(duration) => {
                 object.entry(format!("{name}_seconds")).or_insert(duration.get().as_secs_f64().into());
             }

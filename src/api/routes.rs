@@ -134,7 +134,10 @@ async fn require_viewer(State(api): State<ApiState>, mut request: Request, next:
 /// Adds a numeric `_seconds` field next to each duration in a response. Responses on the Unix socket skip this, so they
 /// keep their format and speed.
 async fn add_seconds_fields(route: Option<MatchedPath>, response: Response) -> Response {
-    let Some(route) = route.filter(|_| is_json(&response) && response.status().is_success()) else { return response };
+    let Some(route) = route else { return response };
+    if !is_json(&response) || !response.status().is_success() {
+        return response;
+    }
     let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap_or_default();
     let rewritten = tokio::task::spawn_blocking(move || {
         let mut value = serde_json::from_slice(&body).unwrap_or_default();

@@ -98,7 +98,8 @@ impl Loaded {
     /// # Errors
     /// Returns [`Diagnostics`] if a parameter cannot be built from one of the servers.
     pub fn with_roles(&self, stored: &Assignments) -> Result<Self, Diagnostics> {
-        match self.role_source.as_ref().filter(|_| !stored.is_empty()) {
+        let source = if stored.is_empty() { None } else { self.role_source.as_ref() };
+        match source {
             Some(source) => {
                 Ok(Self { warnings: self.warnings.clone(), hash: self.hash.clone(), ..source.load(stored)? })
             }
@@ -171,7 +172,7 @@ fn load_layers(options: &LoadOptions, sources: Sources, stored: Option<&Assignme
         // Placeholders for values that are only known at run time are not validated.
         references.values().flatten().for_each(|extracted| report.set_deferred(&extracted.path));
         // Root can read every secret. The daemon's user, who owns the state, may not.
-        let state = file.local_state().filter(|_| options.inspect && options.user.is_none());
+        let state = if options.inspect && options.user.is_none() { file.local_state() } else { None };
         let owner = state.and_then(|state| std::fs::metadata(state.parent()?).ok()).filter(|owner| owner.uid() != 0);
         owner.into_iter().for_each(|owner| report.set_reader(owner.uid(), owner.gid()));
         let (mut settings, probes) = validate::validate(&file, &order, &references, &mut report);

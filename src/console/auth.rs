@@ -115,7 +115,7 @@ pub(super) async fn authenticate_api(State(console): Shared, mut request: Reques
         );
     }
     let connection = Connection::from_extensions(request.extensions());
-    let certificate = || connection.caller().filter(|_| !request.headers().contains_key(header::ORIGIN));
+    let certificate = || if request.headers().contains_key(header::ORIGIN) { None } else { connection.caller() };
     let caller = bearer_caller(request.headers()).or_else(certificate);
     let identity = caller.as_ref().and_then(|caller| console.identify(caller));
     if !console.limits.allows(identity.as_ref(), connection.address) {
@@ -160,7 +160,10 @@ pub(super) async fn limit_streams(State(console): Shared, mut request: Request, 
     let response = next.run(request).await;
     let kind = response.headers().get(header::CONTENT_TYPE);
     let is_stream = kind.is_some_and(|kind| kind == "text/event-stream" || kind == "application/x-ndjson");
-    let Some((pool, by)) = caller.0.get().filter(|_| is_stream) else { return response };
+    let Some((pool, by)) = caller.0.get() else { return response };
+    if !is_stream {
+        return response;
+    }
     let Some(permit) = console.limits.try_acquire_stream(*pool, by, connection) else {
         return too_many("too many streams are open with this credential or role: close some");
     };

@@ -95,7 +95,10 @@ impl Signer {
 
     /// Verifies and decodes a token. Returns `None` if it was signed with another key or modified.
     pub(super) fn verify<T: Signed>(&self, text: &str) -> Option<T> {
-        let (body, tag) = text.split_once('.').filter(|_| text.len() <= MAX_TOKEN_LEN)?;
+        let (body, tag) = text.split_once('.')?;
+        if text.len() > MAX_TOKEN_LEN {
+            return None;
+        }
         // Verify in constant time, before parsing any of the content.
         hmac::verify(&self.0, format!("{}{body}", T::PURPOSE).as_bytes(), &URL_SAFE_NO_PAD.decode(tag).ok()?).ok()?;
         serde_json::from_slice(&URL_SAFE_NO_PAD.decode(body).ok()?).ok()

@@ -84,7 +84,8 @@ impl<'a> Commands<'a> {
 
     /// Journals a denied request, whichever member received it. The API limits the rate of these.
     fn audit_denied(&mut self, by: String, what: String) -> Result<(), JournalError> {
-        match self.member.filter(|_| self.driver.is_follower()) {
+        let follower = if self.driver.is_follower() { self.member } else { None };
+        match follower {
             Some(member) => member.forward_denial(self.driver, &by, what),
             None => self.driver.feed(Event::Refused { by, what })?,
         }

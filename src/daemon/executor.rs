@@ -154,7 +154,9 @@ async fn execute(
         authority,
     };
     // An undo, or the step after a skipped job, must not overlap with that job. The wait leaves the call half its time.
-    if let Some(jobs) = clients.jobs().filter(|_| is_mutating(call.phase)) {
+    if let Some(jobs) = clients.jobs()
+        && is_mutating(call.phase)
+    {
         let _still_running = tokio::time::timeout(call.timeout / 2, jobs.wait_for_stopping(Some(&call.run))).await;
     }
     let outcome = match call.phase {

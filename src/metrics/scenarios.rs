@@ -37,10 +37,14 @@ pub(super) fn update(gauges: &StatusGauges, view: &StatusView) {
         if scenario.incident.is_some() {
             gauges.incident_recovered.with_label_values(&[name]).set(i64::from(!is_down));
         }
-        if let Some(deadline) = scenario.deadline.filter(|_| is_down) {
+        if let Some(deadline) = scenario.deadline
+            && is_down
+        {
             gauges.deadline_timestamp_seconds.with_label_values(&[name]).set(unix_seconds(deadline));
         }
-        if let Some(decide_by) = scenario.decide_by.filter(|_| is_down || is_asking) {
+        if let Some(decide_by) = scenario.decide_by
+            && (is_down || is_asking)
+        {
             gauges.decide_by_timestamp_seconds.with_label_values(&[name]).set(unix_seconds(decide_by));
         }
     }

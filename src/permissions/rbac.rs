@@ -115,7 +115,7 @@ pub(crate) fn cluster_of_region<'a>(
             }
         }
     }
-    positions.first().filter(|_| positions.len() == 1).map(|position| &clusters[*position])
+    if positions.len() == 1 { positions.first().map(|position| &clusters[*position]) } else { None }
 }
 
 fn for_cluster(permissions: &Permissions, cluster: KubernetesCluster, subject: &Subject) -> ClusterPermissions {

@@ -144,6 +144,6 @@ pub(super) fn guard_findings(status: &StatusView, scenario: &ScenarioSettings) -
     });
     // A known loss is evaluated from the lag history. In an outage it is part of the approval request.
     let is_unmeasured = view.predicted_loss.is_none() && !is_in_outage(status, scenario);
-    let loss = blocked("data_loss").filter(|_| is_unmeasured);
+    let loss = if is_unmeasured { blocked("data_loss") } else { None };
     backup.into_iter().chain(loss.map(|guard| Finding::unknown(&subject, Aspect::Fresh, &guard.detail))).collect()
 }

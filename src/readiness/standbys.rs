@@ -37,14 +37,21 @@ impl Standbys {
                 in_outage.extend(standbys());
             }
             let is_symmetric = scenario.regions.is_some() || scenario.failback_after.is_some();
-            let Some(view) = status.scenario(&scenario.name).filter(|_| is_symmetric) else { continue };
+            let Some(view) = status.scenario(&scenario.name) else { continue };
+            if !is_symmetric {
+                continue;
+            }
             let passes = |name: &str| view.guards.iter().all(|guard| guard.name != name || guard.passes);
             let was_established = before.contains(&scenario.name);
             if passes("standby") && (was_established || passes("data_loss")) {
                 self.established.insert(scenario.name.clone());
             }
             // The lag of a new copy says nothing about the lag that it will have.
-            standbys().filter(|_| !was_established).for_each(|probe| drop(self.lags.remove(probe)));
+            if !was_established {
+                for probe in standbys() {
+                    self.lags.remove(probe);
+                }
+            }
         }
         self.lags.retain(|name, _| probes.contains_key(name));
         // Every standby lags behind a primary that is down. That must not count against it for the next hour.
@@ -53,7 +60,7 @@ impl Standbys {
             // MySQL reports no lag of its own, because it cannot be trusted.
             let by_position = |facts: &Facts| {
                 let applies = facts.offset_unit == OffsetUnit::Transactions && facts.streaming == Some(true);
-                predicted.filter(|_| applies).map(|loss| Lag { time: loss.get(), bytes: None })
+                if applies { predicted.map(|loss| Lag { time: loss.get(), bytes: None }) } else { None }
             };
             let facts = status.probe(name).and_then(|view| view.facts.as_ref());
             let lag = facts.and_then(|facts| facts.missing.or(facts.lag).or_else(|| by_position(facts)));

@@ -42,7 +42,10 @@ pub(super) fn status_findings(
         findings.extend(scenario.replication.iter().filter_map(|pair| check_standby_limits(pair, status)));
         findings.extend(guard_findings(status, scenario));
         // A standby lags behind a primary that is down. The approval request reports that loss.
-        let Some(rpo) = scenario.rpo.filter(|_| !is_in_outage(status, scenario)) else { continue };
+        let Some(rpo) = scenario.rpo else { continue };
+        if is_in_outage(status, scenario) {
+            continue;
+        }
         for pair in &scenario.replication {
             let unsampled = LagHistory::default();
             let lag = lags.get(&pair.standby).unwrap_or(&unsampled);

@@ -28,7 +28,8 @@ pub(crate) fn markdown(event: &EventView, reports: &[Report]) -> Result<String, 
         let text = format!("{} by {} at {}", count_services(response.services), response.by, after(response.at));
         (if response.approved { "Approved" } else { "Denied" }, text)
     }));
-    facts.push(("All back", event.all_back.filter(|_| is_back).map_or("not yet".to_owned(), after)));
+    let all_back = if is_back { event.all_back } else { None };
+    facts.push(("All back", all_back.map_or("not yet".to_owned(), after)));
     facts.push(("Ended", event.ended.map_or("not yet".to_owned(), after)));
     for (label, value) in facts {
         let _ = writeln!(text, "- {label}: {}", escape::markdown(&value));
@@ -37,7 +38,7 @@ pub(crate) fn markdown(event: &EventView, reports: &[Report]) -> Result<String, 
         "\n| Service | Incident | Severity | Down since | State | Downtime | Run |\n|---|---|---|---|---|---|---|\n",
     );
     for member in &event.members {
-        let back = member.back.filter(|_| member.state == MemberState::Back);
+        let back = if member.state == MemberState::Back { member.back } else { None };
         let cells = [
             member.service.to_string(),
             member.incident.to_string(),

@@ -20,7 +20,7 @@ pub(super) struct Lane<'a> {
 
 /// Returns the time at which a service was back. A prediction is not reported.
 fn back(member: &EventMember) -> Option<WallTime> {
-    member.back.filter(|_| member.state == MemberState::Back)
+    if member.state == MemberState::Back { member.back } else { None }
 }
 
 pub(super) fn lanes(event: &EventView, now: WallTime) -> Vec<Lane<'_>> {
@@ -30,7 +30,10 @@ pub(super) fn lanes(event: &EventView, now: WallTime) -> Vec<Lane<'_>> {
     let mut lanes = Vec::new();
     for member in &event.members {
         let end = back(member).unwrap_or(now);
-        let started = member.starts.filter(|_| member.run.is_some()).unwrap_or(end).min(end);
+        let started = match member.starts {
+            Some(at) if member.run.is_some() => at.min(end),
+            _ => end,
+        };
         lanes.push(Lane {
             member,
             state: member.state.to_string(),
@@ -47,7 +50,7 @@ pub(super) fn lanes(event: &EventView, now: WallTime) -> Vec<Lane<'_>> {
 pub(super) fn figures(event: &EventView) -> [(&'static str, String); 4] {
     let after = |at: Option<WallTime>| at.map_or("–".to_owned(), |at| format_span(at.since(event.since)));
     let times: Vec<WallTime> = event.members.iter().filter_map(back).collect();
-    let all_back = times.iter().max().copied().filter(|_| times.len() == event.members.len());
+    let all_back = if times.len() == event.members.len() { times.iter().max().copied() } else { None };
     [
         ("Services back", format!("{} of {}", times.len(), event.members.len())),
         ("First answer after", after(event.responses.first().map(|response| response.at))),

@@ -98,7 +98,8 @@ pub(crate) fn without_credentials(text: &str) -> String {
     let mut plain = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
         let is_credential = ["program", "hash ", "subject ", "key "].iter().any(|label| piece.starts_with(label));
-        match piece.split_once(']').filter(|_| is_credential) {
+        let credential = if is_credential { piece.split_once(']') } else { None };
+        match credential {
             Some((_, rest)) => plain.push_str(rest),
             None => plain.extend([" [", piece]),
         }

@@ -26,7 +26,7 @@ pub(super) type ServerAddress = (ResourceKind, String);
 pub(super) fn server_address(touch: &Touch) -> Option<ServerAddress> {
     let (kind, name) = touch.bucket();
     let is_database = matches!(kind, ResourceKind::Postgres | ResourceKind::Redis | ResourceKind::Mysql);
-    name.filter(|_| is_database).map(|name| (kind, name.to_owned()))
+    if is_database { name.map(|name| (kind, name.to_owned())) } else { None }
 }
 
 /// The parameters of a probe that decide how it reports on its target.
@@ -54,7 +54,7 @@ impl ProbeTraits {
         let server = server_kind.zip(probe.kind.url()).map(|(kind, url)| touches::server(kind, url));
         Self {
             address: server.as_ref().and_then(server_address),
-            expect: Role::deserialize(&parameters["expect"]).ok().filter(|_| kind != "tcp"),
+            expect: if kind == "tcp" { None } else { Role::deserialize(&parameters["expect"]).ok() },
             max_lag: HumanDuration::deserialize(&parameters["max_lag"]).ok().map(HumanDuration::get),
             is_route: kind == "route",
         }

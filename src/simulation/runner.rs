@@ -112,8 +112,10 @@ fn is_about_notices(expectation: &Expectation) -> bool {
 /// Plays the test to its end, and returns a verdict for each expectation.
 fn play(test: &Test, player: &mut Player<'_>, model: &Model) -> Vec<Verdict> {
     let expectations = || test.expect.iter().map(|expect| &expect.meaning);
-    let state_time =
-        |expectation: &Expectation| expectation.until.filter(|_| matches!(expectation.claim, Claim::State(_)));
+    let state_time = |expectation: &Expectation| match expectation.claim {
+        Claim::State(_) => expectation.until,
+        _ => None,
+    };
     let mut states: Vec<Option<Verdict>> = vec![None; test.expect.len()];
     let times =
         test.given.iter().map(|given| if let When::At(at) = &given.meaning.when { *at } else { Duration::ZERO });

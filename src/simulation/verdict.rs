@@ -105,8 +105,9 @@ fn check_move(expectation: &Expectation, pattern: &MovePattern, service: &Servic
 
 /// Returns the time at which a run has restored its service, or the reason that it has not.
 fn restored_at(run: &RunLedger, model: &Model) -> Result<WallTime, String> {
-    let at =
-        run.service_restored_at().filter(|_| failed_move(run).is_none()).ok_or_else(|| describe_unfinished(run))?;
+    let (Some(at), None) = (run.service_restored_at(), failed_move(run)) else {
+        return Err(describe_unfinished(run));
+    };
     match model.misrouted.get(&run.scenario).or(model.unrouted.get(&run.scenario)) {
         Some(problem) => Err(problem.clone()),
         None => Ok(at),
@@ -162,7 +163,9 @@ fn check_order(
     for entry in player.trace().entries.iter().filter(|entry| entry.kind == Kind::StepDone) {
         let position = steps.iter().position(|step| entry.step.as_ref() == Some(step));
         let is_selected = expectation.covers(entry.at) && plan.is_none_or(|plan| entry.plan.as_ref() == Some(plan));
-        if let Some((run, position)) = entry.run.as_ref().zip(position).filter(|_| is_selected) {
+        if let Some((run, position)) = entry.run.as_ref().zip(position)
+            && is_selected
+        {
             runs.entry(run).or_insert_with(|| vec![None; steps.len()])[position] = Some(entry);
         }
     }
@@ -215,9 +218,10 @@ pub(super) fn unhandled_incidents<'p>(player: &'p Player<'_>) -> BTreeMap<&'p Se
             incident.decision,
             Some(Decision::Hold(HoldReason::ExplainedBy { .. } | HoldReason::AlreadyRun { .. }))
         );
-        let Some(scenario) = engine.settings().scenario(&incident.scenario).filter(|_| !has_run && !is_covered) else {
+        let Some(scenario) = engine.settings().scenario(&incident.scenario) else { continue };
+        if has_run || is_covered {
             continue;
-        };
+        }
         let known = unhandled.entry(&scenario.service).or_insert(incident);
         if known.decision == Some(Decision::Hold(HoldReason::NoPlan)) {
             *known = incident;
@@ -286,8 +290,9 @@ fn is_later_outage(incident: &Incident, service: &ServiceName, player: &Player<'
 fn failed_move(run: &RunLedger) -> Option<&StepName> {
     let mut steps = run.plan.steps.iter().zip(&run.steps);
     let failed = steps.find(|(step, ledger)| {
-        let effect = step.work.action().map(|spec| spec.effect).filter(|_| !step.terms.post_recovery);
-        matches!(effect, Some(EffectKind::Promote | EffectKind::Route))
+        let effect = step.work.action().map(|spec| spec.effect);
+        !step.terms.post_recovery
+            && matches!(effect, Some(EffectKind::Promote | EffectKind::Route))
             && matches!(ledger.state, StepState::Ended(StepEnd::Failed { .. }))
     });
     failed.map(|(step, _)| &step.name)

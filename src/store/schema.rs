@@ -278,7 +278,8 @@ pub(super) fn open_read_only(path: &Path) -> Result<Connection, JournalError> {
     let has_no_wal = !with_suffix(path, "-wal").exists();
     if let Some(ErrorCode::CannotOpen | ErrorCode::ReadOnly) =
         readable.err().and_then(|error| error.sqlite_error_code())
-        && let Some(mut uri) = url::Url::from_file_path(path).ok().filter(|_| has_no_wal)
+        && has_no_wal
+        && let Ok(mut uri) = url::Url::from_file_path(path)
     {
         uri.set_query(Some("immutable=1"));
         let flags = flags | OpenFlags::SQLITE_OPEN_URI;

@@ -71,7 +71,7 @@ pub(super) fn wrap(text: &str, width: usize) -> String {
 fn hanging_indent(line: &str) -> usize {
     let content = line.trim_start_matches(' ');
     let indent = line.len() - content.len();
-    let value = content.split_once(GAP).map(|(_, value)| value.trim_start_matches(' ')).filter(|_| indent > 0);
+    let value = if indent > 0 { content.split_once(GAP).map(|(_, value)| value.trim_start_matches(' ')) } else { None };
     let column = value.map(|value| visible_len(line).saturating_sub(visible_len(value)));
     column.filter(|column| *column <= MAX_LABEL_WIDTH).unwrap_or(indent.min(MAX_LABEL_WIDTH) + 2)
 }
@@ -86,7 +86,10 @@ pub(super) struct Text {
 
 impl Text {
     fn paint(&self, part: &str) -> String {
-        self.colour.filter(|_| !part.is_empty()).map_or_else(|| part.to_owned(), |code| paint(code, part))
+        match self.colour {
+            Some(code) if !part.is_empty() => paint(code, part),
+            _ => part.to_owned(),
+        }
     }
 }
 
@@ -155,7 +158,9 @@ fn drop_spare(shown: &mut Vec<Column>, width: usize, spare: &[usize]) {
     let mut dropped = Vec::new();
     for index in spare {
         let position = shown.iter().position(|column| column.index == *index);
-        if let Some(at) = position.filter(|_| total_width(shown, Column::preferred) > width) {
+        if let Some(at) = position
+            && total_width(shown, Column::preferred) > width
+        {
             dropped.push(shown.remove(at));
         }
     }

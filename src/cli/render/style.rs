@@ -86,7 +86,10 @@ impl Style {
 
     /// Returns `text` coloured for `tone`.
     pub fn paint(&self, tone: Tone, text: &str) -> String {
-        tone.ansi_code().filter(|_| self.colour).map_or_else(|| text.to_owned(), |code| layout::paint(code, text))
+        match tone.ansi_code() {
+            Some(code) if self.colour => layout::paint(code, text),
+            _ => text.to_owned(),
+        }
     }
 
     /// Returns a table cell coloured for `tone`.

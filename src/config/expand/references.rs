@@ -134,7 +134,9 @@ pub fn restore(
     syntax: impl Fn(&str) -> Option<Syntax>,
 ) -> Result<(), String> {
     for entry in extracted {
-        if let Some(syntax) = syntax(&entry.pointer).filter(|_| matches!(entry.reference, Reference::Join(_))) {
+        if let Some(syntax) = syntax(&entry.pointer)
+            && matches!(entry.reference, Reference::Join(_))
+        {
             spec.syntax.insert(entry.pointer.clone(), syntax);
         }
         let sample = kernel::model::execution::reference::format_value(&entry.sample);

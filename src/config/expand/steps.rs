@@ -199,8 +199,11 @@ fn gather_step(table: &Map<String, Value>, children: &[String], minimum: usize) 
     let mut step: Map<String, Value> =
         inherited_keys.filter_map(|key| Some((key.to_owned(), table.get(key)?.clone()))).collect();
     // With no children to wait for, the step inherits their dependencies.
-    let before = table.get("after").filter(|_| children.is_empty()).cloned();
-    step.insert("after".into(), before.unwrap_or_else(|| json!(children)));
+    let after = match table.get("after") {
+        Some(written) if children.is_empty() => written.clone(),
+        _ => json!(children),
+    };
+    step.insert("after".into(), after);
     step.insert("gather".into(), json!({ "of": children, "minimum": minimum }));
     Value::Object(step)
 }
@@ -363,7 +366,9 @@ impl ChildPlan<'_> {
             step.insert("when".into(), when.into());
         }
         for key in ["only_in", "post_recovery"] {
-            if let Some(value) = self.table.get(key).filter(|_| !step.contains_key(key)) {
+            if let Some(value) = self.table.get(key)
+                && !step.contains_key(key)
+            {
                 step.insert(key.into(), value.clone());
             }
         }

@@ -171,7 +171,7 @@ pub fn resolve_objectives(file: &File, report: &mut Report<'_>, at: &Path, table
         };
         report.error("missing_key", at, "`rto` is missing: the scenario has no recovery-time objective", fix);
     }
-    let inherited = declared.and_then(|severity| severity.rpo).filter(|_| !table.replication.is_empty());
+    let inherited = if table.replication.is_empty() { None } else { declared.and_then(|severity| severity.rpo) };
     for (key, scenario_value, severity_value) in [
         ("rto", table.rto, declared.and_then(|severity| severity.rto)),
         ("rpo", table.rpo, declared.and_then(|severity| severity.rpo)),

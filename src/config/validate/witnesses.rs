@@ -42,7 +42,9 @@ pub fn validate(file: &File, report: &mut Report<'_>) -> Vec<WitnessSettings> {
         ),
         None => {
             let agent = file.probes.iter().find(|(_, probe)| probe.agent.is_some());
-            if let Some((name, _)) = agent.filter(|_| !report.overlaps_broken(&tls)) {
+            if let Some((name, _)) = agent
+                && !report.overlaps_broken(&tls)
+            {
                 report.error(
                     "missing_key",
                     &Path::from_keys(&["probes", name, "agent"]),

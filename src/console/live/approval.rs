@@ -114,7 +114,7 @@ pub(super) fn question(cx: &Inputs<'_>) -> Option<Question> {
     let typed = loss_prompt(losses, &asked);
     losses.is_required &= typed.is_some();
     let key = format!("{}/{}/", request.event, if is_denied { "denied" } else { "open" });
-    let choices = asked.iter().filter(|_| asked.len() > 1).take(MAX_CHOICES);
+    let choices = asked.iter().take(if asked.len() > 1 { MAX_CHOICES } else { 0 });
     let others = request.services.iter().map(|asked| &asked.service);
     Some(Question {
         mark: format!("{key}{}", request.version),

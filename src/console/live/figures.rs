@@ -76,7 +76,7 @@ pub(super) fn in_outage(cx: &Inputs<'_>, down: &[&Service<'_>], is_asking: bool)
 /// Returns the predicted loss of the service that is closest to its RPO.
 pub(super) fn loss(label: &'static str, services: &[&Service<'_>]) -> Figure {
     let measured = services.iter().filter_map(|service| {
-        let of_run = service.active_run().filter(|_| service.is_down).and_then(|run| run.predicted_loss);
+        let of_run = if service.is_down { service.active_run().and_then(|run| run.predicted_loss) } else { None };
         Some((service.name, of_run.or(service.scenario.predicted_loss), service.scenario.rpo?))
     });
     let share = |(_, lag, rpo): &(&str, Option<HumanDuration>, HumanDuration)| {

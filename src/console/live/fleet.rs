@@ -262,7 +262,7 @@ impl<'a> Service<'a> {
 
     /// Returns the start of its outage and the end of its RTO.
     pub(super) fn outage(&self) -> Option<(WallTime, WallTime)> {
-        let of_scenario = self.scenario.outage_start.zip(self.scenario.deadline).filter(|_| self.is_down);
+        let of_scenario = if self.is_down { self.scenario.outage_start.zip(self.scenario.deadline) } else { None };
         of_scenario.or(self.run.filter(|run| !run.planned).map(|run| (run.outage_start, run.deadline)))
     }
 

@@ -206,7 +206,8 @@ fn draw_waves(
             }
         }
         let has_waves = rows.first().and_then(wave_of) != rows.last().and_then(wave_of);
-        region.rows.push(Row { wave: wave_of(row).filter(|_| has_waves && wave_of(row) != previous_wave), tiles });
+        let starts_wave = has_waves && wave_of(row) != previous_wave;
+        region.rows.push(Row { wave: if starts_wave { wave_of(row) } else { None }, tiles });
         previous_wave = wave_of(row);
     }
 }
@@ -298,11 +299,13 @@ fn probe_line(probe: &ProbeView, shows_lag: bool) -> Line {
         Health::Down => (Tone::Bad, "down"),
         Health::Unknown => (Tone::Warn, "unknown"),
     };
-    let facts = probe.facts.as_ref().filter(|_| probe.health == Health::Up);
+    let facts = if probe.health == Health::Up { probe.facts.as_ref() } else { None };
     let role =
         facts.and_then(|facts| facts.role).map(|role| if role == Role::Primary { ", primary" } else { ", replica" });
-    let lag =
-        facts.and_then(|facts| facts.lag).filter(|_| shows_lag).map(|lag| format!(", lag {}", format_span(lag.time)));
+    let lag = match facts.and_then(|facts| facts.lag) {
+        Some(lag) if shows_lag => Some(format!(", lag {}", format_span(lag.time))),
+        _ => None,
+    };
     let reason = if probe.why.is_empty() { String::new() } else { format!(" ({})", probe.why) };
     Line::new(
         tone,

@@ -36,7 +36,9 @@ pub(super) fn lines(cx: &Inputs<'_>) -> Vec<Line> {
     } else {
         let mut regions: BTreeMap<&RegionName, Vec<Placed<'_>>> = BTreeMap::new();
         for service in &cx.fleet.services {
-            if let Some(placement) = service.placement.filter(|_| cx.is_overview()) {
+            if let Some(placement) = service.placement
+                && cx.is_overview()
+            {
                 regions.entry(&placement.active).or_default().push((service, placement));
             }
         }
@@ -59,7 +61,7 @@ fn obstacle((service, placement): Placed<'_>, standby: &StandbyView, unready: &H
         .or(service.is_down.then(|| "it is down".to_owned()))
         .or_else(|| blocking_guard(service, &RUN_GUARDS))
         .or_else(|| placement.conflict.clone())
-        .or_else(|| blocking_guard(service, &TARGET_GUARDS).filter(|_| standby.region == placement.target))
+        .or_else(|| if standby.region == placement.target { blocking_guard(service, &TARGET_GUARDS) } else { None })
         .or_else(|| (standby.state != StandbyState::Ready).then(|| format!("{} is {}", standby.region, standby.state)))
         .or_else(|| unready.contains(plan).then(|| format!("plan {plan} is not ready")))
 }

@@ -49,7 +49,8 @@ pub(super) fn people(cx: &Inputs<'_>) -> Vec<Line> {
     for (name, event) in open_events(cx) {
         let own: Vec<&EscalationView> = event.incidents.iter().filter_map(|id| escalations.get(id).copied()).collect();
         let is_answered = !own.is_empty() && own.iter().all(|escalation| escalation.answered_by.is_some());
-        let answered_by = own.first().and_then(|escalation| escalation.answered_by.as_ref()).filter(|_| is_answered);
+        let answered_by =
+            if is_answered { own.first().and_then(|escalation| escalation.answered_by.as_ref()) } else { None };
         let by = event.acknowledged_by.or(answered_by);
         let owner = by.map_or("not acknowledged".into(), |by| format!("{} has it", user_name(by)));
         let mut text = format!("{}: {owner}.", event.subject);
@@ -61,8 +62,9 @@ pub(super) fn people(cx: &Inputs<'_>) -> Vec<Line> {
             text += &format!(" Next update at {}.", cx.format_clock(at));
         }
         let label = if event.incidents.len() > 1 { "Acknowledge all" } else { "Acknowledge" };
-        let button = cx.button(label, &name, Command::AckEvent { event: name.clone() }).filter(|_| by.is_none());
-        let link = cx.link("Open", &format!("/events/{name}")).filter(|_| cx.target.incident.is_none());
+        let button =
+            if by.is_none() { cx.button(label, &name, Command::AckEvent { event: name.clone() }) } else { None };
+        let link = if cx.target.incident.is_none() { cx.link("Open", &format!("/events/{name}")) } else { None };
         let tone = if by.is_some() { Tone::Plain } else { Tone::Warn };
         lines.push(Line { link, ..Line::new(tone, text).with_buttons(button) });
         unacknowledged.extend(by.is_none().then_some(name));
@@ -178,7 +180,13 @@ pub(super) fn daemon(cx: &Inputs<'_>) -> Vec<Line> {
         None => cx
             .button("Pause everything", &"", Command::Pause)
             .map(|pause| pause.with_warning("No failover starts until somebody resumes.")),
-        Some(by) => cx.button("Resume", &fingerprint(by), Command::Resume).filter(|_| cx.can_resume(by)),
+        Some(by) => {
+            if cx.can_resume(by) {
+                cx.button("Resume", &fingerprint(by), Command::Resume)
+            } else {
+                None
+            }
+        }
     };
     let summary = Line::new(Tone::Plain, format!("{} is in mode {}.{leader}", status.name, status.mode));
     let unready = status.readiness.iter().filter(|plan| plan.verdict != Readiness::Ready).count();

@@ -150,8 +150,9 @@ impl<'a> Provider<'a> {
         let mut claims = Claims { settings, id_token, user_info: Value::Null };
         // Section 5.4 puts the claims requested by scopes at the UserInfo endpoint. Many providers also put them in the
         // token.
-        let endpoint = self.endpoint("userinfo_endpoint").ok().filter(|_| claims.is_incomplete());
-        if let Some(endpoint) = endpoint {
+        if claims.is_incomplete()
+            && let Ok(endpoint) = self.endpoint("userinfo_endpoint")
+        {
             let request = self.http.get(endpoint).bearer_auth(tokens["access_token"].as_str().unwrap_or_default());
             match fetch_json(settings, "its UserInfo endpoint", request).await {
                 Ok(user_info) if user_info["sub"] == claims.id_token["sub"] => claims.user_info = user_info,

@@ -103,8 +103,10 @@ fn stream(console: Arc<Console>, visitor: Visitor, uri: Uri) -> Response {
         async move {
             let (access, console, visitor, uri) = &*shared;
             tokio::time::sleep(pause).await;
-            let visitor =
-                console.authenticate(visitor.method.clone()).filter(|_| Arc::ptr_eq(access, &console.access()))?;
+            let visitor = console.authenticate(visitor.method.clone())?;
+            if !Arc::ptr_eq(access, &console.access()) {
+                return None;
+            }
             let started = Instant::now();
             let main = render_main(console, &visitor, &view(console, &visitor, uri, false).await);
             let event = if sent.is_empty() {

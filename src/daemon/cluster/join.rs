@@ -49,7 +49,9 @@ pub(crate) async fn open_backend(
         etcd::start(&settings, local_member_info(loaded), (journal, authority), event_tx)
             .map_err(StartError::system("cannot join the other members"))?;
     let name = &loaded.settings.name;
-    if let Some(table) = loaded.file.members.get(name.as_str()).filter(|_| loaded.file.members.len() > 1) {
+    if let Some(table) = loaded.file.members.get(name.as_str())
+        && loaded.file.members.len() > 1
+    {
         let (vantages, routes) = (Vantages::from_file(&loaded.file), router(cluster.peers()));
         let (server, publisher, requests) =
             BallotListener::start(&vantages, name, (table, "members.NAME.listen"), routes, stop).await?;

@@ -141,7 +141,9 @@ impl ClusterMember {
         }
         let mut is_new_reason = false;
         self.roster.send_modify(|roster| is_new_reason = roster.record_store_error(error.as_ref()));
-        if let Some(reason) = error.as_ref().filter(|_| is_new_reason) {
+        if let Some(reason) = error.as_ref()
+            && is_new_reason
+        {
             driver.raise(AlertCause::Store, format!("{} still cannot use the state store: {reason}", driver.name()))?;
         }
         driver.feed(Event::StoreReached { trouble: error })
@@ -221,7 +223,7 @@ impl ClusterMember {
             return Some(format!("{name} has led without the cluster, and must upload its records first"));
         }
         let is_idle = driver.engine().ledger().active_runs().next().is_none();
-        self.peers().query(|peers, now| peers.yield_reason(now)).filter(|_| is_idle)
+        if is_idle { self.peers().query(|peers, now| peers.yield_reason(now)) } else { None }
     }
 
     /// Pages if another member's configuration has drifted. Only the leader does this.
@@ -317,7 +319,10 @@ impl ClusterMember {
         command: &Command,
     ) -> Option<BoxFuture<'static, Reply>> {
         let Membership::Follows { leader: Some(leader) } = driver.engine().membership() else { return None };
-        let id = wire::random_id().filter(|_| leader != driver.name())?;
+        let id = wire::random_id()?;
+        if leader == driver.name() {
+            return None;
+        }
         tracing::info!(%by, %leader, "a command is forwarded");
         let payload = ForwardedPayload::Command(command.clone());
         let (by, identity) = (display_name(by).to_owned(), Some(by.to_owned()));

@@ -70,7 +70,10 @@ fn group_key(notice: &Notice) -> Option<(&RegionName, NoticeKind, Importance)> {
 
 /// Returns the event whose approval the notice requests.
 fn requested_event(notice: &Notice) -> Option<&EventName> {
-    notice.approval.as_ref().filter(|_| notice.kind == NoticeKind::ApprovalAsked)?.event.as_ref()
+    if notice.kind != NoticeKind::ApprovalAsked {
+        return None;
+    }
+    notice.approval.as_ref()?.event.as_ref()
 }
 
 /// Selects a receiver's next delivery. A public audience gets only the newest of a storm. `severities` lists the most
@@ -92,7 +95,9 @@ pub(super) fn next_batch<'a>(queue: &Queue<'a>, route: &Route, severities: &[Sev
         entry.item.attempts < MAX_GROUPED_ATTEMPTS && (is_same_change || !(is_public || route.keeps_alerts()))
     };
     let notice = &chosen.item.notice;
-    if let Some(key) = group_key(notice).filter(|_| can_join(chosen)) {
+    if let Some(key) = group_key(notice)
+        && can_join(chosen)
+    {
         let items = queue.group(is_backlog, |entry| {
             let other = &entry.item.notice;
             can_join(entry) && group_key(other) == Some(key) && requested_event(other) == requested_event(notice)
@@ -186,9 +191,11 @@ fn regional_digest(
     let noun = if names.all(|name| label(name, region) != name.as_str()) { "services" } else { "scenarios" };
     let severity = first.severity.as_ref();
     let most_severe = items.iter().filter(|item| item.notice.severity.as_ref() == severity).count();
-    let severity_suffix =
-        severity.filter(|_| most_severe < items.len()).map(|severity| format!(", {most_severe} of them {severity}"));
-    let (count, severity_suffix) = (items.len(), severity_suffix.unwrap_or_default());
+    let count = items.len();
+    let severity_suffix = match severity {
+        Some(severity) if most_severe < count => format!(", {most_severe} of them {severity}"),
+        _ => String::new(),
+    };
     let deadline_text = first
         .approval
         .as_ref()

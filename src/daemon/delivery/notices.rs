@@ -121,7 +121,11 @@ impl NoticeDispatcher {
                 tracing::error!(%error, "the outbox cannot be written");
             }
             let resolved = resolution(wall_now(), &alert.key, alert.labels.unwrap_or_default(), [route.name.clone()]);
-            resolutions.extend(resolved.filter(|_| route.is_pager()).map(|resolved| resolved.notice));
+            if route.is_pager()
+                && let Some(resolved) = resolved
+            {
+                resolutions.push(resolved.notice);
+            }
         }
         let route = route.clone();
         async move {

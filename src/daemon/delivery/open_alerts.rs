@@ -106,8 +106,12 @@ impl OpenAlerts {
                 let is_page = addressed.notice.importance == Importance::Page;
                 // Adding a page to an informational alert would wake nobody.
                 if is_page && self.tracked.get(&alert.key).is_some_and(|tracked| !tracked.labels.pages) {
-                    let replaced = self.tracked.remove(&alert.key).filter(|_| alert.key.cause != AlertCause::Outage);
-                    queue.extend(replaced.and_then(|old| resolution(now.wall, &alert.key, old.labels, old.receivers)));
+                    let replaced = self.tracked.remove(&alert.key);
+                    if alert.key.cause != AlertCause::Outage
+                        && let Some(old) = replaced
+                    {
+                        queue.extend(resolution(now.wall, &alert.key, old.labels, old.receivers));
+                    }
                 }
                 let tracked = self.track(engine, now, &alert.key, Some(&addressed.notice));
                 tracked.receivers.extend(addressed.routes.iter().filter(|name| keeps_alerts(name)).cloned());
@@ -195,7 +199,9 @@ impl OpenAlerts {
         let open = engine.open_alerts(now);
         let is_shared =
             |key: &&AlertKey| !key.cause.is_local() && !matches!(key.cause, AlertCause::Takeover | AlertCause::Paused);
-        open.iter().filter(|_| inherits).filter(is_shared).for_each(|key| self.inherit(engine, now, key));
+        if inherits {
+            open.iter().filter(is_shared).for_each(|key| self.inherit(engine, now, key));
+        }
         for (key, tracked) in &mut self.tracked {
             use AlertCause as Cause;
             match key.cause {
@@ -321,7 +327,8 @@ impl OpenAlerts {
         let of_notice = || notice.map(|notice| (notice.scenario.clone(), notice.severity.clone()));
         let (scenario, severity) = of_key.or_else(of_notice).unwrap_or_default();
         let pages = notice.is_none_or(|notice| notice.importance == Importance::Page);
-        AlertLabels { cluster: self.cluster.clone().filter(|_| !key.cause.is_local()), scenario, severity, pages }
+        let cluster = if key.cause.is_local() { None } else { self.cluster.clone() };
+        AlertLabels { cluster, scenario, severity, pages }
     }
 }
 

@@ -41,7 +41,9 @@ pub(crate) fn build_routes(
         };
         let page = route.statuspage.as_ref().map(|statuspage| (&statuspage.url, &statuspage.page));
         let destination = serde_json::json!([route.pagerduty, route.opsgenie, route.jsm, route.alertmanager, page]);
-        if let Some(bucket) = route.s3.clone().filter(|_| route.reports) {
+        if let Some(bucket) = route.s3.clone()
+            && route.reports
+        {
             let bucket = Bucket::new(bucket, Arc::new(clients.acting_as(route.role().as_ref())));
             built = Ok(Box::new(ReportUploader { bucket, reports: Arc::clone(reports) }));
             kind = ReceiverKind::Reports;

@@ -82,7 +82,9 @@ impl Route {
             }
         }
         // A receiver that does not get the end of every alert is not given their state.
-        notice.alert = notice.alert.filter(|_| follows_incidents);
+        if !follows_incidents {
+            notice.alert = None;
+        }
         notice
     }
 }

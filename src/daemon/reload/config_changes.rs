@@ -68,6 +68,9 @@ impl ConfigFingerprint {
                 old_path == path && previous.len() > current.len() && previous.starts_with(current.as_str())
             })
         };
-        new.files.iter().find(is_truncated).filter(|_| self.settings != new.settings).map(|(path, _)| path.as_path())
+        if self.settings == new.settings {
+            return None;
+        }
+        new.files.iter().find(is_truncated).map(|(path, _)| path.as_path())
     }
 }

@@ -138,7 +138,9 @@ impl ConfigLoader {
         }
         let fingerprint = ConfigFingerprint::new(&loaded);
         let is_in_outage = engine.ledger().open_incidents().next().is_some();
-        if let Some(file) = self.active.truncated_file(&fingerprint).filter(|_| is_in_outage) {
+        if let Some(file) = self.active.truncated_file(&fingerprint)
+            && is_in_outage
+        {
             return Err(ReloadError::Truncated(file.to_owned()));
         }
         let changes = self.active.describe_changes(&fingerprint);

@@ -33,7 +33,10 @@ impl RoleFollower {
 
     /// Starts a load in the background if the roles have changed. Changes during a load share the next one.
     pub(crate) fn check(&mut self, ledger: &Ledger) {
-        let Some(source) = self.source.as_ref().filter(|_| self.loading.is_none()) else { return };
+        let Some(source) = self.source.as_ref() else { return };
+        if self.loading.is_some() {
+            return;
+        }
         if std::mem::replace(&mut self.compared_at, ledger.seq) == ledger.seq {
             return;
         }

@@ -87,7 +87,9 @@ impl WitnessPoller {
     /// Returns the problem and its remedy, and leaves polling unchanged.
     pub(crate) fn reload(&mut self, config: &Vantages, settings: &Settings) -> Result<(), CertificateError> {
         let mut tasks = Vec::new();
-        if let Some(tls) = config.vantage_tls.as_ref().filter(|_| !settings.witnesses.is_empty()) {
+        if let Some(tls) = config.vantage_tls.as_ref()
+            && !settings.witnesses.is_empty()
+        {
             let identity = Identity::load(tls)?;
             identity.check_subject(&settings.name, &settings.domain)?;
             if let Some(previous) = &self.identity {
@@ -113,7 +115,9 @@ impl WitnessPoller {
             let new_validator = || (BallotValidator::new(name.clone(), domain.clone(), timeout), not_polled);
             let (mut validator, error) = old_validators.remove(&name).unwrap_or_else(new_validator);
             validator.reconfigure(domain, timeout);
-            if let Some(peers) = self.peers.clone().filter(|_| config.members.contains_key(name.as_str())) {
+            if let Some(peers) = self.peers.clone()
+                && config.members.contains_key(name.as_str())
+            {
                 tokio::spawn(member::poll_loop(
                     (name.clone(), witness.url.clone()),
                     Arc::clone(&client),

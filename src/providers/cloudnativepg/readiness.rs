@@ -48,7 +48,10 @@ impl Check<'_> {
 
     fn commit_problem(&self) -> Option<String> {
         let synchronous = value_at(&self.state.0, "/spec/postgresql/synchronous");
-        let required = synchronous["number"].as_i64().filter(|_| synchronous["dataDurability"] != "preferred")?;
+        let required = synchronous["number"].as_i64()?;
+        if synchronous["dataDurability"] == "preferred" {
+            return None;
+        }
         let own = integer_at(&self.state.0, "/spec/instances").saturating_sub(1);
         let eligible = own.min(synchronous["maxStandbyNamesFromCluster"].as_i64().unwrap_or(own));
         (eligible < required).then(|| {

@@ -129,7 +129,10 @@ impl Job {
 
 /// Returns the ID of the job of the step's last attempt, if it has made one.
 fn job_id(context: &ActionContext) -> Option<JobId> {
-    let run = context.run.clone().filter(|_| context.attempt > 0)?;
+    let run = context.run.clone()?;
+    if context.attempt == 0 {
+        return None;
+    }
     Some(JobId { run, step: context.step.clone(), attempt: context.attempt })
 }
 

@@ -158,7 +158,11 @@ impl Parameters for ExecRun {
 
     fn syntax(&self, pointer: &str) -> Option<Syntax> {
         let (list, index) = pointer.rsplit_once('/')?;
-        let argv = if list == "/argv" { &self.argv } else { self.observe.as_ref().filter(|_| list == "/observe")? };
+        let argv = match list {
+            "/argv" => &self.argv,
+            "/observe" => self.observe.as_ref()?,
+            _ => return None,
+        };
         let option = argv.get(index.parse::<usize>().ok()?.checked_sub(1)?)?;
         let is_script = is_shell(argv.first()?) && option.starts_with('-') && option.ends_with('c');
         is_script.then_some(Syntax::Shell)

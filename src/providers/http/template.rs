@@ -84,7 +84,9 @@ impl Template {
     fn reroute(&self, request: &mut RequestParts, is_configured_port: bool) {
         if let Some((host, port)) = &self.connect_to {
             request.origin.host = host.clone();
-            request.origin.port = port.filter(|_| is_configured_port).unwrap_or(request.origin.port);
+            if is_configured_port && let Some(port) = port {
+                request.origin.port = *port;
+            }
         }
         if let (Some(name), Some(configured)) = (&mut request.origin.tls_name, &self.server_name) {
             name.clone_from(configured);
@@ -102,7 +104,7 @@ impl Template {
         cookies: &mut CookieJar,
     ) -> Result<Option<RequestParts>, ProbeError> {
         let status = response.status();
-        let Some(location) = response.header("location").filter(|_| matches!(status, 301..=303 | 307 | 308)) else {
+        let (301..=303 | 307 | 308, Some(location)) = (status, response.header("location")) else {
             return Ok(None);
         };
         // The location is not quoted, because it may hold a token.

@@ -133,7 +133,7 @@ impl Session {
         let next = state.next.get_or_insert_with(|| {
             AbortOnDropHandle::new(tokio::spawn(connect(cluster.clone(), Arc::clone(&self.clients))))
         });
-        let usable = state.current.as_ref().filter(|_| age.is_some_and(|age| age < MAX_CLIENT_AGE)).cloned();
+        let usable = if age.is_some_and(|age| age < MAX_CLIENT_AGE) { state.current.clone() } else { None };
         let built = match &usable {
             Some(current) => match tokio::time::timeout(wait, next).await {
                 Ok(built) => built,

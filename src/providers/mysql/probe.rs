@@ -273,7 +273,7 @@ impl Tracker {
         let has_fallen_back = has_changed("rpl_semi_sync_source_no_tx");
         let is_first = self.previous.is_none();
         let interval = self.previous.as_ref().map(|(at, _)| now.saturating_duration_since(*at)).unwrap_or_default();
-        let since = self.acknowledged_at.filter(|_| !has_progressed).unwrap_or(now);
+        let since = if has_progressed { now } else { self.acknowledged_at.unwrap_or(now) };
         self.acknowledged_at = Some(since);
         let waited = now.saturating_duration_since(since);
         facts.commits_hang = is_waiting.then_some(waited);

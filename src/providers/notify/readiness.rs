@@ -37,7 +37,11 @@ impl NotifyRoute {
     async fn check_aws(&self, region: &str, clients: &Clients, simulate_iam: bool) -> Result<Readiness, DeliveryError> {
         let deadline = Instant::now() + DELIVERY_TIMEOUT;
         clients.aws(region, deadline).await?.credentials("reading the AWS credentials", deadline).await?;
-        let needs = self.needs().into_iter().flat_map(|needs| needs.aws).filter(|_| simulate_iam).collect();
+        let needs = if simulate_iam {
+            self.needs().into_iter().flat_map(|needs| needs.aws).collect()
+        } else {
+            Default::default()
+        };
         let verdicts =
             check_in_region(region, needs, clients, deadline).await.into_iter().map(|finding| finding.verdict);
         let problems = verdicts.filter(|verdict| *verdict != Readiness::Ready);

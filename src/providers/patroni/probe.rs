@@ -97,7 +97,10 @@ fn state_of(server: &Arc<Server>, checked: Vec<Checked>) -> Option<Observation> 
 /// Returns the state of a cluster without a primary whose Patroni cannot be asked: that of its servers if none answers.
 fn without_patroni(checked: Vec<Checked>, error: ProbeError) -> Observation {
     let any_answers = checked.iter().any(|(_, state)| state.health() == Health::Up);
-    let states = checked.into_iter().map(|(_, state)| state).filter(|_| !any_answers);
+    if any_answers {
+        return error.into();
+    }
+    let states = checked.into_iter().map(|(_, state)| state);
     states.max_by_key(|state| state.health() == Health::Unknown).unwrap_or_else(|| error.into())
 }
 

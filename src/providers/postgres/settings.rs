@@ -245,7 +245,9 @@ impl PostgresSql {
             }
             let text = statement.to_lowercase();
             let side_effect = SIDE_EFFECT_FUNCTIONS.iter().find(|name| text.contains(**name));
-            if let Some(name) = side_effect.filter(|_| self.read_only) {
+            if let Some(name) = side_effect
+                && self.read_only
+            {
                 return Err((
                     format!("`{name}` changes the server, also in a transaction that is READ ONLY"),
                     "set `read_only = false`, and `done_when` or `idempotent` if it may be repeated",

@@ -339,7 +339,7 @@ fn parse_replication(role: Role, info: &str) -> Facts {
             if !linked && number("master_sync_in_progress") == Some(0) {
                 facts.set_flag(Facts::REPLICATION_BROKEN);
             }
-            facts.last_message = age.filter(|_| linked);
+            facts.last_message = if linked { age } else { None };
             // While the replica is not streaming, it cannot know how much it has not received.
             if streaming {
                 // The replica has everything that was written before the primary's last message.

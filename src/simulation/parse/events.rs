@@ -93,7 +93,9 @@ fn parse_action(words: &[&str], names: Names<'_>) -> Parsed<Action> {
         }
         _ => return Err(unknown()),
     };
-    if let Some(state) = parse_replication(predicate)?.filter(|_| is_global) {
+    if let Some(state) = parse_replication(predicate)?
+        && is_global
+    {
         return Ok(Action::Replication { probes: standbys(probes, names)?, state });
     }
     Ok(Action::Probes { probes, state: parse_state(predicate)?.ok_or_else(unknown)?, seen_from })

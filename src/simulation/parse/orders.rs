@@ -131,10 +131,10 @@ fn parse_order(arguments: &[&str], options: &mut Options<'_>, names: Names<'_>) 
         }
         ["step", verb, step @ ..] => {
             let (step, rest) = names.step(step)?;
-            return step_verb(verb)
-                .filter(|_| rest.is_empty())
-                .map(|verb| Order::Steps { verb, step })
-                .ok_or_else(unknown);
+            return match step_verb(verb) {
+                Some(verb) if rest.is_empty() => Ok(Order::Steps { verb, step }),
+                _ => Err(unknown()),
+            };
         }
         ["pause"] => match options.take_duration("--for")? {
             Some(duration) => Command::StartMaintenance { scope: options.take_scope(names)?, duration, reason: None },

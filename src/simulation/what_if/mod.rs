@@ -302,7 +302,7 @@ impl<'a> Analysis<'a> {
             let probes = scenario.when.down_probes();
             let regions = probes.iter().filter_map(|probe| self.model.region_of(probe));
             let mut regions: BTreeSet<&RegionName> = regions.filter(|own| Some(*own) != target.as_ref()).collect();
-            regions.pop_first().filter(|_| regions.is_empty()).cloned()
+            if regions.len() == 1 { regions.pop_first().cloned() } else { None }
         })
     }
 

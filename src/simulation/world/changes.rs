@@ -59,7 +59,10 @@ impl StepImpact {
             EffectKind::Call if is_rejoin || (is_reprotect && !is_direct) => Some(Change::Follow),
             _ => None,
         };
-        if let Some(scenario) = scenario.filter(|_| change.is_some() && !is_direct) {
+        if let Some(scenario) = scenario
+            && change.is_some()
+            && !is_direct
+        {
             servers = servers_by_direction(spec.effect, step, run, scenario, databases);
         }
         let mut changes: Vec<Change> =
@@ -67,14 +70,19 @@ impl StepImpact {
         if change.is_some() {
             changes.extend(servers.iter().map(|server| Change::StoreEpoch(*server, run.epoch)));
         }
-        changes.extend(scenario.filter(|_| spec.effect == EffectKind::Route).and_then(|own| traffic_move(run, own)));
+        if spec.effect == EffectKind::Route {
+            changes.extend(scenario.and_then(|own| traffic_move(run, own)));
+        }
         Self { servers, is_direct, changes, outputs }
     }
 }
 
 /// Returns the move of traffic that a run of a service with several regions makes.
 pub(super) fn traffic_move(run: &RunLedger, scenario: &ScenarioSettings) -> Option<Change> {
-    let pair = scenario.regions.as_ref().filter(|_| is_move(run))?;
+    let pair = scenario.regions.as_ref()?;
+    if !is_move(run) {
+        return None;
+    }
     Some(Change::Route { service: scenario.service.clone(), from: pair.from.clone(), to: pair.to.clone() })
 }
 

@@ -270,5 +270,5 @@ fn implied_primary(model: &Model, scenario: &ScenarioSettings, standby: &ProbeNa
     let kind = kind_of(standby)?;
     let mut probes = scenario.when.down_probes();
     probes.retain(|probe| kind_of(probe) == Some(kind));
-    probes.pop().filter(|_| probes.is_empty())
+    if probes.len() == 1 { probes.pop() } else { None }
 }

@@ -117,7 +117,10 @@ impl<'a> World<'a> {
     /// Follows the roles of targets. Returns the event that gives the engine the new servers.
     pub(super) fn follow_roles(&mut self, engine: &Engine, now: Now) -> Option<Event> {
         let model = self.model;
-        let source = model.role_source.as_deref().filter(|_| std::mem::take(&mut self.are_roles_due))?;
+        let source = model.role_source.as_deref()?;
+        if !std::mem::take(&mut self.are_roles_due) {
+            return None;
+        }
         self.complete_changes(now.mono);
         self.databases.advance(now.mono);
         let world = (&mut self.targets, &mut self.databases);
@@ -212,7 +215,7 @@ impl Environment for World<'_> {
             let run = &engine.ledger().runs[run];
             let mut effects = run.plan.steps.iter().filter_map(|step| step.work.action()).map(|spec| spec.effect);
             let has_route = effects.any(|effect| effect == EffectKind::Route);
-            let scenario = engine.settings().scenario(&run.scenario).filter(|_| !has_route);
+            let scenario = if has_route { None } else { engine.settings().scenario(&run.scenario) };
             if let Some(change) = scenario.and_then(|scenario| traffic_move(run, scenario)) {
                 self.steps.schedule(MonoTime::ZERO, change);
             }

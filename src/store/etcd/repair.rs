@@ -44,7 +44,10 @@ pub async fn restore_missing_records(
         }
         let rows: Vec<Row> = pending.drain(..txn_row_count(&pending)).collect();
         let is_contiguous = rows.first().is_some_and(|first| verify_row(&remote_tail, first).is_ok());
-        let Some(last) = rows.last().filter(|_| is_contiguous) else { return Ok(None) };
+        let Some(last) = rows.last() else { return Ok(None) };
+        if !is_contiguous {
+            return Ok(None);
+        }
         let next = Tail { seq: last.seq.unsigned_abs(), checksum: last.checksum.clone(), ..Tail::default() };
         let keys = &shared.keys;
         let conditions = vec![Compare::created(keys.leader(), 0), Compare::modified(keys.tail(), revision)];

@@ -276,7 +276,7 @@ impl Screen {
 
     /// Returns the previous view, in line mode only.
     fn previous_view(&self) -> Option<&StatusView> {
-        self.last.as_ref().filter(|_| matches!(self.mode, OutputMode::Lines(_)))
+        if matches!(self.mode, OutputMode::Lines(_)) { self.last.as_ref() } else { None }
     }
 
     /// Prints a line, in line mode only.

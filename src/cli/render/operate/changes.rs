@@ -42,7 +42,9 @@ pub fn render_changes(old: Option<&StatusView>, new: &StatusView) -> Vec<String>
 pub fn render_run_changes(before: &RunView, now: &RunView, at: WallTime) -> Vec<String> {
     let mut lines = Vec::new();
     diff_run(Some(before), now, true, &mut lines);
-    if let Some(result) = now.result.filter(|_| before.result.is_none()) {
+    if let Some(result) = now.result
+        && before.result.is_none()
+    {
         lines.push(format!("run {}: {result}", now.id));
     }
     with_timestamp(at, lines)
@@ -116,7 +118,9 @@ fn diff_run(before: Option<&RunView>, now: &RunView, is_only_run: bool, lines: &
         };
         lines.push(format!("run {} of plan {} began ({}){rto}", now.id, now.plan, now.trigger));
     }
-    if let Some(by) = now.aborting_by.as_ref().filter(|_| before.is_none_or(|before| before.aborting_by.is_none())) {
+    if let Some(by) = now.aborting_by.as_ref()
+        && before.is_none_or(|before| before.aborting_by.is_none())
+    {
         lines.push(format!("run {} is aborted by {by}", now.id));
     }
     for step in &now.steps {
@@ -127,10 +131,10 @@ fn diff_run(before: Option<&RunView>, now: &RunView, is_only_run: bool, lines: &
         if previous == Some(step.state) || pending {
             continue;
         }
-        let elapsed = step
-            .took
-            .filter(|_| step.state.is_terminal())
-            .map_or(String::new(), |elapsed| format!(" in {}", format_span(elapsed.get())));
+        let elapsed = match step.took {
+            Some(took) if step.state.is_terminal() => format!(" in {}", format_span(took.get())),
+            _ => String::new(),
+        };
         let detail = if step.detail.is_empty() { String::new() } else { format!(": {}", step.detail) };
         let prefix = if is_only_run { String::new() } else { format!("{}: ", now.scenario) };
         lines.push(format!("{prefix}step {} {}{elapsed}{detail}", step.name, state_label(step.state)));

@@ -43,7 +43,10 @@ pub fn render_drills(view: &EvidenceView, now: WallTime, style: &Style) -> Strin
 
 /// Renders the confirmation prompt for a drill.
 pub fn render_confirmation(plan: &str, target: Option<&str>, plan_drills: &[&DrillView]) -> String {
-    let only = plan_drills.first().filter(|_| plan_drills.len() == 1).map(|drill| drill.target.as_str());
+    let only = match plan_drills {
+        [drill] => Some(drill.target.as_str()),
+        _ => None,
+    };
     let on = target.or(only).map(|target| format!(" on {target}")).unwrap_or_default();
     sanitize(&format!("Rehearse plan {plan}{on} now? Its stand-ins are changed; a real incident stops it."))
 }

@@ -122,8 +122,10 @@ fn guard_line(guard: &GuardView, width: usize, now: WallTime, style: &Style) -> 
         (true, false) => style.paint(Tone::Good, "✓"),
         (true, true) => style.paint(Tone::Dim, "–"),
     };
-    let until =
-        guard.until.filter(|_| !guard.passes).map(|at| format!(", passes {}", timestamp(now, at))).unwrap_or_default();
+    let until = match guard.until {
+        Some(at) if !guard.passes => format!(", passes {}", timestamp(now, at)),
+        _ => String::new(),
+    };
     format!("{sign} {:width$}  {}{until}", sanitize(&guard.name), sanitize(&guard.detail))
 }
 

@@ -44,7 +44,9 @@ fn render_plan(plan: &PlanReadiness, now: WallTime, style: &Style) -> String {
     if !plan.lost.is_empty() {
         let _ = write!(text, "\n{}", render_dependency_proof(plan, style));
     }
-    if let Some(last_good) = plan.last_good.filter(|_| !plan.drift.is_empty()) {
+    if let Some(last_good) = plan.last_good
+        && !plan.drift.is_empty()
+    {
         let _ = writeln!(
             text,
             "\n{}",

@@ -96,7 +96,9 @@ fn render(run: &RunView, is_one_of_several: bool, now: WallTime, style: &Style) 
     if run.last_look {
         let _ = writeln!(text, "  waiting   for the precheck of the primary, before the point of no return");
     }
-    if let Some(ended) = run.ended.filter(|_| !has_outage) {
+    if let Some(ended) = run.ended
+        && !has_outage
+    {
         let _ = writeln!(text, "  took      {}", format_span(ended.since(run.started)));
     } else if run.ended.is_some() {
         let split = run.split;

@@ -73,10 +73,14 @@ pub(crate) fn summarize_services<'a>(view: &'a StatusView, copies: &'a [SavedCop
             (view.placement(service), scenarios.get(service).copied(), moves.get(service).copied());
         let watched =
             moved.map_or(scenario.and_then(|scenario| scenario.region.as_ref()), |moved| moved.region.as_ref());
-        let failover = scenario.filter(|_| moved.is_none());
+        let failover = if moved.is_none() { scenario } else { None };
         ServiceSummary {
             service,
-            region: placement.map(|placement| &placement.active).or(watched).filter(|_| !serving.contains_key(service)),
+            region: if serving.contains_key(service) {
+                None
+            } else {
+                placement.map(|placement| &placement.active).or(watched)
+            },
             regions: serving.get(service).cloned().unwrap_or_default(),
             since: placement.and_then(|placement| placement.since).or(moved.map(|moved| moved.since)),
             protected: unprotected.is_none(),
@@ -121,7 +125,10 @@ pub(crate) fn render_services(services: &[ServiceSummary<'_>], now: WallTime, st
     let mut notes = Vec::new();
     let unprotected: Vec<_> =
         services.iter().filter_map(|summary| Some((summary.service, summary.unprotected?))).collect();
-    if let Some((first, why)) = unprotected.first().filter(|_| style.width.is_some() && unprotected.len() > MAX_NOTES) {
+    if let Some((first, why)) = unprotected.first()
+        && style.width.is_some()
+        && unprotected.len() > MAX_NOTES
+    {
         let count = unprotected.len();
         notes.push(if unprotected.iter().all(|(_, other)| other == why) {
             format!("{count} services are unprotected: {}", why.detail)
@@ -155,7 +162,7 @@ pub(crate) fn render_services(services: &[ServiceSummary<'_>], now: WallTime, st
             notes.extend(summary.unprotected.map(|why| format!("{service} is unprotected: {}", why.detail)));
         }
         notes.extend(summary.switching_to.map(|to| format!("{service} is being switched over to {to}")));
-        let next = summary.next_switchover.filter(|_| style.width.is_none() || services.len() <= MAX_NOTES);
+        let next = if style.width.is_none() || services.len() <= MAX_NOTES { summary.next_switchover } else { None };
         notes.extend(next.map(|at| format!("{service} is next switched over at {}", timestamp(now, at))));
     }
     style.fit(table, &[7, 5, 3, 6, 4]) + &notes.iter().map(|note| sanitize(note) + "\n").collect::<String>()

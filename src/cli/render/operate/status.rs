@@ -357,8 +357,10 @@ fn hint(scenario: &ScenarioView, now: WallTime) -> Option<String> {
     let incident = scenario.incident.as_ref()?;
     // The RTO deadline no longer applies once the run has finished.
     let has_run = matches!(&scenario.decision, Some(Decision::Hold(HoldReason::AlreadyRun { .. })));
-    let deadline = scenario.deadline.filter(|_| !has_run);
-    let deadline = deadline.map(|at| format!(", RTO ends {}", relative(now, at))).unwrap_or_default();
+    let deadline = match scenario.deadline {
+        Some(at) if !has_run => format!(", RTO ends {}", relative(now, at)),
+        _ => String::new(),
+    };
     let extent =
         scenario.extent.as_ref().map(|extent| format!(", {} down", sanitize(&extent.brief()))).unwrap_or_default();
     let since =

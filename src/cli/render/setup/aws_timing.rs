@@ -24,9 +24,10 @@ pub(crate) fn aws_timing_notes(loaded: &Loaded, budgets: &[Option<RecoveryBudget
     let reads_api =
         |scenario: &ScenarioSettings| scenario.replication.iter().any(|pair| pair.primary.as_ref().is_some_and(is_api));
     let has_reports = |scenario: &ScenarioSettings| {
-        let Some(pair) = scenario.regions.as_ref().filter(|_| scenario.local_failover_first.is_none()) else {
+        let Some(pair) = scenario.regions.as_ref() else { return false };
+        if scenario.local_failover_first.is_some() {
             return false;
-        };
+        }
         let mut returned = pair.reprotect_when.iter().flat_map(Condition::subjects);
         reads_api(scenario) || returned.any(|subject| is_api(&subject.probe))
     };

@@ -63,8 +63,11 @@ impl<'a> Direction<'a> {
         requires.extend(service.database_probes(self.to).map(|probe| json!(format!("{probe} is up"))));
         // A region that is down by design must at least be observable, or the run could never verify it.
         let state = if self.standby_healthy() == StandbyHealthy::Always { "up" } else { "not unknown" };
-        let health = service.health_name(self.to).filter(|_| state == "up" || !service.has(Tier::Database));
-        requires.extend(health.map(|probe| json!(format!("{probe} is {state}"))));
+        if (state == "up" || !service.has(Tier::Database))
+            && let Some(probe) = service.health_name(self.to)
+        {
+            requires.push(json!(format!("{probe} is {state}")));
+        }
 
         let mut scenario = service.scenario_for_loss(self.from);
         let (from, to) = self.names();

@@ -217,7 +217,9 @@ impl DeclaredPart {
     /// Rejects an AWS identity that none of the generated probes and steps uses.
     pub(super) fn validate_identity(&self, report: &mut Report<'_>) {
         let key = self.regions.iter().find_map(|part| part.identity.keys().next());
-        if let Some(key) = key.filter(|_| !self.calls_aws.get()) {
+        if let Some(key) = key
+            && !self.calls_aws.get()
+        {
             let message = format!("`{key}` is for calls to AWS, and this part makes none");
             report.error_at_key("unknown_key", &self.at.key(key), message, "leave it out");
         }

@@ -146,10 +146,16 @@ impl<'a> Plan<'a> {
         if let Some(drills) = self.service.key("drills") {
             let mut drills = drills.resolve(self.scope());
             let tables = drills.as_object_mut().into_iter().flat_map(Map::values_mut).filter_map(Value::as_object_mut);
-            tables.filter(|_| !is_scheduled).for_each(|drill| drop(drill.remove("schedule")));
+            if !is_scheduled {
+                for drill in tables {
+                    drill.remove("schedule");
+                }
+            }
             self.table["drills"] = drills;
         }
-        if let Some(every) = self.service.written.value.get("drill_every").filter(|_| is_scheduled) {
+        if let Some(every) = self.service.written.value.get("drill_every")
+            && is_scheduled
+        {
             self.table["drill_every"] = every.clone();
         }
     }

@@ -140,7 +140,7 @@ impl<'a> Service<'a> {
         if let Some(default) = self.parts_of(Tier::Database).find_map(|part| (part.kind.local_failover)()) {
             scenario["local_failover_first"] = default;
         }
-        let database_keys = ["rpo", "replica_veto"].into_iter().filter(|_| self.has(Tier::Database));
+        let database_keys = if self.has(Tier::Database) { vec!["rpo", "replica_veto"] } else { Vec::new() };
         for key in SCENARIO_KEYS.into_iter().chain(database_keys).chain(["when", "unless"]) {
             if let Some(written) = self.key(key) {
                 scenario[key] = written.resolve(Scope::of(&self.regions()[lost]));

@@ -83,7 +83,9 @@ impl Filler {
         let keys = named.target.keys_for(named.server.as_ref());
         let mut values: BTreeMap<&str, Value> = keys.iter().map(|(key, (value, _))| (*key, (*value).clone())).collect();
         let family = site.kind.split('.').next().unwrap_or_default();
-        if let Some(namespace) = values.remove("namespace").filter(|_| family == "kubernetes") {
+        if let Some(namespace) = values.remove("namespace")
+            && family == "kubernetes"
+        {
             self.known.insert("namespace".into());
             if !qualify_names(parameters, &namespace) {
                 values.insert("namespace", namespace);
@@ -101,8 +103,11 @@ impl Filler {
             }
         }
         let is_aws = AWS_FAMILIES.contains(family) || (accepted.contains("region") && site.kind != "agent");
-        let identity = aws_role::KEYS.into_iter().filter(|_| is_aws);
-        let identity: Map<_, _> = identity.filter_map(|key| Some((key.to_owned(), values.remove(key)?))).collect();
+        let identity: Map<_, _> = if is_aws {
+            aws_role::KEYS.into_iter().filter_map(|key| Some((key.to_owned(), values.remove(key)?))).collect()
+        } else {
+            Map::new()
+        };
         values.retain(|key, _| accepted.contains(*key));
         if values.is_empty() && identity.is_empty() && !(family == "kubernetes" && keys.contains_key("namespace")) {
             let message = format!("the target `{}` has nothing that `{}` takes", named.target.name, site.kind);
@@ -191,12 +196,15 @@ fn add_server_values(
     let is_cluster = kind == "aurora" || (kind.starts_with("rds.") && kind.ends_with("cluster"));
     let own_key = if is_cluster { "cluster" } else { "instance" };
     let is_cluster_probe = kind == "rds" && (written.contains_key("cluster") || values.contains_key("cluster"));
-    let instance = values.remove("instance").filter(|_| !is_cluster_probe);
+    let removed = values.remove("instance");
+    let instance = if is_cluster_probe { None } else { removed };
     if kind.starts_with("rds.restore") {
         let has_source = written.get("snapshot").is_none_or(|snapshot| snapshot == "newest");
         let has_source = has_source && !written.contains_key("automated_backup");
         values.extend(instance.as_ref().map(|source| (own_key, restored_name(source))));
-        values.extend(instance.filter(|_| has_source).map(|source| ("source", source)));
+        if has_source {
+            values.extend(instance.map(|source| ("source", source)));
+        }
         return;
     }
     values.extend(instance.map(|instance| (own_key, instance)));
@@ -219,7 +227,9 @@ fn add_server_values(
         let is_known =
             server.is_some() && (kind != "rds.create_read_replica" || region(&server) == region(&named.server));
         let primary = Named { server, ..named.clone() };
-        values.extend(field(&primary, name).filter(|_| is_known).map(|value| (key, value)));
+        if is_known {
+            values.extend(field(&primary, name).map(|value| (key, value)));
+        }
     }
 }
 

@@ -79,7 +79,7 @@ impl<'a> PlanExpander<'a> {
             let is_skipped = is_listed(self.drill, "skip", &name);
             let mut lookup = Lookup::new(self.targets);
             lookup.direction = self.direction;
-            lookup.stand_ins = self.drill["targets"].as_object().filter(|_| !is_skipped);
+            lookup.stand_ins = if is_skipped { None } else { self.drill["targets"].as_object() };
             for change in changes.iter().filter(|change| before[&name].contains(&change.step)) {
                 let is_done = is_done_before((&change.step, &written[&change.step]), &written[&name]);
                 lookup.changes.extend((is_done != Some(false)).then(|| (change.clone(), is_done.is_some())));

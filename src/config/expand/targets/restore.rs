@@ -85,7 +85,10 @@ impl Restore<'_> {
     }
 
     fn compare(&self) -> Option<Value> {
-        let live = field(&self.old, "url").filter(|_| self.engine() == "postgres" && !self.is_drill)?;
+        let live = field(&self.old, "url")?;
+        if self.engine() != "postgres" || self.is_drill {
+            return None;
+        }
         self.sql("compare_live", Map::from_iter([("live".to_owned(), live)]))
     }
 

@@ -43,7 +43,7 @@ impl Server {
             address: address.clone(),
             host: host.into(),
             port: port.map(|port| port.to_string().into()),
-            instance: host.split('.').next().filter(|_| !is_ip).map(Value::from),
+            instance: if is_ip { None } else { host.split('.').next().map(Value::from) },
             region,
             created_by: Vec::new(),
         }

@@ -167,7 +167,7 @@ fn resolve_settings(
     let timeout = explicit.timeout.or(defaults.timeout).unwrap_or(HumanDuration::secs(1));
     // The default `fast_interval` is meant for the default interval, so it never slows a faster probe. It also never
     // speeds up a probe of a rate-limited cloud API.
-    let fast_default = defaults.fast_interval.filter(|_| kind.is_none_or(|kind| kind.cloud_limit().is_none()));
+    let fast_default = if kind.is_none_or(|kind| kind.cloud_limit().is_none()) { defaults.fast_interval } else { None };
     let fast_interval = explicit.fast_interval.or(fast_default.map(|fast| fast.min(interval))).unwrap_or(interval);
     let default_max_age = HumanDuration(interval.get().saturating_mul(3).saturating_add(timeout.get()));
     // The default `max_age` is also meant for the default interval. Raise it for a slower probe, which would otherwise

@@ -41,7 +41,7 @@ pub(super) fn check_age(review: &mut Review<'_, '_>, scenario: &ScenarioSettings
         if kind == BackupKind::Cluster && !scenario.replication.is_empty() {
             continue;
         }
-        let rpo = own_rpo.or(severity_rpo.filter(|_| kind != BackupKind::Cluster));
+        let rpo = if kind == BackupKind::Cluster { own_rpo } else { own_rpo.or(severity_rpo) };
         let age = max_age.map_or_else(|| "of any age".to_owned(), |age| format!("that may be {age} old"));
         let restores = format!("`{}` restores a backup {age} (step `{}`)", plan.name, step.name);
         match (rpo, max_age) {

@@ -16,7 +16,8 @@ type ClusterKey<'a> = (&'a Option<PathBuf>, &'a Option<String>);
 fn sole_cause(file: &File, scenario: &ScenarioSettings, is_suspect: &dyn Fn(&Probe) -> bool) -> Option<ProbeName> {
     let mut suspects = scenario.when.down_probes();
     suspects.retain(|name| file.probes.get(name.as_str()).is_some_and(is_suspect));
-    suspects.first().filter(|_| acts_while(scenario, &|probe| suspects.contains(probe))).cloned()
+    let first = suspects.first()?;
+    acts_while(scenario, &|probe| suspects.contains(probe)).then(|| first.clone())
 }
 
 fn is_cache(probe: &Probe) -> bool {

@@ -232,7 +232,10 @@ fn validate_promotion_cleanup(report: &mut Report<'_>, at: &Path, drill: &DrillS
     let promotes = drill.plan.steps.iter().find(|step| {
         step.terms.drill.is_rehearsed() && step.work.action().is_some_and(|spec| spec.effect == EffectKind::Promote)
     });
-    if let Some(step) = promotes.filter(|_| table.cleanup.is_none() && !report.overlaps_broken(&at.key(CLEANUP))) {
+    if let Some(step) = promotes
+        && table.cleanup.is_none()
+        && !report.overlaps_broken(&at.key(CLEANUP))
+    {
         report.warn(
             "not_undone",
             at,

@@ -57,7 +57,9 @@ fn validate_promoted(file: &File, references: &References, report: &mut Report<'
         let is_promoted = promoted.iter().any(|(promoted_region, promoted_name)| {
             *promoted_region == region && promoted_name.eq_ignore_ascii_case(name)
         });
-        if let Some((other_region, other)) = promoted.first().filter(|_| !is_promoted) {
+        if let Some((other_region, other)) = promoted.first()
+            && !is_promoted
+        {
             report.error(
                 "other_standby",
                 &list.index(index).key("standby"),

@@ -114,7 +114,7 @@ fn validate_scenario(
             layer: local_failover.layer.trim().to_owned(),
         }),
         rto: objectives.rto?,
-        rpo: objectives.rpo.filter(|_| !is_restore),
+        rpo: if is_restore { None } else { objectives.rpo },
         replication: table
             .replication
             .iter()

@@ -151,7 +151,9 @@ fn sample_context(plan: &Plan, step: &Step, predecessors: &BTreeSet<StepName>, o
         let output_names = outputs.get(name).into_iter().flatten();
         let mut values: Map<String, Value> = output_names.map(|output| (output.clone(), "sample".into())).collect();
         values.insert("ended".into(), "done".into());
-        if let Some(short) = name.as_str().strip_prefix(&step.terms.scope).filter(|_| !step.terms.scope.is_empty()) {
+        if let Some(short) = name.as_str().strip_prefix(&step.terms.scope)
+            && !step.terms.scope.is_empty()
+        {
             steps.insert(template_identifier(short), values.clone().into());
         }
         steps.insert(template_identifier(name.as_str()), values.into());

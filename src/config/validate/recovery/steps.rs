@@ -231,8 +231,8 @@ impl StepBuilder<'_, '_> {
                     item => vec![item.clone()],
                 };
                 let candidates: BTreeSet<String> = self.table.parameters.keys().cloned().collect();
-                let parameter = self.table.parameters.get(&guard.param);
-                match parameter.filter(|_| guard.given.is_none()) {
+                let parameter = if guard.given.is_none() { self.table.parameters.get(&guard.param) } else { None };
+                match parameter {
                     None if guard.given.is_none() => {
                         report_unknown_name(report, &at.key("param"), "parameter", &guard.param, &candidates);
                     }

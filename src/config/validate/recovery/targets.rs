@@ -109,7 +109,9 @@ fn validate_verified_probes(plan: &Plan, roles: &Roles, report: &mut Report<'_>)
                 || (promotes && spec.effect == EffectKind::Call);
             is_guarded && !other.terms.post_recovery && ancestors(plan, &other.name).contains(&step.name)
         });
-        if let Some((later, _)) = guarded.filter(|_| plan.steps.iter().any(is_changed)) {
+        if let Some((later, _)) = guarded
+            && plan.steps.iter().any(is_changed)
+        {
             report.error(
                 "never_begins",
                 &step_path(plan, step).key("verify"),
@@ -200,7 +202,9 @@ fn has_action(plan: &Plan, kind: &str) -> bool {
 /// Warns of a plan that reads its primary from a file, promotes another server, and leaves the file as it is.
 fn warn_of_stale_file(plan: &Plan, report: &mut Report<'_>) {
     let promotion = actions(plan).find(|(_, spec)| spec.effect == EffectKind::Promote && !spec.in_place);
-    if let Some((step, _)) = promotion.filter(|_| has_action(plan, "address.read") && !has_action(plan, "address.set"))
+    if let Some((step, _)) = promotion
+        && has_action(plan, "address.read")
+        && !has_action(plan, "address.set")
     {
         let message = "after this promotion, the files that the plan reads still name the former primary";
         report.warn_at_key("stale_address", &step_path(plan, step), message, USE_A_TARGET);

@@ -33,7 +33,7 @@ pub(super) fn resolve(
         Work::VerifyProbe { hold, .. } => *hold,
         Work::Action(_) | Work::Approval { .. } | Work::Task { .. } | Work::Gather { .. } => HumanDuration::ZERO,
     };
-    let usual = usual_duration(work).filter(|_| table.auto_timing);
+    let usual = if table.auto_timing { usual_duration(work) } else { None };
     let timeout = table.timeout.unwrap_or_else(|| {
         let default = file.defaults.step.timeout.unwrap_or(DEFAULT_TIMEOUT);
         let default = if table.auto_timing { automatic_timeout(default, table, work) } else { default };

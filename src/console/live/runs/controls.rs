@@ -16,7 +16,11 @@ pub(super) fn run_buttons(cx: &Inputs<'_>, run: &RunView) -> Vec<Button> {
     let pause = match &run.paused_by {
         None => cx.button("Pause this run", &run.id, Command::PauseRun { run: id() }),
         Some(by) => {
-            cx.button("Resume this run", &run.id, Command::ResumeRun { run: id() }).filter(|_| cx.can_resume(by))
+            if cx.can_resume(by) {
+                cx.button("Resume this run", &run.id, Command::ResumeRun { run: id() })
+            } else {
+                None
+            }
         }
     };
     let abort = cx.button("Abort", &run.id, Command::Abort { run: Some(id()), all: false });
@@ -31,9 +35,8 @@ pub(super) fn step_buttons(cx: &Inputs<'_>, run: &RunView, view: &StepView) -> V
     let subject = format!("{}:{}:{}", run.id, view.name, view.attempts);
     let (run, step) = (Some(run.id.clone()), view.name.clone());
     let skip = cx.button("Skip", &subject, Command::StepSkip { run: run.clone(), step: step.clone() });
-    let skip = skip
-        .filter(|_| view.state == StepStateView::Parked && view.stopped_by.is_none())
-        .map(|skip| skip.with_warning("The run goes on without this step."));
+    let may_skip = view.state == StepStateView::Parked && view.stopped_by.is_none();
+    let skip = if may_skip { skip.map(|skip| skip.with_warning("The run goes on without this step.")) } else { None };
     let proceed = match view.kind.as_str() {
         _ if view.stopped_by.is_some() => cx
             .button("Go on anyway", &subject, Command::StepApprove { run, step })

@@ -291,7 +291,7 @@ pub(in crate::console::live) fn gantt(cx: &Inputs<'_>, has_stopped_lines: bool) 
 
     let down = cx.down_services();
     let done = entries.iter().filter(|entry| entry.state == State::Back).count();
-    let finished = span(entries.iter().filter_map(|entry| entry.actual)).filter(|_| done == entries.len());
+    let finished = if done == entries.len() { span(entries.iter().filter_map(|entry| entry.actual)) } else { None };
     let back = if down.is_empty() { finished.map(|(_, at)| at) } else { all_back(&down) };
     let is_forecast = entries.iter().all(|entry| entry.actual.is_none());
     let all = if deadline.is_some() { "All back" } else { "Ended" };
@@ -310,7 +310,7 @@ pub(in crate::console::live) fn gantt(cx: &Inputs<'_>, has_stopped_lines: bool) 
         is_forecast,
         objective: deadline.map(|at| format!("RTO, first at {}", cx.format_clock(at))),
         ticks: axis.ticks(),
-        now: axis.mark(cx.now).filter(|_| done < entries.len()),
+        now: if done < entries.len() { axis.mark(cx.now) } else { None },
         back: back.and_then(|at| axis.mark(at)),
         groups,
     })
@@ -373,7 +373,10 @@ fn row(cx: &Inputs<'_>, axis: &Axis, entry: &Entry<'_>, is_open: bool) -> Row {
         ..Track::default()
     };
     let mut row = empty_row(entry.name.to_owned(), row_tone(entry.state), entry.state.label().to_owned(), track);
-    row.href = entry.service.filter(|_| cx.target.service.is_none()).map(|service| cx.service_href(service.name));
+    row.href = match entry.service {
+        Some(service) if cx.target.service.is_none() => Some(cx.service_href(service.name)),
+        _ => None,
+    };
     let Some(run) = entry.run else {
         row.time = entry.remaining.map(|(start, end)| format_whole_seconds(end.since(start))).unwrap_or_default();
         return row;

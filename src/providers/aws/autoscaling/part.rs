@@ -49,9 +49,9 @@ impl Part for AutoscalingPart {
             json!({ "autoscaling": { "set_desired": {
                 "region": site.region, "group": part.group, "desired": desired, "exact": exact,
                 "keep_limits": part.keep_limits,
-                "done_at_percent": part.done_at_percent.filter(|_| grows),
+            "done_at_percent": if grows { part.done_at_percent } else { None },
                 // A switchover grows before the promotion, when a health check that writes cannot pass.
-                "healthy_targets": part.healthy_targets.filter(|_| grows && change.purpose != Purpose::Switchover),
+            "healthy_targets": if grows && change.purpose != Purpose::Switchover { part.healthy_targets } else { None },
             } } })
         })
     }

@@ -114,7 +114,8 @@ impl SetDesired {
     /// Returns the weights of the instances that are serving.
     async fn serving_weights(&self, asg: &AutoScalingGroup, deadline: Instant) -> Result<Vec<i32>, Failure> {
         let mut instances: Vec<&Instance> = asg.instances().iter().filter(|instance| is_in_service(instance)).collect();
-        for group in target_groups(asg).into_iter().filter(|_| self.params.healthy_targets) {
+        let groups = if self.params.healthy_targets { target_groups(asg) } else { Default::default() };
+        for group in groups {
             let healthy = healthy_targets(&self.clients, &self.params.region, group, deadline).await?;
             instances.retain(|instance| instance.instance_id.as_ref().is_some_and(|id| healthy.contains(id)));
         }

@@ -213,7 +213,7 @@ impl SignedRequest {
         let (response, headers) =
             http::send_with_limit(&self.operation, deadline, self.request, MAX_RESPONSE_BYTES).await?;
         let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
-        let value = parse_body(&response.body).filter(|_| response.whole);
+        let value = if response.whole { parse_body(&response.body) } else { None };
         if !response.is_success() {
             let body = value.unwrap_or_default();
             let error = ["/Errors/Error", "/Error"].iter().find_map(|pointer| body.pointer(pointer)).unwrap_or(&body);

@@ -110,7 +110,8 @@ impl UpdateService {
     /// Returns the number of serving tasks: the running count, capped by the healthy targets of each target group.
     async fn serving_tasks(&self, ecs_service: &Service, deadline: Instant) -> Result<i32, Failure> {
         let mut serving = ecs_service.running_count();
-        for group in target_groups(ecs_service).into_iter().filter(|_| self.params.healthy_targets) {
+        let groups = if self.params.healthy_targets { target_groups(ecs_service) } else { Default::default() };
+        for group in groups {
             let healthy = healthy_targets(&self.clients, &self.params.region, group, deadline).await?.len();
             serving = serving.min(i32::try_from(healthy).unwrap_or(i32::MAX));
         }
@@ -135,8 +136,10 @@ impl UpdateService {
             .set_force_new_deployment(force.then_some(true));
         let permit = context.acquire_permit()?;
         let response = aws::write(permit, "ecs UpdateService", deadline, request.send()).await?;
-        let deployment = response.service().and_then(primary_deployment).filter(|_| force);
-        if let Some(id) = deployment.and_then(|deployment| deployment.id.clone()) {
+        if force
+            && let Some(deployment) = response.service().and_then(primary_deployment)
+            && let Some(id) = deployment.id.clone()
+        {
             let started = StartedDeployment { owner: owner(context), id, at: Timestamp::now() };
             self.clients.remember_change(&self.deployment_key(), &serde_json::json!(started).to_string());
         }
@@ -186,7 +189,8 @@ impl TryAction for UpdateService {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         let ecs_service = self.fetch_service(deadline).await?;
         self.claim(context, ecs_service.service_arn().unwrap_or_default(), deadline).await?;
-        match (self.desired.filter(|_| !self.is_met(ecs_service.desired_count())), self.params.force_new_deployment) {
+        let unmet = if self.is_met(ecs_service.desired_count()) { None } else { self.desired };
+        match (unmet, self.params.force_new_deployment) {
             (None, false) => Ok(Applied::Accepted { evidence: describe_tasks(&ecs_service) }),
             (desired, force) => self.update(context, desired, force, deadline).await,
         }

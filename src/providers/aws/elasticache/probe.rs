@@ -134,7 +134,9 @@ impl Elasticache {
                 Ok(None) => {}
                 Ok(lag) => return lag,
                 Err(error) => {
-                    if let Some(cause) = Observation::from(error).cause().filter(|_| !failed_before) {
+                    if let Some(cause) = Observation::from(error).cause()
+                        && !failed_before
+                    {
                         tracing::warn!("the replication lag of {} is unknown: {}", self.group, cause.detail);
                     }
                     break;

@@ -134,13 +134,13 @@ impl DatabaseState {
             facts,
             epoch: Some(tagged_epoch(db_instance.tag_list())),
             lag_metric: source.map(|_| (LagMetric::ReadReplica, id.to_owned())),
-            replication_problem: problem.filter(|_| source.is_some()),
+            replication_problem: if source.is_some() { problem } else { None },
         }
     }
 
     fn from_cluster(name: &str, db_cluster: &DbCluster) -> Self {
         let source = db_cluster.replication_source_identifier().filter(|source| !source.is_empty());
-        let problem = Replication::from_cluster(db_cluster).problem(name).filter(|_| source.is_some());
+        let problem = if source.is_some() { Replication::from_cluster(db_cluster).problem(name) } else { None };
         let is_global = db_cluster.global_cluster_identifier().is_some_and(|global| !global.is_empty());
         let id = db_cluster.db_cluster_identifier().unwrap_or(name);
         let writer = db_cluster.db_cluster_members().iter().find(|member| member.is_cluster_writer() == Some(true));
@@ -271,12 +271,17 @@ impl Rds {
     /// Returns the lag of a replicating replica. A CloudWatch error leaves the lag unknown and does not affect the
     /// health.
     async fn read_lag(&self, state: &DatabaseState, deadline: Instant) -> Option<Lag> {
-        let (metric, id) = state.lag_metric.as_ref().filter(|_| state.replication_problem.is_none())?;
+        let (metric, id) = state.lag_metric.as_ref()?;
+        if state.replication_problem.is_some() {
+            return None;
+        }
         let now = Instant::now();
         let result = metric.read(&self.cloudwatch, id, now + deadline.saturating_duration_since(now) / 2).await;
         let failed_before = self.lag_read_failing.swap(result.is_err(), Ordering::Relaxed);
         result.unwrap_or_else(|fault| {
-            if let Some(cause) = Observation::from(fault).cause().filter(|_| !failed_before) {
+            if let Some(cause) = Observation::from(fault).cause()
+                && !failed_before
+            {
                 tracing::warn!("the replication lag of {} is unknown: {}", state.label, cause.detail);
             }
             None

@@ -119,7 +119,8 @@ pub(crate) fn is_same_instance(expected: &str, actual: &str) -> bool {
     if expected.starts_with("arn:") && actual.starts_with("arn:") {
         return expected.eq_ignore_ascii_case(actual);
     }
-    if let Some((region, _)) = expected.split_once(':').filter(|_| !expected.starts_with("arn:"))
+    if !expected.starts_with("arn:")
+        && let Some((region, _)) = expected.split_once(':')
         && region_from_arn(actual, "rds", "db:").is_some_and(|actual| actual != region)
     {
         return false;
@@ -173,7 +174,10 @@ impl<'a> Replication<'a> {
 
     /// Returns the reason why a run must not promote the replica `name`, if any.
     pub(crate) fn promotion_blocker(self, name: &str) -> Option<String> {
-        let problem = self.problem(name).filter(|_| matches!(self, Self::Ended(_)))?;
+        let problem = self.problem(name)?;
+        if !matches!(self, Self::Ended(_)) {
+            return None;
+        }
         Some(format!("{problem}: restart the replication, or promote it yourself and retry the step"))
     }
 }

@@ -218,7 +218,10 @@ fn listing_for(page: &[ResourceRecordSet], is_truncated: bool, start: &str, name
     if name == start {
         return Some(Listing { sets: page.to_vec(), is_complete });
     }
-    let first = page.iter().position(|set| normalize_name(set.name()) == name).filter(|_| is_complete)?;
+    let first = page.iter().position(|set| normalize_name(set.name()) == name)?;
+    if !is_complete {
+        return None;
+    }
     let sets = page[first..].iter().filter(|set| is_in_domain(&normalize_name(set.name()), name)).cloned().collect();
     Some(Listing { sets, is_complete })
 }

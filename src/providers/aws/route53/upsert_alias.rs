@@ -42,7 +42,9 @@ impl Upsert {
         if record != "CNAME" && has_type(&"CNAME") {
             return Err(Failure::refused(format!("{name} is a CNAME, which cannot coexist with another record")));
         }
-        if let Some(kind) = ["A", "AAAA"].into_iter().find(has_type).filter(|_| record == "CNAME") {
+        if let Some(kind) = ["A", "AAAA"].into_iter().find(has_type)
+            && record == "CNAME"
+        {
             let fix = "an alias (`target`) can take its place, or delete it first";
             return Err(Failure::refused(format!(
                 "{name} has an {kind} record, which cannot coexist with a CNAME: {fix}"

@@ -119,7 +119,9 @@ fn translate_expectations(source: &mut Source, probe: &mut ImportedProbe) {
         for rule in source.list(path) {
             let (header, may_miss) = (rule["header"].as_str().unwrap_or_default(), rule["allow_missing"] == true);
             let rules = if is_required { &mut must } else { &mut must_not };
-            match as_text(&rule["regexp"]).filter(|_| !(rules.contains_key(header) || (is_required && may_miss))) {
+            let is_expressible = !(rules.contains_key(header) || (is_required && may_miss));
+            let pattern = if is_expressible { as_text(&rule["regexp"]) } else { None };
+            match pattern {
                 Some(pattern) => drop(rules.insert(header.to_owned(), pattern.into())),
                 None => source.leave(&format!("{path} for {header}")),
             }

@@ -139,7 +139,7 @@ impl RolloutRestart {
     }
 
     fn awaited_rollouts(&self, state: &RestartState) -> Option<String> {
-        describe_unfinished(&state.deployments).filter(|_| self.wait)
+        if self.wait { describe_unfinished(&state.deployments) } else { None }
     }
 }
 

@@ -210,7 +210,7 @@ impl TryAction for RolloutUndo {
         // Replace the whole template instead of merging into the current one.
         template["$patch"] = "replace".into();
         // With `to_revision`, the operator chooses among the versions, and none is rejected.
-        let left = revision(&object).filter(|_| self.to_revision.is_none());
+        let left = if self.to_revision.is_none() { revision(&object) } else { None };
         let rejected = left.into_iter().chain(rejected_revisions(&object)).take(MAX_REJECTED);
         let rejected = rejected.map(|number| number.to_string()).collect::<Vec<_>>().join(",");
         let token = markers::token(context);

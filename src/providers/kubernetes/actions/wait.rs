@@ -67,11 +67,13 @@ impl Wait {
             [kind, name] if !kind.is_empty() && !name.is_empty() => (kind, name),
             _ => return Err(ParameterError::invalid(&params.resource, "of the form kind/name")),
         };
-        let builtin = BUILTIN_KINDS
-            .iter()
-            .filter(|_| params.api_version.is_none())
-            .find(|[_, _, builtin, plural]| builtin.eq_ignore_ascii_case(kind) || plural.eq_ignore_ascii_case(kind))
-            .map(|[group, version, kind, plural]| resource(group, version, kind, plural));
+        let builtin = match params.api_version {
+            Some(_) => None,
+            None => BUILTIN_KINDS
+                .iter()
+                .find(|[_, _, builtin, plural]| builtin.eq_ignore_ascii_case(kind) || plural.eq_ignore_ascii_case(kind))
+                .map(|[group, version, kind, plural]| resource(group, version, kind, plural)),
+        };
         if builtin.is_none() && params.api_version.is_none() {
             return Err(ParameterError::provider(MissingApiVersion(kind.to_owned())));
         }

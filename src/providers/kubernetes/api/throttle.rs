@@ -48,7 +48,10 @@ async fn retry_phase<T, F: Future<Output = T>>(
     loop {
         let attempt = async { (phase().await, RETRY_AT.with(Cell::get)) };
         let (result, retry_at) = RETRY_AT.scope(Cell::new(None), attempt).await;
-        let Some(retry_at) = retry_at.filter(|_| !is_final(&result)) else { return result };
+        let Some(retry_at) = retry_at else { return result };
+        if is_final(&result) {
+            return result;
+        }
         if !sleep_until(retry_at, context.deadline).await {
             return result;
         }

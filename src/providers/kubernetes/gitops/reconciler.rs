@@ -56,8 +56,8 @@ fn reconciler_of(object: &DynamicObject) -> Option<(Controller, ObjectRef)> {
         .managed_fields()
         .iter()
         .any(|entry| entry.manager.as_ref().is_some_and(|name| name.starts_with("argocd")));
-    let name =
-        tracked.or(label("argocd.argoproj.io/instance")).or(label("app.kubernetes.io/instance").filter(|_| by_argo))?;
+    let common_label = if by_argo { label("app.kubernetes.io/instance") } else { None };
+    let name = tracked.or(label("argocd.argoproj.io/instance")).or(common_label)?;
     let object_ref =
         name.split_once('_').map_or(ObjectRef { namespace: None, name: name.to_owned() }, |(namespace, name)| {
             ObjectRef::new(namespace, name)

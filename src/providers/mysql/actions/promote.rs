@@ -176,7 +176,9 @@ impl TryAction for Promote {
         let lacks_replicas = state.status.number("rpl_semi_sync_source_clients") < state.required_acknowledgements();
         let would_wait =
             state.variables.is_on(SEMI_SYNC_SOURCE) && lacks_replicas && !self.expects_replica(&state).await;
-        if let Some(sql) = state.set_statement(SEMI_SYNC_SOURCE, false).filter(|_| would_wait) {
+        if let Some(sql) = state.set_statement(SEMI_SYNC_SOURCE, false)
+            && would_wait
+        {
             session.execute(context, &sql).await?;
             notes += "; semi-synchronous replication was turned off, because no replica is connected";
         }

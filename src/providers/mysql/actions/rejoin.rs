@@ -96,8 +96,8 @@ impl Rejoin {
     async fn isolate(&self, context: &ActionContext, pair: &mut Pair) -> ActionResult<()> {
         read_only::set(context, &mut pair.server, &pair.own).await?;
         // The applier's commits would wait for a replica of this server.
-        if let Some(sql) =
-            pair.own.set_statement(SEMI_SYNC_SOURCE, false).filter(|_| pair.own.variables.is_on(SEMI_SYNC_SOURCE))
+        if let Some(sql) = pair.own.set_statement(SEMI_SYNC_SOURCE, false)
+            && pair.own.variables.is_on(SEMI_SYNC_SOURCE)
         {
             pair.server.execute(context, &sql).await?;
         }
@@ -147,7 +147,9 @@ impl Rejoin {
         }
         let own = &pair.own;
         let mut statements: Vec<String> = Vec::new();
-        statements.extend(own.set_statement(SEMI_SYNC_SOURCE, false).filter(|_| own.variables.is_on(SEMI_SYNC_SOURCE)));
+        if own.variables.is_on(SEMI_SYNC_SOURCE) {
+            statements.extend(own.set_statement(SEMI_SYNC_SOURCE, false));
+        }
         if self.params.replication.semi_synchronous {
             statements.push(enable_semi_sync(own, SEMI_SYNC_REPLICA)?);
         }

@@ -25,7 +25,10 @@ impl TryAction for VerifyWrite {
         let mut session = session.map_err(|failure| finding_from_failure(subject, failure))?;
         let state = State::fetch(&mut session).await.map_err(|error| finding_from_failure(subject, error.into()))?;
         // RDS promotes without GTIDs, and has them off by default. No other step of its plan logs in to the replica.
-        let problem = require_gtids(&state).err().filter(|_| state.channel().is_some()).map(|failure| failure.reason);
+        let problem = match require_gtids(&state) {
+            Err(failure) if state.channel().is_some() => Some(failure.reason),
+            _ => None,
+        };
         Ok(vec![
             Finding::from_problem(subject, Aspect::Matches, problem),
             Question::Complete.mark(Finding::from_problem(

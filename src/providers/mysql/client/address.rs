@@ -107,7 +107,7 @@ impl Address {
         let ca_file = ca_file.map(Path::to_owned).or_else(|| option("ssl-ca").map(PathBuf::from));
         let ssl_mode = ssl_mode(&options, ca_file.is_some())?;
         let system_authorities = || authority_files(None).into_iter().find(|file| file.is_file());
-        let certificate = option("ssl-cert").filter(|_| ssl_mode != SslMode::Disabled);
+        let certificate = if ssl_mode == SslMode::Disabled { None } else { option("ssl-cert") };
         Ok(Self {
             host,
             port,

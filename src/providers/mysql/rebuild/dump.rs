@@ -128,12 +128,16 @@ async fn dump(mut command: Command, sink: &mut (impl AsyncWrite + Unpin), disk: 
         let (mut total, mut report_at) = (0_u64, 0);
         let phase = if disk.is_some() { "saving its data" } else { "copying the source" };
         while (&mut reader).take(CHUNK_BYTES).read_until(b'\n', &mut line).await? > 0 {
-            if let Some(rest) = line.strip_prefix(POSITION_PREFIX).filter(|_| is_line_start) {
+            if let Some(rest) = line.strip_prefix(POSITION_PREFIX)
+                && is_line_start
+            {
                 let rest = String::from_utf8_lossy(rest);
                 position = rest.split('\'').next().and_then(|text| Gtids::parse(Flavor::Mariadb, text));
             }
             unchecked += line.len() as u64;
-            if let Some(directory) = disk.filter(|_| unchecked > CHUNK_BYTES) {
+            if let Some(directory) = disk
+                && unchecked > CHUNK_BYTES
+            {
                 let space = rustix::fs::statvfs(directory)?;
                 if space.f_bavail.saturating_mul(space.f_frsize) < RESERVE_BYTES {
                     return Err(io::Error::other("less than 256 MiB would be left free"));

@@ -90,7 +90,9 @@ async fn end_sessions(
         let state = State::fetch(session).await?;
         let is_waiting =
             state.variables.is_on(SEMI_SYNC_SOURCE) && state.status.is_on("rpl_semi_sync_source_wait_sessions");
-        if let Some(variable) = state.variables.name(SEMI_SYNC_SOURCE).filter(|_| is_waiting) {
+        if let Some(variable) = state.variables.name(SEMI_SYNC_SOURCE)
+            && is_waiting
+        {
             *disabled = Some(variable.to_owned());
             session.execute(context, &format!("SET GLOBAL {variable} = 0")).await?;
         }

@@ -248,7 +248,9 @@ impl Email {
 
     /// Returns a message ID that is stable across retries, so that duplicates are merged.
     fn message_id(&self, notice: &Notice) -> String {
-        if let Some(root) = self.thread_root_id(notice).filter(|_| notice.kind == NoticeKind::IncidentOpened) {
+        if let Some(root) = self.thread_root_id(notice)
+            && notice.kind == NoticeKind::IncidentOpened
+        {
             return root;
         }
         let incident = notice.incident.as_ref().map_or("", |incident| incident.as_str());

@@ -62,7 +62,7 @@ macro_rules! receivers {
                     }
                 )+
                 // A public audience is never paged.
-                dependency.filter(|_| !self.audience().is_public())
+if self.audience().is_public() { None } else { dependency }
             }
 
             /// Returns true if the notifier renders notices for its audience itself.

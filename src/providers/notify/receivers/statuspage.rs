@@ -114,7 +114,7 @@ impl Statuspage {
         };
         // The configured text is published once. Periodic updates use the template, which includes the time of the next
         // update.
-        let custom_text = custom_text.clone().filter(|_| notice.kind != NoticeKind::StatusUpdate);
+        let custom_text = if notice.kind == NoticeKind::StatusUpdate { None } else { custom_text.clone() };
         Some((stage, custom_text.unwrap_or_else(|| self.renderer.render(notice, &self.daemon).body)))
     }
 

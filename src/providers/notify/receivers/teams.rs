@@ -51,8 +51,8 @@ struct Teams {
 /// Builds one line of the card. A `TextRun` is never parsed as Markdown, so a link cannot hide its destination.
 fn text_block(text: &str) -> Value {
     let mut run = json!({ "type": "TextRun", "text": truncate(text, MAX_LINE_CHARS) });
-    if let Some(url) =
-        text.split_whitespace().find(|word| word.starts_with("https://")).filter(|_| text.len() <= MAX_LINE_CHARS)
+    if let Some(url) = text.split_whitespace().find(|word| word.starts_with("https://"))
+        && text.len() <= MAX_LINE_CHARS
     {
         run["selectAction"] = json!({ "type": "Action.OpenUrl", "url": url });
     }

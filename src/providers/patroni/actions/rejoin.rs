@@ -184,7 +184,7 @@ impl Rejoin {
         let source_log = fetch_log(&source_leader, deadline).await?;
         for server in &mut servers {
             // A former primary cannot have received the source's current timeline, so it has one of its own.
-            let twin = server.log.shared_timeline_start(&source_log).filter(|_| own.config.is_detached());
+            let twin = if own.config.is_detached() { server.log.shared_timeline_start(&source_log) } else { None };
             server.fork = twin.or_else(|| server.log.fork_from(&source_log));
         }
         Ok(Survey { own, source, source_log, servers, silent, primary, stream_problem })

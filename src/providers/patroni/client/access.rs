@@ -114,7 +114,8 @@ impl Settings {
         let superuser = |key: &str| self.get(&format!("postgresql/authentication/superuser/{key}"));
         let user = cluster.user.clone().or_else(|| superuser("username")).or_else(|| env("PGUSER"));
         let is_superuser = cluster.user.is_none() || cluster.user == superuser("username");
-        let password = superuser("password").filter(|_| is_superuser).or_else(|| env("PGPASSWORD"));
+        let configured = if is_superuser { superuser("password") } else { None };
+        let password = configured.or_else(|| env("PGPASSWORD"));
         password.iter().for_each(|password| register_password(password));
         let default_root = || Some(env("HOME")? + "/.postgresql/root.crt").filter(|path| Path::new(path).exists());
         let parameters = [

@@ -51,7 +51,10 @@ impl DynamicConfig {
 
     /// Sets the value at `path`, or removes it if it is null.
     fn set(&mut self, path: &[&str], value: Value) {
-        let Some((last, parents)) = path.split_last().filter(|_| *self.get(path) != value) else { return };
+        let Some((last, parents)) = path.split_last() else { return };
+        if *self.get(path) == value {
+            return;
+        }
         let table =
             parents.iter().fold(as_table(&mut self.0), |table, key| as_table(table.entry(*key).or_insert(Value::Null)));
         match value {

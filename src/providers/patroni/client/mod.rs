@@ -98,7 +98,7 @@ impl Client {
         // `/cluster` comes first, because it refreshes the copy from which `/config` is answered.
         let cluster = self.send(Method::GET, (api.as_str(), "/cluster"), None, deadline).await.map_err(no_dcs)?;
         let config = self.send(Method::GET, (api.as_str(), "/config"), None, deadline).await.map_err(no_dcs)?;
-        let members = Member::from_api(&cluster).filter(|_| config.is_object());
+        let members = if config.is_object() { Member::from_api(&cluster) } else { None };
         let members = members.ok_or_else(|| Failure::unknown("Patroni: the response does not describe a cluster"))?;
         Ok(Snapshot { members, config: DynamicConfig(config), origin: Origin::Api(api) })
     }

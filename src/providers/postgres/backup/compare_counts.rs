@@ -90,7 +90,9 @@ fn load_expected(params: &PostgresCompareCounts) -> Result<CountSnapshot, Failur
         }
     };
     let snapshot = newest_snapshot(path, before).map_err(|error| Failure::refused(error.to_string()))?;
-    if let (Some(at), Some(max_age)) = (snapshot.at.filter(|_| before.is_none()), max_age) {
+    if before.is_none()
+        && let (Some(at), Some(max_age)) = (snapshot.at, max_age)
+    {
         let age = Duration::try_from(Timestamp::now().duration_since(at)).unwrap_or_default();
         if age > max_age.get() {
             return Err(Failure::refused(format!(

@@ -81,7 +81,8 @@ impl DataDir {
             Ok(metadata) => Ok(DirState::Present { owner: (metadata.uid(), metadata.gid()) }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let is_missing = !self.path.exists();
-                match fs::metadata(self.ready_path()).ok().filter(|_| is_missing) {
+                let ready = if is_missing { fs::metadata(self.ready_path()).ok() } else { None };
+                match ready {
                     Some(ready) => Ok(DirState::Swapping { owner: (ready.uid(), ready.gid()) }),
                     None => Err(Failure::refused(format!("{display_path} is not a data directory of PostgreSQL"))),
                 }

@@ -60,7 +60,10 @@ pub(super) fn stage(data_dir: &Path, tablespaces: &[(String, String)], owner: (u
 /// Moves the parts of the finished `copy` into their locations, and points the `replaced` directory to its own.
 pub(super) fn swap(copy: &Path, replaced: &Path) -> io::Result<()> {
     for (link, new) in links(copy) {
-        let Some(location) = new.parent().filter(|_| new.ends_with(NEW)) else { continue };
+        let Some(location) = new.parent() else { continue };
+        if !new.ends_with(NEW) {
+            continue;
+        }
         let (ready, old) = (location.join(READY), location.join(OLD));
         if new.exists() {
             fs::create_dir_all(&old)?;

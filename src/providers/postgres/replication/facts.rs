@@ -216,7 +216,7 @@ pub(crate) fn interpret(columns: [Option<&str>; COLUMN_COUNT], senders: &WalSend
         // appear that way.
         Some(Role::Primary) if streaming.is_some() => {
             facts.synchronous = synchronous.map(|text| text == "t");
-            let waited_for = details.waits_for.filter(|_| facts.synchronous == Some(true));
+            let waited_for = if facts.synchronous == Some(true) { details.waits_for } else { None };
             facts.waits_for = senders.followers(waited_for.unwrap_or_default());
         }
         Some(Role::Primary) | None => {}

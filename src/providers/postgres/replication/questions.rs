@@ -44,7 +44,8 @@ impl DatabaseCheck for ServerCheck<'_> {
             Question::CommitsAlone => {
                 let own = StandbyNames::fetch(self.session, self.deadline).await?;
                 let names = self.names.unwrap_or(own.unfenced());
-                return Ok(Answer::unless(commit_hang_reason(names, "").filter(|_| !own.would_commit(names))));
+                let hang = if own.would_commit(names) { None } else { commit_hang_reason(names, "") };
+                return Ok(Answer::unless(hang));
             }
             Question::ServesOldPrimary => SERVES_OLD_PRIMARY,
             Question::Complete => COMPLETE,

@@ -65,7 +65,10 @@ impl<H> AutoscalerState<H> {
             Some(Bounds { min: min.parse().ok()?, max: max.parse().ok()? })
         };
         let noted: Vec<Bounds> = self.note.iter().flat_map(|note| note.split(' ')).filter_map(parse_bounds).collect();
-        noted.first().copied().filter(|_| noted.contains(&self.bounds)).unwrap_or(self.bounds)
+        match noted.first() {
+            Some(first) if noted.contains(&self.bounds) => *first,
+            _ => self.bounds,
+        }
     }
 
     /// Returns the note for a change of the limits to `to`.

@@ -204,7 +204,10 @@ impl MirroredCapacity {
 
     /// Returns the target's own peak if it is stopped. A move that was given up has then left no other size to copy.
     async fn peak_before_stop(&self, context: &ActionContext) -> Option<i32> {
-        let own = self.scaling.as_source().filter(|_| self.like.both_ways && context.run.is_some())?;
+        let own = self.scaling.as_source()?;
+        if !self.like.both_ways || context.run.is_none() {
+            return None;
+        }
         let (file, deadline) = (self.peaks_file(&own)?, call_deadline(context, FALLBACK_READ_TIMEOUT));
         let peak = run_blocking(deadline, move || load_peaks(&file).into_values().max()).await.ok()??;
         (self.scaling.wanted_there(&own, &self.clients, deadline).await.ok()? == 0).then_some(peak)

@@ -33,7 +33,10 @@ fn decode(bytes: &[u8]) -> Result<String, DecodeError> {
     let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, remainder) = rest.as_chunks();
         let text = char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>();
-        text.ok().filter(|_| remainder.is_empty()).ok_or(DecodeError::InvalidUtf16)
+        match text {
+            Ok(text) if remainder.is_empty() => Ok(text),
+            _ => Err(DecodeError::InvalidUtf16),
+        }
     };
     let text = match bytes {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,

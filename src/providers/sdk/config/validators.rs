@@ -73,7 +73,10 @@ pub fn validate_statuses(report: &mut Report<'_>, path: &Path, statuses: &[u16])
 
 /// Validates a file path. An unreadable file is only a warning, because `check` may run on another machine.
 pub fn validate_file(report: &mut Report<'_>, path: &Path, file: Option<&FilePath>) {
-    let Some(file) = file.filter(|_| report.inspects()) else { return };
+    let Some(file) = file else { return };
+    if !report.inspects() {
+        return;
+    }
     if let Err(error) = std::fs::File::open(file) {
         report.warn(
             "file_not_readable",

@@ -94,7 +94,14 @@ impl<C> ConnectionCache<C> {
                 recheck.fire();
             }
         });
-        CachedConnection { client, uses: 0, opened: Instant::now(), closed, idle, _driver: AbortOnDropHandle::new(driver) }
+        CachedConnection {
+            client,
+            uses: 0,
+            opened: Instant::now(),
+            closed,
+            idle,
+            _driver: AbortOnDropHandle::new(driver),
+        }
     }
 
     /// Caches a connection after a successful attempt.
@@ -112,7 +119,11 @@ impl<C> ConnectionCache<C> {
     }
 
     /// Ends an attempt that got an answer. After an error the next one logs in afresh, because the session may be at fault.
-    pub(crate) fn finish<T>(&self, connection: CachedConnection<C>, result: Result<T, ProbeError>) -> Result<T, ProbeError> {
+    pub(crate) fn finish<T>(
+        &self,
+        connection: CachedConnection<C>,
+        result: Result<T, ProbeError>,
+    ) -> Result<T, ProbeError> {
         match result {
             Ok(_) => self.put_back(connection),
             Err(_) => *self.lock() = Slot::Empty,

@@ -290,7 +290,7 @@ impl ProbeRunner {
         let (mut now, mut is_busy) = (Instant::now(), false);
         loop {
             let next_tick = now + TICK_INTERVAL;
-            let flush_at = self.flush_at.filter(|_| !self.channel_full);
+            let flush_at = if self.channel_full { None } else { self.flush_at };
             let wake = self.schedule.next_wake().into_iter().chain(flush_at).fold(next_tick, Instant::min).max(now);
             let wake = if is_busy { now } else { wake };
             let wakeup = if is_busy { self.poll_once().await } else { self.wait(wake).await };
@@ -421,7 +421,8 @@ impl ProbeRunner {
                 (started, Instant::now(), observation)
             }
         };
-        let abort = match self.worker_runtime.as_ref().filter(|_| !probe.is_light()) {
+        let worker = if probe.is_light() { None } else { self.worker_runtime.as_ref() };
+        let abort = match worker {
             Some(runtime) => self.running.spawn_on(attempt, runtime),
             None => self.running.spawn(attempt),
         };

@@ -128,7 +128,10 @@ fn decode_backslash(text: &[u8]) -> DecodedEscape {
                 return Some((encode_utf8(first)?, 6));
             }
             // A UTF-16 surrogate pair.
-            let second = parse_hex(text.get(8..12).filter(|_| text[6..].starts_with(b"\\u")))?;
+            if text.get(6..8)? != b"\\u" {
+                return None;
+            }
+            let second = parse_hex(text.get(8..12))?;
             let low = second.checked_sub(0xdc00).filter(|low| *low < 0x400)?;
             Some((encode_utf8(0x10000 + ((first - 0xd800) << 10) + low)?, 12))
         }

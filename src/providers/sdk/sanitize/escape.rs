@@ -51,7 +51,8 @@ pub fn format_value(out: &mut Output<'_>, state: &mut State<'_, '_>, value: &Val
         AutoEscape::Html => text::escape_line,
         _ => text::escape_lines,
     };
-    match value.as_str().filter(|_| !value.is_safe()) {
+    let unescaped = if value.is_safe() { None } else { value.as_str() };
+    match unescaped {
         Some(text) => escape_formatter(out, state, &Value::from(sanitize(text).into_owned())),
         None => escape_formatter(out, state, value),
     }

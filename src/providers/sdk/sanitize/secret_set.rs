@@ -80,7 +80,7 @@ impl std::fmt::Debug for SecretSet {
 
 /// Returns `text` with the secrets of all `sets` redacted.
 pub(super) fn clean<'a>(sets: &[SecretSet], text: &'a str) -> Cow<'a, str> {
-    let text = match text.char_indices().nth(MAX_TEXT_LEN).filter(|_| text.len() > MAX_TEXT_LEN) {
+    let text = match text.char_indices().nth(MAX_TEXT_LEN) {
         Some((end, _)) => Cow::Owned(format!("{}…", &text[..end])),
         None => Cow::Borrowed(text),
     };

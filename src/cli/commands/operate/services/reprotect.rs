@@ -54,7 +54,8 @@ pub(crate) async fn reprotect(context: &Context, args: &ReprotectArgs) -> Result
     }
     let (service, region) = (args.service.as_str().into(), args.region.as_deref().map(Into::into));
     let response = context.send_command(Command::Reprotect { service, region, discard: args.discard }).await?;
-    match response.run.filter(|_| args.watch) {
+    let watched = if args.watch { response.run } else { None };
+    match watched {
         Some(run) => watch(context, Until::Ends(run)).await,
         None => Ok(()),
     }

@@ -52,7 +52,7 @@ impl FailoverCluster {
 
     /// Returns the target instance to request. Multi-AZ clusters of MySQL do not support choosing one.
     fn target_instance(&self, db_cluster: &DbCluster) -> Option<&str> {
-        self.params.instance.as_deref().filter(|_| db_cluster.engine() != Some("mysql"))
+        if db_cluster.engine() == Some("mysql") { None } else { self.params.instance.as_deref() }
     }
 
     /// Returns the prefix of this step's failover tag, which is followed by the old writer.

@@ -135,7 +135,10 @@ impl RestoreCluster {
         let newest = newest.ok_or_else(|| {
             Failure::refused(format!("no snapshot of {} is available", source.as_deref().unwrap_or(name)))
         })?;
-        let from = newest.db_cluster_snapshot_identifier().filter(|_| source.is_some()).unwrap_or(name).to_owned();
+        let from = match newest.db_cluster_snapshot_identifier() {
+            Some(identifier) if source.is_some() => identifier.to_owned(),
+            _ => name.to_owned(),
+        };
         check_backup_age(&format!("the snapshot {from}"), cluster_data_time(&newest), self.params.max_age)?;
         let origin = match newest.db_cluster_identifier() {
             Some(origin) => if_readable(fetch_cluster(&self.clients, &self.params.region, origin, deadline).await)?,
@@ -147,7 +150,7 @@ impl RestoreCluster {
         Ok(SelectedBackup {
             from,
             placement: self.placement(origin.as_ref(), newest.engine_version()),
-            vpc: newest.vpc_id.filter(|_| origin.is_none()),
+            vpc: if origin.is_none() { newest.vpc_id } else { None },
             engine: newest.engine.unwrap_or_default(),
             version: newest.engine_version,
             time: None,

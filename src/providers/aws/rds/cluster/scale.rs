@@ -44,9 +44,10 @@ impl ScaleCluster {
         let current = db_cluster
             .serverless_v2_scaling_configuration()
             .and_then(|current| Some([current.min_capacity()?, current.max_capacity()?]));
-        let desired = current
-            .filter(|_| !self.params.exact)
-            .map_or([min_units, max_units], |[min, max]| [min_units.max(min), max_units.max(max)]);
+        let desired = match current {
+            Some([min, max]) if !self.params.exact => [min_units.max(min), max_units.max(max)],
+            _ => [min_units, max_units],
+        };
         (current != Some(desired)).then_some(desired)
     }
 

@@ -107,9 +107,11 @@ impl PromoteReadReplica {
     /// Fails if this step must not promote this replica of `source`.
     fn check_promotable(&self, context: &ActionContext, db_instance: &DbInstance, source: &str) -> Result<(), Failure> {
         let name = &self.params.instance;
-        let replication_ended = Replication::from_instance(db_instance)
-            .promotion_blocker(name)
-            .filter(|_| !self.params.allow_stopped_replication);
+        let replication_ended = if self.params.allow_stopped_replication {
+            None
+        } else {
+            Replication::from_instance(db_instance).promotion_blocker(name)
+        };
         match self.source_mismatch(source).or_else(|| self.switchover_blocker(db_instance)).or(replication_ended) {
             Some(reason) => Err(Failure::refused(reason)),
             None => check_epoch(context, name, db_instance.tag_list()),

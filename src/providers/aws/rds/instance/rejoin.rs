@@ -174,7 +174,9 @@ impl Rejoin {
             return Replication::from_instance(replica).problem(name(replica)).map_or(wait_for(replica), Next::Wait);
         }
         let has_custom_group = Placement::from_instance(replica, None).parameter_group.is_some();
-        if let Some(group) = self.placement(instances).parameter_group.filter(|_| !has_custom_group) {
+        if let Some(group) = self.placement(instances).parameter_group
+            && !has_custom_group
+        {
             return Next::SetParameterGroup(group);
         }
         let Some(retired) = instances.retired.present() else { return Next::Done { replica, blocker: None } };
@@ -440,9 +442,11 @@ impl Rejoin {
         let inherited = former.tag_list().iter().filter_map(|tag| Some((tag.key.clone()?, tag.value.clone()?)));
         let user_tags = inherited.filter(|(key, _)| is_users(key)).chain(self.params.tags.clone()).collect();
         let mut tags = creation_tags(context, source_arn, &user_tags);
-        tags.extend(
-            tag_value(former, SAVED_TAG).filter(|_| self.deleted.get().is_none()).map(|to| new_tag(SAVED_TAG, to)),
-        );
+        if self.deleted.get().is_none()
+            && let Some(to) = tag_value(former, SAVED_TAG)
+        {
+            tags.push(new_tag(SAVED_TAG, to));
+        }
         // A replica has no backups, and its promotion would keep them for only one day.
         let retention = backup_retention(former).max(backup_retention(source));
         tags.extend(retention.map(|days| new_tag(RETENTION_TAG, days.to_string())));
@@ -460,7 +464,7 @@ impl Rejoin {
             .set_db_instance_class(class.clone().or_else(|| former.db_instance_class.clone()))
             .set_vpc_security_group_ids(placement.security_group_ids())
             .set_db_subnet_group_name(placement.subnet_group)
-            .set_db_parameter_group_name(placement.parameter_group.filter(|_| takes_group))
+            .set_db_parameter_group_name(if takes_group { placement.parameter_group } else { None })
             .set_multi_az(placement.multi_az)
             .set_publicly_accessible(placement.publicly_accessible)
             .set_kms_key_id(kms_key)

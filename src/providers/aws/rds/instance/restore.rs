@@ -136,7 +136,7 @@ impl Restore {
             evidence: format!("the snapshot {origin}, taken {when}"),
             origin,
             placement: self.placement(source.as_ref(), newest.engine_version()),
-            vpc: newest.vpc_id.clone().filter(|_| source.is_none()),
+            vpc: if source.is_none() { newest.vpc_id.clone() } else { None },
         })
     }
 

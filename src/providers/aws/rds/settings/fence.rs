@@ -55,8 +55,10 @@ impl RequiredPermissions for RdsFence {
         Requirement::aws_if(&["rds:AddTagsToResource"], Self::arns, |_| tag_keys_condition([EPOCH_TAG, FENCE_TAG])),
         Requirement::aws_everywhere(&["ec2:DescribeSecurityGroups"]),
         Requirement::aws(&["ec2:CreateSecurityGroup"], |params: &Self| {
-            let kinds = ["security-group/", "vpc/"].into_iter().filter(|_| params.security_group.is_empty());
-            kinds.map(|kind| Arn::new("ec2", &params.region, kind, UNRESOLVED)).collect()
+            if !params.security_group.is_empty() {
+                return Vec::new();
+            }
+            ["security-group/", "vpc/"].map(|kind| Arn::new("ec2", &params.region, kind, UNRESOLVED)).into()
         })
         .conditional("without `security_group`"),
     ];

@@ -127,7 +127,7 @@ impl Rejoin<'_> {
     }
 
     async fn rejoin(&self, is_standby: bool) -> Result<String, Failure> {
-        let position = self.standby_position().await.filter(|_| is_standby);
+        let position = if is_standby { self.standby_position().await } else { None };
         // Read after the standby, so that one that follows cannot be ahead.
         let source = Source::fetch(self.url, self.server).await?;
         checks::try_replication(self.server, self.url, READ_TIMEOUT).await?;
@@ -218,7 +218,9 @@ impl Rejoin<'_> {
     /// Refuses to replace another cluster, or the primary itself, since a wrong address is the likely cause.
     async fn check_identity(&self, source: &Source) -> Result<(), Failure> {
         let other = self.control_data().await?.filter(|control| control.system_identifier != source.system_identifier);
-        if let Some(control) = other.filter(|_| !self.discard) {
+        if let Some(control) = other
+            && !self.discard
+        {
             return Err(Failure::refused(format!(
                 "the data directory belongs to cluster {}, and the primary to {}; check `postgres.peers`, or replace \
                  it with `failoverd reprotect SERVICE --discard`",
@@ -379,7 +381,8 @@ impl Rejoin<'_> {
     fn conninfo(&self) -> Result<String, Failure> {
         let url = self.url.read().map_err(|error| Failure::refused(error.to_string()))?;
         let url = url.trim();
-        Ok(match self.state.get().standby_name.filter(|_| !url.contains("application_name=")) {
+        let missing_name = if url.contains("application_name=") { None } else { self.state.get().standby_name };
+        Ok(match missing_name {
             Some(name) => {
                 let name = percent_encoding::utf8_percent_encode(&name, percent_encoding::NON_ALPHANUMERIC);
                 format!("{url}{}application_name={name}", if url.contains('?') { '&' } else { '?' })

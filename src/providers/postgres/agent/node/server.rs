@@ -458,7 +458,7 @@ fn children(postmaster: i32) -> Vec<i32> {
     let child = |entry: fs::DirEntry| {
         let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
         let parent: i32 = stat.rsplit_once(") ")?.1.split(' ').nth(1)?.parse().ok()?;
-        entry.file_name().to_str()?.parse().ok().filter(|_| parent == postmaster)
+        if parent == postmaster { entry.file_name().to_str()?.parse().ok() } else { None }
     };
     fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(child).collect()
 }

@@ -72,7 +72,9 @@ impl State {
     pub(super) fn begin_job(&mut self, run: String) {
         let failed = self.job.take().filter(|job| matches!(job.state, JobState::Failed { .. }));
         let stranded = failed.and_then(|job| job.stranded);
-        self.saved_version = self.saved_version.take().filter(|_| stranded.is_some());
+        if stranded.is_none() {
+            self.saved_version = None;
+        }
         self.job = Some(Job { run, state: JobState::Running { activity: "starting".into() }, stranded });
     }
 

@@ -82,7 +82,7 @@ pub(super) fn count_commits(statistics: &str) -> u64 {
         let mut words = line.split_whitespace();
         let is_commit =
             matches!(words.next()?, "Transaction/COMMIT" | "Transaction/COMMIT_PREPARED" | "Transaction/PREPARE");
-        words.next()?.parse::<u64>().ok().filter(|_| is_commit)
+        if is_commit { words.next()?.parse::<u64>().ok() } else { None }
     };
     statistics.lines().filter_map(count).fold(0, u64::saturating_add)
 }

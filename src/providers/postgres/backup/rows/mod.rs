@@ -208,7 +208,9 @@ impl<'a> Transfer<'a> {
         let counts = self.merge(&live, deadline).await?;
         let mut notes = self.dropped.finish(&live, deadline).await?;
         self.advance_sequences(&copy, &live, deadline).await?;
-        if let Some(saved) = saved.filter(|_| counts.iter().any(|[deleted, changed, _]| deleted + changed > 0)) {
+        if let Some(saved) = saved
+            && counts.iter().any(|[deleted, changed, _]| deleted + changed > 0)
+        {
             notes.push(format!("the replaced rows are kept in {}", saved.finish(deadline).await?.display()));
         }
         for (table, [deleted, changed, inserted]) in self.tables.iter().zip(counts) {
@@ -241,9 +243,10 @@ impl<'a> Transfer<'a> {
 
     /// Writes the rows that the merge changes or deletes, as a script that loads them into temporary tables.
     async fn save_replaced(&self, live: &Session, deadline: Instant) -> Result<Option<PendingFile>, Failure> {
-        let Some(path) = self.request.save_to.clone().filter(|_| self.request.mode != RowMode::Missing) else {
+        let Some(path) = self.request.save_to.clone() else { return Ok(None) };
+        if self.request.mode == RowMode::Missing {
             return Ok(None);
-        };
+        }
         let (pending, file) = PendingFile::create(path, deadline).await?;
         let (mut writer, failed) = (BufWriter::new(tokio::fs::File::from_std(file)), |error| pending.failure(&error));
         for (Table { merge, .. }, name) in self.tables.iter().zip(self.request.tables) {

@@ -183,7 +183,10 @@ impl<'a> Report<'a> {
         for _ in 0..MAX_ALIAS_DEPTH {
             let found = path.ancestors().find_map(|alias| Some((alias.len(), self.sources.get(alias)?)));
             // A value that is written at its own path overrides the template or the declaration.
-            let Some((length, source)) = found.filter(|_| !self.layers.defines(&path)) else { break };
+            let Some((length, source)) = found else { break };
+            if self.layers.defines(&path) {
+                break;
+            }
             let within = &path.0[length..];
             is_generated |= matches!(source, Source::Generated(_));
             path = match source {

@@ -231,7 +231,7 @@ pub fn region_from_arn<'t>(text: &'t str, service: &str, kind: &str) -> Option<&
     let arn = Arn::parse(text).filter(|arn| arn.service == service && !arn.region.is_empty())?;
     let name = arn.resource.strip_prefix(kind)?;
     let is_valid = arn.account().is_some_and(|account| account.len() == 12) && !name.is_empty() && !name.contains(':');
-    text.split(':').nth(3).filter(|_| is_valid)
+    if is_valid { text.split(':').nth(3) } else { None }
 }
 
 /// Matches an AWS region within a host name: `us-west-2`, `ap-southeast-1`, `us-gov-east-1`.
