@@ -7,8 +7,8 @@ use std::collections::{HashMap, HashSet};
 
 use serde_json::Value;
 
+use providers::loader::layers::{Layer, Layers};
 use providers::sdk::config::diagnostics::report::Report;
-use providers::sdk::config::layers::{Layer, Layers};
 use providers::sdk::config::path::{Path, Segment};
 
 /// The code of a clash that leaves something unwatched. The daemon pages for it.

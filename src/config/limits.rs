@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use providers::loader::layers::{Layers, Node};
 use providers::sdk::config::diagnostics::report::Report;
-use providers::sdk::config::layers::{Layers, Node};
 use providers::sdk::config::path::Path;
 
 /// The maximum number of tables in each section, including generated ones.

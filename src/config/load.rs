@@ -13,10 +13,10 @@ use super::raw::File;
 use super::{clashes, deserialize, expand, limits, renamed, step_lists, validate};
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::{Assignments, Settings};
+use providers::loader::layers::{Layers, PREFIX, Variable};
 use providers::sdk::config::diagnostics::diagnostic::{ConfigDiagnostic, Diagnostics, Level};
 use providers::sdk::config::diagnostics::report::{Report, file_diagnostic, syntax_diagnostics};
 use providers::sdk::config::diagnostics::suggest;
-use providers::sdk::config::layers::{Layers, PREFIX, Variable};
 use providers::sdk::config::path::Path;
 use providers::sdk::config::{layers, text_file, trust};
 

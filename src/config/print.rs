@@ -7,10 +7,10 @@ use serde_json::{Map, Value};
 use super::expand::{self, Order, step_position};
 use super::load::{LoadOptions, read_sources};
 use super::renamed;
+use providers::loader::layers::Layers;
 use providers::registry::actions::FAMILIES;
 use providers::sdk::config::Diagnostics;
 use providers::sdk::config::diagnostics::report::Report;
-use providers::sdk::config::layers::Layers;
 use providers::sdk::config::path::Path;
 use providers::sdk::sanitize::redact::redact;
 

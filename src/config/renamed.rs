@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use config::{Value, ValueKind};
 
+use providers::loader::layers::{Layers, Node};
 use providers::sdk::config::diagnostics::report::Report;
-use providers::sdk::config::layers::{Layers, Node};
 use providers::sdk::config::path::{Path, Segment};
 
 #[doc(hidden)]

@@ -24,7 +24,7 @@ use kernel::journal::state::ledger::Ledger;
 use kernel::model::{Alert, AlertCause, AlertKey, CallOutcome, Importance, Notice, NoticeKind, Now, Record, VantageId};
 use kernel::report::view::{ConfigView, StatusView};
 use kernel::{Command, Effect, Engine, Event, Membership, StepDownReason};
-use providers::sdk::prober::runner::{RunnerEvent, RunnerHandle};
+use providers::scheduler::{RunnerEvent, RunnerHandle};
 use providers::sdk::traits::{AddressedNotice, Journal, JournalError};
 
 /// Above this many scenarios, the commands for the services of a region share their evaluations.

@@ -34,7 +34,7 @@ use kernel::model::{AlertCause, Notice};
 use kernel::report::protection::Announcer;
 use kernel::report::view::FileEdit;
 use kernel::{Event, Refusal};
-use providers::sdk::prober::runner::RunnerEvent;
+use providers::scheduler::RunnerEvent;
 use providers::sdk::traits::JournalError;
 
 /// Maximum number of probe reports or call outcomes processed before other events get a turn.

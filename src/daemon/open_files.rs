@@ -2,7 +2,7 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use providers::sdk::prober::runner::{MAX_IN_FLIGHT, ProbeSpec};
+use providers::scheduler::{MAX_IN_FLIGHT, ProbeSpec};
 
 /// The soft limit is raised no further, because programs that we start inherit it, and some close every possible
 /// descriptor. Containers have hard limits of a billion.

@@ -15,9 +15,9 @@ use crate::config::raw::StateAddress;
 use crate::metrics::Metrics;
 use kernel::Event;
 use kernel::model::{AwsRole, Mode, ProbeName, Settings, TargetHash};
+use providers::scheduler::{Pace, ProbeRunner, ProbeSpec, RunnerEvent, RunnerHandle};
 use providers::sdk::clients::{AlertOnly, Clients};
 use providers::sdk::prober::marks::{Marker, MarkingProbe};
-use providers::sdk::prober::runner::{Pace, ProbeRunner, ProbeSpec, RunnerEvent, RunnerHandle};
 use providers::sdk::prober::{ProbeClients, ProbeContext};
 use providers::sdk::traits::AnyProbe;
 

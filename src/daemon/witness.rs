@@ -30,7 +30,7 @@ use crate::metrics::Metrics;
 use kernel::model::{Mode, Settings, VantageId};
 use kernel::report::view::{FileEdit, StatusView};
 use kernel::{Effect, Engine, Event};
-use providers::sdk::prober::runner::RunnerEvent;
+use providers::scheduler::RunnerEvent;
 
 /// Interval at which the status behind `/metrics` is rebuilt.
 const STATUS_REFRESH_INTERVAL: Duration = Duration::from_secs(1);

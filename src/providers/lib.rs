@@ -4,6 +4,8 @@
 //! | module | contents |
 //! |---|---|
 //! | [`sdk`] | the traits, clients, diagnostics and helpers that providers are written against |
+//! | [`loader`] | the files and variables of a configuration, to which diagnostics point |
+//! | [`scheduler`] | starts the attempts of all probes |
 //! | [`registry`] | the enums of all actions and probes, generated from the lists at the end of this file |
 //! | [`notify`] | notification receivers |
 //! | [`discovery`] | discovery of existing resources, for a first configuration |
@@ -31,6 +33,7 @@ pub mod health_switch;
 pub mod http;
 pub mod icmp;
 pub mod kubernetes;
+pub mod loader;
 pub mod mysql;
 pub mod notify;
 pub mod patroni;
@@ -38,6 +41,7 @@ pub mod postgres;
 pub mod prometheus;
 pub mod redis;
 pub mod registry;
+pub mod scheduler;
 pub mod sdk;
 pub mod tcp;
 pub mod tls;

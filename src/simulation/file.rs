@@ -16,8 +16,8 @@ use crate::config::deserialize::read_table;
 use kernel::model::time_format::format_span;
 use kernel::model::{HumanDuration, ProbeName, ScenarioSettings, ServiceName, WallTime};
 use kernel::plan::layout::is_in;
+use providers::loader::layers::{self, Layers, Location};
 use providers::sdk::config::diagnostics::report::{Report, file_diagnostic, syntax_diagnostics};
-use providers::sdk::config::layers::{self, Layers, Location};
 use providers::sdk::config::path::Path;
 use providers::sdk::config::{Diagnostics, Level, text_file};
 

@@ -158,5 +158,5 @@ fn kernel_uses_no_clock_randomness_io_or_async() {
 /// The detection budget must assume the probe runner's actual concurrency.
 #[test]
 fn budget_and_probe_runner_agree_on_concurrency() {
-    assert_eq!(kernel::plan::MAX_IN_FLIGHT, providers::sdk::prober::runner::MAX_IN_FLIGHT);
+    assert_eq!(kernel::plan::MAX_IN_FLIGHT, providers::scheduler::MAX_IN_FLIGHT);
 }

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use serde_json::{Map, Value};
 
 use crate::config::{clashes, step_lists};
+use providers::loader::layers::Location;
 use providers::sdk::config::diagnostics::report::{Origin, Report};
 use providers::sdk::config::diagnostics::suggest;
-use providers::sdk::config::layers::Location;
 use providers::sdk::config::path::{Path, Segment};
 
 /// Sections that a template may define.

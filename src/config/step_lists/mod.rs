@@ -13,9 +13,9 @@ use std::collections::HashMap;
 pub(super) use self::flatten::GROUP_KEYS;
 use self::item::Item;
 pub(super) use self::problem::Problem;
+use providers::loader::layers::{Layer, Layers, Node};
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::diagnostics::suggest;
-use providers::sdk::config::layers::{Layer, Layers, Node};
 use providers::sdk::config::path::Path;
 
 /// The tables in which plans and services are defined: the root, and each template.

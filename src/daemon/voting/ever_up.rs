@@ -11,8 +11,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use kernel::model::{Cause, CauseKind, Observation, ProbeSettings, TargetHash};
+use providers::scheduler::RunnerEvent;
 use providers::sdk::host::private_file::replace;
-use providers::sdk::prober::runner::RunnerEvent;
 
 /// Number of hexadecimal digits of a target's hash that identify it.
 const KEY_DIGITS: usize = 16;

@@ -13,10 +13,12 @@ pub mod globalaccelerator;
 pub mod health;
 pub mod iam;
 mod local_failover;
+pub mod probe_client;
 pub mod rds;
 pub mod route53;
 pub mod s3;
 pub mod secretsmanager;
+mod serving;
 pub mod sns;
 
 pub(crate) use client::call::{ReadOutput, deliver_without_permit, read, warm, write};

@@ -12,8 +12,8 @@ use crate::aws::client::signed::{Reply, Request, SignedRequest};
 use crate::aws::elasticache::ElasticacheFailover;
 #[cfg(feature = "elasticache")]
 use crate::aws::elasticache::failover::Failover;
+use crate::aws::probe_client::{AwsProbeClient, to_probe_error};
 use crate::sdk::clients::{Clients, Failure};
-use crate::sdk::prober::aws_client::{AwsProbeClient, to_probe_error};
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::stage::{Stage, in_stage};
 

@@ -213,7 +213,7 @@ impl crate::sdk::config::diagnostics::diagnostic::ConfigDiagnostic {
 }
 
 #[doc(hidden)]
-impl crate::sdk::config::layers::Layers {
+impl crate::loader::layers::Layers {
     #[deprecated = "use `add_environment`"]
     pub fn take_environment(&mut self, environment: &std::collections::BTreeMap<String, String>) {
         self.add_environment(environment);
@@ -325,7 +325,7 @@ impl crate::sdk::prober::ProbeClients {
 }
 
 #[doc(hidden)]
-impl crate::sdk::prober::aws_client::AwsProbeClient {
+impl crate::aws::probe_client::AwsProbeClient {
     #[deprecated = "use `deadline`"]
     pub fn until(&self) -> std::time::Instant {
         self.deadline()
@@ -365,7 +365,7 @@ impl crate::sdk::prober::resolver::NameResolver {
 }
 
 #[doc(hidden)]
-impl crate::sdk::prober::runner::ProbeRunner {
+impl crate::scheduler::ProbeRunner {
     #[deprecated = "use `spawn_on_thread`"]
     pub fn on_own_thread(self) -> std::io::Result<()> {
         self.spawn_on_thread()
@@ -373,7 +373,7 @@ impl crate::sdk::prober::runner::ProbeRunner {
 }
 
 #[doc(hidden)]
-impl crate::sdk::prober::runner::RecheckTrigger {
+impl crate::scheduler::RecheckTrigger {
     #[deprecated = "use `fire`"]
     pub fn now(&self) {
         self.fire();
@@ -381,9 +381,9 @@ impl crate::sdk::prober::runner::RecheckTrigger {
 }
 
 #[doc(hidden)]
-impl crate::sdk::prober::runner::RunnerHandle {
+impl crate::scheduler::RunnerHandle {
     #[deprecated = "use `recheck_trigger`"]
-    pub fn nudge(&self, probe: &kernel::model::ids::ProbeName) -> crate::sdk::prober::runner::RecheckTrigger {
+    pub fn nudge(&self, probe: &kernel::model::ids::ProbeName) -> crate::scheduler::RecheckTrigger {
         self.recheck_trigger(probe)
     }
 }

@@ -6,9 +6,9 @@ use std::sync::{Arc, LazyLock};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::loader::layers::Layers;
 use crate::sdk::clients::Clients;
 use crate::sdk::config::diagnostics::report::Report;
-use crate::sdk::config::layers::Layers;
 use crate::sdk::config::path::Path;
 use crate::sdk::sanitize::redact::redact;
 use crate::sdk::traits::AnyAction;

@@ -1,8 +1,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use providers::scheduler::{ProbeRunner, ProbeSpec, RunnerEvent};
 use providers::sdk::prober::attempt;
-use providers::sdk::prober::runner::{ProbeRunner, ProbeSpec, RunnerEvent};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 

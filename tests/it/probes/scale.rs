@@ -3,7 +3,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use providers::sdk::prober::runner::{ProbeRunner, ProbeSpec, RunnerEvent};
+use providers::scheduler::{ProbeRunner, ProbeSpec, RunnerEvent};
 use providers::sdk::prober::{ProbeClients, ProbeContext};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

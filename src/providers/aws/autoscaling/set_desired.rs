@@ -9,9 +9,9 @@ use serde_json::Value;
 
 use super::AutoscalingSetDesired;
 use crate::aws;
+use crate::aws::serving::{healthy_targets, required_count};
 use crate::sdk::action::autoscaler::{EPOCH_TAG, TAG_TIMEOUT, warn_if_untagged};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, is_enough};
-use crate::sdk::action::serving::{healthy_targets, required_count};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::failure::one_line;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};

@@ -4,9 +4,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Parameters;
+use crate::aws::serving::validate_percent;
 use crate::sdk::action::count::Count;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
-use crate::sdk::action::serving::validate_percent;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;

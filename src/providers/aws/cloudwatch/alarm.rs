@@ -13,9 +13,9 @@ use crate::sdk::traits::{AnyProbe, Probe};
 use crate::{CauseRow, ProbeParameters, Requirements};
 use kernel::model::{CauseKind, HumanDuration, Observation};
 
+use crate::aws::probe_client::AwsProbeClient;
 use crate::sdk::clients::Api;
 use crate::sdk::failure::one_line;
-use crate::sdk::prober::aws_client::AwsProbeClient;
 use crate::sdk::prober::classify::ProbeError;
 
 const CAUSES: &[CauseRow] = &[

@@ -10,8 +10,8 @@ use jiff::Timestamp;
 
 use super::series::{Datapoint, read_series};
 use crate::aws;
+use crate::aws::probe_client::AwsProbeClient;
 use crate::sdk::clients::{Clients, Failure};
-use crate::sdk::prober::aws_client::AwsProbeClient;
 use crate::sdk::prober::classify::ProbeError;
 use kernel::model::Lag;
 

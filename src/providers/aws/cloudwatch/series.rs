@@ -5,7 +5,7 @@ use std::time::Instant;
 use aws_sdk_cloudwatch::primitives::DateTime;
 use aws_sdk_cloudwatch::types::{MetricDataQuery, StatusCode};
 
-use crate::sdk::prober::aws_client::AwsProbeClient;
+use crate::aws::probe_client::AwsProbeClient;
 use crate::sdk::prober::classify::ProbeError;
 use kernel::model::CauseKind;
 

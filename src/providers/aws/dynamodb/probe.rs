@@ -4,12 +4,12 @@ use std::time::Instant;
 
 use super::DynamodbProbe;
 use crate::aws::client::read_request::ReadRequest;
+use crate::aws::probe_client::AwsProbeClient;
 use crate::sdk::clients::Api;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::failure::one_line;
 use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, degraded, down, unknown};
-use crate::sdk::prober::aws_client::AwsProbeClient;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, to_observation};
 use crate::sdk::traits::{AnyProbe, Probe};

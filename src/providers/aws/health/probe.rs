@@ -6,12 +6,12 @@ use std::time::Instant;
 use aws_sdk_health::types::{EventFilter, EventStatusCode, EventTypeCategory};
 
 use super::AwsHealthProbe;
+use crate::aws::probe_client::AwsProbeClient;
 use crate::sdk::clients::Api;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::failure::one_line;
 use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, degraded};
-use crate::sdk::prober::aws_client::AwsProbeClient;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, to_observation};

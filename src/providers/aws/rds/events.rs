@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use aws_sdk_rds::types::{Event, SourceType};
 
-use crate::sdk::prober::aws_client::AwsProbeClient;
+use crate::aws::probe_client::AwsProbeClient;
 use crate::sdk::prober::classify::ProbeError;
 use kernel::model::{CauseKind, Observation};
 

@@ -15,13 +15,13 @@ use super::status::{
 use super::tags::tagged_epoch;
 use crate::aws::cloudwatch::replica_lag::LagMetric;
 use crate::aws::local_failover::LocalFailover;
+use crate::aws::probe_client::AwsProbeClient;
 use crate::sdk::clients::Api;
 use crate::sdk::config::ServerName;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::failure::one_line;
 use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, degraded, down, unknown};
-use crate::sdk::prober::aws_client::AwsProbeClient;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, read_server_name};
 use crate::sdk::traits::{AnyProbe, Probe};

@@ -5,6 +5,7 @@ use std::time::Instant;
 use jiff::Timestamp;
 
 use super::S3AgeProbe;
+use crate::aws::probe_client::AwsProbeClient;
 use crate::aws::s3::client as s3;
 use crate::aws::s3::client::NewestObject;
 use crate::sdk::clients::Api;
@@ -12,7 +13,6 @@ use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::failure::one_line;
 use crate::sdk::probe::causes::{CONTROL_PLANE, LOCAL, down};
-use crate::sdk::prober::aws_client::AwsProbeClient;
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::{ProbeBuildError, ProbeContext, check_age, to_observation};
 use crate::sdk::traits::{AnyProbe, Probe};

@@ -4,8 +4,8 @@ use serde_json::{Map, Value, json};
 
 use crate::ProbeKind;
 use crate::discovery::draft::{Draft, ProbeTarget};
+use crate::loader::layers::Layers;
 use crate::sdk::config::diagnostics::report::Report;
-use crate::sdk::config::layers::Layers;
 use crate::sdk::config::path::Path;
 use crate::sdk::prober::{ProbeClients, ProbeContext};
 use crate::sdk::sanitize::redact::{is_secret_key, redact};

@@ -6,8 +6,8 @@ use serde_json::json;
 use tokio::io::AsyncReadExt;
 use tokio_util::sync::CancellationToken;
 
+use crate::scheduler::{ProbeRunner, ProbeSpec, RunnerEvent};
 use crate::sdk::probe::tests::*;
-use crate::sdk::prober::runner::{ProbeRunner, ProbeSpec, RunnerEvent};
 
 fn http_probe(server: &Server, extra: serde_json::Value) -> Box<dyn AnyProbe> {
     let mut http = json!({ "url": format!("http://{}/health?token=hunter2", server.address) });

@@ -12,7 +12,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use tokio::io::ReadBuf;
 use tokio::net::TcpStream;
 
-use crate::sdk::prober::runner::RecheckTrigger;
+use crate::sdk::prober::recheck::RecheckTrigger;
 
 /// A stream that is backed by a TCP socket.
 pub(crate) trait SocketBacked {

@@ -21,7 +21,6 @@ pub mod parameters;
 pub mod phases;
 pub mod progress;
 pub mod requirements;
-pub(crate) mod serving;
 pub(crate) mod sizes;
 pub mod stranded;
 pub mod touches;

@@ -6,14 +6,13 @@
 
 pub mod diagnostics;
 pub mod fields;
-pub mod layers;
-pub mod path;
 pub mod secret_validators;
 pub mod text_file;
 pub mod trust;
 pub mod validators;
 pub mod values;
 
+pub use crate::loader::path;
 pub use diagnostics::diagnostic::{ConfigDiagnostic, Diagnostics, Level};
 pub use values::client_certificate::ClientCertificate;
 pub use values::ip_family::IpFamily;
@@ -21,3 +20,7 @@ pub use values::kubernetes_cluster::KubernetesCluster;
 pub use values::limits::Limits;
 pub use values::secret::{Secret, SecretText};
 pub use values::server_name::ServerName;
+
+// Its path in earlier releases.
+#[doc(hidden)]
+pub use crate::loader::layers;

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::classify::ProbeError;
-use super::runner::RecheckTrigger;
+use super::recheck::RecheckTrigger;
 
 /// The age at which a connection is replaced. With the default interval, that is every tenth attempt, as for HTTP.
 const MAX_AGE: Duration = Duration::from_secs(20);

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::recheck::RecheckTrigger;
 use super::resolver::NameResolver;
-use super::runner::RecheckTrigger;
 use crate::sdk::clients::Clients;
 use crate::sdk::config::Limits;
 use crate::sdk::net::tls::{TlsError, TrustStore};

@@ -1,4 +1,4 @@
-//! The prober: schedules attempts, connects to targets and attributes failures.
+//! Connects probes to their targets, and attributes failures.
 //!
 //! This module has the code that all probe kinds share. Each kind is in its provider's folder; the kernel interprets
 //! observations (rise and fall, quorum, incidents).
@@ -10,7 +10,7 @@
 //! - Bodies, headers, rows, addresses and attempts all have explicit limits.
 
 pub mod all_addresses;
-pub mod aws_client;
+mod attempt;
 pub mod classify;
 pub mod connection_cache;
 mod context;
@@ -19,12 +19,20 @@ pub(crate) mod epoch_cache;
 mod evaluate;
 pub mod marks;
 mod prerequisites;
+pub(crate) mod recheck;
 pub mod resolver;
-pub mod runner;
 pub mod stage;
 pub mod tls;
 
+pub use attempt::attempt;
 pub use context::{ProbeBuildError, ProbeClients, ProbeContext};
 pub use evaluate::{check_age, check_role, to_observation, with_facts};
 pub use prerequisites::{read_secret, read_server_name, wait_for_rate_limit};
-pub use runner::attempt::attempt;
+
+// Its path in earlier releases.
+#[doc(hidden)]
+pub use crate::scheduler as runner;
+
+// Its path in earlier releases.
+#[doc(hidden)]
+pub use crate::aws::probe_client as aws_client;

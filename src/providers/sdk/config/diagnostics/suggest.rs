@@ -1,10 +1,6 @@
 //! "Did you mean" suggestions for misspelled names.
 
-/// Returns true if `name` is valid for a probe, scenario, plan, step or similar item. Names become metric labels, file
-/// names and command-line arguments, and these characters need no quoting in any of them.
-pub fn is_plain_name(name: &str) -> bool {
-    !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-'))
-}
+pub use crate::loader::path::is_plain_name;
 
 /// Returns the candidate closest to `input`, if one is close enough.
 pub fn nearest<'a>(input: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {

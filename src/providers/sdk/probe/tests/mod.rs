@@ -4,7 +4,6 @@
 pub mod certificates;
 pub mod dns_server;
 mod net;
-mod runner;
 
 pub use std::future::Future;
 pub use std::net::SocketAddr;

@@ -23,7 +23,6 @@
 //!   within 10 ms, together with others. Everything else is delivered immediately.
 //! - **Backpressure.** Reports wait in a bounded queue. The oldest are dropped and counted.
 
-pub(super) mod attempt;
 mod schedule;
 mod spec;
 
@@ -39,6 +38,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::schedule::{Schedule, Slot, SlotId};
 pub use self::spec::{Pace, ProbeSpec};
+use crate::sdk::prober::recheck::RecheckQueue;
+pub use crate::sdk::prober::recheck::RecheckTrigger;
 use crate::sdk::sync::lock;
 use crate::sdk::traits::AnyProbe;
 use kernel::model::{CauseKind, Health, HumanDuration, Observation, ProbeName};
@@ -168,7 +169,7 @@ impl RunnerHandle {
 
     /// Returns the trigger that this probe fires when its cached connection is closed.
     pub fn recheck_trigger(&self, probe: &ProbeName) -> RecheckTrigger {
-        RecheckTrigger { shared: Arc::clone(&self.0), probe: probe.clone() }
+        RecheckTrigger { queue: self.0.clone(), probe: probe.clone() }
     }
 
     /// Returns the current statistics.
@@ -177,19 +178,10 @@ impl RunnerHandle {
     }
 }
 
-/// Requests an immediate attempt after a probe's cached connection was closed. Honoured at most once per probe
-/// interval, so that a server that closes idle connections cannot cause a storm of attempts.
-#[derive(Clone)]
-pub struct RecheckTrigger {
-    shared: Arc<Shared>,
-    probe: ProbeName,
-}
-
-impl RecheckTrigger {
-    /// Requests an attempt.
-    pub fn fire(&self) {
-        self.shared.submit(|inbox| {
-            inbox.rechecks.insert(self.probe.clone());
+impl RecheckQueue for Shared {
+    fn request(&self, probe: &ProbeName) {
+        self.submit(|inbox| {
+            inbox.rechecks.insert(probe.clone());
         });
     }
 }
@@ -417,7 +409,7 @@ impl ProbeRunner {
             let probe = Arc::clone(&probe);
             async move {
                 let started = Instant::now();
-                let observation = attempt::attempt(&*probe, timeout).await;
+                let observation = crate::sdk::prober::attempt(&*probe, timeout).await;
                 (started, Instant::now(), observation)
             }
         };
@@ -492,3 +484,6 @@ impl ProbeRunner {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

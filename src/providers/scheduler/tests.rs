@@ -4,8 +4,8 @@ use std::time::Instant;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::*;
-use crate::sdk::prober::runner::{MAX_IN_FLIGHT, Pace, ProbeReport, ProbeRunner, ProbeSpec, RunnerEvent, RunnerHandle};
+use crate::scheduler::{MAX_IN_FLIGHT, Pace, ProbeReport, ProbeRunner, ProbeSpec, RunnerEvent, RunnerHandle};
+use crate::sdk::probe::tests::*;
 use crate::sdk::traits::Probe;
 use kernel::model::ProbeName;
 

@@ -5,6 +5,12 @@ use std::fmt;
 
 use serde_json::Value;
 
+/// Returns true if `name` is valid for a probe, scenario, plan, step or similar item. Names become metric labels, file
+/// names and command-line arguments, and these characters need no quoting in any of them.
+pub fn is_plain_name(name: &str) -> bool {
+    !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-'))
+}
+
 /// One segment of a path.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Segment {
@@ -109,7 +115,7 @@ impl fmt::Display for Path {
                     if position > 0 {
                         f.write_str(".")?;
                     }
-                    if super::diagnostics::suggest::is_plain_name(key) && !key.contains('.') {
+                    if is_plain_name(key) && !key.contains('.') {
                         f.write_str(key)?;
                     } else {
                         write!(f, "{key:?}")?;

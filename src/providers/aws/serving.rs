@@ -2,9 +2,9 @@
 
 use std::time::Instant;
 
-use super::phases::percent_of;
 use crate::aws::client::read_request::ReadRequest;
 use crate::aws::client::signed::items;
+use crate::sdk::action::phases::percent_of;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
