@@ -9,8 +9,8 @@ use async_trait::async_trait;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::clock::wall_now;
+use super::readiness::monitor::ReadinessMonitor;
 use super::reload::reply::ReloadSender;
-use super::tasks::readiness::ReadinessMonitor;
 use crate::api::health::STUCK_AFTER;
 use crate::api::{Heartbeat, Reloaded};
 use crate::readiness::PlannedRun;

@@ -17,6 +17,7 @@ mod handle;
 mod open_files;
 mod pacing;
 mod probes;
+pub(crate) mod readiness;
 mod reload;
 mod servers;
 mod signals;

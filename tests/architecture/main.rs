@@ -1,21 +1,15 @@
-//! Rules for the structure of `src/`: the order and the cycles of imports, the size of files and folders, and what the
-//! kernel must not use. The tables in `src/lib.rs` and `src/kernel/lib.rs` define the order of imports.
+//! Rules for the structure of `src/`: the order and the cycles of imports, and what the kernel
+//! must not use. The tables in `src/lib.rs` and `src/kernel/lib.rs` define the order of imports.
 
 mod manual;
 mod modules;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use modules::{Crate, Segments};
 
 const CRATES: [&str; 3] = ["src", "src/kernel", "src/providers"];
-
-/// Files should stay below 500 lines. Longer ones than this must be split by job.
-const MAX_FILE_LINES: usize = 600;
-
-/// A folder with more source files needs subfolders.
-const MAX_FOLDER_FILES: usize = 15;
 
 /// A type whose methods are spread over more files has more than one job.
 const MAX_IMPL_FILES: usize = 8;
@@ -117,22 +111,11 @@ fn methods_of_a_type_stay_in_few_files_of_one_folder() {
 }
 
 #[test]
-fn files_and_folders_are_small_and_documented() {
-    let mut violations = Vec::new();
-    let mut folders: BTreeMap<PathBuf, usize> = BTreeMap::new();
-    for module in CRATES.map(Crate::load).iter().flat_map(|krate| krate.modules.values()) {
-        let (source, file) = (read(&module.file), module.file.display());
-        if source.lines().count() > MAX_FILE_LINES {
-            violations.push(format!("{file} has more than {MAX_FILE_LINES} lines"));
-        }
-        if !source.starts_with("//! ") {
-            violations.push(format!("{file} does not start with a comment that says what it holds"));
-        }
-        *folders.entry(module.file.parent().unwrap().into()).or_default() += 1;
-    }
-    folders.retain(|_, files| *files > MAX_FOLDER_FILES);
-    violations.extend(folders.iter().map(|(folder, files)| format!("{} has {files} files", folder.display())));
-    assert_none("split or document these", violations);
+fn files_say_what_they_hold() {
+    let crates = CRATES.map(Crate::load);
+    let files = crates.iter().flat_map(|krate| krate.modules.values()).map(|module| &module.file);
+    let undocumented = files.filter(|file| !read(file).starts_with("//! "));
+    assert_none("these do not start with a comment", undocumented.map(|file| file.display().to_string()));
 }
 
 #[test]

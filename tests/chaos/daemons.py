@@ -17,7 +17,7 @@ from worlds.postgres import POSTGRES
 # The name of a link is that of its process, by which a fault finds it.
 DAEMON, AGENT = ROOT / "daemon", ROOT / "agent"
 # The executor logs each call of a step, and faults are aimed at those lines.
-LOG_FILTER = "info,failoverd::daemon::executor=debug,failoverd::daemon::tasks::readiness=warn"
+LOG_FILTER = "info,failoverd::daemon::executor=debug,failoverd::daemon::readiness=warn"
 
 
 def state(site: str) -> Path:

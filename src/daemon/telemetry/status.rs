@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use crate::daemon::cluster::roster::Roster;
-use crate::daemon::tasks::readiness::ReadinessMonitor;
+use crate::daemon::readiness::monitor::ReadinessMonitor;
 use kernel::Engine;
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::token::Token;

@@ -1,25 +1,21 @@
 //! PostgreSQL actions and probe.
 
+pub(crate) mod actions;
 pub mod agent;
 mod alter_system;
 pub mod backup;
 pub mod client;
 mod data_settings;
 mod epoch;
-pub(crate) mod fence;
 mod follow;
 mod manager;
 pub(crate) mod probe;
-mod probe_errors;
 mod probe_settings;
-mod promote;
 pub(crate) mod quote;
 pub(crate) mod replication;
 pub(crate) mod reprotect;
 mod settings;
-mod sql;
 pub(crate) mod standby;
-pub(crate) mod verify_write;
 
 use std::sync::Arc;
 
@@ -27,6 +23,7 @@ use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
 use crate::sdk::traits::{AnyAction, ParameterError};
 
+pub use actions::promote::Promote;
 pub use agent::client::AgentAddress;
 pub use agent::probe::AgentProbe;
 pub use backup::settings::{
@@ -34,7 +31,6 @@ pub use backup::settings::{
 };
 pub use data_settings::{OnDiverged, PostgresCompareCounts, PostgresFollow, PostgresRestore};
 pub use probe_settings::PostgresProbe;
-pub use promote::Promote;
 pub use reprotect::part::PostgresPart;
 pub use reprotect::settings::{PostgresCatchUp, PostgresRejoin};
 pub use settings::{PostgresFence, PostgresPromote, PostgresSql, PostgresVerifyWrite};
@@ -78,13 +74,15 @@ actions! {
 pub(crate) fn build(action: PostgresAction, clients: Arc<Clients>) -> Result<Box<dyn AnyAction>, ParameterError> {
     Ok(match action {
         PostgresAction::Promote(params) => Box::new(Promote::new(params)),
-        PostgresAction::Sql(params) => Box::new(sql::Sql::new(params)?),
-        PostgresAction::VerifyWrite(params) => Box::new(verify_write::VerifyWrite::new(params)?),
+        PostgresAction::Sql(params) => Box::new(actions::sql::Sql::new(params)?),
+        PostgresAction::VerifyWrite(params) => Box::new(actions::verify_write::VerifyWrite::new(params)?),
         PostgresAction::Fence(params) => match params.agent.clone() {
-            Some(agent) => {
-                Box::new(reprotect::agent_fence::AgentFence { agent, by_sql: fence::Fence::new(params), clients })
-            }
-            None => Box::new(fence::Fence::new(params)),
+            Some(agent) => Box::new(reprotect::agent_fence::AgentFence {
+                agent,
+                by_sql: actions::fence::Fence::new(params),
+                clients,
+            }),
+            None => Box::new(actions::fence::Fence::new(params)),
         },
         PostgresAction::CatchUp(params) => Box::new(reprotect::catch_up::CatchUp(params)),
         PostgresAction::Rejoin(params) => Box::new(reprotect::rejoin::Rejoin { params, clients }),

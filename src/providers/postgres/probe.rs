@@ -2,6 +2,7 @@
 //!
 //! A server that rejects the probe's own credentials or settings is alive; `probe_errors` classifies such errors.
 
+pub(super) mod errors;
 mod marks;
 
 use std::path::PathBuf;
@@ -19,13 +20,13 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::PostgresProbe;
 use super::epoch::NEWEST_EPOCH_QUERY;
-use super::probe_errors::{Phase, classify_error};
 use super::replication::facts::{FACTS_QUERY, ROLE_QUERY};
 use super::replication::held::HeldPrimary;
 use super::replication::wal_senders::WalSenderCache;
 use super::replication::{aurora, facts, timeline};
 use super::settings::URL_SCHEMES;
 use crate::postgres::client::conninfo::{Address, ServerEndpoint};
+use crate::postgres::probe::errors::{Phase, classify_error};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_file, validate_not_empty, warn_lag_on_primary};

@@ -1,17 +1,14 @@
 //! Redis actions and probe.
 
+pub(crate) mod actions;
 pub mod client;
-mod command;
 pub(crate) mod command_settings;
 mod epoch;
-mod flush;
-mod follow;
 mod managed;
 mod part;
 mod permissions;
 pub(crate) mod probe;
 mod probe_settings;
-mod promote;
 mod readiness;
 pub(crate) mod replication;
 pub(crate) mod reprotect;
@@ -26,10 +23,10 @@ use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
 use crate::sdk::traits::{AnyAction, ParameterError};
 
+pub use actions::promote::Promote;
 pub use command_settings::RedisCommand;
 pub use part::RedisPart;
 pub use probe_settings::RedisProbe;
-pub use promote::Promote;
 pub use reprotect::settings::{RedisCatchUp, RedisFence, RedisRejoin};
 pub use settings::{FlushScope, RedisFlush, RedisFollow, RedisPromote};
 
@@ -63,14 +60,14 @@ pub(crate) fn build(action: RedisAction, clients: Arc<Clients>) -> Result<Box<dy
             let (url, replacement) = (params.url.clone(), Some("sentinel.promote"));
             Box::new(Unmanaged { action: Promote::new(params), url, replacement, clients })
         }
-        RedisAction::Command(params) => Box::new(command::Command::new(params)?),
+        RedisAction::Command(params) => Box::new(actions::command::Command::new(params)?),
         RedisAction::Follow(params) => {
             let (url, replacement) = (params.url.clone(), Some("sentinel.rejoin"));
-            Box::new(Unmanaged { action: follow::Follow::new(params), url, replacement, clients })
+            Box::new(Unmanaged { action: actions::follow::Follow::new(params), url, replacement, clients })
         }
         RedisAction::Flush(params) => {
             let url = params.url.clone();
-            Box::new(Unmanaged { action: flush::Flush::new(params), url, replacement: None, clients })
+            Box::new(Unmanaged { action: actions::flush::Flush::new(params), url, replacement: None, clients })
         }
         RedisAction::Fence(params) => {
             let (url, replacement) = (params.url.clone(), Some("sentinel.fence"));

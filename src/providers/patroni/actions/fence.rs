@@ -10,7 +10,7 @@ use crate::patroni::client::Client;
 use crate::patroni::client::config::DynamicConfig;
 use crate::patroni::client::snapshot::{Origin, Snapshot};
 use crate::patroni::settings::PatroniFence;
-use crate::postgres::fence::{FenceState, prove_write_rejected, termination_query};
+use crate::postgres::actions::fence::{FenceState, prove_write_rejected, termination_query};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::readiness::database::{Question, ask};

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::postgres::actions::fence::Fence;
 use crate::postgres::agent::client::{AgentAddress, call, change, checks, status};
 use crate::postgres::agent::protocol::Operation;
-use crate::postgres::fence::Fence;
 use crate::postgres::replication::questions::lost_slots;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};

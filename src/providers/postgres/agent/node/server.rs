@@ -17,10 +17,10 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use super::settings::AgentSettings;
+use crate::postgres::actions::fence::Fence;
 use crate::postgres::agent::protocol::ServerState;
 use crate::postgres::client::programs::{ProcessOutput, Program, Target};
 use crate::postgres::client::{Session, connect};
-use crate::postgres::fence::Fence;
 use crate::postgres::follow::data_dir::{DataDir, ServerProcess, io_failure};
 use crate::postgres::follow::disks::remove_tree;
 use crate::postgres::follow::start_program;

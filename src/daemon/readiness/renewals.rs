@@ -5,7 +5,7 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
-use super::readiness_results::Results;
+use super::results::Results;
 use crate::readiness::ReadinessConfig;
 use kernel::model::{PlanName, Readiness, ScenarioName};
 use kernel::report::view::{ScenarioView, StandbyState, StatusView};

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::readiness_renewals::{Renewals, is_disturbed};
-use super::readiness_results::Results;
 use super::receivers::{ALERT_PREFIX, monitor_receivers, not_ready};
+use super::renewals::{Renewals, is_disturbed};
+use super::results::Results;
 use crate::daemon::clock::Clock;
 use crate::readiness::{Baseline, Evaluator, PeerCertificates, PlannedRun, ReadinessConfig, Standbys, StatusSummary};
 use kernel::Engine;

@@ -6,10 +6,10 @@ use redis::aio::MultiplexedConnection;
 use redis::cmd;
 use serde_json::Value;
 
-use super::epoch::WriteOrder;
-use super::replication::{Role, fetch_role};
-use super::{FlushScope, RedisFlush, epoch};
 use crate::redis::client::{connect, count_keys, query};
+use crate::redis::epoch::WriteOrder;
+use crate::redis::replication::{Role, fetch_role};
+use crate::redis::{FlushScope, RedisFlush, epoch};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, as_verified, call_deadline};
 use crate::sdk::clients::Failure;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};

@@ -6,12 +6,12 @@ use redis::aio::MultiplexedConnection;
 use redis::{Cmd, cmd};
 use serde_json::Value;
 
-use super::epoch::WriteOrder;
-use super::replication::{Role, fetch_role, parse_info};
-use super::{RedisPromote, epoch, write_block};
 use crate::redis::client::{connect, query};
+use crate::redis::epoch::WriteOrder;
 use crate::redis::readiness::{Check, OF_PROMOTION};
+use crate::redis::replication::{Role, fetch_role, parse_info};
 use crate::redis::reprotect::min_replicas;
+use crate::redis::{RedisPromote, epoch, write_block};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::config::SecretText;
@@ -40,7 +40,7 @@ impl Promote {
 
 /// Fails if the replica's dataset is incomplete. After a promotion its clients would see an empty store, and the
 /// old master would be emptied too once it followed.
-pub(super) async fn check_dataset(
+pub(crate) async fn check_dataset(
     connection: &mut MultiplexedConnection,
     link: &str,
     deadline: Instant,
@@ -68,7 +68,7 @@ fn promote_command() -> Cmd {
 
 /// Returns a deletion of a missing key. It changes nothing and is not replicated, but is rejected like any write:
 /// READONLY, NOREPLICAS, MISCONF.
-pub(super) fn test_write(context: &ActionContext) -> Cmd {
+pub(crate) fn test_write(context: &ActionContext) -> Cmd {
     cmd("DEL").arg(format!("failoverd:{}", context.step)).to_owned()
 }
 
@@ -153,7 +153,7 @@ impl TryAction for Promote {
 }
 
 /// Checks that a server is a master and accepts a write.
-pub(super) async fn verify_master(context: &ActionContext, url: &SecretText) -> ActionResult<Verified> {
+pub(crate) async fn verify_master(context: &ActionContext, url: &SecretText) -> ActionResult<Verified> {
     let deadline = call_deadline(context, READ_TIMEOUT);
     let mut connection = connect(url, deadline).await?;
     let role = fetch_role(&mut connection, deadline).await?;

@@ -6,10 +6,10 @@ use redis::aio::MultiplexedConnection;
 use redis::cmd;
 use serde_json::Value;
 
-use super::epoch::WriteOrder;
-use super::replication::{Role, fetch_role, info_field};
-use super::{RedisFollow, epoch, permissions};
 use crate::redis::client::{Address, ServerEndpoint, connect, query};
+use crate::redis::epoch::WriteOrder;
+use crate::redis::replication::{Role, fetch_role, info_field};
+use crate::redis::{RedisFollow, epoch, permissions};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::Failure;
 use crate::sdk::config::SecretText;
@@ -64,7 +64,7 @@ impl Follow {
 }
 
 /// Returns a master's host and port, as passed to `REPLICAOF`.
-pub(super) fn master_address(url: &SecretText) -> Result<(String, u16), Failure> {
+pub(crate) fn master_address(url: &SecretText) -> Result<(String, u16), Failure> {
     let text = url.read().map_err(|error| Failure::refused(error.to_string()))?;
     match Address::parse(&text).map(|address| address.place) {
         Ok(ServerEndpoint::Tcp { host, port, .. }) => Ok((host, port)),

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::manager::{RoleChange, check_if_reachable, check_unmanaged};
-use super::replication::questions::{ServerCheck, check_slots};
-use super::replication::synchronous::{FENCE_NAME, StandbyNames};
-use super::{PostgresFence, alter_system, epoch};
 use crate::postgres::client::{Session, connect, parse_count};
+use crate::postgres::manager::{RoleChange, check_if_reachable, check_unmanaged};
+use crate::postgres::replication::questions::{ServerCheck, check_slots};
+use crate::postgres::replication::synchronous::{FENCE_NAME, StandbyNames};
+use crate::postgres::{PostgresFence, alter_system, epoch};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::readiness::database::{Question, ask};
@@ -138,11 +138,11 @@ impl Fence {
     }
 
     /// Fails if the server answers and has a manager.
-    pub(super) async fn check_no_manager(&self, deadline: Instant) -> Result<(), Failure> {
+    pub(crate) async fn check_no_manager(&self, deadline: Instant) -> Result<(), Failure> {
         check_if_reachable(&self.params.url, self.params.ca_file.as_deref(), RoleChange::Fence, deadline).await
     }
 
-    pub(super) fn allows_standby(&self) -> bool {
+    pub(crate) fn allows_standby(&self) -> bool {
         self.params.allow_standby
     }
 
@@ -166,7 +166,7 @@ impl Fence {
     }
 
     /// Returns the findings about the server that hold with and without an agent.
-    pub(super) async fn check_server(&self, subject: &str, questions: &[Question], deadline: Instant) -> Vec<Finding> {
+    pub(crate) async fn check_server(&self, subject: &str, questions: &[Question], deadline: Instant) -> Vec<Finding> {
         let session = match self.connect(deadline).await {
             Ok(session) => session,
             Err(failure) => return vec![finding_from_failure(subject, failure)],
@@ -177,7 +177,7 @@ impl Fence {
     }
 
     /// Writes the dirty pages while the server still takes writes, to shorten its restart.
-    pub(super) async fn checkpoint(&self, context: &ActionContext) -> ActionResult<()> {
+    pub(crate) async fn checkpoint(&self, context: &ActionContext) -> ActionResult<()> {
         let deadline = call_deadline(context, READ_TIMEOUT.min(context.remaining() / 4));
         let Ok(session) = self.connect(deadline).await else { return Ok(()) };
         let permit = context.acquire_permit()?;

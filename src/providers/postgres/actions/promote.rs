@@ -4,12 +4,13 @@ use std::time::Instant;
 
 use serde_json::Value;
 
-use super::manager::{RoleChange, check_unmanaged};
-use super::replication::held::{HeldPrimary, OWN_TIMELINES, is_on_own_timeline};
-use super::replication::questions::ServerCheck;
-use super::replication::synchronous::StandbyNames;
-use super::{PostgresPromote, alter_system, epoch, standby, verify_write};
+use crate::postgres::actions::verify_write;
 use crate::postgres::client::{Session, connect};
+use crate::postgres::manager::{RoleChange, check_unmanaged};
+use crate::postgres::replication::held::{HeldPrimary, OWN_TIMELINES, is_on_own_timeline};
+use crate::postgres::replication::questions::ServerCheck;
+use crate::postgres::replication::synchronous::StandbyNames;
+use crate::postgres::{PostgresPromote, alter_system, epoch, standby};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::Failure;
 use crate::sdk::failure::WriteFailure;

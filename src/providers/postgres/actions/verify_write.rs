@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use super::PostgresVerifyWrite;
-use super::quote::{quote_identifier, quote_literal, quote_table};
-use super::settings::is_table_name;
+use crate::postgres::PostgresVerifyWrite;
 use crate::postgres::client::{Session, connect};
+use crate::postgres::quote::{quote_identifier, quote_literal, quote_table};
+use crate::postgres::settings::is_table_name;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only};
 use crate::sdk::clients::Failure;
 use crate::sdk::config::SecretText;

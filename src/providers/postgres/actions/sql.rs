@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use futures::TryFutureExt as _;
 use serde_json::Value;
 
-use super::PostgresSql;
+use crate::postgres::PostgresSql;
 use crate::postgres::client::{QueryResult, Session, connect};
 use crate::postgres::manager::{RoleChange, check_if_reachable};
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, refuse_read_only, sanitize_output, single_output};

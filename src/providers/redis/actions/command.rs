@@ -6,10 +6,10 @@ use redis::aio::MultiplexedConnection;
 use redis::{Cmd, FromRedisValue, Value as Reply, cmd};
 use serde_json::Value;
 
-use super::command_settings::CommandKind;
-use super::epoch::WriteOrder;
-use super::{RedisCommand, epoch, permissions};
 use crate::redis::client::{connect, query};
+use crate::redis::command_settings::CommandKind;
+use crate::redis::epoch::WriteOrder;
+use crate::redis::{RedisCommand, epoch, permissions};
 use crate::sdk::action::phases::{
     READ_TIMEOUT, WRITE_TIMEOUT, as_verified, call_deadline, refuse_read_only, sanitize_output, single_output,
 };

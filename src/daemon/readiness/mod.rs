@@ -1,0 +1,7 @@
+//! Keeps the readiness of plans, receivers and standbys current, and announces its changes.
+
+pub(super) mod monitor;
+mod receivers;
+mod renewals;
+mod results;
+pub(super) mod standby_reminder;
