@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::action::touches::file;
 use crate::sdk::config::diagnostics::report::Report;
@@ -35,9 +36,7 @@ impl RequiredPermissions for AddressSet {
 }
 
 impl Parameters for AddressSet {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(effect = EffectKind::Call, estimate = HumanDuration::secs(1));
 
     fn target(&self) -> String {
         format!("the address in {} to {}", self.file.display(), self.host)
@@ -45,10 +44,6 @@ impl Parameters for AddressSet {
 
     fn touches(&self) -> Vec<Touch> {
         vec![file(&self.file)]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1)
     }
 
     fn syntax(&self, pointer: &str) -> Option<Syntax> {
@@ -99,9 +94,7 @@ impl RequiredPermissions for AddressRead {
 }
 
 impl Parameters for AddressRead {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Verify
-    }
+    metadata!(effect = EffectKind::Verify, estimate = HumanDuration::secs(1), outputs = Self::OUTPUTS);
 
     fn target(&self) -> String {
         format!("the address in {}", self.file.display())
@@ -109,14 +102,6 @@ impl Parameters for AddressRead {
 
     fn touches(&self) -> Vec<Touch> {
         Vec::new()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn syntax(&self, pointer: &str) -> Option<Syntax> {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::Parameters;
 use crate::dns::RouteRecordType;
 use crate::dns::settings::{validate_fqdn, validate_record_values, warn_long_ttl};
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
 use crate::sdk::action::touches::record;
 use crate::sdk::config::diagnostics::report::Report;
@@ -68,9 +69,7 @@ impl RequiredPermissions for CloudflareDns {
 }
 
 impl Parameters for CloudflareDns {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Route
-    }
+    metadata!(effect = EffectKind::Route, estimate = HumanDuration::secs(5));
 
     fn target(&self) -> String {
         format!("Cloudflare record {} to {}", self.name, self.content)
@@ -78,10 +77,6 @@ impl Parameters for CloudflareDns {
 
     fn touches(&self) -> Vec<Touch> {
         vec![record("cloudflare", &self.zone, &self.name)]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(5)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::kubernetes::settings::{check_namespaced_name, in_cluster};
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::objects::ObjectSelection;
 use crate::sdk::action::parameters::{display_url, validate_service};
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement, Verb};
@@ -75,9 +76,7 @@ impl RequiredPermissions for CloudnativepgCluster {
 }
 
 impl Parameters for CloudnativepgCluster {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(effect = EffectKind::Call, estimate = HumanDuration::secs(1));
 
     fn target(&self) -> String {
         format!("Cluster {}{}", self.cluster, self.cluster().context_suffix())
@@ -85,10 +84,6 @@ impl Parameters for CloudnativepgCluster {
 
     fn touches(&self) -> Vec<Touch> {
         self.cluster().object(&self.cluster).touches(CLUSTERS)
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -168,9 +163,7 @@ impl RequiredPermissions for CloudnativepgPromote {
 }
 
 impl Parameters for CloudnativepgPromote {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Promote
-    }
+    metadata!(effect = EffectKind::Promote, estimate = HumanDuration::secs(30));
 
     fn service(&self) -> Option<String> {
         Some(self.service.clone().unwrap_or_else(|| "cloudnativepg".into()))
@@ -182,10 +175,6 @@ impl Parameters for CloudnativepgPromote {
 
     fn touches(&self) -> Vec<Touch> {
         self.resource().touches()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(30)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -217,9 +206,7 @@ impl RequiredPermissions for CloudnativepgFence {
 }
 
 impl Parameters for CloudnativepgFence {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Fence
-    }
+    metadata!(effect = EffectKind::Fence, estimate = HumanDuration::secs(5));
 
     fn target(&self) -> String {
         self.resource().target()
@@ -227,10 +214,6 @@ impl Parameters for CloudnativepgFence {
 
     fn touches(&self) -> Vec<Touch> {
         self.resource().touches()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(5)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -262,9 +245,7 @@ impl RequiredPermissions for CloudnativepgDemote {
 }
 
 impl Parameters for CloudnativepgDemote {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Fence
-    }
+    metadata!(effect = EffectKind::Fence, estimate = HumanDuration::secs(30));
 
     fn target(&self) -> String {
         format!("{} as a replica of {}", self.resource().target(), self.successor.target())
@@ -272,10 +253,6 @@ impl Parameters for CloudnativepgDemote {
 
     fn touches(&self) -> Vec<Touch> {
         self.resource().touches()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(30)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -305,9 +282,7 @@ impl RequiredPermissions for CloudnativepgCatchUp {
 }
 
 impl Parameters for CloudnativepgCatchUp {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Verify
-    }
+    metadata!(effect = EffectKind::Verify, estimate = HumanDuration::secs(2));
 
     fn target(&self) -> String {
         format!("PostgreSQL at {} to catch up with {}", display_url(&self.url), self.demoted.target())
@@ -315,10 +290,6 @@ impl Parameters for CloudnativepgCatchUp {
 
     fn touches(&self) -> Vec<Touch> {
         Vec::new()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(2)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -387,13 +358,7 @@ impl RequiredPermissions for CloudnativepgRejoin {
 }
 
 impl Parameters for CloudnativepgRejoin {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
-
-    fn works(&self) -> bool {
-        true
-    }
+    metadata!(effect = EffectKind::Call, works = true, estimate = HumanDuration::secs(600), outputs = Self::OUTPUTS);
 
     fn target(&self) -> String {
         format!("{} as a replica of {}", self.resource().target(), self.primary.target())
@@ -401,14 +366,6 @@ impl Parameters for CloudnativepgRejoin {
 
     fn touches(&self) -> Vec<Touch> {
         self.resource().touches()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(600)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::DnsRecordType;
 use crate::Parameters;
 use crate::dns::RouteRecordType;
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
 use crate::sdk::action::touches::record;
 use crate::sdk::config::diagnostics::report::Report;
@@ -64,9 +65,7 @@ impl RequiredPermissions for DnsVerify {
 }
 
 impl Parameters for DnsVerify {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Verify
-    }
+    metadata!(effect = EffectKind::Verify, estimate = HumanDuration::secs(5));
 
     fn target(&self) -> String {
         let to = self.target.clone().unwrap_or_else(|| self.values.join(", "));
@@ -75,10 +74,6 @@ impl Parameters for DnsVerify {
 
     fn touches(&self) -> Vec<Touch> {
         Vec::new()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(5)
     }
 
     fn check(&self, path: &Path, report: &mut Report<'_>) {
@@ -168,9 +163,7 @@ impl RequiredPermissions for DnsUpdate {
 }
 
 impl Parameters for DnsUpdate {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Route
-    }
+    metadata!(effect = EffectKind::Route, estimate = HumanDuration::secs(2));
 
     fn target(&self) -> String {
         format!("DNS record {} at {} to {}", self.name, self.server, self.values.join(", "))
@@ -178,10 +171,6 @@ impl Parameters for DnsUpdate {
 
     fn touches(&self) -> Vec<Touch> {
         vec![record(&self.server, &self.zone, &self.name)]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(2)
     }
 
     fn check(&self, path: &Path, report: &mut Report<'_>) {

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -107,9 +108,7 @@ impl RequiredPermissions for ExecRun {
 }
 
 impl Parameters for ExecRun {
-    fn makes(&self) -> bool {
-        true
-    }
+    metadata!(makes = true, messages = &["/stdin"]);
 
     fn effect(&self) -> EffectKind {
         match self.effect {
@@ -150,10 +149,6 @@ impl Parameters for ExecRun {
 
     fn outputs(&self) -> &'static [Output] {
         if self.job { Self::OUTPUTS } else { &[] }
-    }
-
-    fn messages(&self) -> &'static [&'static str] {
-        &["/stdin"]
     }
 
     fn syntax(&self, pointer: &str) -> Option<Syntax> {

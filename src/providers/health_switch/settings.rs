@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Parameters;
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -48,9 +49,7 @@ impl RequiredPermissions for HealthSwitchSet {
 }
 
 impl Parameters for HealthSwitchSet {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Route
-    }
+    metadata!(effect = EffectKind::Route, estimate = HumanDuration::secs(1));
 
     fn target(&self) -> String {
         format!("health switch {} to {}", self.name, if self.on { "on" } else { "off" })
@@ -58,10 +57,6 @@ impl Parameters for HealthSwitchSet {
 
     fn touches(&self) -> Vec<Touch> {
         vec![Touch::new(ResourceKind::HealthSwitch, [self.name.as_str()])]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Parameters;
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::parameters::display_url;
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
 use crate::sdk::action::touches::url;
@@ -131,6 +132,8 @@ impl RequiredPermissions for HttpRequest {
 }
 
 impl Parameters for HttpRequest {
+    metadata!(estimate = HumanDuration::secs(1), messages = &["/body", "/json"]);
+
     fn effect(&self) -> EffectKind {
         match self.effect.unwrap_or(HttpEffect::Call) {
             HttpEffect::Call => EffectKind::Call,
@@ -156,14 +159,6 @@ impl Parameters for HttpRequest {
 
     fn touches(&self) -> Vec<Touch> {
         vec![url(&self.url)]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1)
-    }
-
-    fn messages(&self) -> &'static [&'static str] {
-        &["/body", "/json"]
     }
 
     fn named_outputs(&self) -> Vec<String> {

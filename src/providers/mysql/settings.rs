@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::parameters::{display_url, validate_service};
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
 use crate::sdk::action::touches::{database, server};
@@ -52,9 +53,7 @@ impl RequiredPermissions for MysqlFence {
 }
 
 impl Parameters for MysqlFence {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Fence
-    }
+    metadata!(effect = EffectKind::Fence, estimate = HumanDuration::secs(1));
 
     fn target(&self) -> String {
         describe(&self.url)
@@ -62,10 +61,6 @@ impl Parameters for MysqlFence {
 
     fn touches(&self) -> Vec<Touch> {
         vec![server(ResourceKind::Mysql, &self.url)]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -108,13 +103,7 @@ impl RequiredPermissions for MysqlPromote {
 }
 
 impl Parameters for MysqlPromote {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Promote
-    }
-
-    fn works(&self) -> bool {
-        true
-    }
+    metadata!(effect = EffectKind::Promote, works = true, estimate = HumanDuration::secs(5));
 
     fn service(&self) -> Option<String> {
         Some(self.service.clone().unwrap_or_else(|| "mysql".into()))
@@ -126,10 +115,6 @@ impl Parameters for MysqlPromote {
 
     fn touches(&self) -> Vec<Touch> {
         vec![server(ResourceKind::Mysql, &self.url)]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(5)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -162,9 +147,7 @@ impl RequiredPermissions for MysqlCatchUp {
 }
 
 impl Parameters for MysqlCatchUp {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Verify
-    }
+    metadata!(effect = EffectKind::Verify, estimate = HumanDuration::secs(1));
 
     fn target(&self) -> String {
         format!("{} to catch up with {}", describe(&self.url), display_url(&self.source))
@@ -172,10 +155,6 @@ impl Parameters for MysqlCatchUp {
 
     fn touches(&self) -> Vec<Touch> {
         Vec::new()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -251,13 +230,7 @@ impl RequiredPermissions for MysqlFollow {
 }
 
 impl Parameters for MysqlFollow {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
-
-    fn works(&self) -> bool {
-        true
-    }
+    metadata!(effect = EffectKind::Call, works = true, estimate = HumanDuration::secs(10));
 
     fn target(&self) -> String {
         format!("{} as a replica of {}", describe(&self.url), display_url(&self.source))
@@ -265,10 +238,6 @@ impl Parameters for MysqlFollow {
 
     fn touches(&self) -> Vec<Touch> {
         vec![server(ResourceKind::Mysql, &self.url)]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(10)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -327,13 +296,7 @@ impl RequiredPermissions for MysqlRejoin {
 }
 
 impl Parameters for MysqlRejoin {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
-
-    fn works(&self) -> bool {
-        true
-    }
+    metadata!(effect = EffectKind::Call, works = true, estimate = HumanDuration::secs(60), outputs = Self::OUTPUTS);
 
     fn target(&self) -> String {
         format!("{} as a replica of {}", describe(&self.url), display_url(&self.source))
@@ -341,14 +304,6 @@ impl Parameters for MysqlRejoin {
 
     fn touches(&self) -> Vec<Touch> {
         vec![server(ResourceKind::Mysql, &self.url)]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(60)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -382,9 +337,7 @@ impl RequiredPermissions for MysqlVerifyWrite {
 }
 
 impl Parameters for MysqlVerifyWrite {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Verify
-    }
+    metadata!(effect = EffectKind::Verify, estimate = HumanDuration::secs(1));
 
     fn target(&self) -> String {
         describe(&self.url)
@@ -392,10 +345,6 @@ impl Parameters for MysqlVerifyWrite {
 
     fn touches(&self) -> Vec<Touch> {
         Vec::new()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -462,6 +411,8 @@ impl RequiredPermissions for MysqlQuery {
 }
 
 impl Parameters for MysqlQuery {
+    metadata!(estimate = HumanDuration::secs(1));
+
     fn effect(&self) -> EffectKind {
         if self.done_when.is_some() { EffectKind::Call } else { EffectKind::Verify }
     }
@@ -472,10 +423,6 @@ impl Parameters for MysqlQuery {
 
     fn touches(&self) -> Vec<Touch> {
         self.done_when.iter().map(|_| database(ResourceKind::Mysql, &self.url)).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1)
     }
 
     fn syntax(&self, pointer: &str) -> Option<Syntax> {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::parameters::{display_url, validate_service};
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
 use crate::sdk::action::touches::server;
@@ -179,9 +180,7 @@ impl RequiredPermissions for PatroniPromote {
 }
 
 impl Parameters for PatroniPromote {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Promote
-    }
+    metadata!(effect = EffectKind::Promote, estimate = HumanDuration::secs(10));
 
     fn service(&self) -> Option<String> {
         Some(self.service.clone().unwrap_or_else(|| "patroni".into()))
@@ -193,10 +192,6 @@ impl Parameters for PatroniPromote {
 
     fn touches(&self) -> Vec<Touch> {
         self.cluster.touches()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(10)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -234,9 +229,7 @@ impl RequiredPermissions for PatroniFence {
 }
 
 impl Parameters for PatroniFence {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Fence
-    }
+    metadata!(effect = EffectKind::Fence);
 
     fn target(&self) -> String {
         self.cluster.describe()
@@ -277,9 +270,7 @@ impl RequiredPermissions for PatroniCatchUp {
 }
 
 impl Parameters for PatroniCatchUp {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Verify
-    }
+    metadata!(effect = EffectKind::Verify, estimate = HumanDuration::secs(1));
 
     fn target(&self) -> String {
         format!("{} to catch up with {}", self.cluster.describe(), self.source.describe())
@@ -287,10 +278,6 @@ impl Parameters for PatroniCatchUp {
 
     fn touches(&self) -> Vec<Touch> {
         Vec::new()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -338,9 +325,7 @@ impl RequiredPermissions for PatroniRejoin {
 }
 
 impl Parameters for PatroniRejoin {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(effect = EffectKind::Call, estimate = HumanDuration::secs(60), outputs = Self::OUTPUTS, works = true);
 
     fn target(&self) -> String {
         format!("{} as a standby cluster of {}", self.cluster.describe(), self.source.describe())
@@ -348,18 +333,6 @@ impl Parameters for PatroniRejoin {
 
     fn touches(&self) -> Vec<Touch> {
         self.cluster.touches()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(60)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
-    }
-
-    fn works(&self) -> bool {
-        true
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

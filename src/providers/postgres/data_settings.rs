@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::settings::{URL_SCHEMES, check_connection, check_table_name, is_table_name};
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::parameters::display_url;
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
 use crate::sdk::action::touches::{database, file, server};
@@ -98,13 +99,7 @@ impl RequiredPermissions for PostgresFollow {
 }
 
 impl Parameters for PostgresFollow {
-    fn works(&self) -> bool {
-        true
-    }
-
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(works = true, effect = EffectKind::Call, estimate = HumanDuration::secs(60));
 
     fn target(&self) -> String {
         format!("{} as a standby of PostgreSQL at {}", self.data_directory.display(), display_url(&self.source))
@@ -112,10 +107,6 @@ impl Parameters for PostgresFollow {
 
     fn touches(&self) -> Vec<Touch> {
         vec![server(ResourceKind::Postgres, &self.url), file(&self.data_directory)]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(60)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -219,17 +210,13 @@ impl RequiredPermissions for PostgresRestore {
 }
 
 impl Parameters for PostgresRestore {
-    fn works(&self) -> bool {
-        true
-    }
-
-    fn makes(&self) -> bool {
-        true
-    }
-
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(
+        works = true,
+        makes = true,
+        effect = EffectKind::Call,
+        estimate = HumanDuration::secs(600),
+        outputs = Self::OUTPUTS
+    );
 
     fn needs_approval(&self) -> bool {
         self.clean
@@ -241,14 +228,6 @@ impl Parameters for PostgresRestore {
 
     fn touches(&self) -> Vec<Touch> {
         vec![database(ResourceKind::Postgres, &self.url)]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(600)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -334,9 +313,7 @@ impl RequiredPermissions for PostgresCompareCounts {
 }
 
 impl Parameters for PostgresCompareCounts {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Verify
-    }
+    metadata!(effect = EffectKind::Verify, estimate = HumanDuration::secs(10), outputs = Self::OUTPUTS);
 
     fn target(&self) -> String {
         format!("rows at PostgreSQL at {}", display_url(&self.url))
@@ -344,14 +321,6 @@ impl Parameters for PostgresCompareCounts {
 
     fn touches(&self) -> Vec<Touch> {
         Vec::new()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(10)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::agent::client::AgentAddress;
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::parameters::{display_url, validate_service};
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
 use crate::sdk::action::touches::{database, server};
@@ -66,9 +67,7 @@ impl RequiredPermissions for PostgresPromote {
 }
 
 impl Parameters for PostgresPromote {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Promote
-    }
+    metadata!(effect = EffectKind::Promote, estimate = HumanDuration::secs(5));
 
     fn service(&self) -> Option<String> {
         Some(self.service.clone().unwrap_or_else(|| "postgres".into()))
@@ -80,10 +79,6 @@ impl Parameters for PostgresPromote {
 
     fn touches(&self) -> Vec<Touch> {
         vec![server(ResourceKind::Postgres, &self.url)]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(5)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -285,6 +280,8 @@ impl RequiredPermissions for PostgresSql {
 }
 
 impl Parameters for PostgresSql {
+    metadata!(estimate = HumanDuration::secs(1));
+
     fn effect(&self) -> EffectKind {
         if self.read_only { EffectKind::Verify } else { EffectKind::Call }
     }
@@ -308,10 +305,6 @@ impl Parameters for PostgresSql {
 
     fn touches(&self) -> Vec<Touch> {
         if self.read_only { Vec::new() } else { vec![database(ResourceKind::Postgres, &self.url)] }
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1)
     }
 
     fn outputs(&self) -> &'static [Output] {
@@ -371,9 +364,7 @@ impl RequiredPermissions for PostgresVerifyWrite {
 }
 
 impl Parameters for PostgresVerifyWrite {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Verify
-    }
+    metadata!(effect = EffectKind::Verify, estimate = HumanDuration::secs(1));
 
     fn target(&self) -> String {
         format!("writes at PostgreSQL at {}", display_url(&self.url))
@@ -381,10 +372,6 @@ impl Parameters for PostgresVerifyWrite {
 
     fn touches(&self) -> Vec<Touch> {
         Vec::new()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -458,9 +445,7 @@ impl RequiredPermissions for PostgresFence {
 }
 
 impl Parameters for PostgresFence {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Fence
-    }
+    metadata!(effect = EffectKind::Fence, estimate = HumanDuration::secs(3));
 
     fn target(&self) -> String {
         format!("PostgreSQL at {}", display_url(&self.url))
@@ -468,10 +453,6 @@ impl Parameters for PostgresFence {
 
     fn touches(&self) -> Vec<Touch> {
         vec![server(ResourceKind::Postgres, &self.url)]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(3)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

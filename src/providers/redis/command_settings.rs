@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::parameters::display_url;
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
 use crate::sdk::action::touches::database;
@@ -175,6 +176,8 @@ impl RequiredPermissions for RedisCommand {
 }
 
 impl Parameters for RedisCommand {
+    metadata!(estimate = HumanDuration::secs(1));
+
     fn effect(&self) -> EffectKind {
         match self.classify() {
             Ok(CommandKind::Read) => EffectKind::Verify,
@@ -188,10 +191,6 @@ impl Parameters for RedisCommand {
 
     fn touches(&self) -> Vec<Touch> {
         if self.effect() == EffectKind::Verify { Vec::new() } else { vec![database(ResourceKind::Redis, &self.url)] }
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1)
     }
 
     fn outputs(&self) -> &'static [Output] {

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Parameters;
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::parameters::{display_url, validate_service};
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
 use crate::sdk::action::touches::{database, server};
@@ -44,9 +45,7 @@ impl RequiredPermissions for RedisPromote {
 }
 
 impl Parameters for RedisPromote {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Promote
-    }
+    metadata!(effect = EffectKind::Promote, estimate = HumanDuration::secs(1));
 
     fn service(&self) -> Option<String> {
         Some(self.service.clone().unwrap_or_else(|| "redis".into()))
@@ -58,10 +57,6 @@ impl Parameters for RedisPromote {
 
     fn touches(&self) -> Vec<Touch> {
         vec![server(ResourceKind::Redis, &self.url)]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -97,9 +92,7 @@ impl RequiredPermissions for RedisFollow {
 }
 
 impl Parameters for RedisFollow {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(effect = EffectKind::Call, estimate = HumanDuration::secs(10));
 
     fn target(&self) -> String {
         format!("Redis at {} as a replica of {}", display_url(&self.url), display_url(&self.master))
@@ -107,10 +100,6 @@ impl Parameters for RedisFollow {
 
     fn touches(&self) -> Vec<Touch> {
         vec![server(ResourceKind::Redis, &self.url)]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(10)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -157,13 +146,7 @@ impl RequiredPermissions for RedisFlush {
 }
 
 impl Parameters for RedisFlush {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
-
-    fn needs_approval(&self) -> bool {
-        true
-    }
+    metadata!(effect = EffectKind::Call, needs_approval = true, estimate = HumanDuration::secs(1));
 
     fn target(&self) -> String {
         let scope = match self.scope {
@@ -178,10 +161,6 @@ impl Parameters for RedisFlush {
             FlushScope::Database => database(ResourceKind::Redis, &self.url),
             FlushScope::All => server(ResourceKind::Redis, &self.url),
         }]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

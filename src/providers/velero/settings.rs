@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::kubernetes::settings::{check_name, in_cluster};
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::objects::ObjectSelection;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement, Verb};
 use crate::sdk::config::diagnostics::report::Report;
@@ -87,13 +88,7 @@ impl RequiredPermissions for VeleroRestore {
 }
 
 impl Parameters for VeleroRestore {
-    fn makes(&self) -> bool {
-        true
-    }
-
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(makes = true, effect = EffectKind::Call, estimate = HumanDuration::secs(600), outputs = Self::OUTPUTS);
 
     fn target(&self) -> String {
         let from = match (&self.backup, &self.schedule) {
@@ -109,14 +104,6 @@ impl Parameters for VeleroRestore {
             [] => vec![self.cluster().touch(None)],
             namespaces => namespaces.iter().map(|namespace| self.cluster().touch(Some(namespace))).collect(),
         }
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(600)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::request::AwsRequest;
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::parameters::validate_service;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
@@ -152,6 +153,8 @@ impl RequiredPermissions for AwsCall {
 }
 
 impl Parameters for AwsCall {
+    metadata!(estimate = HumanDuration::secs(30));
+
     fn effect(&self) -> EffectKind {
         match self.effect {
             AwsEffect::Call => EffectKind::Call,
@@ -180,10 +183,6 @@ impl Parameters for AwsCall {
 
     fn touches(&self) -> Vec<Touch> {
         self.arns().iter().map(Arn::touch).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(30)
     }
 
     fn syntax(&self, pointer: &str) -> Option<Syntax> {

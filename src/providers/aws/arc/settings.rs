@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Parameters;
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -78,9 +79,7 @@ impl RequiredPermissions for ArcRoutingControl {
 }
 
 impl Parameters for ArcRoutingControl {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Route
-    }
+    metadata!(effect = EffectKind::Route, estimate = HumanDuration::secs(10));
 
     fn target(&self) -> String {
         let states = self.states.iter().map(|(arn, state)| format!("{} {state:?}", control_name(arn)));
@@ -89,10 +88,6 @@ impl Parameters for ArcRoutingControl {
 
     fn touches(&self) -> Vec<Touch> {
         self.arns().iter().map(Arn::touch).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(10)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::Parameters;
 use crate::aws::serving::validate_percent;
 use crate::sdk::action::count::Count;
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::fields::Fields;
@@ -78,9 +79,7 @@ impl RequiredPermissions for AutoscalingSetDesired {
 }
 
 impl Parameters for AutoscalingSetDesired {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Scale
-    }
+    metadata!(effect = EffectKind::Scale, estimate = HumanDuration::secs(180));
 
     fn region(&self) -> Option<String> {
         Some(self.region.clone())
@@ -92,10 +91,6 @@ impl Parameters for AutoscalingSetDesired {
 
     fn touches(&self) -> Vec<Touch> {
         self.arns().iter().map(Arn::touch).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(180)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::Parameters;
 use crate::aws::serving::validate_percent;
 use crate::sdk::action::count::{Count, Like};
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -116,9 +117,7 @@ impl RequiredPermissions for EcsUpdateService {
 }
 
 impl Parameters for EcsUpdateService {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Scale
-    }
+    metadata!(effect = EffectKind::Scale, estimate = HumanDuration::secs(180));
 
     fn repeat(&self) -> Repeat {
         if self.force_new_deployment { Repeat::AtLeastOnce } else { Repeat::ByObservation }
@@ -136,10 +135,6 @@ impl Parameters for EcsUpdateService {
 
     fn touches(&self) -> Vec<Touch> {
         self.arns().iter().map(Arn::touch).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(180)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Parameters;
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::parameters::validate_service;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
@@ -45,13 +46,7 @@ impl RequiredPermissions for ElasticacheReboot {
 }
 
 impl Parameters for ElasticacheReboot {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
-
-    fn repeat(&self) -> Repeat {
-        Repeat::AtLeastOnce
-    }
+    metadata!(effect = EffectKind::Call, repeat = Repeat::AtLeastOnce, estimate = HumanDuration::secs(180));
 
     fn region(&self) -> Option<String> {
         Some(self.region.clone())
@@ -63,10 +58,6 @@ impl Parameters for ElasticacheReboot {
 
     fn touches(&self) -> Vec<Touch> {
         self.arns().iter().map(Arn::touch).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(180)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -128,9 +119,7 @@ impl RequiredPermissions for ElasticacheFailover {
 }
 
 impl Parameters for ElasticacheFailover {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Promote
-    }
+    metadata!(effect = EffectKind::Promote, within_region = true, estimate = HumanDuration::secs(120));
 
     fn service(&self) -> Option<String> {
         Some(self.service.clone().unwrap_or_else(|| self.replication_group.clone()))
@@ -138,10 +127,6 @@ impl Parameters for ElasticacheFailover {
 
     fn region(&self) -> Option<String> {
         Some(self.region.clone())
-    }
-
-    fn within_region(&self) -> bool {
-        true
     }
 
     fn target(&self) -> String {
@@ -156,10 +141,6 @@ impl Parameters for ElasticacheFailover {
     fn touches(&self) -> Vec<Touch> {
         let nodes = self.from.iter().chain(&self.to).map(|node| cluster_arn(&self.region, node));
         self.arns().into_iter().chain(nodes).map(|arn| arn.touch()).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(120)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -220,9 +201,7 @@ impl RequiredPermissions for ElasticacheFailoverGlobal {
 }
 
 impl Parameters for ElasticacheFailoverGlobal {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Promote
-    }
+    metadata!(effect = EffectKind::Promote);
 
     fn service(&self) -> Option<String> {
         Some(self.service.clone().unwrap_or_else(|| self.global_replication_group.clone()))
@@ -289,9 +268,7 @@ impl RequiredPermissions for ElasticacheWaitSecondary {
 }
 
 impl Parameters for ElasticacheWaitSecondary {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Verify
-    }
+    metadata!(effect = EffectKind::Verify, estimate = HumanDuration::secs(60));
 
     fn region(&self) -> Option<String> {
         Some(self.region.clone())
@@ -304,10 +281,6 @@ impl Parameters for ElasticacheWaitSecondary {
 
     fn touches(&self) -> Vec<Touch> {
         Vec::new()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(60)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Parameters;
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -64,9 +65,7 @@ impl RequiredPermissions for GlobalacceleratorSetDial {
 }
 
 impl Parameters for GlobalacceleratorSetDial {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Route
-    }
+    metadata!(effect = EffectKind::Route, estimate = HumanDuration::secs(30));
 
     fn region(&self) -> Option<String> {
         Some(API_REGION.into())
@@ -78,10 +77,6 @@ impl Parameters for GlobalacceleratorSetDial {
 
     fn touches(&self) -> Vec<Touch> {
         self.arns().iter().map(Arn::touch).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(30)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Parameters;
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -52,9 +53,7 @@ impl RequiredPermissions for IamDeactivateAccessKey {
 }
 
 impl Parameters for IamDeactivateAccessKey {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(effect = EffectKind::Call, estimate = HumanDuration::secs(3));
 
     fn region(&self) -> Option<String> {
         Some(self.api_region().to_owned())
@@ -73,10 +72,6 @@ impl Parameters for IamDeactivateAccessKey {
     fn touches(&self) -> Vec<Touch> {
         let owner = self.user_arn();
         vec![owner.with_resource(format!("{}/{}", owner.resource(), self.access_key_id)).touch()]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(3)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

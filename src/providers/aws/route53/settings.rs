@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::target_zones;
 use crate::Parameters;
 use crate::dns::RouteRecordType;
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::action::touches::record;
 use crate::sdk::config::diagnostics::report::Report;
@@ -191,9 +192,7 @@ impl RequiredPermissions for Route53UpsertAlias {
 }
 
 impl Parameters for Route53UpsertAlias {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Route
-    }
+    metadata!(effect = EffectKind::Route);
 
     fn region(&self) -> Option<String> {
         Some(self.region.clone().unwrap_or_else(|| ROUTE53_REGION.into()))

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::settings::{RecordScope, validate_name};
 use crate::Parameters;
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -71,9 +72,7 @@ impl RequiredPermissions for Route53Shift {
 }
 
 impl Parameters for Route53Shift {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Route
-    }
+    metadata!(effect = EffectKind::Route, estimate = HumanDuration::secs(60));
 
     fn region(&self) -> Option<String> {
         Some(self.scope().api_region())
@@ -95,10 +94,6 @@ impl Parameters for Route53Shift {
 
     fn touches(&self) -> Vec<Touch> {
         self.scope().touches()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(60)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

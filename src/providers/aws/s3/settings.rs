@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::action::touches::file;
 use crate::sdk::config::diagnostics::report::Report;
@@ -99,17 +100,13 @@ impl RequiredPermissions for S3Fetch {
 }
 
 impl Parameters for S3Fetch {
-    fn works(&self) -> bool {
-        true
-    }
-
-    fn makes(&self) -> bool {
-        true
-    }
-
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(
+        works = true,
+        makes = true,
+        effect = EffectKind::Call,
+        estimate = HumanDuration::secs(120),
+        outputs = Self::OUTPUTS
+    );
 
     fn region(&self) -> Option<String> {
         Some(self.region.clone())
@@ -125,14 +122,6 @@ impl Parameters for S3Fetch {
 
     fn touches(&self) -> Vec<Touch> {
         vec![file(&self.to)]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(120)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn syntax(&self, pointer: &str) -> Option<Syntax> {
@@ -217,17 +206,13 @@ impl RequiredPermissions for S3Put {
 }
 
 impl Parameters for S3Put {
-    fn works(&self) -> bool {
-        true
-    }
-
-    fn makes(&self) -> bool {
-        true
-    }
-
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(
+        works = true,
+        makes = true,
+        effect = EffectKind::Call,
+        estimate = HumanDuration::secs(300),
+        outputs = Self::OUTPUTS
+    );
 
     fn target(&self) -> String {
         format!("{} to s3://{}/{}", self.file.display(), self.bucket, self.prefix)
@@ -235,14 +220,6 @@ impl Parameters for S3Put {
 
     fn touches(&self) -> Vec<Touch> {
         self.arns().iter().map(Arn::touch).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(300)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn region(&self) -> Option<String> {

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Parameters;
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::fields::Fields;
@@ -106,9 +107,7 @@ impl RequiredPermissions for SecretsmanagerPut {
 }
 
 impl Parameters for SecretsmanagerPut {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(effect = EffectKind::Call, estimate = HumanDuration::secs(3));
 
     fn region(&self) -> Option<String> {
         Some(self.region.clone())
@@ -130,10 +129,6 @@ impl Parameters for SecretsmanagerPut {
             _ => secret.resource().to_owned(),
         };
         vec![secret.with_resource(name).touch()]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(3)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Parameters;
 use crate::aws::sns::client::{topic_region, validate_topic};
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -47,13 +48,12 @@ impl RequiredPermissions for SnsPublish {
 }
 
 impl Parameters for SnsPublish {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Notify
-    }
-
-    fn repeat(&self) -> Repeat {
-        Repeat::AtLeastOnce
-    }
+    metadata!(
+        effect = EffectKind::Notify,
+        repeat = Repeat::AtLeastOnce,
+        estimate = HumanDuration::secs(1),
+        messages = &["/subject", "/message"]
+    );
 
     fn region(&self) -> Option<String> {
         self.region.clone().or_else(|| topic_region(&self.topic).map(str::to_owned))
@@ -65,14 +65,6 @@ impl Parameters for SnsPublish {
 
     fn touches(&self) -> Vec<Touch> {
         self.arns().iter().map(Arn::touch).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1)
-    }
-
-    fn messages(&self) -> &'static [&'static str] {
-        &["/subject", "/message"]
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

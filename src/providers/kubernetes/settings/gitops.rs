@@ -2,6 +2,7 @@
 
 use super::{check_namespaced_name, in_cluster};
 use crate::Parameters;
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::objects::{ObjectSelection, ResourceType};
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement, Verb};
 use crate::sdk::config::diagnostics::report::Report;
@@ -147,9 +148,7 @@ impl RequiredPermissions for KubernetesSuspend {
 }
 
 impl Parameters for KubernetesSuspend {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(effect = EffectKind::Call, estimate = HumanDuration::secs(2));
 
     fn target(&self) -> String {
         let (kind, qualified_name) = self.object();
@@ -159,10 +158,6 @@ impl Parameters for KubernetesSuspend {
     fn touches(&self) -> Vec<Touch> {
         let (kind, qualified_name) = self.object();
         self.cluster().object(qualified_name).touches(&kind.resource())
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(2)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use super::{check_name, check_namespaced_name, check_selector, in_cluster, is_secret_name};
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::objects::ObjectSelection;
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement, Verb};
 use crate::sdk::config::diagnostics::report::Report;
@@ -47,13 +48,7 @@ impl RequiredPermissions for KubernetesSecret {
 }
 
 impl Parameters for KubernetesSecret {
-    fn makes(&self) -> bool {
-        true
-    }
-
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(makes = true, effect = EffectKind::Call, estimate = HumanDuration::secs(2));
 
     fn target(&self) -> String {
         let keys: Vec<_> = self.data.keys().map(String::as_str).collect();
@@ -62,10 +57,6 @@ impl Parameters for KubernetesSecret {
 
     fn touches(&self) -> Vec<Touch> {
         self.objects().iter().flat_map(|objects| objects.touches("secrets")).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(2)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -129,13 +120,7 @@ impl RequiredPermissions for KubernetesApply {
 }
 
 impl Parameters for KubernetesApply {
-    fn makes(&self) -> bool {
-        true
-    }
-
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(makes = true, effect = EffectKind::Call, estimate = HumanDuration::secs(30));
 
     fn target(&self) -> String {
         format!("the manifests of {}{}", self.path.display(), self.cluster().context_suffix())
@@ -144,10 +129,6 @@ impl Parameters for KubernetesApply {
     fn touches(&self) -> Vec<Touch> {
         // The objects are known only from the files, so assume any in the namespace, or any at all without one.
         vec![self.cluster().touch(self.namespace.as_deref())]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(30)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -205,9 +186,7 @@ impl RequiredPermissions for KubernetesCreateJob {
 }
 
 impl Parameters for KubernetesCreateJob {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(effect = EffectKind::Call, estimate = HumanDuration::secs(300), outputs = Self::OUTPUTS);
 
     fn target(&self) -> String {
         format!("a Job of CronJob {}{}", self.cron_job, self.cluster().context_suffix())
@@ -215,14 +194,6 @@ impl Parameters for KubernetesCreateJob {
 
     fn touches(&self) -> Vec<Touch> {
         self.objects().iter().flat_map(|objects| objects.touches("cronjobs.batch")).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(300)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -268,9 +239,7 @@ impl RequiredPermissions for KubernetesCordon {
 }
 
 impl Parameters for KubernetesCordon {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(effect = EffectKind::Call, estimate = HumanDuration::secs(2));
 
     fn target(&self) -> String {
         let selection = self.selector.as_ref().map_or_else(|| self.nodes.join(", "), |labels| format!("with {labels}"));
@@ -279,10 +248,6 @@ impl Parameters for KubernetesCordon {
 
     fn touches(&self) -> Vec<Touch> {
         self.objects().iter().flat_map(|objects| objects.touches("nodes")).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(2)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -327,9 +292,7 @@ impl RequiredPermissions for KubernetesDeletePods {
 }
 
 impl Parameters for KubernetesDeletePods {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(effect = EffectKind::Call, estimate = HumanDuration::secs(40));
 
     fn target(&self) -> String {
         format!("the pods of {} with {}{}", self.namespace, self.selector, self.cluster().context_suffix())
@@ -337,10 +300,6 @@ impl Parameters for KubernetesDeletePods {
 
     fn touches(&self) -> Vec<Touch> {
         self.objects().iter().flat_map(|objects| objects.touches("pods")).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(40)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

@@ -6,6 +6,7 @@ use super::{check_namespaced_name, in_cluster};
 use crate::Parameters;
 use crate::kubernetes::api::object::{deployments, resource};
 use crate::sdk::action::count::{Count, Like};
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::objects::ObjectSelection;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement, Verb};
 use crate::sdk::config::diagnostics::report::Report;
@@ -144,9 +145,7 @@ impl RequiredPermissions for KubernetesScale {
 }
 
 impl Parameters for KubernetesScale {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Scale
-    }
+    metadata!(effect = EffectKind::Scale, estimate = HumanDuration::secs(60));
 
     fn target(&self) -> String {
         let (kind, name) = self.workload();
@@ -156,10 +155,6 @@ impl Parameters for KubernetesScale {
     fn touches(&self) -> Vec<Touch> {
         let (kind, name) = self.workload();
         self.cluster().object(name).touches(&format!("{}.{}", kind.plural, kind.group))
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(60)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

@@ -5,6 +5,7 @@ use serde_json::Value;
 use super::kinds::plural;
 use super::{check_name, check_namespaced_name, check_selector, in_cluster};
 use crate::Parameters;
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::objects::ObjectSelection;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement, Verb};
 use crate::sdk::config::diagnostics::report::Report;
@@ -51,9 +52,7 @@ impl RequiredPermissions for KubernetesWait {
 }
 
 impl Parameters for KubernetesWait {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Verify
-    }
+    metadata!(effect = EffectKind::Verify, estimate = HumanDuration::secs(30));
 
     fn target(&self) -> String {
         let prefix = self.namespace.as_ref().map(|namespace| format!("{namespace}/")).unwrap_or_default();
@@ -64,10 +63,6 @@ impl Parameters for KubernetesWait {
 
     fn touches(&self) -> Vec<Touch> {
         Vec::new()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(30)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -125,9 +120,7 @@ impl RequiredPermissions for KubernetesPodsReady {
 }
 
 impl Parameters for KubernetesPodsReady {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Verify
-    }
+    metadata!(effect = EffectKind::Verify, estimate = HumanDuration::secs(30));
 
     fn target(&self) -> String {
         let labels = self.selector.as_ref().map(|selector| format!(" with {selector}")).unwrap_or_default();
@@ -136,10 +129,6 @@ impl Parameters for KubernetesPodsReady {
 
     fn touches(&self) -> Vec<Touch> {
         Vec::new()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(30)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -184,9 +173,7 @@ impl RequiredPermissions for KubernetesEndpointsReady {
 }
 
 impl Parameters for KubernetesEndpointsReady {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Verify
-    }
+    metadata!(effect = EffectKind::Verify, estimate = HumanDuration::secs(30));
 
     fn target(&self) -> String {
         let cluster = self.cluster().context_suffix();
@@ -198,10 +185,6 @@ impl Parameters for KubernetesEndpointsReady {
 
     fn touches(&self) -> Vec<Touch> {
         Vec::new()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(30)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

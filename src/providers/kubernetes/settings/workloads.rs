@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{check_name, check_namespaced_name, check_selector, in_cluster, is_secret_name};
 use crate::Parameters;
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::objects::ObjectSelection;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement, Verb};
 use crate::sdk::config::KubernetesCluster;
@@ -56,9 +57,7 @@ impl RequiredPermissions for KubernetesSetEnv {
 }
 
 impl Parameters for KubernetesSetEnv {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(effect = EffectKind::Call);
 
     /// Lists only the variable names, because the values may be sensitive.
     fn target(&self) -> String {
@@ -263,9 +262,7 @@ impl RequiredPermissions for KubernetesRolloutRestart {
 }
 
 impl Parameters for KubernetesRolloutRestart {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(effect = EffectKind::Call);
 
     fn target(&self) -> String {
         format!("restart of {}", self.selection().describe())
@@ -295,9 +292,7 @@ impl RequiredPermissions for KubernetesRolloutStatus {
 }
 
 impl Parameters for KubernetesRolloutStatus {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Verify
-    }
+    metadata!(effect = EffectKind::Verify, estimate = HumanDuration::secs(60));
 
     fn target(&self) -> String {
         format!("rollout of {}", self.selection().describe())
@@ -305,10 +300,6 @@ impl Parameters for KubernetesRolloutStatus {
 
     fn touches(&self) -> Vec<Touch> {
         Vec::new()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(60)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -358,9 +349,7 @@ impl RequiredPermissions for KubernetesRolloutUndo {
 }
 
 impl Parameters for KubernetesRolloutUndo {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(effect = EffectKind::Call);
 
     fn target(&self) -> String {
         let revision =

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::postgres::data_settings::{MAX_TABLES, SUMMARY, check_absolute, usr_bin};
 use crate::postgres::settings::{URL_SCHEMES, check_connection, check_table_name};
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::parameters::display_url;
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
 use crate::sdk::action::touches::{database, file};
@@ -60,17 +61,13 @@ impl RequiredPermissions for PostgresDump {
 }
 
 impl Parameters for PostgresDump {
-    fn works(&self) -> bool {
-        true
-    }
-
-    fn makes(&self) -> bool {
-        true
-    }
-
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(
+        works = true,
+        makes = true,
+        effect = EffectKind::Call,
+        estimate = HumanDuration::secs(600),
+        outputs = Self::OUTPUTS
+    );
 
     fn target(&self) -> String {
         format!("a dump of PostgreSQL at {} in {}", display_url(&self.url), self.directory.display())
@@ -78,14 +75,6 @@ impl Parameters for PostgresDump {
 
     fn touches(&self) -> Vec<Touch> {
         vec![file(&self.directory)]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(600)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn syntax(&self, pointer: &str) -> Option<Syntax> {
@@ -154,17 +143,13 @@ impl RequiredPermissions for PostgresRestorePointInTime {
 }
 
 impl Parameters for PostgresRestorePointInTime {
-    fn works(&self) -> bool {
-        true
-    }
-
-    fn makes(&self) -> bool {
-        true
-    }
-
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(
+        works = true,
+        makes = true,
+        effect = EffectKind::Call,
+        estimate = HumanDuration::secs(900),
+        outputs = Self::OUTPUTS
+    );
 
     fn target(&self) -> String {
         format!("{} as of {} in {}", self.base_backup.display(), self.time, self.data_directory.display())
@@ -172,14 +157,6 @@ impl Parameters for PostgresRestorePointInTime {
 
     fn touches(&self) -> Vec<Touch> {
         vec![file(&self.data_directory)]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(900)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn syntax(&self, pointer: &str) -> Option<Syntax> {
@@ -262,17 +239,13 @@ impl RequiredPermissions for PostgresRestoreRows {
 }
 
 impl Parameters for PostgresRestoreRows {
-    fn works(&self) -> bool {
-        true
-    }
-
-    fn makes(&self) -> bool {
-        true
-    }
-
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(
+        works = true,
+        makes = true,
+        effect = EffectKind::Call,
+        estimate = HumanDuration::secs(120),
+        outputs = Self::OUTPUTS
+    );
 
     fn target(&self) -> String {
         format!("rows of {} into PostgreSQL at {}", self.tables.join(", "), display_url(&self.url))
@@ -280,14 +253,6 @@ impl Parameters for PostgresRestoreRows {
 
     fn touches(&self) -> Vec<Touch> {
         vec![database(ResourceKind::Postgres, &self.url)]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(120)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn needs_approval(&self) -> bool {
@@ -351,9 +316,7 @@ impl RequiredPermissions for PostgresCompareLive {
 }
 
 impl Parameters for PostgresCompareLive {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Verify
-    }
+    metadata!(effect = EffectKind::Verify, estimate = HumanDuration::secs(5), outputs = Self::OUTPUTS);
 
     fn target(&self) -> String {
         format!("rows at PostgreSQL at {}, beside the live ones", display_url(&self.url))
@@ -361,14 +324,6 @@ impl Parameters for PostgresCompareLive {
 
     fn touches(&self) -> Vec<Touch> {
         Vec::new()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(5)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn syntax(&self, pointer: &str) -> Option<Syntax> {

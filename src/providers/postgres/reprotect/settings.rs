@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::postgres::agent::client::AgentAddress;
 use crate::postgres::settings::{URL_SCHEMES, check_connection};
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::parameters::display_url;
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
 use crate::sdk::action::touches::server;
@@ -44,9 +45,7 @@ impl RequiredPermissions for PostgresCatchUp {
 }
 
 impl Parameters for PostgresCatchUp {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Verify
-    }
+    metadata!(effect = EffectKind::Verify, estimate = HumanDuration::secs(1));
 
     fn target(&self) -> String {
         format!("PostgreSQL at {} to catch up with {}", display_url(&self.url), display_url(&self.source))
@@ -54,10 +53,6 @@ impl Parameters for PostgresCatchUp {
 
     fn touches(&self) -> Vec<Touch> {
         Vec::new()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -111,9 +106,7 @@ impl RequiredPermissions for PostgresRejoin {
 }
 
 impl Parameters for PostgresRejoin {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(effect = EffectKind::Call, estimate = HumanDuration::secs(60), outputs = Self::OUTPUTS);
 
     fn target(&self) -> String {
         format!("PostgreSQL at {} as a standby of {}", display_url(&self.url), display_url(&self.source))
@@ -121,14 +114,6 @@ impl Parameters for PostgresRejoin {
 
     fn touches(&self) -> Vec<Touch> {
         vec![server(ResourceKind::Postgres, &self.url)]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(60)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

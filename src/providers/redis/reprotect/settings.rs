@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::parameters::display_url;
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
 use crate::sdk::action::touches::server;
@@ -37,9 +38,7 @@ impl RequiredPermissions for RedisFence {
 }
 
 impl Parameters for RedisFence {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Fence
-    }
+    metadata!(effect = EffectKind::Fence, estimate = HumanDuration::secs(1));
 
     fn target(&self) -> String {
         format!("Redis at {}", display_url(&self.url))
@@ -47,10 +46,6 @@ impl Parameters for RedisFence {
 
     fn touches(&self) -> Vec<Touch> {
         vec![server(ResourceKind::Redis, &self.url)]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -78,9 +73,7 @@ impl RequiredPermissions for RedisCatchUp {
 }
 
 impl Parameters for RedisCatchUp {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Verify
-    }
+    metadata!(effect = EffectKind::Verify, estimate = HumanDuration::secs(1));
 
     fn target(&self) -> String {
         format!("Redis at {} to catch up with {}", display_url(&self.url), display_url(&self.master))
@@ -88,10 +81,6 @@ impl Parameters for RedisCatchUp {
 
     fn touches(&self) -> Vec<Touch> {
         Vec::new()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -140,13 +129,7 @@ impl RequiredPermissions for RedisRejoin {
 }
 
 impl Parameters for RedisRejoin {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
-
-    fn works(&self) -> bool {
-        true
-    }
+    metadata!(effect = EffectKind::Call, works = true, estimate = HumanDuration::secs(10), outputs = Self::OUTPUTS);
 
     fn target(&self) -> String {
         format!("Redis at {} as a replica of {}", display_url(&self.url), display_url(&self.master))
@@ -154,14 +137,6 @@ impl Parameters for RedisRejoin {
 
     fn touches(&self) -> Vec<Touch> {
         vec![server(ResourceKind::Redis, &self.url)]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(10)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

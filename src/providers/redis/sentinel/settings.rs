@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::parameters::{display_url, validate_service};
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
 use crate::sdk::action::touches::server;
@@ -55,16 +56,10 @@ impl RequiredPermissions for SentinelPromote {
 }
 
 impl Parameters for SentinelPromote {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Promote
-    }
+    metadata!(effect = EffectKind::Promote, works = true, estimate = HumanDuration::secs(10));
 
     fn service(&self) -> Option<String> {
         Some(self.service.clone().unwrap_or_else(|| "sentinel".into()))
-    }
-
-    fn works(&self) -> bool {
-        true
     }
 
     fn target(&self) -> String {
@@ -73,10 +68,6 @@ impl Parameters for SentinelPromote {
 
     fn touches(&self) -> Vec<Touch> {
         touches(&self.servers)
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(10)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -107,9 +98,7 @@ impl RequiredPermissions for SentinelFence {
 }
 
 impl Parameters for SentinelFence {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Fence
-    }
+    metadata!(effect = EffectKind::Fence, estimate = HumanDuration::secs(1));
 
     fn target(&self) -> String {
         describe(&self.servers)
@@ -117,10 +106,6 @@ impl Parameters for SentinelFence {
 
     fn touches(&self) -> Vec<Touch> {
         touches(&self.servers)
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -149,9 +134,7 @@ impl RequiredPermissions for SentinelCatchUp {
 }
 
 impl Parameters for SentinelCatchUp {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Verify
-    }
+    metadata!(effect = EffectKind::Verify, estimate = HumanDuration::secs(1));
 
     fn target(&self) -> String {
         format!("{} to catch up with {}", describe(&self.servers), describe(&self.source))
@@ -159,10 +142,6 @@ impl Parameters for SentinelCatchUp {
 
     fn touches(&self) -> Vec<Touch> {
         Vec::new()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -207,13 +186,7 @@ impl RequiredPermissions for SentinelRejoin {
 }
 
 impl Parameters for SentinelRejoin {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
-
-    fn works(&self) -> bool {
-        true
-    }
+    metadata!(effect = EffectKind::Call, works = true, estimate = HumanDuration::secs(10), outputs = Self::OUTPUTS);
 
     fn target(&self) -> String {
         format!("{} as a standby of the master {}", describe(&self.servers), self.master)
@@ -221,14 +194,6 @@ impl Parameters for SentinelRejoin {
 
     fn touches(&self) -> Vec<Touch> {
         touches(&self.servers)
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(10)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

@@ -16,6 +16,7 @@ pub mod capacity_mirror;
 pub mod count;
 pub mod family;
 pub(crate) mod last_known;
+pub(crate) mod metadata;
 pub mod objects;
 pub mod parameters;
 pub mod phases;

@@ -10,6 +10,7 @@ use super::common::{
     instance_arn, is_capacity_range, kms_permissions, marker_tags_condition, validate_identifier, validate_tags,
 };
 use crate::aws::rds::backups::parse_restore_time;
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::parameters::validate_service;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
@@ -78,9 +79,7 @@ impl RequiredPermissions for RdsPromoteCluster {
 }
 
 impl Parameters for RdsPromoteCluster {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Promote
-    }
+    metadata!(effect = EffectKind::Promote, estimate = HumanDuration::secs(300), outputs = Self::OUTPUTS);
 
     fn service(&self) -> Option<String> {
         Some(self.service.as_ref().or(self.global_cluster.as_ref()).unwrap_or(&self.cluster).clone())
@@ -97,14 +96,6 @@ impl Parameters for RdsPromoteCluster {
 
     fn touches(&self) -> Vec<Touch> {
         self.arns().iter().chain(self.global_database_arns().first()).map(Arn::touch).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(300)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -236,17 +227,11 @@ impl RequiredPermissions for RdsRestoreCluster {
 }
 
 impl Parameters for RdsRestoreCluster {
-    fn makes(&self) -> bool {
-        true
-    }
+    metadata!(makes = true, effect = EffectKind::Call, estimate = HumanDuration::secs(1800), outputs = Self::OUTPUTS);
 
     /// The action waits for the cluster between its two calls.
     fn works(&self) -> bool {
         true
-    }
-
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
     }
 
     fn region(&self) -> Option<String> {
@@ -261,14 +246,6 @@ impl Parameters for RdsRestoreCluster {
 
     fn touches(&self) -> Vec<Touch> {
         self.arns().iter().map(Arn::touch).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1800)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::common::{
     ENDPOINT, PORT, cluster_arn, global_arns, instance_arn, marker_tags_condition, validate_identifier,
 };
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::parameters::validate_service;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
@@ -65,9 +66,7 @@ impl RequiredPermissions for RdsFailoverCluster {
 }
 
 impl Parameters for RdsFailoverCluster {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Promote
-    }
+    metadata!(effect = EffectKind::Promote, within_region = true, outputs = Self::OUTPUTS);
 
     fn service(&self) -> Option<String> {
         Some(self.service.clone().unwrap_or_else(|| self.cluster.clone()))
@@ -75,10 +74,6 @@ impl Parameters for RdsFailoverCluster {
 
     fn region(&self) -> Option<String> {
         Some(self.region.clone())
-    }
-
-    fn within_region(&self) -> bool {
-        true
     }
 
     fn target(&self) -> String {
@@ -101,10 +96,6 @@ impl Parameters for RdsFailoverCluster {
     fn estimate(&self) -> HumanDuration {
         // AWS: "service is typically restored in less than 60 seconds".
         HumanDuration::secs(60)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -166,9 +157,7 @@ impl RequiredPermissions for RdsFailoverGlobalCluster {
 }
 
 impl Parameters for RdsFailoverGlobalCluster {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Promote
-    }
+    metadata!(effect = EffectKind::Promote, outputs = Self::OUTPUTS);
 
     fn service(&self) -> Option<String> {
         Some(self.service.clone().unwrap_or_else(|| self.global_cluster.clone()))
@@ -189,10 +178,6 @@ impl Parameters for RdsFailoverGlobalCluster {
     fn estimate(&self) -> HumanDuration {
         // AWS: "RTO in the order of minutes".
         HumanDuration::secs(300)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -250,9 +235,7 @@ impl RequiredPermissions for RdsSwitchoverGlobalCluster {
 }
 
 impl Parameters for RdsSwitchoverGlobalCluster {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Promote
-    }
+    metadata!(effect = EffectKind::Promote, estimate = HumanDuration::secs(300), outputs = Self::OUTPUTS);
 
     fn service(&self) -> Option<String> {
         Some(self.service.clone().unwrap_or_else(|| self.global_cluster.clone()))
@@ -268,14 +251,6 @@ impl Parameters for RdsSwitchoverGlobalCluster {
 
     fn touches(&self) -> Vec<Touch> {
         self.arns().iter().map(Arn::touch).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(300)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::common::{instance_arn, tag_keys_condition, validate_identifier};
 use crate::Parameters;
 use crate::aws::rds::tags::{EPOCH_TAG, FENCE_TAG};
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -65,9 +66,7 @@ impl RequiredPermissions for RdsFence {
 }
 
 impl Parameters for RdsFence {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Fence
-    }
+    metadata!(effect = EffectKind::Fence, estimate = HumanDuration::secs(120));
 
     /// The action waits for the security group between its two changes.
     fn works(&self) -> bool {
@@ -85,10 +84,6 @@ impl Parameters for RdsFence {
 
     fn touches(&self) -> Vec<Touch> {
         self.arns().iter().map(Arn::touch).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(120)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

@@ -9,6 +9,7 @@ use super::common::{
     INSTANCE_OUTPUTS, creation_tags_condition, group_arns, instance_arn, kms_permissions, marker_tags_condition,
     validate_identifier, validate_tags,
 };
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -58,9 +59,7 @@ impl RequiredPermissions for RdsFailover {
 }
 
 impl Parameters for RdsFailover {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(effect = EffectKind::Call, outputs = Self::OUTPUTS);
 
     fn region(&self) -> Option<String> {
         Some(self.region.clone())
@@ -77,10 +76,6 @@ impl Parameters for RdsFailover {
     fn estimate(&self) -> HumanDuration {
         // AWS: "failover times are typically 60–120 seconds".
         HumanDuration::secs(120)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -125,9 +120,7 @@ impl RequiredPermissions for RdsStop {
 }
 
 impl Parameters for RdsStop {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Fence
-    }
+    metadata!(effect = EffectKind::Fence, estimate = HumanDuration::secs(300));
 
     fn region(&self) -> Option<String> {
         Some(self.region.clone())
@@ -139,10 +132,6 @@ impl Parameters for RdsStop {
 
     fn touches(&self) -> Vec<Touch> {
         self.arns().iter().map(Arn::touch).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(300)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -210,13 +199,7 @@ impl RequiredPermissions for RdsCreateReadReplica {
 }
 
 impl Parameters for RdsCreateReadReplica {
-    fn makes(&self) -> bool {
-        true
-    }
-
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(makes = true, effect = EffectKind::Call, estimate = HumanDuration::secs(1200), outputs = Self::OUTPUTS);
 
     fn region(&self) -> Option<String> {
         Some(self.region.clone())
@@ -228,14 +211,6 @@ impl Parameters for RdsCreateReadReplica {
 
     fn touches(&self) -> Vec<Touch> {
         self.arns().iter().map(Arn::touch).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1200)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

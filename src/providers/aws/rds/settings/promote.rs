@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::common::{PROXY_READS, instance_arn, marker_tags_condition, validate_identifier};
 use crate::Parameters;
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::parameters::validate_service;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
@@ -86,9 +87,7 @@ impl RequiredPermissions for RdsPromoteReadReplica {
 }
 
 impl Parameters for RdsPromoteReadReplica {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Promote
-    }
+    metadata!(effect = EffectKind::Promote);
 
     fn service(&self) -> Option<String> {
         Some(self.service.clone().unwrap_or_else(|| self.instance.clone()))
@@ -161,9 +160,7 @@ impl RequiredPermissions for RdsSwitchoverReadReplica {
 }
 
 impl Parameters for RdsSwitchoverReadReplica {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Promote
-    }
+    metadata!(effect = EffectKind::Promote, estimate = HumanDuration::secs(300));
 
     fn service(&self) -> Option<String> {
         self.promotion().service()
@@ -179,10 +176,6 @@ impl Parameters for RdsSwitchoverReadReplica {
 
     fn touches(&self) -> Vec<Touch> {
         self.promotion().touches()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(300)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

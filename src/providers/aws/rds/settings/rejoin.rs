@@ -9,6 +9,7 @@ use super::common::{
     PROXY_READS, cluster_arn, global_arns, group_arns, instance_arn, kms_permissions, validate_identifier,
     validate_tags,
 };
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -176,9 +177,7 @@ impl RequiredPermissions for RdsRejoin {
 }
 
 impl Parameters for RdsRejoin {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(effect = EffectKind::Call, estimate = HumanDuration::secs(1800), outputs = Self::OUTPUTS);
 
     /// The action waits for RDS between its changes.
     fn works(&self) -> bool {
@@ -196,14 +195,6 @@ impl Parameters for RdsRejoin {
 
     fn touches(&self) -> Vec<Touch> {
         self.arn().iter().map(Arn::touch).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1800)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -266,9 +257,7 @@ impl RequiredPermissions for RdsRejoinCluster {
 }
 
 impl Parameters for RdsRejoinCluster {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(effect = EffectKind::Call, estimate = HumanDuration::secs(1200), outputs = Self::OUTPUTS);
 
     /// The action waits for Aurora before its change.
     fn works(&self) -> bool {
@@ -285,14 +274,6 @@ impl Parameters for RdsRejoinCluster {
 
     fn touches(&self) -> Vec<Touch> {
         vec![cluster_arn(&self.region, &self.cluster).touch()]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1200)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -334,9 +315,7 @@ impl RequiredPermissions for RdsWaitReplica {
 }
 
 impl Parameters for RdsWaitReplica {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Verify
-    }
+    metadata!(effect = EffectKind::Verify, estimate = HumanDuration::secs(120));
 
     fn region(&self) -> Option<String> {
         Some(self.region.clone())
@@ -348,10 +327,6 @@ impl Parameters for RdsWaitReplica {
 
     fn touches(&self) -> Vec<Touch> {
         Vec::new()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(120)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

@@ -9,6 +9,7 @@ use super::common::{
     INSTANCE_OUTPUTS, creation_tags_condition, group_arns, instance_arn, kms_permissions, validate_identifier,
     validate_tags, warn_default_vpc,
 };
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::fields::Fields;
@@ -123,13 +124,7 @@ impl RequiredPermissions for RdsRestoreSnapshot {
 }
 
 impl Parameters for RdsRestoreSnapshot {
-    fn makes(&self) -> bool {
-        true
-    }
-
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(makes = true, effect = EffectKind::Call, estimate = HumanDuration::secs(1200), outputs = Self::OUTPUTS);
 
     fn region(&self) -> Option<String> {
         Some(self.region.clone())
@@ -145,14 +140,6 @@ impl Parameters for RdsRestoreSnapshot {
 
     fn touches(&self) -> Vec<Touch> {
         self.arns().iter().map(Arn::touch).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1200)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
@@ -256,13 +243,7 @@ impl RequiredPermissions for RdsRestorePointInTime {
 }
 
 impl Parameters for RdsRestorePointInTime {
-    fn makes(&self) -> bool {
-        true
-    }
-
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(makes = true, effect = EffectKind::Call, estimate = HumanDuration::secs(1800), outputs = Self::OUTPUTS);
 
     fn region(&self) -> Option<String> {
         Some(self.region.clone())
@@ -275,14 +256,6 @@ impl Parameters for RdsRestorePointInTime {
 
     fn touches(&self) -> Vec<Touch> {
         self.arns().iter().map(Arn::touch).collect()
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(1800)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {

@@ -7,6 +7,7 @@ use super::common::{
     BAD_CAPACITY, Violation, cluster_arn, group_arns, instance_arn, is_capacity_range, validate_identifier,
 };
 use crate::Parameters;
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -93,9 +94,7 @@ impl RequiredPermissions for RdsScaleCluster {
 }
 
 impl Parameters for RdsScaleCluster {
-    fn effect(&self) -> EffectKind {
-        EffectKind::Scale
-    }
+    metadata!(effect = EffectKind::Scale);
 
     fn makes(&self) -> bool {
         !self.instances.is_empty()

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::common::{creation_tags_condition, instance_arn, validate_identifier};
+use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -73,13 +74,7 @@ impl RequiredPermissions for RdsSnapshot {
 }
 
 impl Parameters for RdsSnapshot {
-    fn makes(&self) -> bool {
-        true
-    }
-
-    fn effect(&self) -> EffectKind {
-        EffectKind::Call
-    }
+    metadata!(makes = true, effect = EffectKind::Call, estimate = HumanDuration::secs(600), outputs = Self::OUTPUTS);
 
     fn target(&self) -> String {
         format!("a snapshot of RDS instance {} in {}", self.instance, self.region)
@@ -87,14 +82,6 @@ impl Parameters for RdsSnapshot {
 
     fn touches(&self) -> Vec<Touch> {
         vec![self.snapshot_arn().touch()]
-    }
-
-    fn estimate(&self) -> HumanDuration {
-        HumanDuration::secs(600)
-    }
-
-    fn outputs(&self) -> &'static [Output] {
-        Self::OUTPUTS
     }
 
     fn region(&self) -> Option<String> {
