@@ -6,6 +6,7 @@
 pub mod journal;
 mod methods;
 pub mod model;
+mod renamed;
 
 pub use crate::detect::voting::ballot::{BallotRejection as Refused, BallotValidator as Juror};
 pub use crate::engine::Engine as Brain;
