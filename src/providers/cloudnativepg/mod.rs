@@ -39,7 +39,7 @@ actions! {
         /// Promotes a replica cluster, with or without the token of the demoted one.
         Promote(CloudnativepgPromote) = "cloudnativepg.promote",
         /// Stops PostgreSQL on all instances of a primary cluster.
-        Fence(CloudnativepgFence) = "cloudnativepg.fence",
+        Fence(CloudnativepgFence) = "cloudnativepg.fence" => [Fences],
         /// Demotes the primary cluster, and waits for its token.
         Demote(CloudnativepgDemote) = "cloudnativepg.demote",
         /// Waits until a replica cluster has the last write of the demoted one.

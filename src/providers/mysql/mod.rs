@@ -30,15 +30,15 @@ actions! {
     /// MySQL and MariaDB, through SQL.
     MysqlAction {
         /// Makes a primary refuse writes.
-        Fence(MysqlFence) = "mysql.fence",
+        Fence(MysqlFence) = "mysql.fence" => [Fences],
         /// Applies the relay log of a replica, and makes it a writable primary.
-        Promote(MysqlPromote) = "mysql.promote",
+        Promote(MysqlPromote) = "mysql.promote" => [Promotes],
         /// Waits until a replica has caught up with its source.
-        CatchUp(MysqlCatchUp) = "mysql.catch_up",
+        CatchUp(MysqlCatchUp) = "mysql.catch_up" => [SourceUrl("source")],
         /// Makes a server a replica, unless it has errant transactions.
-        Follow(MysqlFollow) = "mysql.follow",
+        Follow(MysqlFollow) = "mysql.follow" => [SourceUrl("source")],
         /// Makes a server a replica. If it has errant transactions, it is saved and rebuilt first.
-        Rejoin(MysqlRejoin) = "mysql.rejoin",
+        Rejoin(MysqlRejoin) = "mysql.rejoin" => [SourceUrl("source")],
         /// Waits until a server commits a test write.
         VerifyWrite(MysqlVerifyWrite) = "mysql.verify_write",
         /// Waits until a query has the expected result, or makes a change.

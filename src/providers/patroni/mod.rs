@@ -28,7 +28,7 @@ actions! {
         /// Promotes a standby cluster.
         Promote(PatroniPromote) = "patroni.promote",
         /// Makes every member of a cluster refuse writes.
-        Fence(PatroniFence) = "patroni.fence",
+        Fence(PatroniFence) = "patroni.fence" => [Fences],
         /// Waits until a standby cluster has caught up with its source.
         CatchUp(PatroniCatchUp) = "patroni.catch_up",
         /// Saves the writes that only a cluster has, and makes it a standby cluster.

@@ -39,23 +39,23 @@ actions! {
     /// PostgreSQL, asked directly.
     PostgresAction {
         /// Promotes a standby.
-        Promote(PostgresPromote) = "postgres.promote",
+        Promote(PostgresPromote) = "postgres.promote" => [Promotes],
         /// Runs SQL statements, or waits until a query has the expected answer.
         Sql(PostgresSql) = "postgres.sql",
         /// Waits until the server accepts writes.
         VerifyWrite(PostgresVerifyWrite) = "postgres.verify_write",
         /// Makes the old primary refuse writes.
-        Fence(PostgresFence) = "postgres.fence",
+        Fence(PostgresFence) = "postgres.fence" => [Fences],
         /// Brings the old primary back as a standby of the new one.
-        Follow(PostgresFollow) = "postgres.follow",
+        Follow(PostgresFollow) = "postgres.follow" => [SourceUrl("source")],
         /// Restores a dump with `pg_restore`.
-        Restore(PostgresRestore) = "postgres.restore",
+        Restore(PostgresRestore) = "postgres.restore" => [Restores(Backup::Dump)],
         /// Waits until tables have the expected numbers of rows.
         CompareCounts(PostgresCompareCounts) = "postgres.compare_counts",
         /// Waits until a standby has caught up with its primary.
-        CatchUp(PostgresCatchUp) = "postgres.catch_up",
+        CatchUp(PostgresCatchUp) = "postgres.catch_up" => [SourceUrl("source")],
         /// Has an agent save the writes that only its server has, and make it a standby.
-        Rejoin(PostgresRejoin) = "postgres.rejoin",
+        Rejoin(PostgresRejoin) = "postgres.rejoin" => [SourceUrl("source")],
         /// Takes a dump, and deletes those that have expired.
         Dump(PostgresDump) = "postgres.dump",
         /// Recovers a base backup to a point in time, in a server on the side.

@@ -34,19 +34,19 @@ actions! {
     /// Redis, asked directly.
     RedisAction {
         /// Promotes a replica (`REPLICAOF NO ONE`).
-        Promote(RedisPromote) = "redis.promote",
+        Promote(RedisPromote) = "redis.promote" => [Promotes],
         /// Sends a command that is safe to repeat, or waits for an expected answer.
         Command(RedisCommand) = "redis.command",
         /// Makes a server a replica of another one.
-        Follow(RedisFollow) = "redis.follow",
+        Follow(RedisFollow) = "redis.follow" => [SourceUrl("master")],
         /// Deletes all keys of a database or server.
         Flush(RedisFlush) = "redis.flush",
         /// Makes a master refuse writes.
-        Fence(RedisFence) = "redis.fence",
+        Fence(RedisFence) = "redis.fence" => [Fences],
         /// Waits until a replica has caught up with its master.
-        CatchUp(RedisCatchUp) = "redis.catch_up",
+        CatchUp(RedisCatchUp) = "redis.catch_up" => [SourceUrl("master")],
         /// Saves the writes that only a server has, and makes it a replica.
-        Rejoin(RedisRejoin) = "redis.rejoin",
+        Rejoin(RedisRejoin) = "redis.rejoin" => [SourceUrl("master")],
     }
 }
 

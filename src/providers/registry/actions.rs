@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::loader::layers::Layers;
+use crate::sdk::action::server_use::ServerUse;
 use crate::sdk::clients::Clients;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -29,6 +30,13 @@ macro_rules! action {
         /// All action kinds, ordered by family.
         pub static KINDS: LazyLock<Vec<&'static Kind>> =
             LazyLock::new(|| [$( <$actions>::KINDS, )+].into_iter().flatten().collect());
+
+        /// Returns what the actions of a kind do with their server.
+        #[doc(hidden)]
+        pub fn server_uses(kind: &str) -> &'static [ServerUse] {
+            let mut declared = [$( <$actions>::SERVER_USES, )+].into_iter().flatten();
+            declared.find(|(name, _)| *name == kind).map_or(&[], |(_, uses)| uses)
+        }
 
         /// The family names, as used for keys in a step.
         pub const FAMILIES: &[&str] = &[$( stringify!($key), )+];

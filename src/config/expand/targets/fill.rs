@@ -11,6 +11,8 @@ use crate::config::lists::table_keys;
 use kernel::model::execution::reference::is_target_field;
 use kernel::model::execution::target::PRIMARY;
 use providers::registry::actions::AWS_FAMILIES;
+use providers::registry::actions::server_uses;
+use providers::sdk::action::server_use::{Backup, ServerUse};
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::diagnostics::suggest;
 use providers::sdk::config::path::Path;
@@ -189,16 +191,16 @@ fn add_server_values(
     lookup: &mut Lookup<'_>,
     report: &mut Report<'_>,
 ) {
-    let kind = site.kind;
+    let (kind, uses) = (site.kind, server_uses(site.kind));
     // The `host` of `aws.call` is that of the API.
     let fields = SERVER_FIELDS.into_iter().filter(|key| *key != "port" && (*key != "host" || kind != "aws.call"));
     values.extend(fields.filter_map(|key| Some((key, field(named, key)?))));
-    let is_cluster = kind == "aurora" || (kind.starts_with("rds.") && kind.ends_with("cluster"));
+    let is_cluster = kind == "aurora" || uses.contains(&ServerUse::NamesCluster);
     let own_key = if is_cluster { "cluster" } else { "instance" };
     let is_cluster_probe = kind == "rds" && (written.contains_key("cluster") || values.contains_key("cluster"));
     let removed = values.remove("instance");
     let instance = if is_cluster_probe { None } else { removed };
-    if kind.starts_with("rds.restore") {
+    if restored_backup(kind).is_some_and(|backup| backup != Backup::Dump) {
         let has_source = written.get("snapshot").is_none_or(|snapshot| snapshot == "newest");
         let has_source = has_source && !written.contains_key("automated_backup");
         values.extend(instance.as_ref().map(|source| (own_key, restored_name(source))));
@@ -211,21 +213,18 @@ fn add_server_values(
     if is_promotion(kind) {
         values.entry("service").or_insert_with(|| named.target.written_name().into());
     }
-    let (key, name) = match kind.split_once('.') {
-        Some(("rds", "promote_read_replica" | "switchover_read_replica" | "wait_replica")) => {
-            ("replica_of", "instance")
-        }
-        Some(("rds", "create_read_replica")) => ("source", "instance"),
-        Some(("postgres" | "mysql", "catch_up" | "follow" | "rejoin")) => ("source", "url"),
-        Some(("redis", "catch_up" | "follow" | "rejoin")) => ("master", "url"),
-        _ => return,
-    };
+    let source = uses.iter().find_map(|own| match own {
+        ServerUse::SourceUrl(key) => Some((*key, "url")),
+        ServerUse::SourceInstance(key) => Some((*key, "instance")),
+        _ => None,
+    });
+    let Some((key, name)) = source else { return };
     if named.role != PRIMARY && !written.contains_key(key) {
         let server = lookup.server(named.target, PRIMARY, &site.at.key("target"), report);
         let region = |server: &Option<Server>| server.as_ref().and_then(|server| server.region.clone());
         // A source in another region is named by its ARN.
-        let is_known =
-            server.is_some() && (kind != "rds.create_read_replica" || region(&server) == region(&named.server));
+        let is_known = server.is_some()
+            && (!uses.contains(&ServerUse::NeedsLocalSource) || region(&server) == region(&named.server));
         let primary = Named { server, ..named.clone() };
         if is_known {
             values.extend(field(&primary, name).map(|value| (key, value)));
@@ -235,11 +234,19 @@ fn add_server_values(
 
 /// True for the actions after which the server that they name is the primary.
 pub(super) fn is_promotion(kind: &str) -> bool {
-    matches!(
-        kind.split_once('.'),
-        Some(("postgres" | "mysql" | "redis", "promote"))
-            | Some(("rds", "promote_read_replica" | "switchover_read_replica" | "promote_cluster"))
-    )
+    server_uses(kind).contains(&ServerUse::Promotes)
+}
+
+pub(super) fn is_fence(kind: &str) -> bool {
+    server_uses(kind).contains(&ServerUse::Fences)
+}
+
+/// Returns what the action restores, if its copy can take the primary's place.
+pub(super) fn restored_backup(kind: &str) -> Option<Backup> {
+    server_uses(kind).iter().find_map(|own| match own {
+        ServerUse::Restores(backup) => Some(*backup),
+        _ => None,
+    })
 }
 
 /// Returns the default name of a restored copy: `shop-restored-1` for `shop`, and `shop-restored-2` for that.

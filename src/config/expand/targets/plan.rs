@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 
-use super::fill::{Filler, Site, field, is_promotion};
+use super::fill::{Filler, Site, field, is_fence, is_promotion, restored_backup};
 use super::follow::Direction;
 use super::lookup::{Change, Lookup, Named, Targets};
 use super::order::{ancestors, is_conditional, is_done_before, is_listed};
@@ -13,6 +13,7 @@ use super::target::{Server, Target};
 use kernel::model::execution::target::{PRIMARY, split_address};
 use kernel::model::{RoleServer, StepRoles};
 use providers::registry::actions::{FAMILIES, find_kind};
+use providers::sdk::action::server_use::Backup;
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::path::Path;
 
@@ -134,7 +135,7 @@ impl<'a> PlanExpander<'a> {
         let at = self.at.key(name);
         filler.replace_fields(step, &at, lookup, report);
         let action = fill_action(step, &at, lookup, filler, report);
-        if action.as_ref().is_some_and(|action| is_promotion(&action.kind) || action.kind.ends_with(".fence")) {
+        if action.as_ref().is_some_and(|action| is_promotion(&action.kind) || is_fence(&action.kind)) {
             lookup.use_primaries_of_service();
         }
         match step.get("switch").and_then(Value::as_bool) {
@@ -316,8 +317,9 @@ fn restored_servers<'a>(
 ) -> Option<(NewServers<'a>, Named<'a>, Named<'a>)> {
     let at = step_at.key("switch");
     refuse_keys(switch, &SWITCH_KEYS, &at, "is for a `switch` that is a step of its own", report);
-    let is_dump = action.kind == "postgres.restore";
-    let is_restore = (is_dump && !action.is_redirected) || action.kind.starts_with("rds.restore");
+    let backup = restored_backup(&action.kind);
+    let is_dump = backup == Some(Backup::Dump);
+    let is_restore = if is_dump { !action.is_redirected } else { backup.is_some() };
     let Some(named) = action.named.as_ref().filter(|named| is_restore && named.server.is_some()) else {
         if !report.overlaps_unparsed(step_at) {
             let message = "`switch` needs `postgres.restore` or an `rds.restore…` whose `target` has `servers`";
@@ -330,7 +332,7 @@ fn restored_servers<'a>(
     server.region = server.region.or_else(|| action.region.clone());
     let old = Named { target, role: PRIMARY.to_owned(), server: Some(server) };
     let is_unnamed = ["region", "instance"].iter().any(|key| field(&old, key).is_none());
-    if is_unnamed && !is_dump && action.kind != "rds.restore_cluster" && switch["fence"] != false {
+    if is_unnamed && !is_dump && backup != Some(Backup::Cluster) && switch["fence"] != false {
         let fix = "give its table in `servers` a `region` and an `instance`, or write `switch.fence = false`";
         report.error("bad_switch", &at, "the old primary cannot be fenced, because its instance is not known", fix);
     }
@@ -342,7 +344,7 @@ fn restored_servers<'a>(
         let fix = "write `required`, `best-effort` or `false`";
         report.error("wrong_value", &at.key("fence"), "this is no kind of fence", fix);
     }
-    if action.kind == "rds.restore_cluster" && switch["fence"] == "required" {
+    if backup == Some(Backup::Cluster) && switch["fence"] == "required" {
         let fix = "stop the clients in an earlier step, and leave `fence` out";
         report.error("bad_switch", &at.key("fence"), "an Aurora cluster cannot be fenced", fix);
     }

@@ -3,8 +3,10 @@
 use serde_json::{Map, Value, json};
 
 use super::fill::field;
+use super::fill::restored_backup;
 use super::lookup::Named;
 use kernel::model::template::template_identifier;
+use providers::sdk::action::server_use::Backup;
 
 /// The keys that every step of the restore inherits.
 const INHERITED_KEYS: [&str; 2] = ["post_recovery", "scope"];
@@ -97,10 +99,10 @@ impl Restore<'_> {
         let output =
             |part: &str, name: &str| format!("{{{{ step[\"{}_{part}\"].{name} }}}}", template_identifier(self.name));
         let taken = output("restore", "taken");
-        let source = match self.kind {
-            "postgres.restore" => format!(" The run has {}.", output("restore", "summary")),
-            "rds.restore_snapshot" => format!(" It is the snapshot {} of {taken}.", output("restore", "snapshot")),
-            "rds.restore_point_in_time" => format!(" It has the data as of {taken}."),
+        let source = match restored_backup(self.kind) {
+            Some(Backup::Dump) => format!(" The run has {}.", output("restore", "summary")),
+            Some(Backup::Snapshot) => format!(" It is the snapshot {} of {taken}.", output("restore", "snapshot")),
+            Some(Backup::PointInTime) => format!(" It has the data as of {taken}."),
             _ => String::new(),
         };
         source + &self.compare().map(|_| format!(" {}.", output("compare", "summary"))).unwrap_or_default()
@@ -123,11 +125,11 @@ impl Restore<'_> {
     }
 
     fn fence(&self, need: &Value, identity: Map<String, Value>) -> Option<Value> {
-        let mut step = match self.kind {
+        let mut step = match restored_backup(self.kind) {
             _ if *need == false => return None,
-            "postgres.restore" => action_on(&self.old, "postgres", "fence", Map::new())?,
+            Some(Backup::Dump) => action_on(&self.old, "postgres", "fence", Map::new())?,
             // RDS has no way to cut off a cluster, and allows no fence through SQL.
-            "rds.restore_cluster" => return None,
+            Some(Backup::Cluster) => return None,
             _ => {
                 let (region, instance) = (field(&self.old, "region")?, field(&self.old, "instance")?);
                 let mut step = identity;

@@ -38,39 +38,42 @@ actions! {
     /// Amazon RDS and Aurora.
     RdsAction {
         /// Promotes a read replica to a standalone DB instance.
-        PromoteReadReplica(RdsPromoteReadReplica) = "rds.promote_read_replica",
+        PromoteReadReplica(RdsPromoteReadReplica) = "rds.promote_read_replica"
+            => [Promotes, SourceInstance("replica_of")],
         /// Fails over a Multi-AZ instance to its standby.
         Failover(RdsFailover) = "rds.failover",
         /// Restores a snapshot into a new instance.
-        RestoreSnapshot(RdsRestoreSnapshot) = "rds.restore_snapshot",
+        RestoreSnapshot(RdsRestoreSnapshot) = "rds.restore_snapshot" => [Restores(Backup::Snapshot)],
         /// Restores the state at a point in time into a new instance.
-        RestorePointInTime(RdsRestorePointInTime) = "rds.restore_point_in_time",
+        RestorePointInTime(RdsRestorePointInTime) = "rds.restore_point_in_time" => [Restores(Backup::PointInTime)],
         /// Stops an instance, so that it accepts no writes.
         Stop(RdsStop) = "rds.stop",
         /// Creates a read replica.
-        CreateReadReplica(RdsCreateReadReplica) = "rds.create_read_replica",
+        CreateReadReplica(RdsCreateReadReplica) = "rds.create_read_replica"
+            => [SourceInstance("source"), NeedsLocalSource],
         /// Makes an instance the writer of its DB cluster.
-        FailoverCluster(RdsFailoverCluster) = "rds.failover_cluster",
+        FailoverCluster(RdsFailoverCluster) = "rds.failover_cluster" => [NamesCluster],
         /// Promotes a secondary cluster of a global database when the primary is lost. Can lose data.
-        FailoverGlobalCluster(RdsFailoverGlobalCluster) = "rds.failover_global_cluster",
+        FailoverGlobalCluster(RdsFailoverGlobalCluster) = "rds.failover_global_cluster" => [NamesCluster],
         /// Promotes a secondary cluster of a healthy global database. Loses no data.
-        SwitchoverGlobalCluster(RdsSwitchoverGlobalCluster) = "rds.switchover_global_cluster",
+        SwitchoverGlobalCluster(RdsSwitchoverGlobalCluster) = "rds.switchover_global_cluster" => [NamesCluster],
         /// Detaches a secondary Aurora cluster, or promotes a read-replica cluster. Can lose data.
-        PromoteCluster(RdsPromoteCluster) = "rds.promote_cluster",
+        PromoteCluster(RdsPromoteCluster) = "rds.promote_cluster" => [Promotes, NamesCluster],
         /// Restores an Aurora cluster from a snapshot or to a point in time.
-        RestoreCluster(RdsRestoreCluster) = "rds.restore_cluster",
+        RestoreCluster(RdsRestoreCluster) = "rds.restore_cluster" => [Restores(Backup::Cluster), NamesCluster],
         /// Cuts an instance off from its clients, so that it accepts no writes.
-        Fence(RdsFence) = "rds.fence",
+        Fence(RdsFence) = "rds.fence" => [Fences],
         /// Swaps the roles of an Oracle read replica and its healthy primary. Loses no data.
-        SwitchoverReadReplica(RdsSwitchoverReadReplica) = "rds.switchover_read_replica",
+        SwitchoverReadReplica(RdsSwitchoverReadReplica) = "rds.switchover_read_replica"
+            => [Promotes, SourceInstance("replica_of")],
         /// Adds or resizes instances of an Aurora cluster, or raises its serverless capacity.
-        ScaleCluster(RdsScaleCluster) = "rds.scale_cluster",
+        ScaleCluster(RdsScaleCluster) = "rds.scale_cluster" => [NamesCluster],
         /// Saves a former primary in a snapshot, and replaces it by a read replica with the same identifier.
         Rejoin(RdsRejoin) = "rds.rejoin",
         /// Waits until a former primary cluster is a secondary of its global database, and keeps Aurora's snapshot of it.
-        RejoinCluster(RdsRejoinCluster) = "rds.rejoin_cluster",
+        RejoinCluster(RdsRejoinCluster) = "rds.rejoin_cluster" => [NamesCluster],
         /// Waits until a read replica has all writes of its source.
-        WaitReplica(RdsWaitReplica) = "rds.wait_replica",
+        WaitReplica(RdsWaitReplica) = "rds.wait_replica" => [SourceInstance("replica_of")],
         /// Takes a snapshot of an instance, and deletes those that have expired.
         Snapshot(RdsSnapshot) = "rds.snapshot",
     }

@@ -30,7 +30,7 @@ actions! {
         /// Has Sentinel promote a replica in one region, also without a quorum.
         Promote(SentinelPromote) = "sentinel.promote",
         /// Makes the masters in one region refuse writes.
-        Fence(SentinelFence) = "sentinel.fence",
+        Fence(SentinelFence) = "sentinel.fence" => [Fences],
         /// Waits until a replica in one region has caught up with the master.
         CatchUp(SentinelCatchUp) = "sentinel.catch_up",
         /// Saves the writes that only a former master has, before Sentinel erases them.

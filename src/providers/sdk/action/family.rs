@@ -39,12 +39,12 @@ pub trait Family {
     fn needs(&self) -> Requirements;
 }
 
-/// Declares the actions of a provider, each with the type of its parameters.
+/// Declares the actions of a provider, each with the type of its parameters and its uses of a server.
 macro_rules! actions {
     (
         $(#[doc = $about:literal])+
         $family:ident {
-            $( $(#[doc = $does:literal])+ $verb:ident($parameters:ty) = $kind:literal, )+
+            $( $(#[doc = $does:literal])+ $verb:ident($parameters:ty) = $kind:literal $(=> [$($uses:expr),+])?, )+
         }
     ) => {
         $(#[doc = $about])+
@@ -55,6 +55,12 @@ macro_rules! actions {
         }
 
         impl $family {
+            pub(crate) const SERVER_USES: &[(&str, &[$crate::sdk::action::server_use::ServerUse])] = {
+                #[allow(unused_imports, reason = "most providers have no database")]
+                use $crate::sdk::action::server_use::{Backup, ServerUse::*};
+                &[$( $( ($kind, &[$($uses),+]), )? )+]
+            };
+
             #[cfg(any(test, feature = "test-support"))]
             pub(crate) const EXAMPLES: &str = include_str!("examples.toml");
 

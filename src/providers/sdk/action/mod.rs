@@ -22,6 +22,8 @@ pub mod parameters;
 pub mod phases;
 pub mod progress;
 pub mod requirements;
+#[doc(hidden)]
+pub mod server_use;
 pub(crate) mod sizes;
 pub mod stranded;
 pub mod touches;
