@@ -488,3 +488,20 @@ async fn mysql_is_cloned_and_replicates_with_a_client_certificate() -> Result<()
     assert!(replica.is_replicating().await? && replica.ids().await?.is_empty());
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn former_primary_that_lost_its_last_transactions_is_rebuilt() -> Result<()> {
+    let ([old, new], dir) = (Mysql::pair(Product::Mariadb).await?, scratch_dir("stranded")?);
+    let earlier: String = old.sql("SELECT @@gtid_binlog_state").await?[0].get(0).context("a state")?;
+    old.write(1).await?;
+    action("fence", json!({ "url": old.url(), "starts_read_only": true })).run().await?;
+    eventually(WAIT_TIMEOUT, "the row", async || new.ids().await?.pop().context("there is none")).await?;
+    action("promote", json!({ "url": new.url() })).run().await?;
+    // What an older disk would hold. A restart would be a reason of its own for the rebuild.
+    old.sql(&format!("DELETE FROM shop.writes; RESET MASTER; SET GLOBAL gtid_binlog_state = '{earlier}'")).await?;
+    let urls = json!({ "url": old.url(), "source": new.url() });
+    assert_contains(&expect_refused(action("follow", urls).apply().await, false)?, "lost transactions of its own");
+    action("rejoin", json!({ "url": old.url(), "source": new.url(), "save_to": dir.path() })).run().await?;
+    assert_eq!(old.ids().await?, [1]);
+    Ok(())
+}

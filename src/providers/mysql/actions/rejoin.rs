@@ -78,7 +78,7 @@ impl Rejoin {
         let is_streaming =
             own.channel_from(primary).is_some_and(|channel| channel.is_streaming() && channel.uses_gtids());
         let lacks_semi_sync = self.params.replication.semi_synchronous && !primary.variables.is_on(SEMI_SYNC_SOURCE);
-        is_streaming && !own.is_writable() && own.errant(primary).is_empty() && !lacks_semi_sync
+        is_streaming && is_intact(own, primary) && !lacks_semi_sync
     }
 
     /// True for an intact replica of the source that only cannot reach it. It resumes by itself, and a change of its
@@ -89,7 +89,7 @@ impl Rejoin {
                 && channel.is_applying()
                 && !channel.is_login_rejected()
         });
-        is_trying && !self.params.discard && !own.is_writable() && own.errant(primary).is_empty()
+        is_trying && !self.params.discard && is_intact(own, primary)
     }
 
     /// Stops all writes on the server, those from another source included.
@@ -194,6 +194,11 @@ impl Rejoin {
     }
 }
 
+/// True if replication alone keeps the server a copy of the primary.
+fn is_intact(own: &State, primary: &State) -> bool {
+    !own.is_writable() && own.errant(primary).is_empty() && !own.lacks_own_transactions(primary)
+}
+
 fn enable_semi_sync(state: &State, variable: &str) -> Result<String, Failure> {
     state.set_statement(variable, true).ok_or_else(|| {
         Failure::refused(format!("`semi_synchronous` is set, but the plugin with {variable} is not installed"))
@@ -264,6 +269,9 @@ impl TryAction for Rejoin {
         });
         if reason.is_none() && rebuild::is_incomplete(&mut pair.server, &pair.own).await? {
             reason = Some("an earlier copy was not finished".to_owned());
+        }
+        if reason.is_none() && pair.own.lacks_own_transactions(&pair.primary) {
+            reason = Some("it has lost transactions of its own, which it would not replicate".to_owned());
         }
         if reason.is_none() && self.divergence == Divergence::Rebuild && !pair.own.executed.is_empty() {
             reason = binary_log::doubt_after_restart(&mut pair.server, &pair.own).await?;

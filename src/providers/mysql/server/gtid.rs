@@ -103,6 +103,20 @@ impl Gtids {
         self
     }
 
+    /// True if `other` lacks a transaction of this set that originated on the server with the identity `origin`.
+    pub(crate) fn has_more_of(&self, origin: &str, other: &Self) -> bool {
+        if self.flavor == Flavor::Mysql {
+            return self.missing_from(other, "").position(origin) > 0;
+        }
+        let last_of_origin = |servers: &[(u64, &str)]| servers.iter().find(|(_, id)| *id == origin).map(|own| own.0);
+        let theirs = other.domains();
+        self.domains().iter().any(|(domain, servers)| {
+            let known = theirs.get(domain).map_or(&[][..], Vec::as_slice);
+            // A server that was restored from a backup does not list the primaries before that backup.
+            last_of_origin(servers) > last_of_origin(known).or(known.last().map(|newest| newest.0))
+        })
+    }
+
     /// True if both sets have a transaction of the same server.
     pub(crate) fn shares_history(&self, other: &Self) -> bool {
         self.ranges.keys().any(|key| other.ranges.contains_key(key))
@@ -231,6 +245,21 @@ impl fmt::Display for Gtids {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lost_transactions_of_one_origin_are_found() {
+        let has_more = |flavor, source, own| {
+            Gtids::parse(flavor, source).unwrap().has_more_of("1", &Gtids::parse(flavor, own).unwrap())
+        };
+        for own in ["0-1-5", "0-1-5,0-2-20", "0-3-2", ""] {
+            assert!(has_more(Flavor::Mariadb, "0-1-9,0-2-20", own), "{own}");
+        }
+        for own in ["0-1-9", "0-1-12", "0-2-15"] {
+            assert!(!has_more(Flavor::Mariadb, "0-1-9,0-2-20", own), "{own}");
+        }
+        assert!(has_more(Flavor::Mysql, "1:1-9,2:1-20", "1:1-5"));
+        assert!(!has_more(Flavor::Mysql, "1:1-9,2:1-20", "1:1-9"));
+    }
 
     fn missing(flavor: Flavor, own: &str, other: &str) -> (u64, String) {
         let parse = |text| Gtids::parse(flavor, text).unwrap();

@@ -154,6 +154,12 @@ impl State {
         self.executed.missing_from(&source.executed, self.id())
     }
 
+    /// True if only `source` still has transactions that this server once made, as after a return from an older disk.
+    /// Replication never brings them back: a replica drops what carries its own server ID, and reports no error.
+    pub(crate) fn lacks_own_transactions(&self, source: &Self) -> bool {
+        source.executed.has_more_of(self.id(), &self.executed)
+    }
+
     /// Returns the channel, if it last connected to `source`.
     pub(crate) fn channel_from(&self, source: &Self) -> Option<&Channel> {
         self.channel().filter(|channel| channel.source_id.as_deref() == Some(source.id()))
