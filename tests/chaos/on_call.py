@@ -54,7 +54,8 @@ class OnCall:
         commands = []
         for page in sorted(self.open.copy().values(), key=lambda page: -page.start):
             found = COMMAND.search(page.text)
-            if not found or now - page.start < READING:
+            # A page that tells how to stop a slow reprotect does not recommend it.
+            if not found or now - page.start < READING or f"To stop it: `{found[0]}" in page.text:
                 continue
             is_drastic = "--" in found[1].replace("--run", "") or found[1].startswith(("failover", "approve"))
             is_question = page.name.endswith("/question") or "conflict/" in page.name
@@ -62,9 +63,21 @@ class OnCall:
                 commands.append(found[1])
         return commands
 
+    def create_clusters_anew(self) -> None:
+        """The one advice that is no command of ours: nothing else replaces the data of Patroni's leader."""
+        now = self.record.now()
+        if any(condition.end is None for condition in self.record.conditions):
+            return
+        for page in self.open.copy().values():
+            found = re.search(r"member (\w+).*`patronictl remove`", page.text)
+            if found and page.name not in self.tried and self.daemons.database.create_anew(found[1]):
+                self.tried[page.name] = now
+                self.record.commands.append(Period(f"create the cluster in {found[1]} anew", now, self.record.now()))
+
     def answer_pages(self) -> None:
         while True:
             time.sleep(1)
+            self.create_clusters_anew()
             for line in self.recommended():
                 if self.record.now() - self.tried.get(line, -PATIENCE) >= PATIENCE:
                     self.run(line)

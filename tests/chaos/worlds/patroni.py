@@ -3,8 +3,10 @@
 import json
 import shutil
 import urllib.request
+from pathlib import Path
+from signal import SIGKILL
 
-from sites import ENVIRONMENT, ROOT, address, as_user, processes, spawn
+from sites import ENVIRONMENT, ROOT, address, as_user, processes, run, signal, spawn
 from timing import FACTOR, PATRONI_GRACE, duration
 
 from worlds.database import TIMEOUT, data
@@ -35,11 +37,11 @@ class Patroni(Postgres):
         self.follow_conditions(set())
         for region in self.regions:
             shutil.chown(ROOT / region, "postgres")
-            (ROOT / f"patroni-{region}.yml").write_text(json.dumps(self.configuration(region)))
+            (ROOT / f"patroni-{region}.yml").write_text(json.dumps(self.configuration(region, "east")))
             self.start_and_wait(region)
         self.administer("east", SCHEMA)
 
-    def configuration(self, region: str) -> dict:
+    def configuration(self, region: str, active: str) -> dict:
         parameters = {"shared_buffers": "8MB", "wal_keep_size": "64MB", "max_slot_wal_keep_size": "256MB"}
         # Patroni accepts no shorter `ttl`.
         dynamic = {
@@ -48,8 +50,8 @@ class Patroni(Postgres):
             "retry_timeout": 5,
             "postgresql": {"use_pg_rewind": True, "parameters": parameters},
         }
-        if region != "east":
-            dynamic["standby_cluster"] = {"host": address("east"), "port": self.port}
+        if region != active:
+            dynamic["standby_cluster"] = {"host": address(active), "port": self.port}
         return {
             "scope": "shop",
             "name": region,
@@ -85,3 +87,17 @@ class Patroni(Postgres):
         patch = json.dumps({"standby_cluster": None}).encode()
         request = urllib.request.Request(f"http://{address(region)}:8008/config", patch, method="PATCH")
         urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=TIMEOUT).close()
+
+    def create_anew(self, region: str) -> bool:
+        """Follows the page about a stalled rejoin. Returns false if the member's log does not say what the page asks for."""
+        log = Path(f"database-{region}.log").read_text()
+        if "Failed to rewind" not in log and "has already been removed" not in log:
+            return False
+        while processes(region, *self.programs):
+            signal(region, self.programs, SIGKILL)
+        # This is what `patronictl remove` does.
+        run("etcdctl", f"--endpoints={address(region)}:2479", "del", "--prefix", "/service/shop/")
+        shutil.rmtree(data(region))
+        (ROOT / f"patroni-{region}.yml").write_text(json.dumps(self.configuration(region, self.names.resolve())))
+        self.start(region)
+        return True

@@ -79,7 +79,7 @@ enum Overwrite {
 enum Next {
     Change(Change),
     Wait(String),
-    /// The leader is set to follow the source, and does not stream.
+    /// The cluster is set to follow the source, and does not stream.
     Stalled(String),
     Done,
 }
@@ -122,6 +122,18 @@ impl Survey {
             Some((_, failure)) => Next::Wait(failure.to_string()),
             None => Next::Change(Change::Finish),
         }
+    }
+}
+
+/// Returns the state of a cluster whose leader does not answer. A member keeps the lock while Patroni rewinds it, and
+/// loses it if it cannot start afterwards.
+fn without_leader(silent: &[(Member, Failure)], is_set_to_follow: bool) -> Next {
+    match (silent.iter().find(|(member, _)| member.is_leader), silent.first()) {
+        (Some((_, failure)), _) => Next::Wait(failure.to_string()),
+        (None, Some((member, _))) if is_set_to_follow => {
+            Next::Stalled(format!("the cluster has no leader, and member {} does not start", member.name))
+        }
+        (None, _) => Next::Wait("the cluster has no leader yet".into()),
     }
 }
 
@@ -239,8 +251,7 @@ impl Rejoin {
             return Ok(Next::Wait(format!("Patroni has not demoted member {name} yet")));
         }
         let Some(leader) = survey.leader() else {
-            let failure = survey.silent.iter().find(|(member, _)| member.is_leader).map(|(_, failure)| failure);
-            return Ok(Next::Wait(failure.map_or("the cluster has no leader yet".into(), ToString::to_string)));
+            return Ok(without_leader(&survey.silent, self.following_config(survey) == *config));
         };
         let Some(receipt) = survey.receipt() else {
             let needs_all = config.is_detached() && !self.discard;
@@ -268,7 +279,8 @@ impl Rejoin {
         }
         Ok(match (self.following_config(survey) == *config, leader.fork) {
             (false, _) => Next::Change(Change::Overwrite(Overwrite::Follow, receipt)),
-            (true, Some(_)) => Next::Wait(format!("Patroni has not rewound member {} yet", leader.member.name)),
+            // It answers, so no rewind is in progress.
+            (true, Some(_)) => Next::Stalled(format!("Patroni has not rewound member {}", leader.member.name)),
             (true, None) => {
                 Next::Stalled(format!("member {}: {}", leader.member.name, survey.stream_problem.unwrap_or_default()))
             }
@@ -450,9 +462,10 @@ impl TryAction for Rejoin {
             (Next::Change(change), _) => Verified::Lost { reason: format!("next: {}", change.describe()) },
             (Next::Wait(evidence), _) => Verified::NotYet { evidence },
             // Patroni refuses to reinitialize a leader.
-            (Next::Stalled(reason), _) => {
-                Verified::stalled(&reason, &format!("if its log says that the WAL was removed, {REBUILD}"))
-            }
+            (Next::Stalled(reason), _) => Verified::stalled(
+                &reason,
+                &format!("if its log says that pg_rewind failed or WAL was removed, {REBUILD}"),
+            ),
             (Next::Done, None) => Verified::yes(STREAMING),
             (Next::Done, Some(RejoinRecord { stranded, .. })) => Verified::Yes {
                 evidence: format!("{STREAMING}; {stranded}"),
@@ -463,5 +476,23 @@ impl TryAction for Rejoin {
 
     fn verify_interval(&self) -> Duration {
         Duration::from_secs(1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn member_that_has_lost_the_lock_and_does_not_start_is_a_stall() {
+        let silent = |role: &str| {
+            let member = json!({ "name": "east", "role": role, "api_url": "http://db:8008/patroni", "host": "db", "port": 5432 });
+            [(Member::from_api(&json!({ "members": [member] })).unwrap().remove(0), Failure::retryable("refused"))]
+        };
+        assert!(matches!(without_leader(&silent("replica"), true), Next::Stalled(_)));
+        assert!(matches!(without_leader(&silent("replica"), false), Next::Wait(_)));
+        assert!(matches!(without_leader(&silent("standby_leader"), true), Next::Wait(_)));
     }
 }
