@@ -4,7 +4,7 @@
 //! `single` tests one daemon in the full environment. `cluster` tests three daemons on a three-node etcd cluster.
 //!
 //! A test marked `#[ignore = "make faults"]`, here or elsewhere, is one of many that cover the same mechanism.
-//! `make faults` runs it. `make test` runs the unmarked tests of the same file.
+//! `make faults` runs it. CI runs the unmarked tests of the same file.
 
 mod cluster;
 mod single;
@@ -65,7 +65,7 @@ fn each_row_of_the_matrix_has_its_test() {
     }
 }
 
-/// `make faults` runs the tests listed in the matrix, so every test that `make test` skips needs a row.
+/// `make faults` runs the tests listed in the matrix, so every test that CI skips needs a row.
 #[test]
 fn ignored_tests_have_a_row_and_an_unignored_sibling() {
     let rows = matrix_rows();
@@ -81,6 +81,6 @@ fn ignored_tests_have_a_row_and_an_unignored_sibling() {
         }
         let (path, marks) = (path.display(), lines.iter().filter(|line| line.trim() == IGNORE_ATTRIBUTE).count());
         assert_eq!(marks, marked, "{path}: a test with the mark has no row in tests/faults/README.md");
-        assert!(marks == 0 || unmarked > 0, "{path}: `make test` runs none of its rows");
+        assert!(marks == 0 || unmarked > 0, "{path}: CI runs none of its rows");
     }
 }

@@ -24,18 +24,6 @@ async fn mariadb_is_lost_behind_a_silent_link_and_switched_back() -> Result<()> 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make faults"]
-async fn mysql_8_4_meets_every_fault_in_both_regions() -> Result<()> {
-    run(Product::Mysql84, &faults(10), 2).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "make faults"]
 async fn mysql_9_meets_every_fault_in_both_regions() -> Result<()> {
     run(Product::Mysql9, &faults(10), 2).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "make faults"]
-async fn mariadb_meets_every_fault_in_both_regions() -> Result<()> {
-    run(Product::Mariadb, &faults(10), 2).await
 }

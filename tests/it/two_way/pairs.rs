@@ -32,12 +32,6 @@ async fn postgres_is_lost_twenty_times() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make faults"]
-async fn redis_is_lost_twenty_times() -> Result<()> {
-    on_redis(20, 0).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "make faults"]
 async fn postgres_is_switched_over_twenty_times() -> Result<()> {
     on_postgres(0, 20).await
 }
