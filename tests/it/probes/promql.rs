@@ -28,10 +28,12 @@ fn promql_probe(url: &str, overrides: Value) -> Arc<dyn AnyProbe> {
 
 #[tokio::test]
 async fn value_is_compared_with_threshold() -> Result<()> {
-    let app = LocalApp::start("us-east-1").await?;
-    let large: String = (0..1500).map(|n| format!("large{{name=\"a-rather-long-name-{n}\"}} 1\n")).collect();
-    app.set_path("/metrics", metrics_response(&format!("figure 3\nseries{{n=\"a\"}} 1\nseries{{n=\"b\"}} 9\n{large}")));
-    let prometheus = Prometheus::start(&format!("127.0.0.1:{}", app.port()), None).await?;
+    // Stored samples, because one scrape that times out on a busy machine would mark every series as stale.
+    let at = jiff::Timestamp::now().as_second() - 1;
+    let large = (0..1500).map(|n| format!("large{{name=\"a-rather-long-name-{n}\"}} 1"));
+    let samples = ["figure 3", "series{n=\"a\"} 1", "series{n=\"b\"} 9"].map(String::from).into_iter().chain(large);
+    let history: String = samples.map(|sample| format!("{sample} {at}\n")).collect();
+    let prometheus = Prometheus::start_with_history(&format!("{history}# EOF\n")).await?;
     prometheus.wait_for(LONG_TIMEOUT, "figure", |value| value == 3.0).await?;
     // Users often write the URL with a trailing slash.
     let url = format!("{}/", prometheus.url());
