@@ -3,7 +3,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help build test test-simulator test-daemon lint sim mutants faults chaos fuzz packages from-source demo screenshots bench bench-detect bench-runtime bench-cost clean
+.PHONY: help build test test-long test-simulator test-daemon prepare-tests lint sim mutants faults chaos fuzz packages from-source demo screenshots bench bench-detect bench-runtime bench-cost clean
 export PATH := $(PATH):$(HOME)/.cargo/bin
 # Property tests try the same cases each time; another number tries others.
 export PROPTEST_RNG_SEED ?= 1
@@ -29,47 +29,64 @@ help: ## This list
 build: ## The optimized binary: target/release/failoverd
 	@cargo build --locked --release --bin failoverd
 
-test: ## Everything that CI runs: install counterparts, format, lint, all tests but the long ones of `make faults`
-	$(call phase,install,tests/fleet/install.sh)
+test: prepare-tests ## For each change: linters, unit and kernel tests, 1,000 seeds, and a round trip on each system
 	$(call phase,format,cargo fmt --all --check)
 	$(call phase,scripts,tests/lint/run.sh)
-	@cargo fetch --locked --quiet --target "$$(rustc --print host-tuple)"
-	@log=$$(mktemp); set -m; nice -n 19 $(MAKE) test-simulator >"$$log" 2>&1 & simulator=$$!; set +m; \
-	trap 'kill -- -$$simulator 2>/dev/null || true; rm -f "$$log"' EXIT; failed=0; \
-	$(MAKE) test-daemon || failed=$$?; wait $$simulator || failed=$$?; cat "$$log"; exit $$failed
+	$(call side_by_side,quick)
 
-# It runs in virtual time, so `make test` gives it the CPU time that the others leave while they wait.
-test-simulator: ## Of those, the simulator
-	$(call phase,simulator,SIM_SEEDS=10000 $(SIMULATOR) --quiet)
-
-test-daemon: ## Of those, all but the simulator
-	$(call phase,kubernetes,tests/fleet/kubernetes.sh >/dev/null)
-	$(call phase,lint and build,$(HUGE_PAGES) $(LINTED) cargo test $(CARGO_FLAGS) --all-targets --no-run)
-	$(call phase,tests,$(RUN_TESTS))
+test-long: prepare-tests ## The rest of what CI runs: the other tests on real servers, the whole simulator, the runbooks
+	$(call side_by_side,long)
 	$(call phase,dependencies,tests/deny.sh)
 	$(call phase,documentation,$(LINTED) cargo test $(CARGO_FLAGS) --doc --quiet)
+
+prepare-tests:
+	$(call phase,install,tests/fleet/install.sh)
+	$(call phase,kubernetes,tests/fleet/kubernetes.sh >/dev/null)
+	@cargo fetch --locked --quiet --target "$$(rustc --print host-tuple)"
+
+# $(call side_by_side,tier): the simulator runs in virtual time, so it gets the CPU time that the others leave.
+define side_by_side
+@log=$$(mktemp); set -m; nice -n 19 $(MAKE) test-simulator TIER=$(1) >"$$log" 2>&1 & simulator=$$!; set +m; \
+trap 'kill -- -$$simulator 2>/dev/null || true; rm -f "$$log"' EXIT; failed=0; \
+$(MAKE) test-daemon TIER=$(1) || failed=$$?; wait $$simulator || failed=$$?; cat "$$log"; exit $$failed
+endef
+
+TIER := all
+test-simulator: ## Of both, the simulator
+	$(call phase,simulator,$(if $(filter quick,$(TIER)),SIM_SEEDS=1000 $(SIMULATOR) seeds_hold,SIM_SEEDS=10000 $(SIMULATOR)) --quiet)
+
+test-daemon: ## Of both, the other tests
+	$(call phase,lint and build,$(HUGE_PAGES) $(LINTED) cargo test $(CARGO_FLAGS) --all-targets --no-run)
+	$(call phase,tests,$(RUN_TESTS))
 	@tests/it/slowest.py target/nextest/default/junit.xml
 
-# nextest kills a test that hangs; without it, one limit holds for all of them together. Most tests wait most of the time,
-# for an interval, a lease or a server, so that two share a core.
+# The tests of each tier, as filters of nextest. A new test on real servers belongs to the long one unless it is named here.
+ROUND_TRIPS := test(/^two_way::(pairs|mysql|patroni|cloudnativepg|sentinel::redis)/) + test(/^manual::/) \
+	+ test(every_aws_action_completes) + test(kube_contract::) + test(tutorial_fails_over)
+LONG_IN_VIRTUAL_TIME := binary(runbooks) + binary(model) + test(leadership_seeded::) + test(every_example_has_tests)
+FILTER_all := all()
+FILTER_quick := not (binary(it) + $(LONG_IN_VIRTUAL_TIME)) + (binary(it) & ($(ROUND_TRIPS)))
+FILTER_long := not ($(FILTER_quick))
+
+# nextest kills a test that hangs. Without it, one limit holds for all of them together, and the quick tier has only the
+# unit tests. Most tests wait most of the time, for an interval, a lease or a server, so that two share a core.
 RUN_TESTS = export $(LINTED); if cargo nextest --version >/dev/null 2>&1; \
-	then cargo nextest run $(TESTS) --no-fail-fast --test-threads $$((2 * $$(nproc))); \
-	else timeout --foreground 40m cargo test $(TESTS) --no-fail-fast; fi
+	then cargo nextest run $(TESTS) -E '$(FILTER_$(TIER))' --no-fail-fast --test-threads $$((2 * $$(nproc))); \
+	else timeout --foreground 40m cargo test $(if $(filter quick,$(TIER)),$(CARGO_FLAGS) --lib,$(TESTS)) --no-fail-fast; fi
 TESTS := $(CARGO_FLAGS) --lib --bins --tests
 
 # A folder of its own, because cargo locks the one that it builds in.
 SIMULATOR = CARGO_TARGET_DIR=$(or $(CARGO_TARGET_DIR),$(CURDIR)/target)/kernel $(HUGE_PAGES) $(LINTED) \
 	cargo test --locked --profile sim --package failoverd-kernel --features sabotage --test sim
 
-SEEDS ?= 10000
 sim: ## Seeds of faults against the real engine in virtual time: SEEDS=10000, on from FROM=0, or one with its trace: SEED=17
-	@$(if $(SEED),SIM_SEED=$(SEED) SIM_LINES=$(or $(LINES),400),SIM_SEEDS=$(SEEDS) SIM_FROM=$(or $(FROM),0)) \
+	@$(if $(SEED),SIM_SEED=$(SEED) SIM_LINES=$(or $(LINES),400),SIM_SEEDS=$(or $(SEEDS),10000) SIM_FROM=$(or $(FROM),0)) \
 	$(SIMULATOR) -- --nocapture $(if $(SEED),seeds_hold)
 
 mutants: ## Breaks what decides and what keeps the journal, one expression at a time: does a test notice? FILES="src/kernel/detect"
 	@tests/mutants/run.sh $(FILES)
 
-faults: ## The fault matrix on real processes (tests/faults/README.md), with all that `make test` leaves out
+faults: ## The fault matrix on real processes (tests/faults/README.md), with all that CI leaves out
 	@tests/fleet/install.sh
 	@tests/fleet/kubernetes.sh >/dev/null
 	@export $(LINTED); cargo test $(TESTS) --no-run; if cargo nextest --version >/dev/null 2>&1; then failed=0; \

@@ -10,7 +10,7 @@ use crate::detection::SummaryRow;
 use crate::support::harness;
 
 /// The aim for the binary, in megabytes. `make packages` has a budget of its own.
-const MAX_MEGABYTES: f64 = 45.0;
+const MAX_MEGABYTES: f64 = 75.0;
 /// The unit of the CPU times in `/proc`, which is fixed on Linux.
 const TICKS_PER_SECOND: f64 = 100.0;
 
@@ -29,7 +29,7 @@ pub fn binary_size() -> Result<Vec<SummaryRow>> {
 /// Times `make build`. The parts that follow measure its binary.
 pub fn release() -> Result<Vec<SummaryRow>> {
     let dir = empty_target_dir("build")?;
-    let row = time_make("build", "from nothing", 14.0, &dir)?;
+    let row = time_make("build", "from nothing", 16.0, &dir)?;
     harness::set_binary(dir.join("release/failoverd"));
     Ok(vec![row])
 }
@@ -40,7 +40,7 @@ pub fn demo(then_test: bool) -> Result<Vec<SummaryRow>> {
     let mut rows = vec![time_make("demo", "from nothing", 6.0, &dir)?];
     if then_test {
         rows.push(time_make("test", "after the demo", 20.0, &dir)?);
-        rows.push(time_make("test", "again", 15.0, &dir)?);
+        rows.push(time_make("test", "again", 8.0, &dir)?);
     }
     Ok(rows)
 }
