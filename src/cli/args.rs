@@ -16,7 +16,7 @@ pub use crate::compat::cli::args::*;
 
 /// Watches a primary region, decides by quorum and recovery objectives, and runs the disaster-recovery plan.
 #[derive(Clone, Debug, Parser)]
-#[command(name = "failoverd", version, help_template = help::TEMPLATE, after_help = help::AFTER_HELP, max_term_width = 100, disable_help_subcommand = true)]
+#[command(name = "failoverd", version = env!("FAILOVERD_BUILD_VERSION"), help_template = help::TEMPLATE, after_help = help::AFTER_HELP, max_term_width = 100, disable_help_subcommand = true)]
 pub struct Cli {
     /// What every verb takes.
     #[command(flatten)]

@@ -1,0 +1,53 @@
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  packages:
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    # Debian 12 sets the oldest glibc that the binary needs. Each package is installed and tried, which needs root.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
+      - uses: mamba-org/setup-micromamba@v2
+      - name: Compare the tag with the version
+        run: test "$GITHUB_REF_NAME" = "v$(cargo pkgid | sed 's/.*[#@]//')"
+      - name: Build, sign and try the packages
+        env:
+          KEY: ${{ secrets.SIGNING_KEY }}
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          (umask 077; printf '%s\n' "${KEY:?the secret SIGNING_KEY is not set}" > "$RUNNER_TEMP/key")
+          ssh-keygen -y -f "$RUNNER_TEMP/key" > "$RUNNER_TEMP/key.pub"
+          env -u KEY SIGNING_KEY="$RUNNER_TEMP/key" make packages
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages
+          path: target/dist-files
+          if-no-files-found: error
+
+  # Only this job may write, and it runs none of our dependencies' code.
+  draft:
+    needs: packages
+    runs-on: ubuntu-latest
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: packages
+      - env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "Read docs/upgrade.md first." ./*
