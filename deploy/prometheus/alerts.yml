@@ -16,6 +16,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
+          manual: "docs/on-call.md#the-daemon-needs-you"
           summary: "failoverd does not answer: nobody watches the primary region."
           action: "systemctl status failoverd; journalctl -u failoverd. Until it is back, fail over by the runbook."
 
@@ -24,6 +25,7 @@ groups:
         for: 30s
         labels: {severity: page}
         annotations:
+          manual: "docs/on-call.md#the-daemon-needs-you"
           summary: "failoverd's main loop has not come round for {{ $value | humanizeDuration }}."
           action: "The watchdog restarts it; if this goes on, restart it by hand."
 
@@ -31,6 +33,7 @@ groups:
         expr: failoverd_in_doubt == 1
         labels: {severity: page}
         annotations:
+          manual: "docs/on-call.md#the-daemon-needs-you"
           summary: "failoverd cannot trust its storage or its clock, and starts nothing new."
           action: "failoverd status says what is in doubt; look at the disk and the kernel's log."
 
@@ -39,6 +42,7 @@ groups:
         expr: failoverd_incident_open == 1 unless failoverd_incident_recovered == 1
         labels: {severity: page}
         annotations:
+          manual: "docs/on-call.md#a-service-is-down"
           summary: "Incident of scenario {{ $labels.scenario }}."
           action: "failoverd status; failoverd explain {{ $labels.scenario }}"
 
@@ -46,6 +50,7 @@ groups:
         expr: failoverd_decide_by_timestamp_seconds - time() < 120 and on (instance, scenario) failoverd_decision{decision="ask_approval"} == 1
         labels: {severity: page}
         annotations:
+          manual: "docs/on-call.md#you-are-asked-to-approve"
           summary: "{{ $labels.scenario }}: {{ $value | humanizeDuration }} are left to decide, or the RTO is missed."
           action: "failoverd approve, or failoverd deny."
 
@@ -54,6 +59,7 @@ groups:
         expr: time() > failoverd_deadline_timestamp_seconds
         labels: {severity: page}
         annotations:
+          manual: "docs/on-call.md#a-service-is-down"
           summary: "{{ $labels.scenario }}: the recovery-time objective is missed."
           action: "failoverd explain {{ $labels.scenario }}"
 
@@ -61,6 +67,7 @@ groups:
         expr: failoverd_run_parked == 1
         labels: {severity: page}
         annotations:
+          manual: "docs/on-call.md#a-run-has-stopped"
           summary: "A failover stands still half-way and waits for a person."
           action: "failoverd status names the step; then retry, skip or abort."
 
@@ -69,6 +76,7 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
+          manual: "docs/on-call.md#the-daemon-needs-you"
           summary: "{{ $value }} notices wait for the route {{ $labels.route }}: failoverd may be paging nobody."
           action: "failoverd status; look at the notify routes."
 
@@ -76,6 +84,7 @@ groups:
         expr: failoverd_response_overdue == 1 unless failoverd_incident_recovered == 1
         labels: {severity: page}
         annotations:
+          manual: "docs/on-call.md#nobody-has-responded"
           summary: "Nobody has answered the incident of {{ $labels.scenario }} within the time that its severity allows."
           action: "failoverd ack"
 
@@ -83,6 +92,7 @@ groups:
         expr: time() - failoverd_status_update_due_timestamp_seconds > 60
         labels: {severity: ticket}
         annotations:
+          manual: "docs/on-call.md#the-daemon-needs-you"
           summary: "{{ $labels.scenario }}: people wait for an update for {{ $value | humanizeDuration }}."
           action: "failoverd status; failoverd notices"
 
@@ -90,6 +100,7 @@ groups:
         expr: increase(failoverd_notifications_total{result="given_up"}[1h]) > 0
         labels: {severity: page}
         annotations:
+          manual: "docs/on-call.md#the-daemon-needs-you"
           summary: "A notice for the route {{ $labels.route }} was given up: somebody was not told."
           action: "failoverd notices"
 
@@ -97,6 +108,7 @@ groups:
         expr: failoverd_follow_ups_overdue > 0
         labels: {severity: ticket}
         annotations:
+          manual: "docs/on-call.md#a-task-is-open"
           summary: "{{ $value }} follow-ups of the kind {{ $labels.follow_up }} are overdue."
           action: "failoverd follow-up list; failoverd follow-up done INCIDENT {{ $labels.follow_up }}"
 
@@ -104,6 +116,7 @@ groups:
         expr: failoverd_health_switch < 0
         labels: {severity: page}
         annotations:
+          manual: "docs/on-call.md#the-daemon-needs-you"
           summary: "The setting of the health switch {{ $labels.switch }} cannot be read: checkers are answered 503."
           action: "The log names its file: put it right, or delete it to begin with its initial state."
 
@@ -112,6 +125,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
+          manual: "docs/on-call.md#a-probe-is-unknown-down-or-flapping"
           summary: "failoverd is cut off itself: it sees nothing and will not act."
           action: "Check the network of its host."
 
@@ -120,6 +134,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
+          manual: "docs/on-call.md#a-probe-is-unknown-down-or-flapping"
           summary: "Probe {{ $labels.probe }} has not been able to look for five minutes."
           action: "failoverd status names the cause; often a credential or a resolver."
 
@@ -128,6 +143,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
+          manual: "docs/on-call.md#a-probe-is-unknown-down-or-flapping"
           summary: "Probe {{ $labels.probe }} goes up and down again and again: a scenario that needs it to be down holds."
           action: "failoverd status; look at the target, and at the network to it."
 
@@ -136,6 +152,7 @@ groups:
         for: 2h
         labels: {severity: ticket}
         annotations:
+          manual: "docs/on-call.md#the-daemon-needs-you"
           summary: "failoverd has been paused for two hours: no failover will be started."
           action: "failoverd resume"
 
@@ -144,6 +161,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
+          manual: "docs/on-call.md#a-plan-is-not-ready"
           summary: "{{ $labels.scenario }}: the plan takes longer ({{ $value | humanizeDuration }}) than its RTO allows."
           action: "failoverd check; make the plan shorter, or the objective honest."
 
@@ -152,6 +170,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
+          manual: "docs/on-call.md#a-plan-is-not-ready"
           summary: "{{ $labels.scenario }}: by what runs and drills took, {{ $labels.plan }} recovers in {{ $value | humanizeDuration }}, which is above its RTO."
           action: "failoverd plan {{ $labels.plan }} names the steps; make them quicker, or the objective honest."
 
@@ -159,6 +178,7 @@ groups:
         expr: time() - failoverd_drill_last_timestamp_seconds{verdict="failed"} < 86400
         labels: {severity: ticket}
         annotations:
+          manual: "docs/on-call.md#a-run-has-started-or-failed"
           summary: "The drill of {{ $labels.plan }} on {{ $labels.target }} failed: the real thing may fail as well."
           action: "failoverd drill --list; failoverd runs RUN"
 
@@ -167,6 +187,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
+          manual: "docs/on-call.md#a-service-is-unprotected"
           summary: "{{ $labels.scenario }}: a failover now would lose {{ $value | humanizeDuration }} of data, above the RPO."
           action: "Look at the replication; an automatic failover would be held."
 
@@ -174,6 +195,7 @@ groups:
         expr: failoverd_two_primaries == 1
         labels: {severity: page}
         annotations:
+          manual: "docs/on-call.md#two-primaries"
           summary: "{{ $labels.scenario }}: two servers take writes, and what goes to one is missing on the other."
           action: "Fence one of them now; failoverd status names them."
 
@@ -181,6 +203,7 @@ groups:
         expr: increase(failoverd_loss_underpredicted_total[1h]) > 0
         labels: {severity: page}
         annotations:
+          manual: "docs/on-call.md#something-happened-once"
           summary: "A failover lost more data than was predicted."
           action: "Keep the old primary until somebody has looked at it; failoverd runs RUN has both figures."
 
@@ -188,6 +211,7 @@ groups:
         expr: changes(process_start_time_seconds[15m]) > 2 and on (job, instance) (process_start_time_seconds{job="failoverd"} or failoverd_build_info)
         labels: {severity: ticket}
         annotations:
+          manual: "docs/on-call.md#the-daemon-needs-you"
           summary: "failoverd restarted {{ $value }} times within 15 minutes."
           action: "journalctl -u failoverd"
 
@@ -195,6 +219,7 @@ groups:
         expr: increase(failoverd_config_reloads_total{result="refused"}[15m]) > 0
         labels: {severity: ticket}
         annotations:
+          manual: "docs/on-call.md#the-daemon-needs-you"
           summary: "A new configuration was refused; the old one stays in force."
           action: "failoverd check"
 
@@ -202,6 +227,7 @@ groups:
         expr: delta(failoverd_journal_records[1d]) > 5000
         labels: {severity: ticket}
         annotations:
+          manual: "docs/on-call.md#a-probe-is-unknown-down-or-flapping"
           summary: "The journal has grown by {{ $value | humanize }} records in a day: something changes all the time."
           action: "failoverd incidents shows what; often a probe that flaps."
 
@@ -210,6 +236,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
+          manual: "docs/on-call.md#the-daemon-needs-you"
           summary: "Writing the journal takes {{ $value | humanizeDuration }}: every step of a failover waits for it."
           action: "Look at the disk of the state directory."
 
@@ -219,6 +246,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
+          manual: "docs/on-call.md#a-service-is-unprotected"
           summary: "Service {{ $labels.service }} could not be failed over now."
           action: "failoverd status names the reason in its first line."
 
@@ -227,6 +255,7 @@ groups:
         for: 15m
         labels: {severity: ticket}
         annotations:
+          manual: "docs/on-call.md#a-plan-is-not-ready"
           summary: "Plan {{ $labels.plan }} could not be carried out now."
           action: "failoverd readiness {{ $labels.plan }}"
 
@@ -235,6 +264,7 @@ groups:
         for: 2h
         labels: {severity: ticket}
         annotations:
+          manual: "docs/on-call.md#a-plan-is-not-ready"
           summary: "For two hours nobody could tell whether plan {{ $labels.plan }} could be carried out."
           action: "failoverd readiness {{ $labels.plan }} names what could not be looked at; often a right."
 
@@ -243,6 +273,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
+          manual: "docs/on-call.md#a-plan-is-not-ready"
           summary: "Plan {{ $labels.plan }} was last looked at {{ $value | humanizeDuration }} ago."
           action: "failoverd readiness --now; with a longer readiness.every, change this alert."
 
@@ -251,6 +282,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
+          manual: "docs/on-call.md#the-cluster-needs-you"
           summary: "As {{ $labels.instance }} sees it, no member leads: no failover is started."
           action: "failoverd members; look at the etcd cluster."
 
@@ -259,5 +291,6 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
+          manual: "docs/on-call.md#the-cluster-needs-you"
           summary: "{{ $labels.instance }} cannot use the state store, and cannot take over."
           action: "failoverd members on that machine says why."

@@ -15,5 +15,6 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: a}
             exp_annotations:
+              manual: "docs/on-call.md#a-probe-is-unknown-down-or-flapping"
               summary: "The journal has grown by 14.4k records in a day: something changes all the time."
               action: "failoverd incidents shows what; often a probe that flaps."

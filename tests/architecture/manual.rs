@@ -1,5 +1,6 @@
 //! Rules for the README and the pages of the manual.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use regex::Regex;
@@ -51,4 +52,21 @@ fn readme_shows_the_ten_line_example() {
     let readme = std::fs::read_to_string(root.join("README.md")).unwrap();
     assert_eq!(example.lines().count(), 10);
     assert!(readme.contains(&format!("```toml\n{example}```")), "README.md differs from config/examples/shop.toml");
+}
+
+#[test]
+fn pages_and_alert_rules_name_sections_of_the_on_call_page() {
+    let page = crate::read("docs/on-call.md");
+    let sections: BTreeSet<String> =
+        page.lines().filter_map(|line| line.strip_prefix("## ")).map(heading_anchor).collect();
+    let find = |pattern: &str, text: &str| -> Vec<String> {
+        Regex::new(pattern).unwrap().captures_iter(text).map(|found| found[1].to_owned()).collect()
+    };
+    let of_pages = find(r#"=> "(.*)","#, &crate::read("src/daemon/delivery/on_call.rs"));
+    assert_eq!(BTreeSet::from_iter(of_pages), sections);
+
+    let rules = crate::read("deploy/prometheus/alerts.yml");
+    let of_rules = find(r#"manual: "docs/on-call.md#(.*)""#, &rules);
+    assert_eq!(of_rules.len(), rules.matches("- alert:").count(), "a rule names no section");
+    assert!(of_rules.iter().all(|section| sections.contains(section)), "{of_rules:?}");
 }

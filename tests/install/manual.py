@@ -16,7 +16,7 @@ from common import BINARY, PROJECT, WORK, has, run, until
 
 NOBODY = 65534
 # A reader repeats these until they show what the page shows.
-REPEATABLE = re.compile(r"redis-cli .* [gs]et |failoverd (services|status|explain)")
+REPEATABLE = re.compile(r"redis-cli .* [gs]et |failoverd (services|status|explain|readiness|notices)")
 FAST = """policy = { startup_grace = "1ms", tilt_for = "50ms" }
 defaults.probe = { interval = "200ms", timeout = "3s" }
 anchors.tcp = ["127.0.0.1:8002"]
@@ -33,6 +33,28 @@ traffic.health_switch.name = "{region}"
 listen = "127.0.0.1:9465"
 directory = "HOME"
 switches = { us-east-1.initially = "on", us-west-2.initially = "off" }
+"""
+# The tutorial's service, which the examples of many pages show.
+TUTORIAL_SERVICE = """notify.pager.webhook.url = "http://127.0.0.1:8002"
+[daemon]
+mode = "approve"
+failure_domain = "third"
+state = "sqlite:HOME/state.db"
+socket = "HOME/failoverd.sock"
+[services.shop]
+regions = ["east", "west"]
+rto = "15m"
+rpo = "10m"
+confirm_for = "1s"
+database.redis.url = { east = "redis://127.0.0.1:7001", west = "redis://127.0.0.1:7002" }
+"""
+PAGER = """import http.server, json
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        print(*json.loads(self.rfile.read(int(self.headers["content-length"]))).values(), flush=True)
+        self.send_response(204)
+        self.end_headers()
+http.server.ThreadingHTTPServer(("127.0.0.1", 8002), Handler).serve_forever()
 """
 
 
@@ -51,7 +73,8 @@ def fill(text: str, values: dict[str, str]) -> str:
 def pattern(shown: str) -> str:
     """Matches output as a page shows it. `…` is any text, and numbers with their units may differ."""
     parts = [re.escape(" ".join(part.split())) for part in shown.split("…")]
-    return re.sub(r"\d[\d.]*(\\ (ms|s|min)\b)?", r"\\d[\\d.]*( (ms|s|min))?", ".*".join(parts))
+    number = r"\d[\d.]*(\\ min\\ \d+\\ s\b|\\ (ms|s|min)\b)?"
+    return re.sub(number, r"\\d[\\d.]*( min \\d+ s| ms| s| min)?", ".*".join(parts))
 
 
 class Terminal:
@@ -121,6 +144,52 @@ class Terminal:
     def start_daemon(self) -> None:
         self.run("failoverd run 2>failoverd.log & daemon=$!")
         self.expect("failoverd services", "shop us-east-1 yes us-west-2 (ready)")
+
+    def start_redis(self, port: int, options: str = "") -> None:
+        self.run(f"redis-server --port {port} --dbfilename {port}.rdb --repl-diskless-sync-delay 0 {options} &>/dev/null &")
+        self.expect(f"redis-cli -p {port} ping", "PONG")
+
+    def start_tutorial_service(self) -> None:
+        self.add_failoverd()
+        self.write("failoverd.toml", FAST + TUTORIAL_SERVICE)
+        self.write("pager.py", PAGER)
+        self.run("python3 pager.py >pages 2>/dev/null &")
+        self.start_redis(7001)
+        self.start_redis(7002, "--replicaof 127.0.0.1 7001")
+        self.run("redis-cli -p 7001 set order:1 book; failoverd run 2>failoverd.log &")
+        self.expect("failoverd services", "shop east yes west (ready)")
+
+
+def examples(terminal: Terminal) -> None:
+    """Checks the examples of the pages that explain a subject: at rest, in an outage, and after it."""
+    terminal.start_tutorial_service()
+    in_outage, *at_rest = blocks("decisions", "console")
+    for page in ["services", "data-loss", "readiness", "notifications", "drills", "operations", "production"]:
+        at_rest += blocks(page, "console")
+    for block in at_rest:
+        terminal.follow(block)
+    terminal.run("redis-cli -p 7001 shutdown")
+    for block in [in_outage, *blocks("approvals", "console"), *blocks("switchover", "console")]:
+        terminal.follow(block)
+
+
+def on_call(terminal: Terminal) -> None:
+    terminal.start_tutorial_service()
+    down, question, returned, conflict = blocks("on-call", "text page")
+    explain, approve, reprotect, stay = blocks("on-call", "console")
+    terminal.run("redis-cli -p 7001 shutdown")
+    terminal.expect("cat pages", f"{down} … docs/on-call.md#a-service-is-down")
+    terminal.follow(explain)
+    terminal.expect("cat pages", question)
+    terminal.follow(approve)
+    terminal.start_redis(7001)
+    terminal.expect("cat pages", returned)
+    terminal.follow(reprotect)
+    terminal.expect("failoverd services", "east (ready)")
+    terminal.run("redis-cli -p 7001 replicaof no one")
+    terminal.expect("cat pages", conflict)
+    terminal.follow(stay)
+    terminal.expect("failoverd services", "shop west … east (ready)")
 
 
 def getting_started(terminal: Terminal) -> None:

@@ -62,6 +62,11 @@ async fn tutorial_fails_over_and_back_without_root() -> Result<()> {
 }
 
 #[tokio::test]
+async fn outputs_and_pages_are_as_the_manual_shows_them() -> Result<()> {
+    run_script("manual.py", |script| script.args(["examples", "on-call"])).await
+}
+
+#[tokio::test]
 async fn commands_of_the_how_to_pages_work() -> Result<()> {
     run_script("manual.py", |script| script.args(["ci", "manual-override", "monitoring", "quorum"])).await
 }

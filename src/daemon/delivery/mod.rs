@@ -6,6 +6,7 @@ pub(super) mod audit_anchors;
 pub(super) mod digest;
 pub(super) mod fatal_alert;
 pub(super) mod notices;
+mod on_call;
 pub(super) mod open_alerts;
 mod order;
 pub(super) mod receivers;

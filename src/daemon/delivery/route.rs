@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::on_call::add_manual_section;
 use kernel::model::{AlertStatus, Audience, Importance, Notice, NoticeKind};
 use providers::notify::NotifyFrom;
 use providers::sdk::traits::AnyNotifier;
@@ -80,6 +81,9 @@ impl Route {
                 // A regional event is one thread, but an approval link is valid only for the incident that it names.
                 notice.incident = situation.event.take().or(notice.incident);
             }
+        }
+        if self.audience == Audience::Internal {
+            add_manual_section(&mut notice);
         }
         // A receiver that does not get the end of every alert is not given their state.
         if !follows_incidents {

@@ -1,0 +1,32 @@
+//! Points the reader of a page to the section of the manual that explains it.
+
+use kernel::model::{AlertCause, AlertStatus, Importance, Notice};
+
+pub(super) fn add_manual_section(notice: &mut Notice) {
+    let alert = notice.alert();
+    if notice.importance == Importance::Page && alert.status == AlertStatus::Firing {
+        let separator = if notice.body.is_empty() || notice.body.ends_with('\n') { "" } else { "\n" };
+        notice.body += &format!("{separator}What to do: docs/on-call.md#{}", section(alert.key.cause));
+    }
+}
+
+fn section(cause: AlertCause) -> &'static str {
+    use AlertCause::*;
+    match cause {
+        Incident | Outage => "a-service-is-down",
+        Question => "you-are-asked-to-approve",
+        Escalation => "nobody-has-responded",
+        Stopped => "a-run-has-stopped",
+        Overdue => "a-run-is-late",
+        Run => "a-run-has-started-or-failed",
+        Task | Duty => "a-task-is-open",
+        TwoPrimaries => "two-primaries",
+        Conflict => "the-roles-are-in-conflict",
+        Blind | ProbeDown | Flapping => "a-probe-is-unknown-down-or-flapping",
+        Budget | Readiness => "a-plan-is-not-ready",
+        Protection => "a-service-is-unprotected",
+        Paused | Takeover | ConfigDrift | Clock | Store | NoLeader | Standalone => "the-cluster-needs-you",
+        ConfigRejected | StateInDoubt | Exited => "the-daemon-needs-you",
+        Event => "something-happened-once",
+    }
+}
