@@ -155,3 +155,38 @@ fn inconclusive(plan: &PlanName, at: WallTime, reason: &str) -> PlanReadinessVie
     let verdict = Readiness::Unknown { reason: reason.to_owned() };
     PlanReadinessView { plan: plan.clone(), at, verdict, findings: [0, 0, 1], later: 0, drift: 0, unchecked: u32::MAX }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn failing_plan_is_due_soon_and_then_ever_later() {
+        let plan: Plan = serde_json::from_value(json!({ "name": "failover", "steps": [] })).unwrap();
+        let mut results = Results::default();
+        let mut wait_after = |seconds: i64, verdict: Readiness| {
+            let checked = PlanReadiness {
+                plan: plan.name.clone(),
+                hash: plan.hash(),
+                at: WallTime(seconds * 1000),
+                took: kernel::model::HumanDuration::secs(0),
+                verdict,
+                steps: Vec::new(),
+                general: Vec::new(),
+                lost: Vec::new(),
+                proof: Vec::new(),
+                last_good: None,
+                drift: Vec::new(),
+            };
+            results.insert(&plan, checked);
+            (0..600).find(|wait| results.due_retries(WallTime((seconds + wait) * 1000)).next().is_some())
+        };
+        let failed = || Readiness::NotReady { reason: "it receives nothing".into() };
+        assert_eq!(wait_after(0, failed()), Some(10));
+        assert_eq!(wait_after(300, Readiness::Unknown { reason: "no answer".into() }), Some(100));
+        assert_eq!(wait_after(400, Readiness::Ready), None);
+        assert_eq!(wait_after(700, failed()), Some(10));
+    }
+}
