@@ -32,7 +32,7 @@
 //! | [`cli`] | subcommands |
 
 #![forbid(unsafe_code)]
-#![warn(missing_docs)]
+#![warn(missing_docs, unreachable_pub)]
 
 pub mod agent;
 pub mod api;

@@ -14,7 +14,7 @@ use providers::sdk::prober::{ProbeClients, ProbeContext};
 
 /// Builds each component once and drops it. This makes no external calls but reads the referenced certificates, so it
 /// is skipped when the configuration is validated on another machine.
-pub fn validate(file: &File, settings: &Settings, probes: &[LoadedProbe], report: &mut Report<'_>) {
+pub(super) fn validate(file: &File, settings: &Settings, probes: &[LoadedProbe], report: &mut Report<'_>) {
     if !report.inspects() || report.has_errors_below(&Path::default()) {
         return;
     }

@@ -1,6 +1,6 @@
 //! Former paths below `cli`.
 
-pub mod args {
+pub(crate) mod args {
     pub use crate::cli::args::CliCommand as Verb;
     pub use crate::cli::commands::history::{
         audit::AuditCommand as Audit, backtest::BacktestArgs as Backtest, matrix::MatrixArgs, replay::ReplayArgs,
@@ -44,7 +44,7 @@ pub mod init {
 pub mod readiness {
     pub use crate::cli::commands::operate::readiness::readiness;
 }
-pub mod render {
+pub(crate) mod render {
     pub mod backtest {
         pub use crate::cli::render::history::backtest::render_backtest;
     }
@@ -99,10 +99,10 @@ pub mod render {
     pub mod story {
         pub use crate::cli::render::setup::narrative::describe_scenarios as stories;
     }
-    pub mod style {
+    pub(crate) mod style {
         pub use crate::cli::render::style::{render_table as lines, sanitize as clean};
     }
-    pub mod time {
+    pub(crate) mod time {
         pub use crate::cli::render::time::{time_of_day as clock, timestamp as moment};
         pub use kernel::model::time_format::{format_span as span, format_whole_seconds as whole};
     }

@@ -221,7 +221,7 @@ pub mod layers {
         EMBEDDED_NAME, Layer, Layers, Location, Node, PREFIX, SyntaxError as TextFault, Variable, is_root_key, parse,
     };
 }
-pub mod lists {
+pub(crate) mod lists {
     pub use crate::config::lists::find_misplaced as in_place_of_tables;
 }
 pub mod path {
@@ -263,7 +263,7 @@ pub mod references {
         ExtractedReference as Taken, References, extract as take, restore as put_back,
     };
 }
-pub mod renamed {
+pub(crate) mod renamed {
     pub use crate::config::renamed::{DeprecatedKeyUse as Found, report_uses as tell};
 }
 pub mod report {

@@ -4,9 +4,9 @@
 #![allow(missing_docs, deprecated, clippy::all, reason = "each item is documented and linted under its present name")]
 
 pub mod actions;
-pub mod cli;
+pub(crate) mod cli;
 pub mod clients;
-pub mod config;
+pub(crate) mod config;
 pub mod control;
 pub mod core;
 mod methods;
@@ -15,19 +15,19 @@ pub mod notify;
 pub mod services;
 pub mod settings;
 
-pub mod backtest {
+pub(crate) mod backtest {
     pub use crate::backtest::BacktestError as Wrong;
     #[deprecated = "no longer part of the API"]
     pub fn moment(text: &str) -> Result<i64, String> {
         crate::backtest::parse_timestamp(text).map_err(|error| error.to_string())
     }
-    pub mod history {
+    pub(crate) mod history {
         pub use crate::backtest::history::MAX_POINTS as MOST_POINTS;
     }
-    pub mod labels {
+    pub(crate) mod labels {
         pub use crate::backtest::labels::filter_to_history as within;
     }
-    pub mod replay {
+    pub(crate) mod replay {
         pub use crate::backtest::replay::{
             Failover as Trip, PhaseOffset as Start, ReplayResult as Played, SimulatedIncident as Opened,
             play_with_offset as play_at,
@@ -38,20 +38,20 @@ pub mod backtest {
             };
         }
     }
-    pub mod report {
+    pub(crate) mod report {
         pub use crate::backtest::report::VariantResult as Tried;
     }
-    pub mod score {
+    pub(crate) mod score {
         pub use crate::backtest::score::{FailoverView as TripView, OutageResult as Judged, evaluate as judge};
     }
     pub mod source_own {
         pub use crate::backtest::source_daemon::expand as spread;
     }
-    pub mod sweep {
+    pub(crate) mod sweep {
         pub use crate::backtest::sweep::MAX_VARIANTS as MOST_VARIANTS;
     }
 }
-pub mod daemon {
+pub(crate) mod daemon {
     pub mod logging {
         pub use crate::daemon::telemetry::logging::{LogGuard, LoggingError, init};
     }
@@ -149,7 +149,7 @@ pub mod probing {
         };
     }
 }
-pub mod readiness {
+pub(crate) mod readiness {
     pub use crate::readiness::{
         Baseline as Kept, BaselineError as KeptError, PeerCertificates as Presented, ReadinessConfig as Subject,
         baseline_path as kept_path,
@@ -201,25 +201,25 @@ pub mod state {
         };
     }
 }
-pub mod vantage {
+pub(crate) mod vantage {
     pub mod ask {
         pub use crate::vantage::poll::{
             BallotError as Unheard, PollResult as Heard, Witness, client, poll_loop as keep_asking,
         };
     }
-    pub mod certs {
+    pub(crate) mod certs {
         pub use crate::vantage::certs::{CertificateFiles as Written, create_ca as authority};
     }
-    pub mod identity {
+    pub(crate) mod identity {
         pub use crate::vantage::identity::{CertificateSubject as Named, parse_subject as named};
     }
-    pub mod member {
+    pub(crate) mod member {
         pub use crate::vantage::member::{fetch_report as ask, poll_loop as keep_asking};
     }
-    pub mod serve {
+    pub(crate) mod serve {
         pub use crate::vantage::serve::{LIMITS as BOUNDS, LazyTlsStream as Handshaking};
     }
-    pub mod wire {
+    pub(crate) mod wire {
         pub use crate::vantage::wire::{
             MAX_REQUEST_BYTES as LONGEST_QUESTION, MAX_RESPONSE_BYTES as LONGEST, SIGNATURE_HEADER as SIGNATURE,
             random_id as random, sign_ballot as seal, verify_ballot as open,

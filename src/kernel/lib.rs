@@ -16,7 +16,7 @@
 //! | [`run`] | `Runs`: pre-failover check, steps, undo, drills |
 //! | [`engine`] | [`Engine`]: evaluation order, commands, views, cluster membership |
 
-#![warn(missing_docs)]
+#![warn(missing_docs, unreachable_pub)]
 // The journal may reject a record, and no caller may overlook that.
 #![deny(unused_must_use, clippy::let_underscore_must_use)]
 

@@ -6,7 +6,7 @@ use kernel::model::AwsRole;
 use providers::sdk::config::values::arn::Arn;
 
 /// Runs `collect` and attributes its permissions to `role`, or to failoverd's own role if it is `None`.
-pub fn collect_as(
+pub(super) fn collect_as(
     permissions: &mut Permissions,
     role: Option<&AwsRole>,
     requester: &str,
@@ -21,7 +21,7 @@ pub fn collect_as(
 }
 
 /// Prefix that marks a profile name used in place of a role ARN.
-pub const PROFILE_PREFIX: &str = "profile-";
+pub(super) const PROFILE_PREFIX: &str = "profile-";
 
 fn collect_as_profile(permissions: &mut Permissions, profile: Option<&str>, collect: impl FnOnce(&mut Permissions)) {
     let Some(profile) = profile else { return collect(permissions) };
@@ -42,7 +42,7 @@ fn collect_as_role(permissions: &mut Permissions, role: &str, collect: impl FnOn
 }
 
 /// Adds the permissions that readiness needs to simulate each role while assuming it.
-pub fn add_readiness_permissions(permissions: &mut Permissions) {
+pub(super) fn add_readiness_permissions(permissions: &mut Permissions) {
     for role in permissions.roles.keys().cloned().collect::<Vec<_>>() {
         let role_arn: Vec<Arn> = Arn::parse(&role).into_iter().collect();
         let required =

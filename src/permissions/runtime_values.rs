@@ -6,7 +6,7 @@ use kernel::model::{ActionSpec, Parameter, Reference};
 use providers::registry::possible_actions;
 
 /// Returns a note for each run-time value that affects the required permissions.
-pub fn notes(spec: &ActionSpec, parameters: &[Parameter], requester: &str) -> BTreeSet<String> {
+pub(super) fn notes(spec: &ActionSpec, parameters: &[Parameter], requester: &str) -> BTreeSet<String> {
     let unbound = |parameter: &Parameter| Parameter { one_of: Vec::new(), value: None, ..parameter.clone() };
     let unbound: Vec<Parameter> = parameters.iter().map(unbound).collect();
     let permissions = |spec: &ActionSpec| {

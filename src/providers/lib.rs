@@ -17,7 +17,7 @@
 //!
 //! A provider may use another one, but cycles are forbidden (`tests/architecture`).
 
-#![warn(missing_docs)]
+#![warn(missing_docs, unreachable_pub)]
 // Helpers that only the providers which were left out use.
 #![cfg_attr(not(feature = "all-providers"), allow(dead_code, unused_imports, unused_macros))]
 

@@ -67,7 +67,7 @@ fn redis_host(secret: &SecretText) -> Option<String> {
 }
 
 /// Returns all dependencies of a step that its parameters and files reveal.
-pub async fn step_dependencies(spec: &ActionSpec, clients: &Clients) -> Vec<Dependency> {
+pub(super) async fn step_dependencies(spec: &ActionSpec, clients: &Clients) -> Vec<Dependency> {
     let calls = ActionConfig::from_spec(spec).map(|action| action.needs().calls).unwrap_or_default();
     let mut dependencies = Vec::new();
     for server in calls {

@@ -3,6 +3,7 @@
 
 mod manual;
 mod modules;
+mod public_api;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -28,7 +28,7 @@ fn probe_is(probe: &str, is: ExpectedState) -> Condition {
 }
 
 /// Returns settings with one scenario that triggers on `api is down` and requires the backup to be up.
-pub fn settings() -> Settings {
+pub(crate) fn settings() -> Settings {
     let step = Step {
         name: "route".into(),
         after: Vec::new(),
@@ -99,7 +99,7 @@ pub fn settings() -> Settings {
 }
 
 /// Returns one sample of `probe` per second from 0 to `to`, down within the given spans of seconds.
-pub fn recorded_series(probe: &str, to: i64, down: &[(i64, i64)]) -> Series {
+pub(crate) fn recorded_series(probe: &str, to: i64, down: &[(i64, i64)]) -> Series {
     let points = (0..=to).map(|second| {
         let is_down = down.iter().any(|(from, to)| (*from..*to).contains(&second));
         let health = if is_down { Health::Down } else { Health::Up };

@@ -8,7 +8,7 @@ mod configuration;
 mod doc_tests;
 mod kinds;
 mod metrics;
-pub mod options;
+pub(crate) mod options;
 mod page;
 
 use std::path::Path;

@@ -10,7 +10,7 @@ use providers::registry::actions::FAMILIES;
 
 /// Rewrites each `{ step = S, output = "name" }` as a join of the static prefix and the suffix that is only known at
 /// run time.
-pub fn expand(tree: &mut Value) {
+pub(super) fn expand(tree: &mut Value) {
     let plans = tree.get_mut("plans").and_then(Value::as_object_mut);
     for steps in plans.into_iter().flat_map(|plans| plans.values_mut()).filter_map(|plan| plan.get_mut("steps")) {
         let Some(steps) = steps.as_object_mut() else { continue };

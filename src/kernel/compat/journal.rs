@@ -8,7 +8,7 @@ pub mod campaign {
         UnverifiedJournal as Unproven, may_campaign, verify_journal as proven,
     };
 }
-pub mod evidence {
+pub(crate) mod evidence {
     pub use crate::journal::evidence::MIN_SAMPLES as ENOUGH;
 }
 pub mod grades {

@@ -3,9 +3,9 @@
 
 #![allow(missing_docs, clippy::all, reason = "each item is documented and linted under its present name")]
 
-pub mod journal;
+pub(crate) mod journal;
 mod methods;
-pub mod model;
+pub(crate) mod model;
 mod renamed;
 
 pub use crate::detect::voting::ballot::{BallotRejection as Refused, BallotValidator as Juror};
@@ -21,7 +21,7 @@ pub mod brain {
         pub use crate::engine::recording::codec::{Frame, Writer, read};
     }
 }
-pub mod detect {
+pub(crate) mod detect {
     pub mod anchor {
         pub use crate::journal::anchor::{Anchor, AnchorStatus as Fit, verify_anchors as fit};
     }
@@ -31,13 +31,13 @@ pub mod detect {
         };
     }
 }
-pub mod event {
+pub(crate) mod event {
     pub use crate::event::ReceivedVote as PeerVoteOf;
     pub mod rights {
         pub use crate::event::permissions::{RULES, Rule, rule_for as rule_of};
     }
 }
-pub mod plan {
+pub(crate) mod plan {
     pub use crate::plan::recovery_schedule::{
         DelayedRecovery as Late, ScheduledRecovery as Back, delayed_recoveries as late_together,
         schedule_recoveries as back_together,
@@ -53,8 +53,8 @@ pub mod plan {
         };
     }
 }
-pub mod report {
-    pub mod incident {
+pub(crate) mod report {
+    pub(crate) mod incident {
         pub use crate::report::incident::{
             ChainedRecord as Linked, DecisionReport as Decided, ObjectiveResult as Measured,
         };
@@ -62,26 +62,26 @@ pub mod report {
     pub mod known {
         pub use crate::report::incident_context::IncidentContext as Known;
     }
-    pub mod matrix {
+    pub(crate) mod matrix {
         pub use crate::report::matrix::{Compliance as Standing, RecoveryTimes as Measured};
     }
-    pub mod readiness {
+    pub(crate) mod readiness {
         pub use crate::report::readiness::{
             PlanDependency as Need, ReadinessChange as Tell, check_quorum as no_quorum,
             defer_created_resources as excuse_what_is_made_before, discount_outage_findings as excuse_the_outage,
             lost_regions as lost, prove_independence as prove, readiness_change as tell,
         };
     }
-    pub mod slo {
+    pub(crate) mod slo {
         pub use crate::report::slo::{
             BudgetUsage as Burnt, budget_usage as burnt, format_percent as percent, format_window as days,
         };
     }
-    pub mod view {
+    pub(crate) mod view {
         pub use crate::report::view::ReadinessRequested as ReadinessAsked;
     }
 }
-pub mod run {
+pub(crate) mod run {
     pub mod drill {
         pub use crate::model::execution::drill::is_or_comes_from;
     }

@@ -12,7 +12,7 @@ pub use crate::model::response::declaration::Declaration as Declared;
 pub use crate::model::response::notice::ApprovalScope as AskedFor;
 pub use crate::model::response::severity::EscalationLevel as Rung;
 pub use crate::model::settings::LocalFailover as LowerLayers;
-pub mod access {
+pub(crate) mod access {
     pub use crate::model::access::user_name as person;
 }
 pub mod ballot {
@@ -45,7 +45,7 @@ pub mod histogram {
 pub mod loss {
     pub use crate::model::response::loss::{Divergence, PredictedLoss, Writes};
 }
-pub mod membership {
+pub(crate) mod membership {
     pub use crate::model::membership::StepDownReason as Resigned;
 }
 pub mod notice {
@@ -92,7 +92,7 @@ pub mod sample_run {
 pub mod schedule {
     pub use crate::model::execution::schedule::{BlackoutWindow as Blocked, Schedule};
 }
-pub mod settings {
+pub(crate) mod settings {
     pub use crate::model::settings::LocalFailover as LowerLayers;
 }
 pub mod severity {
@@ -108,13 +108,13 @@ pub mod step {
         Applied, CallOutcome, Observed, Outputs, Phase, StepCall, Urgency, Verified,
     };
 }
-pub mod syntax {
+pub(crate) mod syntax {
     pub use crate::model::syntax::Escaped as Written;
 }
 pub mod terms {
     pub use crate::model::execution::terms::{RunKind, StepEndKind as Ended, StepGuard, Terms};
 }
-pub mod text {
+pub(crate) mod text {
     pub use crate::model::text::{escape_line as line, escape_lines as lines};
     #[deprecated = "use `validate_note`"]
     pub fn note(note: Option<&str>) -> Result<(), String> {

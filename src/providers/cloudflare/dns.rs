@@ -32,7 +32,7 @@ const COMMENT_PREFIX: &str = "failoverd ";
 const MAX_COMMENT_CHARS: usize = 100;
 
 /// Points a record to another address, unless a newer epoch has written it.
-pub struct SetRecord {
+pub(crate) struct SetRecord {
     params: CloudflareDns,
     base_url: String,
     name: String,
@@ -111,7 +111,7 @@ impl SetRecord {
     ///
     /// # Errors
     /// Fails if the record would point nowhere (S6), or the zone ID or API URL is invalid.
-    pub fn new(params: CloudflareDns, clients: Arc<Clients>) -> Result<Self, ParameterError> {
+    pub(crate) fn new(params: CloudflareDns, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         let record = match params.record {
             RouteRecordType::A => "A",
             RouteRecordType::Aaaa => "AAAA",

@@ -57,7 +57,7 @@ pub struct CloudflareDns {
 }
 
 /// The default base URL of the Cloudflare API.
-pub const DEFAULT_API_URL: &str = "https://api.cloudflare.com/client/v4";
+pub(super) const DEFAULT_API_URL: &str = "https://api.cloudflare.com/client/v4";
 
 impl RequiredPermissions for CloudflareDns {
     const NEEDS: &'static [Requirement<Self>] = &[

@@ -55,7 +55,7 @@ impl ProbeParameters for DnsProbe {
 
 /// See [`DnsProbe`].
 #[derive(Debug)]
-pub struct Dns {
+pub(crate) struct Dns {
     name: Name,
     record: RecordType,
     expect: Vec<String>,
@@ -72,7 +72,7 @@ impl Dns {
     ///
     /// # Errors
     /// Fails if the name is not a domain name.
-    pub fn new(config: &DnsProbe) -> Result<Self, ProbeBuildError> {
+    pub(crate) fn new(config: &DnsProbe) -> Result<Self, ProbeBuildError> {
         let name = dns::parse_name(&config.name).map_err(|error| ProbeBuildError::new("name", error.to_string()))?;
         let is_txt = config.record == DnsRecordType::Txt;
         let parse_server = |text: &str| {

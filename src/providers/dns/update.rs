@@ -28,7 +28,7 @@ const DEFAULT_TTL: u32 = 60;
 const FUDGE: u16 = 300;
 
 /// Changes a record with a signed dynamic update, unless a newer epoch has written it.
-pub struct Update {
+pub(crate) struct Update {
     params: DnsUpdate,
     zone: Name,
     name: Name,
@@ -67,7 +67,7 @@ impl Update {
     ///
     /// # Errors
     /// Fails if a name or value is invalid, or if there are no values (S6).
-    pub fn new(params: DnsUpdate) -> Result<Self, ParameterError> {
+    pub(crate) fn new(params: DnsUpdate) -> Result<Self, ParameterError> {
         let (zone, name) = (dns::parse_name(&params.zone)?, dns::parse_name(&params.name)?);
         if !zone.zone_of(&name) {
             return Err(ParameterError::provider(RecordError::OutsideZone {

@@ -25,7 +25,7 @@ const MAX_LISTED: usize = 4;
 const SERVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Checks that every server returns the expected answer.
-pub struct Verify {
+pub(super) struct Verify {
     params: DnsVerify,
     name: Name,
     record: RecordType,
@@ -51,7 +51,7 @@ impl Verify {
     ///
     /// # Errors
     /// Fails if a name or server is invalid, or unless exactly one of `values` and `target` is set.
-    pub fn new(params: DnsVerify) -> Result<Self, ParameterError> {
+    pub(super) fn new(params: DnsVerify) -> Result<Self, ParameterError> {
         if params.target.is_some() != params.values.is_empty() {
             return Err(ParameterError::Constraint("give either `values` or `target`"));
         }

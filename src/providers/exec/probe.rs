@@ -29,7 +29,7 @@ use kernel::model::{Cause, CauseKind, Facts, HumanDuration, Observation};
 const MAX_OUTPUT_BYTES: usize = 64 * 1024;
 
 /// See [`ExecProbe`].
-pub struct Exec {
+pub(crate) struct Exec {
     command: Vec<String>,
     environment: BTreeMap<String, SecretText>,
     timeout: Duration,
@@ -41,7 +41,7 @@ impl Exec {
     ///
     /// # Errors
     /// Fails unless the command starts with an absolute path.
-    pub fn new(config: &ExecProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
+    pub(crate) fn new(config: &ExecProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         match config.command.first() {
             None => return Err(ProbeBuildError::new("command", "names no program")),
             Some(path) if !path.starts_with('/') => {

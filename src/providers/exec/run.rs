@@ -28,7 +28,7 @@ const MAX_EXCERPT_CHARS: usize = 200;
 
 /// Runs a program. An earlier attempt of the same step that is still running is detected through `/proc`, by an
 /// environment variable that all of its descendants inherit.
-pub struct Run {
+pub(super) struct Run {
     params: ExecRun,
 }
 
@@ -44,7 +44,7 @@ impl Run {
     ///
     /// # Errors
     /// Fails unless each command starts with an absolute path.
-    pub fn new(params: ExecRun) -> Result<Self, ParameterError> {
+    pub(super) fn new(params: ExecRun) -> Result<Self, ParameterError> {
         for argv in std::iter::once(&params.argv).chain(&params.observe) {
             match argv.first() {
                 None => return Err(ParameterError::Constraint("no program is named")),

@@ -82,7 +82,7 @@ impl ProbeParameters for GrpcProbe {
 }
 
 /// See [`GrpcProbe`].
-pub struct Grpc {
+pub(crate) struct Grpc {
     url: Url,
     origin: Uri,
     service: String,
@@ -100,7 +100,7 @@ impl Grpc {
     ///
     /// # Errors
     /// Returns an error that names the invalid parameter.
-    pub fn new(config: &GrpcProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
+    pub(crate) fn new(config: &GrpcProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         let invalid_url = |reason: &str| ProbeBuildError::new("url", reason);
         let url = parse_url(&config.url).map_err(invalid_url)?;
         if !matches!(url.path(), "" | "/") || url.query().is_some() || !url.username().is_empty() {

@@ -15,7 +15,7 @@ use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction,
 use kernel::model::{Applied, Observed, Verified};
 
 /// Sets a switch, unless a newer epoch has set it.
-pub struct SetSwitch {
+pub(super) struct SetSwitch {
     params: HealthSwitchSet,
     directory: PathBuf,
     clients: Arc<Clients>,
@@ -31,7 +31,7 @@ impl SetSwitch {
     ///
     /// # Errors
     /// Fails if the switch name is invalid.
-    pub fn new(params: HealthSwitchSet, clients: Arc<Clients>) -> Result<Self, ParameterError> {
+    pub(super) fn new(params: HealthSwitchSet, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         if !is_valid_name(&params.name) {
             return Err(ParameterError::provider(InvalidName(params.name)));
         }

@@ -72,7 +72,7 @@ impl ProbeParameters for HttpProbe {
 }
 
 /// See [`HttpProbe`].
-pub struct Http {
+pub(crate) struct Http {
     source: RequestSource,
     expect: Expect,
     client: Client,
@@ -109,7 +109,7 @@ impl Http {
     ///
     /// # Errors
     /// Returns an error that names the invalid parameter.
-    pub fn new(config: &HttpProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
+    pub(crate) fn new(config: &HttpProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         let template = Template::new(config)?;
         let client = build_client(config, context)?;
         let is_direct = client.proxy.is_none() && !client.http2 && !config.every_address;

@@ -68,7 +68,7 @@ impl ProbeParameters for HttpSequenceProbe {
 }
 
 /// See [`HttpSequenceProbe`].
-pub struct HttpSequence {
+pub(crate) struct HttpSequence {
     steps: Vec<Step>,
     max_latency: Option<HumanDuration>,
     client: Client,
@@ -97,7 +97,7 @@ impl HttpSequence {
     ///
     /// # Errors
     /// Returns an error that names the invalid parameter.
-    pub fn new(config: &HttpSequenceProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
+    pub(crate) fn new(config: &HttpSequenceProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         if config.steps.is_empty() || config.steps.len() > MAX_STEPS {
             return Err(ProbeBuildError::new("steps", format!("there must be 1 to {MAX_STEPS}")));
         }

@@ -50,7 +50,7 @@ impl ProbeParameters for IcmpProbe {
 }
 
 /// See [`IcmpProbe`].
-pub struct Icmp {
+pub(crate) struct Icmp {
     host: String,
     family: Option<IpFamily>,
     source: Option<IpAddr>,
@@ -62,7 +62,7 @@ impl Icmp {
     ///
     /// # Errors
     /// Fails if the host is not a name or an address.
-    pub fn new(config: &IcmpProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
+    pub(crate) fn new(config: &IcmpProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         if config.host.is_empty() || config.host.contains(|c: char| c.is_whitespace() || c == '/') {
             return Err(ProbeBuildError::new("host", format!("`{}` is not a name or an address", config.host)));
         }

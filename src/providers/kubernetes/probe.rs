@@ -43,7 +43,7 @@ impl AvailablePeak {
 }
 
 /// See [`KubernetesProbe`].
-pub struct Kubernetes {
+pub(crate) struct Kubernetes {
     session: Session,
     target: Target,
 }
@@ -60,7 +60,7 @@ impl Kubernetes {
     ///
     /// # Errors
     /// Names the invalid parameter.
-    pub fn new(config: &KubernetesProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
+    pub(crate) fn new(config: &KubernetesProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         let target = match (config.readyz, &config.deployment, &config.nodes_ready) {
             (true, None, None) => Target::Readyz { max_latency: config.max_latency },
             (false, Some(name), None) => {

@@ -103,6 +103,7 @@ impl ListRequest<'_> {
     }
 }
 
+#[expect(unreachable_pub, reason = "the check of released signatures takes this for PostgreSQL's public `Session`")]
 impl Session {
     /// Creates the session without reading any file.
     pub fn new(cluster: KubernetesCluster, context: &ProbeContext) -> Self {

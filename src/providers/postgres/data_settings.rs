@@ -275,7 +275,7 @@ pub struct PostgresCompareCounts {
 }
 
 /// Maximum number of tables that are counted.
-pub const MAX_TABLES: usize = 200;
+pub(super) const MAX_TABLES: usize = 200;
 
 impl PostgresCompareCounts {
     /// Validates a set of expected counts.

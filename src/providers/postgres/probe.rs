@@ -52,7 +52,7 @@ const SESSION_QUERY: &str = "SELECT system_identifier || ' ' || (has_table_privi
     AND has_function_privilege('pg_show_all_file_settings()', 'EXECUTE')) FROM pg_control_system()";
 
 /// See [`PostgresProbe`].
-pub struct Postgres {
+pub(crate) struct Postgres {
     url: SecretText,
     expect: Option<Role>,
     query: Option<String>,
@@ -118,7 +118,7 @@ impl Postgres {
     ///
     /// # Errors
     /// Names the invalid parameter.
-    pub fn new(config: &PostgresProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
+    pub(crate) fn new(config: &PostgresProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         if let SecretText::Plain(text) = &config.url {
             Address::parse(text, config.ca_file.as_deref()).map_err(|reason| ProbeBuildError::new("url", reason))?;
         }

@@ -486,7 +486,7 @@ pub(crate) fn check_table_name(report: &mut Report<'_>, at: &Path, name: &str) {
 }
 
 /// True if the name is one identifier, or two separated by a dot.
-pub fn is_table_name(name: &str) -> bool {
+pub(super) fn is_table_name(name: &str) -> bool {
     let parts: Vec<&str> = name.split('.').collect();
     let is_valid = |part: &&str| {
         !part.is_empty() && part.len() <= 63 && !part.contains(|c: char| c.is_control() || c == '"' || c == '\'')

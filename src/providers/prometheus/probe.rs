@@ -50,7 +50,7 @@ impl ProbeParameters for PromqlProbe {
 }
 
 /// See [`PromqlProbe`].
-pub struct Promql {
+pub(crate) struct Promql {
     url: SecretText,
     headers: Vec<(HeaderName, SecretText)>,
     clients: Arc<Clients>,
@@ -98,7 +98,7 @@ impl Promql {
     ///
     /// # Errors
     /// Names the invalid parameter.
-    pub fn new(config: &PromqlProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
+    pub(crate) fn new(config: &PromqlProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         if let SecretText::Plain(text) = &config.url {
             parse_url(text).map_err(|reason| ProbeBuildError::new("url", reason))?;
         }

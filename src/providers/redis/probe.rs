@@ -47,7 +47,7 @@ const GREETING_TIMEOUT: Duration = Duration::from_millis(300);
 const CLUSTER_SLOTS: u64 = 16_384;
 
 /// See [`RedisProbe`].
-pub struct Redis {
+pub(crate) struct Redis {
     url: SecretText,
     expect: Option<Role>,
     max_lag: Option<HumanDuration>,
@@ -84,7 +84,7 @@ impl Redis {
     ///
     /// # Errors
     /// Names the invalid parameter.
-    pub fn new(config: &RedisProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
+    pub(crate) fn new(config: &RedisProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         if let SecretText::Plain(text) = &config.url {
             Address::parse(text).map_err(|reason| ProbeBuildError::new("url", reason))?;
         }

@@ -80,7 +80,7 @@ fn values_of_kind(kind: ParameterKind) -> Vec<Value> {
 }
 
 /// Collects the names of the plan parameters that a reference uses.
-pub fn collect_parameter_names(reference: &Reference, names: &mut BTreeSet<String>) {
+pub(super) fn collect_parameter_names(reference: &Reference, names: &mut BTreeSet<String>) {
     match reference {
         Reference::Parameter(name) => {
             names.insert(name.clone());

@@ -44,7 +44,7 @@ impl ProbeParameters for TcpProbe {
 }
 
 /// See [`TcpProbe`].
-pub struct Tcp {
+pub(crate) struct Tcp {
     host: String,
     port: u16,
     resolver: Arc<NameResolver>,
@@ -86,7 +86,7 @@ impl Tcp {
     ///
     /// # Errors
     /// Fails if the address is not `host:port`.
-    pub fn new(config: &TcpProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
+    pub(crate) fn new(config: &TcpProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         let (host, port) = split_host_port(&config.address).ok_or_else(|| {
             ProbeBuildError::new(
                 "address",

@@ -52,7 +52,7 @@ impl ProbeParameters for TlsProbe {
 }
 
 /// See [`TlsProbe`].
-pub struct Tls {
+pub(crate) struct Tls {
     host: String,
     port: u16,
     name: ServerName<'static>,
@@ -70,7 +70,7 @@ impl Tls {
     ///
     /// # Errors
     /// Returns an error that names the invalid parameter.
-    pub fn new(config: &TlsProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
+    pub(crate) fn new(config: &TlsProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         let (host, port) = split_host_port(&config.address).ok_or_else(|| {
             let text = format!("`{}` is not host:port, for example api.example:443", config.address);
             ProbeBuildError::new("address", text)

@@ -24,7 +24,7 @@ use kernel::model::{CauseKind, HumanDuration, Observation};
 const MAX_BACKUPS: usize = 5000;
 
 /// See [`VeleroAgeProbe`].
-pub struct VeleroAge {
+pub(crate) struct VeleroAge {
     session: Session,
     path: String,
     selector: Option<String>,
@@ -36,7 +36,7 @@ impl VeleroAge {
     ///
     /// # Errors
     /// Names the invalid parameter.
-    pub fn new(config: &VeleroAgeProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
+    pub(crate) fn new(config: &VeleroAgeProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         let namespace = path_segment(&config.namespace)
             .ok_or_else(|| ProbeBuildError::new("namespace", "is not the name of a namespace"))?;
         let selector = match (&config.schedule, &config.selector) {

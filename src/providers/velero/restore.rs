@@ -19,7 +19,7 @@ use crate::velero::client::{NewestBackup, SCHEDULE_LABEL};
 use kernel::model::{Applied, Observed, Outputs, Verified};
 
 /// Restores a Backup once per run.
-pub struct Restore {
+pub(super) struct Restore {
     cluster: Cluster,
     params: VeleroRestore,
 }
@@ -41,7 +41,7 @@ impl Restore {
     ///
     /// # Errors
     /// Fails unless exactly one of `schedule` and `backup` is set.
-    pub fn new(params: VeleroRestore, clients: Arc<Clients>) -> Result<Self, ParameterError> {
+    pub(super) fn new(params: VeleroRestore, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         if params.schedule.is_some() == params.backup.is_some() {
             return Err(ParameterError::Constraint("set exactly one of `schedule` and `backup`"));
         }

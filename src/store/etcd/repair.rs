@@ -20,7 +20,7 @@ use kernel::journal::cluster::restore::Copies;
 /// # Errors
 /// Returns [`EtcdError`] if a request fails. Some records may have been restored by then, and the next attempt restores
 /// the rest.
-pub async fn restore_missing_records(
+pub(super) async fn restore_missing_records(
     shared: &Shared,
     replica: &SqliteJournal,
     snapshot: &ClusterSnapshot,

@@ -15,7 +15,7 @@ const PAGE_SIZE: i64 = 100;
 
 /// An error replicating the journal from etcd.
 #[derive(Debug, thiserror::Error)]
-pub enum ReplicationError {
+pub(super) enum ReplicationError {
     /// The request to etcd failed.
     #[error(transparent)]
     Unreachable(#[from] EtcdError),
@@ -37,17 +37,17 @@ pub enum ReplicationError {
 }
 
 /// Encodes the value of the tail key: the last record's sequence number and checksum.
-pub fn encode_tail(tail: &Tail) -> String {
+pub(super) fn encode_tail(tail: &Tail) -> String {
     format!("{} {}", tail.seq, tail.checksum)
 }
 
 /// Parses the sequence number from the value of the tail key.
-pub fn parse_tail_seq(value: &[u8]) -> Option<u64> {
+pub(super) fn parse_tail_seq(value: &[u8]) -> Option<u64> {
     std::str::from_utf8(value).ok()?.split(' ').next()?.parse().ok()
 }
 
 /// Encodes a row as the value of its key.
-pub fn encode_row(row: &Row) -> String {
+pub(super) fn encode_row(row: &Row) -> String {
     serde_json::json!({ "at": row.at, "entry": row.entry, "checksum": row.checksum }).to_string()
 }
 
@@ -75,7 +75,7 @@ fn decode_row(seq: u64, value: &[u8]) -> Result<Row, RowError> {
 ///
 /// # Errors
 /// Returns [`ReplicationError`] on failure, in which case no records are returned.
-pub async fn next_page(
+pub(super) async fn next_page(
     client: &EtcdClient,
     keys: &Keys,
     tail: &Tail,

@@ -26,21 +26,21 @@ async fn transact(shared: &Shared, transaction: Txn) -> Result<bool, EtcdError> 
 }
 
 /// Registers this member for as long as its lease lasts.
-pub async fn register_member(shared: &Shared, member: &MemberInfo, lease: i64) -> Result<(), EtcdError> {
+pub(super) async fn register_member(shared: &Shared, member: &MemberInfo, lease: i64) -> Result<(), EtcdError> {
     let (key, json) = (shared.keys.member(member.name.as_str()), serde_json::to_vec(member).unwrap_or_default());
     let put = Op::put_leased(key, json, lease);
     transact(shared, Txn::new(Vec::new(), vec![put])).await.map(drop)
 }
 
 /// Acquires leadership if there is no leader.
-pub async fn campaign(shared: &Shared, name: &VantageId, lease: i64) -> Result<(), EtcdError> {
+pub(super) async fn campaign(shared: &Shared, name: &VantageId, lease: i64) -> Result<(), EtcdError> {
     let no_leader = Compare::created(shared.keys.leader(), 0);
     let put = Op::put_leased(shared.keys.leader(), name.as_str(), lease);
     transact(shared, Txn::new(vec![no_leader], vec![put])).await.map(drop)
 }
 
 /// Resigns leadership of `term`, optionally naming a successor.
-pub async fn resign(shared: &Shared, term: Term, successor: Option<&VantageId>) -> Result<(), EtcdError> {
+pub(super) async fn resign(shared: &Shared, term: Term, successor: Option<&VantageId>) -> Result<(), EtcdError> {
     let is_our_term = Compare::created(shared.keys.leader(), term_revision(term));
     let mut changes = vec![Op::delete(shared.keys.leader())];
     if let Some(successor) = successor {
@@ -53,7 +53,7 @@ pub async fn resign(shared: &Shared, term: Term, successor: Option<&VantageId>) 
 }
 
 /// Raises the journal schema version to the highest that all live members support.
-pub async fn raise_schema(shared: &Shared, term: Term, snapshot: &ClusterSnapshot) -> Result<(), EtcdError> {
+pub(super) async fn raise_schema(shared: &Shared, term: Term, snapshot: &ClusterSnapshot) -> Result<(), EtcdError> {
     let common = snapshot.members.iter().map(|member| member.schema).chain([shared.local_member.schema]).min();
     let Some(common) = common else { return Ok(()) };
     // That version is set by the first record that needs it.
@@ -67,14 +67,14 @@ pub async fn raise_schema(shared: &Shared, term: Term, snapshot: &ClusterSnapsho
 }
 
 /// Claims a forwarded request by deleting it. Returns `false` if it is already gone.
-pub async fn claim(shared: &Shared, id: &str) -> Result<bool, EtcdError> {
+pub(super) async fn claim(shared: &Shared, id: &str) -> Result<bool, EtcdError> {
     let exists = Compare::exists(shared.keys.request(id));
     let delete = Op::delete(shared.keys.request(id));
     transact(shared, Txn::new(vec![exists], vec![delete])).await
 }
 
 /// Publishes the reply to a forwarded command.
-pub async fn send_reply(shared: &Shared, id: &str, reply: &Reply) {
+pub(super) async fn send_reply(shared: &Shared, id: &str, reply: &Reply) {
     let json = serde_json::to_vec(reply).unwrap_or_default();
     if let Err(reason) = put_with_ttl(shared, shared.keys.reply(id), json).await {
         tracing::warn!(why = %reason, id, "the result of a forwarded command could not be returned");
@@ -88,7 +88,7 @@ async fn put_with_ttl(shared: &Shared, key: String, value: Vec<u8>) -> Result<()
 }
 
 /// Forwards a command to the leader and waits for the reply.
-pub async fn forward(shared: Arc<Shared>, request: ForwardedRequest) -> Reply {
+pub(super) async fn forward(shared: Arc<Shared>, request: ForwardedRequest) -> Reply {
     let runtime = shared.runtime.clone();
     let task =
         runtime.spawn(async move { tokio::time::timeout(REPLY_TIMEOUT, send_and_wait(&shared, &request)).await });
@@ -115,7 +115,7 @@ async fn put_request(shared: &Shared, request: &ForwardedRequest) -> Result<(), 
 }
 
 /// Forwards a request without waiting for a reply.
-pub async fn forward_detached(shared: &Shared, request: &ForwardedRequest) {
+pub(super) async fn forward_detached(shared: &Shared, request: &ForwardedRequest) {
     if let Err(reason) = put_request(shared, request).await {
         tracing::warn!(why = %reason, by = request.by, "a refusal could not be forwarded to the leader");
     }

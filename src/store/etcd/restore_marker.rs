@@ -12,7 +12,7 @@ use kernel::journal::cluster::restore::{Position, RESTORED, is_restored};
 ///
 /// # Errors
 /// Returns [`EtcdError`] if a request fails.
-pub async fn was_restored(shared: &Shared, snapshot: &ClusterSnapshot) -> Result<bool, EtcdError> {
+pub(super) async fn was_restored(shared: &Shared, snapshot: &ClusterSnapshot) -> Result<bool, EtcdError> {
     let Some(key) = &snapshot.mark else { return Ok(false) };
     let marker =
         Position { revision: key.mod_revision.unsigned_abs(), index: parse_tail_seq(&key.value).unwrap_or(RESTORED) };
@@ -30,7 +30,7 @@ pub async fn was_restored(shared: &Shared, snapshot: &ClusterSnapshot) -> Result
 ///
 /// # Errors
 /// Returns [`EtcdError`] if a request fails.
-pub async fn confirm_complete(shared: &Shared, snapshot: &ClusterSnapshot) -> Result<(), EtcdError> {
+pub(super) async fn confirm_complete(shared: &Shared, snapshot: &ClusterSnapshot) -> Result<(), EtcdError> {
     match shared.remote.position().await? {
         Some(current) => write_marker(shared, snapshot, current.index).await,
         None if snapshot.mark.is_some() => write_marker(shared, snapshot, 0).await,

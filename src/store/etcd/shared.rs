@@ -19,7 +19,7 @@ use kernel::journal::cluster::peers::Peers;
 use kernel::model::{MonoTime, Term, VantageId};
 
 /// State shared by the handles of one member.
-pub struct Shared {
+pub(super) struct Shared {
     pub(super) remote: EtcdClient,
     pub(super) keys: Keys,
     pub(super) lease: Mutex<Lease>,

@@ -15,7 +15,7 @@ const MAX_MEMBERS: i64 = 64;
 
 /// The election keys at one revision.
 #[derive(Debug, Default)]
-pub struct ClusterSnapshot {
+pub(super) struct ClusterSnapshot {
     /// The leader key.
     pub leader: Option<KeyValue>,
     /// The key that names the designated next leader.
@@ -36,7 +36,7 @@ pub struct ClusterSnapshot {
 
 impl ClusterSnapshot {
     /// Returns the number of records that each member reports having.
-    pub fn replica_lengths(&self) -> BTreeMap<VantageId, u64> {
+    pub(super) fn replica_lengths(&self) -> BTreeMap<VantageId, u64> {
         self.members.iter().map(|member| (member.name.clone(), member.records)).collect()
     }
 }
@@ -45,7 +45,7 @@ impl ClusterSnapshot {
 ///
 /// # Errors
 /// Returns [`EtcdError`] if the request fails.
-pub async fn fetch_snapshot(remote: &EtcdClient, keys: &Keys) -> Result<ClusterSnapshot, EtcdError> {
+pub(super) async fn fetch_snapshot(remote: &EtcdClient, keys: &Keys) -> Result<ClusterSnapshot, EtcdError> {
     let reads = Txn::new(
         Vec::new(),
         vec![

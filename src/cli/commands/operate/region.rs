@@ -288,7 +288,7 @@ fn format_impact_table(context: &Context, scenarios: &[&ScenarioView]) -> String
 ///
 /// # Errors
 /// Returns a [`Failure`], with exit code 1 if a step of any plan would block a run.
-pub async fn plan(global: &Global, scope: &RegionArgs, timeout: Duration) -> Result<(), Failure> {
+pub(crate) async fn plan(global: &Global, scope: &RegionArgs, timeout: Duration) -> Result<(), Failure> {
     let loaded = load_with_roles(global).await?;
     let settings = &loaded.settings;
     let region_name = scope.region.as_deref().unwrap_or_default();

@@ -43,7 +43,7 @@ const BUILTIN_ACTIONS: [(&str, &str); 5] = [
 ///
 /// # Errors
 /// Returns a [`Failure`] if there is no such action.
-pub fn run(json: bool, name: Option<&str>) -> Result<(), Failure> {
+pub(crate) fn run(json: bool, name: Option<&str>) -> Result<(), Failure> {
     let schema = schemars::schema_for!(ActionConfig).to_value();
     match name {
         None if json => print_json(&KINDS.iter().map(|kind| action_page(&schema, kind)).collect::<Vec<_>>()),
@@ -63,7 +63,7 @@ pub fn run(json: bool, name: Option<&str>) -> Result<(), Failure> {
 ///
 /// # Errors
 /// Returns a [`Failure`] if the output cannot be written.
-pub fn print_permissions(json: bool) -> Result<(), Failure> {
+pub(crate) fn print_permissions(json: bool) -> Result<(), Failure> {
     let schema = schemars::schema_for!(ActionConfig).to_value();
     let pages: Vec<Page> = KINDS.iter().map(|kind| action_page(&schema, kind)).collect();
     if json {

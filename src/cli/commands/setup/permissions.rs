@@ -121,7 +121,7 @@ fn load_permissions(
 ///
 /// # Errors
 /// Returns a [`Failure`] if the configuration has errors or there is no such policy.
-pub fn iam(global: &Global, args: &IamArgs) -> Result<(), Failure> {
+pub(crate) fn iam(global: &Global, args: &IamArgs) -> Result<(), Failure> {
     let (permissions, loaded) = load_permissions(global, args.file.as_ref(), Some(args))?;
     if args.cloudformation {
         return print_json(&crate::permissions::cloudformation::template(&permissions, &loaded.file));
@@ -144,7 +144,7 @@ pub fn iam(global: &Global, args: &IamArgs) -> Result<(), Failure> {
 ///
 /// # Errors
 /// Returns a [`Failure`] if the configuration has errors or there is no such cluster.
-pub fn rbac(global: &Global, args: &RbacArgs) -> Result<(), Failure> {
+pub(crate) fn rbac(global: &Global, args: &RbacArgs) -> Result<(), Failure> {
     let (permissions, loaded) = load_permissions(global, args.file.as_ref(), None)?;
     let (namespace, name) = args.service_account.clone();
     let subject = args.group.clone().map_or(Subject::Account { namespace, name }, Subject::Group);

@@ -43,7 +43,7 @@ struct NestedTable {
 ///
 /// # Errors
 /// Returns a [`Failure`] if there is no such kind.
-pub fn run(json: bool, kind: Option<&str>) -> Result<(), Failure> {
+pub(crate) fn run(json: bool, kind: Option<&str>) -> Result<(), Failure> {
     let pages = all_pages();
     match kind {
         None if json => print_json(&pages),

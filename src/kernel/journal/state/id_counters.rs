@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// The next number for each id prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct IdCounters(BTreeMap<String, u64>);
+pub(crate) struct IdCounters(BTreeMap<String, u64>);
 
 impl IdCounters {
     /// Records that `id` has been assigned.

@@ -25,7 +25,7 @@ const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Each phase starts at the endpoint that last worked, and moves to the next one if a read or write fails. After an
 /// unknown outcome, the states are read through the next endpoint before the change is sent again (S8).
 /// <https://docs.aws.amazon.com/r53recovery/latest/dg/routing-control.update.api.html>
-pub struct SetRoutingControls {
+pub(crate) struct SetRoutingControls {
     params: ArcRoutingControl,
     clients: Arc<Clients>,
 }
@@ -43,7 +43,7 @@ impl SetRoutingControls {
     ///
     /// # Errors
     /// Fails if there is no endpoint, or if there are too few or too many controls.
-    pub fn new(params: ArcRoutingControl, clients: Arc<Clients>) -> Result<Self, ParameterError> {
+    pub(crate) fn new(params: ArcRoutingControl, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         if params.endpoints.is_empty() {
             return Err(ParameterError::Constraint("no endpoint is named"));
         }

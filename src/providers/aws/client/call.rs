@@ -14,7 +14,7 @@ use crate::sdk::failure::{Failure, WriteFailure};
 use crate::sdk::traits::Permit;
 
 mod sealed {
-    pub trait Sealed {}
+    pub(crate) trait Sealed {}
 }
 
 /// The output of an operation that changes nothing: `Describe…`, `List…`, `Get…`, `Head…` or `Simulate…`.

@@ -50,7 +50,7 @@ impl ProbeParameters for CloudwatchProbe {
 }
 
 /// See [`CloudwatchProbe`].
-pub struct Cloudwatch {
+pub(crate) struct Cloudwatch {
     account: AwsProbeClient,
     config: CloudwatchProbe,
     period: Duration,
@@ -61,7 +61,7 @@ impl Cloudwatch {
     ///
     /// # Errors
     /// Fails if there is no metric or the period is invalid.
-    pub fn new(config: &CloudwatchProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
+    pub(crate) fn new(config: &CloudwatchProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         let invalid = |field: &str, reason: &str| ProbeBuildError::new(field, reason);
         let first = config.metrics.first().ok_or_else(|| invalid("metrics", "there is no metric"))?;
         let period = first.period.get();

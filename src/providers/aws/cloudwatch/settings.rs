@@ -204,4 +204,4 @@ impl RequiredPermissions for CloudwatchProbe {
 }
 
 /// The query ID of the expression's result.
-pub const RESULT_ID: &str = "failoverd_result";
+pub(super) const RESULT_ID: &str = "failoverd_result";

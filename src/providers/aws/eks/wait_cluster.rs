@@ -15,14 +15,14 @@ use kernel::model::{Applied, Observed, Outputs, Verified};
 
 /// Waits until an EKS cluster is active. Changes nothing.
 /// <https://docs.aws.amazon.com/eks/latest/APIReference/API_DescribeCluster.html>
-pub struct WaitCluster {
+pub(super) struct WaitCluster {
     params: EksWaitCluster,
     clients: Arc<Clients>,
 }
 
 impl WaitCluster {
     /// Creates the action.
-    pub fn new(params: EksWaitCluster, clients: Arc<Clients>) -> Self {
+    pub(super) fn new(params: EksWaitCluster, clients: Arc<Clients>) -> Self {
         Self { params, clients }
     }
 

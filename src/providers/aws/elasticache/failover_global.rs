@@ -18,7 +18,7 @@ use kernel::model::{Applied, Finding, Observed, Verified};
 
 /// Makes a secondary replication group of a global datastore its primary.
 /// <https://docs.aws.amazon.com/AmazonElastiCache/latest/dg/Redis-Global-Datastores-Console.html>
-pub struct FailoverGlobal {
+pub(super) struct FailoverGlobal {
     params: ElasticacheFailoverGlobal,
     clients: Arc<Clients>,
 }
@@ -32,7 +32,7 @@ struct GlobalState {
 
 impl FailoverGlobal {
     /// Creates the action.
-    pub fn new(params: ElasticacheFailoverGlobal, clients: Arc<Clients>) -> Self {
+    pub(super) fn new(params: ElasticacheFailoverGlobal, clients: Arc<Clients>) -> Self {
         Self { params, clients }
     }
 

@@ -49,7 +49,7 @@ impl ProbeParameters for ElasticacheProbe {
 }
 
 /// See [`ElasticacheProbe`].
-pub struct Elasticache {
+pub(crate) struct Elasticache {
     account: AwsProbeClient,
     group: String,
     region: String,
@@ -60,7 +60,7 @@ pub struct Elasticache {
 
 impl Elasticache {
     /// Creates the probe without calling AWS.
-    pub fn new(config: &ElasticacheProbe, context: &ProbeContext) -> Self {
+    pub(crate) fn new(config: &ElasticacheProbe, context: &ProbeContext) -> Self {
         Self {
             account: AwsProbeClient::new(context, &config.region, Api::Aws),
             group: config.replication_group.clone(),

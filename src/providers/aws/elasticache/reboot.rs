@@ -16,14 +16,14 @@ use kernel::model::{Applied, Observed, Verified};
 
 /// Reboots nodes of a cache cluster.
 /// <https://docs.aws.amazon.com/AmazonElastiCache/latest/APIReference/API_RebootCacheCluster.html>
-pub struct Reboot {
+pub(super) struct Reboot {
     params: ElasticacheReboot,
     clients: Arc<Clients>,
 }
 
 impl Reboot {
     /// Creates the action.
-    pub fn new(params: ElasticacheReboot, clients: Arc<Clients>) -> Self {
+    pub(super) fn new(params: ElasticacheReboot, clients: Arc<Clients>) -> Self {
         Self { params, clients }
     }
 

@@ -21,7 +21,7 @@ const DEFAULT_DIAL: f32 = 100.0;
 
 /// Sets only the traffic dial of an endpoint group. Fields that an update omits are unchanged.
 /// <https://docs.aws.amazon.com/global-accelerator/latest/api/API_UpdateEndpointGroup.html>
-pub struct SetDial {
+pub(crate) struct SetDial {
     params: GlobalacceleratorSetDial,
     accelerator: String,
     clients: Arc<Clients>,
@@ -32,7 +32,7 @@ impl SetDial {
     ///
     /// # Errors
     /// Fails if `endpoint_group` is not the ARN of an endpoint group.
-    pub fn new(params: GlobalacceleratorSetDial, clients: Arc<Clients>) -> Result<Self, ParameterError> {
+    pub(crate) fn new(params: GlobalacceleratorSetDial, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         let accelerator = params
             .accelerator()
             .ok_or(ParameterError::Constraint("`endpoint_group` is not the ARN of an endpoint group"))?;

@@ -42,7 +42,7 @@ impl ProbeParameters for AwsHealthProbe {
 }
 
 /// See [`AwsHealthProbe`].
-pub struct AwsHealth {
+pub(crate) struct AwsHealth {
     context: ProbeContext,
     /// The regions that host the API, the usual one first.
     regions: &'static [&'static str],
@@ -53,7 +53,7 @@ pub struct AwsHealth {
 
 impl AwsHealth {
     /// Creates the probe without calling AWS.
-    pub fn new(config: &AwsHealthProbe, context: &ProbeContext) -> Self {
+    pub(crate) fn new(config: &AwsHealthProbe, context: &ProbeContext) -> Self {
         let services = (!config.services.is_empty()).then(|| config.services.clone());
         let filter = EventFilter::builder()
             .regions(&config.region)

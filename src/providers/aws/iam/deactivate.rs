@@ -18,14 +18,14 @@ use kernel::model::{Applied, Observed, Verified};
 const MAX_PAGES: usize = 10;
 
 /// Deactivates an access key. <https://docs.aws.amazon.com/IAM/latest/APIReference/API_UpdateAccessKey.html>
-pub struct DeactivateAccessKey {
+pub(super) struct DeactivateAccessKey {
     params: IamDeactivateAccessKey,
     clients: Arc<Clients>,
 }
 
 impl DeactivateAccessKey {
     /// Creates the action.
-    pub fn new(params: IamDeactivateAccessKey, clients: Arc<Clients>) -> Self {
+    pub(super) fn new(params: IamDeactivateAccessKey, clients: Arc<Clients>) -> Self {
         Self { params, clients }
     }
 

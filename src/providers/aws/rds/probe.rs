@@ -56,7 +56,7 @@ impl ProbeParameters for RdsProbe {
 }
 
 /// See [`RdsProbe`].
-pub struct Rds {
+pub(crate) struct Rds {
     account: AwsProbeClient,
     cloudwatch: AwsProbeClient,
     /// True while reading the lag fails, so that the failure is logged only once.
@@ -198,7 +198,7 @@ impl Rds {
     ///
     /// # Errors
     /// Fails unless exactly one of `instance` and `cluster` is set.
-    pub fn new(config: &RdsProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
+    pub(crate) fn new(config: &RdsProbe, context: &ProbeContext) -> Result<Self, ProbeBuildError> {
         let target = match (&config.instance, &config.cluster) {
             (Some(instance), None) => Target::Instance(instance.clone()),
             (None, Some(cluster)) => Target::Cluster(cluster.clone()),

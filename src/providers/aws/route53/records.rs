@@ -19,7 +19,7 @@ const SENTINEL_TTL_SECS: i64 = 60;
 
 /// A record without its routing policy. `compensate` restores it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Route {
+pub(crate) struct Route {
     /// The name, in lower case and without the trailing dot.
     pub name: String,
     /// The record type: `A`, `AAAA` or `CNAME`.
@@ -34,7 +34,7 @@ pub struct Route {
 /// The target of a record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Target {
+pub(crate) enum Target {
     /// An alias to another Route 53 record or an AWS resource.
     Alias {
         /// The target's name, in lower case and without the trailing dot.
@@ -55,7 +55,7 @@ pub enum Target {
 
 /// Normalizes a name as Route 53 compares it: lower case, without the trailing dot, and with `*` unescaped.
 /// <https://docs.aws.amazon.com/Route53/latest/DeveloperGuide/DomainNameFormat.html>
-pub fn normalize_name(name: &str) -> String {
+pub(crate) fn normalize_name(name: &str) -> String {
     name.trim_end_matches('.').to_ascii_lowercase().replace("\\052", "*")
 }
 
@@ -65,7 +65,7 @@ pub(super) fn is_in_domain(name: &str, parent: &str) -> bool {
 }
 
 /// Strips the path prefix that the API adds to a zone ID.
-pub fn bare_zone_id(zone: &str) -> &str {
+pub(crate) fn bare_zone_id(zone: &str) -> &str {
     zone.rsplit('/').next().unwrap_or(zone)
 }
 
@@ -74,7 +74,7 @@ impl Route {
     ///
     /// # Errors
     /// Fails if they give no target, two targets, or a target that is invalid for the record type.
-    pub fn from_params(params: &Route53UpsertAlias) -> Result<Self, ParameterError> {
+    pub(crate) fn from_params(params: &Route53UpsertAlias) -> Result<Self, ParameterError> {
         let record = params.record.as_str();
         let non_blank = |text: &Option<String>| text.clone().filter(|text| !text.trim().is_empty());
         let configured_zone = non_blank(&params.target_zone);
@@ -112,7 +112,7 @@ impl Route {
     }
 
     /// Converts an existing record set, ignoring its routing policy.
-    pub fn from_record_set(set: &ResourceRecordSet) -> Self {
+    pub(crate) fn from_record_set(set: &ResourceRecordSet) -> Self {
         let (name, record) = (normalize_name(set.name()), set.r#type().as_str().to_owned());
         let to = match set.alias_target() {
             Some(alias) => Target::Alias {
@@ -131,7 +131,7 @@ impl Route {
     }
 
     /// True if both records are equivalent. `CNAME` values are compared as DNS names.
-    pub fn is_equivalent(&self, other: &Self) -> bool {
+    pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
         let comparable = |route: &Self| {
             let mut route = route.clone();
             if let Target::Values { values, .. } = &mut route.to {
@@ -148,7 +148,7 @@ impl Route {
     }
 
     /// Returns the names or addresses that the record points to.
-    pub fn targets(&self) -> &[String] {
+    pub(crate) fn targets(&self) -> &[String] {
         match &self.to {
             Target::Alias { name, .. } => std::slice::from_ref(name),
             Target::Values { values, .. } => values,
@@ -159,7 +159,7 @@ impl Route {
     ///
     /// # Errors
     /// Fails if the SDK finds a required field missing, which cannot happen.
-    pub fn to_record_set(&self) -> Result<ResourceRecordSet, BuildError> {
+    pub(crate) fn to_record_set(&self) -> Result<ResourceRecordSet, BuildError> {
         let mut set = ResourceRecordSet::builder()
             .name(&self.name)
             .r#type(RrType::from(self.record.as_str()))
@@ -232,7 +232,7 @@ fn validate_values(record: RouteRecordType, values: &[String]) -> Result<Vec<Str
 
 /// An existing sentinel and its epoch. The whole record set is retained, because a DELETE must match it exactly.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Sentinel {
+pub(crate) struct Sentinel {
     /// The TXT record set.
     pub set: ResourceRecordSet,
     /// The epoch of the last writer.
@@ -244,7 +244,7 @@ impl Sentinel {
     ///
     /// # Errors
     /// Fails if failoverd did not write the record.
-    pub fn parse(set: &ResourceRecordSet) -> Result<Self, Failure> {
+    pub(crate) fn parse(set: &ResourceRecordSet) -> Result<Self, Failure> {
         let epoch = match set.resource_records() {
             [entry] => parse_epoch(entry.value()),
             _ => None,
@@ -257,7 +257,7 @@ impl Sentinel {
 }
 
 /// Formats the value of a sentinel, with the quotes that TXT requires: `"epoch=7 run=RUN-20261101-001"`.
-pub fn sentinel_value(epoch: Epoch, run: Option<&RunId>) -> String {
+pub(crate) fn sentinel_value(epoch: Epoch, run: Option<&RunId>) -> String {
     // Generated run IDs contain no quotes, but any other ID must not be able to escape the quoting.
     let run: String = run
         .map(RunId::as_str)
@@ -282,7 +282,7 @@ pub(crate) fn parse_epoch(value: &str) -> Option<u64> {
 ///
 /// # Errors
 /// Fails if the SDK finds a required field missing, which cannot happen.
-pub fn swap_sentinel(name: &str, old: Option<&Sentinel>, value: &str) -> Result<Vec<Change>, BuildError> {
+pub(crate) fn swap_sentinel(name: &str, old: Option<&Sentinel>, value: &str) -> Result<Vec<Change>, BuildError> {
     let new = ResourceRecordSet::builder()
         .name(name)
         .r#type(RrType::Txt)
@@ -301,7 +301,7 @@ pub fn swap_sentinel(name: &str, old: Option<&Sentinel>, value: &str) -> Result<
 ///
 /// # Errors
 /// Fails if the SDK finds a required field missing, which cannot happen.
-pub fn build_change(action: ChangeAction, set: ResourceRecordSet) -> Result<Change, BuildError> {
+pub(crate) fn build_change(action: ChangeAction, set: ResourceRecordSet) -> Result<Change, BuildError> {
     Change::builder().action(action).resource_record_set(set).build()
 }
 

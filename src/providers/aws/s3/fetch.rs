@@ -30,7 +30,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The file is matched to the object by its size and its modification time, which is set to the object's. It gets its
 /// final name only once it is complete and synced, so after a crash it is either recognised or not there yet.
 /// <https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetObject.html>
-pub struct Fetch {
+pub(super) struct Fetch {
     params: S3Fetch,
     clients: Arc<Clients>,
 }
@@ -40,7 +40,7 @@ impl Fetch {
     ///
     /// # Errors
     /// Fails unless exactly one of `key` and `prefix` is set and `to` is an absolute file path.
-    pub fn new(params: S3Fetch, clients: Arc<Clients>) -> Result<Self, ParameterError> {
+    pub(super) fn new(params: S3Fetch, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         if params.key.is_some() == params.prefix.is_some() {
             return Err(ParameterError::Constraint("one of `key` and `prefix` says which object is meant"));
         }

@@ -47,14 +47,14 @@ impl ProbeParameters for S3AgeProbe {
 }
 
 /// See [`S3AgeProbe`].
-pub struct S3Age {
+pub(crate) struct S3Age {
     account: AwsProbeClient,
     config: S3AgeProbe,
 }
 
 impl S3Age {
     /// Creates the probe without calling AWS.
-    pub fn new(config: &S3AgeProbe, context: &ProbeContext) -> Self {
+    pub(crate) fn new(config: &S3AgeProbe, context: &ProbeContext) -> Self {
         Self { account: AwsProbeClient::new(context, &config.region, Api::Aws), config: config.clone() }
     }
 

@@ -241,20 +241,20 @@ impl Parameters for S3Put {
 }
 
 /// Returns the ARN of a bucket given by name, or of an access point given by ARN.
-pub fn bucket_arn(region: &str, name: &str) -> Arn {
+pub(crate) fn bucket_arn(region: &str, name: &str) -> Arn {
     Arn::unique("s3", region, name)
 }
 
 /// Returns the ARN of an object. A `*` in the key is a policy wildcard.
 /// <https://docs.aws.amazon.com/AmazonS3/latest/userguide/access-points-policies.html>
-pub fn object_arn(region: &str, name: &str, key: &str) -> Arn {
+pub(crate) fn object_arn(region: &str, name: &str, key: &str) -> Arn {
     let bucket = bucket_arn(region, name);
     let separator = if bucket.region().is_empty() { "/" } else { "/object/" };
     bucket.with_resource(format!("{}{separator}{key}", bucket.resource()))
 }
 
 /// Returns the IAM condition that limits listing to a prefix.
-pub fn prefix_condition(prefix: &str) -> Option<Value> {
+pub(crate) fn prefix_condition(prefix: &str) -> Option<Value> {
     let operator = if prefix.contains(UNRESOLVED) { "StringLike" } else { "StringEquals" };
     (!prefix.is_empty()).then(|| json!({ operator: { "s3:prefix": [prefix.replace(UNRESOLVED, "*")] } }))
 }

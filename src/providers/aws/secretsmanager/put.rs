@@ -25,7 +25,7 @@ const MAX_SECRET_BYTES: usize = 65_536;
 /// The new version's ID is derived from the run, the step and the version that it replaces. A repeated call therefore
 /// creates only one version, while a call after a concurrent write has a different ID. No message contains a value or
 /// anything derived from one. <https://docs.aws.amazon.com/secretsmanager/latest/apireference/API_PutSecretValue.html>
-pub struct Put {
+pub(super) struct Put {
     params: SecretsmanagerPut,
     clients: Arc<Clients>,
 }
@@ -43,7 +43,7 @@ impl Put {
     ///
     /// # Errors
     /// Fails if the parameters are inconsistent.
-    pub fn new(params: SecretsmanagerPut, clients: Arc<Clients>) -> Result<Self, ParameterError> {
+    pub(super) fn new(params: SecretsmanagerPut, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         params.validate().map_err(ParameterError::provider)?;
         Ok(Self { params, clients })
     }

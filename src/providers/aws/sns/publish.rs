@@ -16,7 +16,7 @@ use kernel::model::{Applied, Finding, Observed, Verified};
 /// Publishes a message to a topic. Delivered at least once: after an unknown outcome it is
 /// published again.
 /// <https://docs.aws.amazon.com/sns/latest/api/API_Publish.html>
-pub struct Publish {
+pub(super) struct Publish {
     params: SnsPublish,
     region: String,
     clients: Arc<Clients>,
@@ -27,7 +27,7 @@ impl Publish {
     ///
     /// # Errors
     /// Fails if the region is neither given nor part of the topic's ARN.
-    pub fn new(params: SnsPublish, clients: Arc<Clients>) -> Result<Self, ParameterError> {
+    pub(super) fn new(params: SnsPublish, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         let region = sns::resolve_region(params.region.as_deref(), &params.topic)
             .map_err(|reason| ParameterError::Provider(reason.into()))?;
         Ok(Self { params, region, clients })

@@ -102,19 +102,19 @@ pub(crate) struct Progress {
 
 impl Progress {
     /// Starts counting. `verb` is the past participle for messages, such as `restarted`.
-    pub fn new(verb: &'static str, total: usize) -> Self {
+    pub(crate) fn new(verb: &'static str, total: usize) -> Self {
         Self { verb, total, completed: 0 }
     }
 
     /// Counts a successful write, or adds the progress to its error.
-    pub fn record<T>(&mut self, result: ActionResult<T>) -> ActionResult<T> {
+    pub(crate) fn record<T>(&mut self, result: ActionResult<T>) -> ActionResult<T> {
         let value = result.map_err(|error| self.annotate(error))?;
         self.completed += 1;
         Ok(value)
     }
 
     /// Adds the number of completed writes, which remain in effect, to the error that ends the step.
-    pub fn annotate(&self, error: impl Into<ActionError>) -> ActionError {
+    pub(crate) fn annotate(&self, error: impl Into<ActionError>) -> ActionError {
         let Self { verb, total, completed } = *self;
         error.into().map_failure(|failure| match completed {
             0 => failure,

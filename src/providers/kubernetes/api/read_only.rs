@@ -11,7 +11,7 @@ use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// A condition in a cluster that a read-only action waits for.
-pub trait ClusterCheck: Send + Sync {
+pub(crate) trait ClusterCheck: Send + Sync {
     /// Returns the cluster that is checked.
     fn cluster(&self) -> &Cluster;
 
@@ -20,7 +20,7 @@ pub trait ClusterCheck: Send + Sync {
 }
 
 /// Turns a check into an action. An unmet condition is never [`Observed::NotDone`], so nothing is ever applied.
-pub struct ReadOnly<L>(pub L);
+pub(crate) struct ReadOnly<L>(pub L);
 
 impl<L: ClusterCheck> TryAction for ReadOnly<L> {
     async fn warm(&self) {

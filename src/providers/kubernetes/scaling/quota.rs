@@ -14,7 +14,7 @@ use crate::sdk::clients::{Failure, FailureKind};
 use kernel::model::{Aspect, Finding, Readiness};
 
 /// Checks whether `additional` pods of the workload fit.
-pub async fn check_capacity(
+pub(super) async fn check_capacity(
     cluster: &Cluster,
     object_ref: &ObjectRef,
     workload: &DynamicObject,

@@ -8,7 +8,7 @@ use crate::sdk::traits::{AnyNotifier, Notifier, SendError, Threads};
 use kernel::model::{Notice, NoticeKind};
 
 /// Renders each notice for an audience and removes the fields that the audience must not see.
-pub struct TemplatedNotifier {
+pub(crate) struct TemplatedNotifier {
     renderer: Renderer,
     daemon: String,
     inner: Box<dyn AnyNotifier>,
@@ -16,7 +16,7 @@ pub struct TemplatedNotifier {
 
 impl TemplatedNotifier {
     /// Wraps `inner` with `renderer`.
-    pub fn new(renderer: Renderer, daemon: &str, inner: Box<dyn AnyNotifier>) -> Self {
+    pub(crate) fn new(renderer: Renderer, daemon: &str, inner: Box<dyn AnyNotifier>) -> Self {
         Self { renderer, daemon: daemon.to_owned(), inner }
     }
 

@@ -32,7 +32,7 @@ pub(crate) struct ConfigBackup {
 }
 
 impl ConfigBackup {
-    pub fn new(data_dir: &Path) -> Self {
+    pub(crate) fn new(data_dir: &Path) -> Self {
         let sibling = |suffix: &str| {
             let mut path = data_dir.as_os_str().to_owned();
             path.push(suffix);
@@ -42,7 +42,7 @@ impl ConfigBackup {
     }
 
     /// Saves the files. An existing backup is retained, because it predates an interrupted attempt.
-    pub async fn save(&self, context: &ActionContext) -> ActionResult<()> {
+    pub(crate) async fn save(&self, context: &ActionContext) -> ActionResult<()> {
         self.run(context, "save the settings of", |data_dir, backup_dir| {
             if backup_dir.exists() || !data_dir.join("PG_VERSION").exists() {
                 return Ok(());
@@ -59,7 +59,7 @@ impl ConfigBackup {
     }
 
     /// Removes the saved files from the data directory. `pg_rewind` fails on one that is read-only or a link.
-    pub async fn clear(&self, context: &ActionContext) -> ActionResult<()> {
+    pub(crate) async fn clear(&self, context: &ActionContext) -> ActionResult<()> {
         self.run(context, "clear the settings of", |data_dir, backup_dir| {
             names(backup_dir)?
                 .iter()
@@ -70,7 +70,7 @@ impl ConfigBackup {
     }
 
     /// Restores the saved files, if there are any, and removes those of the source.
-    pub async fn restore(&self, context: &ActionContext, owner: (u32, u32)) -> ActionResult<()> {
+    pub(crate) async fn restore(&self, context: &ActionContext, owner: (u32, u32)) -> ActionResult<()> {
         self.run(context, "restore the settings of", move |data_dir, backup_dir| {
             if !backup_dir.exists() {
                 return Ok(());

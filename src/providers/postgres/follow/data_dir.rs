@@ -27,7 +27,7 @@ pub(crate) enum DirState {
 
 impl DirState {
     /// Returns the directory's user and group. PostgreSQL refuses to run as any other.
-    pub fn owner(self) -> (u32, u32) {
+    pub(crate) fn owner(self) -> (u32, u32) {
         match self {
             Self::Present { owner } | Self::Swapping { owner } => owner,
         }
@@ -46,11 +46,11 @@ pub(crate) enum ServerProcess {
 }
 
 impl DataDir {
-    pub fn new(path: &Path) -> Self {
+    pub(crate) fn new(path: &Path) -> Self {
         Self { path: path.to_owned() }
     }
 
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
@@ -61,7 +61,7 @@ impl DataDir {
     }
 
     /// Returns the path of a copy in progress.
-    pub fn new_path(&self) -> PathBuf {
+    pub(crate) fn new_path(&self) -> PathBuf {
         self.sibling(".failoverd-new")
     }
 
@@ -71,11 +71,11 @@ impl DataDir {
     }
 
     /// Returns the path of the replaced directory.
-    pub fn old_path(&self) -> PathBuf {
+    pub(crate) fn old_path(&self) -> PathBuf {
         self.sibling(".failoverd-old")
     }
 
-    pub fn state(&self) -> Result<DirState, Failure> {
+    pub(crate) fn state(&self) -> Result<DirState, Failure> {
         let display_path = self.path.display();
         match fs::metadata(self.path.join("PG_VERSION")).and_then(|_| fs::metadata(&self.path)) {
             Ok(metadata) => Ok(DirState::Present { owner: (metadata.uid(), metadata.gid()) }),
@@ -92,11 +92,11 @@ impl DataDir {
     }
 
     /// True if `standby.signal` exists.
-    pub fn has_standby_signal(&self) -> bool {
+    pub(crate) fn has_standby_signal(&self) -> bool {
         self.path.join("standby.signal").exists()
     }
 
-    pub fn process(&self) -> ServerProcess {
+    pub(crate) fn process(&self) -> ServerProcess {
         let pid = fs::read_to_string(self.path.join("postmaster.pid"))
             .ok()
             .and_then(|text| text.lines().next()?.trim().parse().ok())
@@ -109,14 +109,14 @@ impl DataDir {
     }
 
     /// Extracts the system identifier from `pg_controldata` output.
-    pub fn parse_system_identifier(&self, output: &str) -> Option<String> {
+    pub(crate) fn parse_system_identifier(&self, output: &str) -> Option<String> {
         let words: Vec<&str> = output.split_whitespace().collect();
         let index = words.windows(3).position(|window| window == ["Database", "system", "identifier:"])?;
         words.get(index + 3).map(|word| (*word).to_owned())
     }
 
     /// Extracts the last checkpoint's timeline from `pg_controldata` output.
-    pub fn parse_timeline(&self, output: &str) -> Option<String> {
+    pub(crate) fn parse_timeline(&self, output: &str) -> Option<String> {
         let words: Vec<&str> = output.split_whitespace().collect();
         words
             .windows(3)
@@ -125,7 +125,7 @@ impl DataDir {
     }
 
     /// Creates an empty directory for a copy, removing any leftover copy.
-    pub fn create_copy_dir(
+    pub(crate) fn create_copy_dir(
         &self,
         permit: Permit,
         owner: (u32, u32),
@@ -156,13 +156,13 @@ impl DataDir {
     }
 
     /// Marks the copy as finished.
-    pub fn mark_copy_ready(&self, permit: Permit) -> impl Future<Output = Result<(), WriteFailure>> + Send {
+    pub(crate) fn mark_copy_ready(&self, permit: Permit) -> impl Future<Output = Result<(), WriteFailure>> + Send {
         let (new, ready) = (self.new_path(), self.ready_path());
         permit.send(run_blocking(move || fs::rename(&new, &ready).map_err(|error| io_failure("rename", &new, &error))))
     }
 
     /// Moves the data directory aside and the copy into its place.
-    pub fn swap(&self, permit: Permit) -> impl Future<Output = Result<PathBuf, WriteFailure>> + Send {
+    pub(crate) fn swap(&self, permit: Permit) -> impl Future<Output = Result<PathBuf, WriteFailure>> + Send {
         permit.send(async move {
             let (path, ready, old) = (self.path.clone(), self.ready_path(), self.old_path());
             run_blocking(move || {

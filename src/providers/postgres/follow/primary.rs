@@ -27,7 +27,7 @@ pub(super) struct PrimaryState {
 
 impl PrimaryState {
     /// Reads the state from the source server.
-    pub async fn fetch(params: &PostgresFollow, deadline: Instant) -> Result<Self, Failure> {
+    pub(super) async fn fetch(params: &PostgresFollow, deadline: Instant) -> Result<Self, Failure> {
         let session = connect(&params.source, params.ca_file.as_deref(), deadline).await?;
         if session.is_in_recovery(deadline).await? {
             return Err(Failure::refused("the source is in recovery: it is not a primary"));

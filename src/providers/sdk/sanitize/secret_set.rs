@@ -11,10 +11,10 @@ use memchr::memmem;
 use super::encodings::{Unescaped, encodings, is_encoded};
 
 /// The placeholder that replaces a secret.
-pub const REDACTED: &str = "[redacted]";
+pub(super) const REDACTED: &str = "[redacted]";
 /// Minimum length of a secret that is redacted. Shorter ones are common words and numbers: redacting them would garble
 /// the output and reveal the secret.
-pub const MIN_SECRET_LEN: usize = 4;
+pub(super) const MIN_SECRET_LEN: usize = 4;
 /// Secrets up to this length match only as whole words.
 const MAX_WHOLE_WORD_LEN: usize = 7;
 /// Minimum length of a secret's prefix that is redacted at a truncation point.

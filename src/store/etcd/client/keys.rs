@@ -2,78 +2,78 @@
 
 /// Builds key names under a common prefix.
 #[derive(Clone, Debug)]
-pub struct Keys {
+pub(crate) struct Keys {
     prefix: String,
 }
 
 impl Keys {
     /// Creates the layout for `prefix`, ignoring trailing slashes.
-    pub fn new(prefix: &str) -> Self {
+    pub(crate) fn new(prefix: &str) -> Self {
         Self { prefix: prefix.trim_end_matches('/').to_owned() }
     }
 
     /// Key that names the leader. Its create revision is the term.
-    pub fn leader(&self) -> String {
+    pub(crate) fn leader(&self) -> String {
         format!("{}/leader", self.prefix)
     }
 
     /// Short-lived key that names the designated next leader.
-    pub fn successor(&self) -> String {
+    pub(crate) fn successor(&self) -> String {
         format!("{}/heir", self.prefix)
     }
 
     /// Key that holds the last record's sequence number and checksum.
-    pub fn tail(&self) -> String {
+    pub(crate) fn tail(&self) -> String {
         format!("{}/tail", self.prefix)
     }
 
     /// Key that holds the sequence number of the last record deleted after every member had it.
-    pub fn trimmed(&self) -> String {
+    pub(crate) fn trimmed(&self) -> String {
         format!("{}/trimmed", self.prefix)
     }
 
     /// Key that holds etcd's Raft index at the time the journal was last known to be complete.
-    pub fn restore_marker(&self) -> String {
+    pub(crate) fn restore_marker(&self) -> String {
         format!("{}/mark", self.prefix)
     }
 
     /// Key that holds the journal schema version.
-    pub fn schema(&self) -> String {
+    pub(crate) fn schema(&self) -> String {
         format!("{}/schema", self.prefix)
     }
 
     /// Key of a record. Numbers have a fixed width, so keys sort in record order.
-    pub fn record(&self, seq: u64) -> String {
+    pub(crate) fn record(&self, seq: u64) -> String {
         format!("{}/journal/{seq:016x}", self.prefix)
     }
 
     /// Exclusive upper bound of all record keys.
-    pub fn records_end(&self) -> String {
+    pub(crate) fn records_end(&self) -> String {
         format!("{}/journal0", self.prefix)
     }
 
     /// Prefix of all member keys.
-    pub fn members(&self) -> String {
+    pub(crate) fn members(&self) -> String {
         format!("{}/members/", self.prefix)
     }
 
     /// Key of a live member.
-    pub fn member(&self, name: &str) -> String {
+    pub(crate) fn member(&self, name: &str) -> String {
         format!("{}/members/{name}", self.prefix)
     }
 
     /// Prefix of all forwarded requests.
-    pub fn requests(&self) -> String {
+    pub(crate) fn requests(&self) -> String {
         format!("{}/asks/", self.prefix)
     }
 
     /// Key of a forwarded request.
-    pub fn request(&self, id: &str) -> String {
+    pub(crate) fn request(&self, id: &str) -> String {
         format!("{}/asks/{id}", self.prefix)
     }
 
     /// Key of the reply to a forwarded request.
-    pub fn reply(&self, id: &str) -> String {
+    pub(crate) fn reply(&self, id: &str) -> String {
         format!("{}/answers/{id}", self.prefix)
     }
 }

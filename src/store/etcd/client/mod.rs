@@ -68,7 +68,7 @@ enum ConnectError {
 }
 
 /// A client for the etcd cluster.
-pub struct EtcdClient {
+pub(super) struct EtcdClient {
     endpoints: Vec<Endpoint>,
     current: AtomicUsize,
     /// True once the status call was refused. It is not repeated, because each refusal costs a new login.
@@ -127,7 +127,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl EtcdClient {
     /// Creates a client without connecting.
-    pub fn new(settings: &EtcdSettings) -> Self {
+    pub(super) fn new(settings: &EtcdSettings) -> Self {
         let scheme = if settings.tls.is_some() { "https" } else { "http" };
         let endpoint = |address: &String| Endpoint {
             address: format!("{scheme}://{address}"),
@@ -145,32 +145,32 @@ impl EtcdClient {
         }
     }
 
-    pub async fn txn(&self, transaction: Txn) -> Result<TxnResponse, EtcdError> {
+    pub(super) async fn txn(&self, transaction: Txn) -> Result<TxnResponse, EtcdError> {
         self.call("/etcdserverpb.KV/Txn", transaction).await
     }
 
     /// Grants a new lease and returns its ID.
-    pub async fn grant(&self, seconds: i64) -> Result<i64, EtcdError> {
+    pub(super) async fn grant(&self, seconds: i64) -> Result<i64, EtcdError> {
         self.call("/etcdserverpb.Lease/LeaseGrant", LeaseRequest { number: seconds })
             .await
             .map(|lease: LeaseResponse| lease.id)
     }
 
     /// Renews a lease. Returns `false` if it no longer exists.
-    pub async fn keep_alive(&self, id: i64) -> Result<bool, EtcdError> {
+    pub(super) async fn keep_alive(&self, id: i64) -> Result<bool, EtcdError> {
         self.call("/etcdserverpb.Lease/LeaseKeepAlive", LeaseRequest { number: id })
             .await
             .map(|lease: LeaseResponse| lease.ttl > 0)
     }
 
-    pub async fn revoke(&self, id: i64) -> Result<(), EtcdError> {
+    pub(super) async fn revoke(&self, id: i64) -> Result<(), EtcdError> {
         self.call("/etcdserverpb.Lease/LeaseRevoke", LeaseRequest { number: id }).await
     }
 
     /// Returns etcd's revision and Raft index, or `None` if they are unavailable: newer versions show them only to the
     /// role `root`. etcd reads the revision before the index (`Status` in `v3rpc/maintenance.go`), so concurrent writes
     /// are not mistaken for a restore.
-    pub async fn position(&self) -> Result<Option<Position>, EtcdError> {
+    pub(super) async fn position(&self) -> Result<Option<Position>, EtcdError> {
         if self.refuses_status.load(Ordering::Relaxed) {
             return Ok(None);
         }

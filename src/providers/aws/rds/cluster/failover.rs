@@ -19,14 +19,14 @@ use kernel::model::{Applied, Observed, Verified};
 
 /// Makes an instance of a cluster its writer.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_FailoverDBCluster.html>
-pub struct FailoverCluster {
+pub(crate) struct FailoverCluster {
     params: RdsFailoverCluster,
     clients: Arc<Clients>,
 }
 
 impl FailoverCluster {
     /// Creates the action.
-    pub fn new(params: RdsFailoverCluster, clients: Arc<Clients>) -> Self {
+    pub(crate) fn new(params: RdsFailoverCluster, clients: Arc<Clients>) -> Self {
         Self { params, clients }
     }
 

@@ -19,7 +19,7 @@ use kernel::model::{Applied, Finding, Observed, Verified};
 /// Makes a secondary cluster of a global database its primary, by a failover, which loses unreplicated data, or by a
 /// switchover.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/AuroraUserGuide/aurora-global-database-disaster-recovery.html>
-pub struct MoveGlobalCluster {
+pub(crate) struct MoveGlobalCluster {
     region: String,
     global_cluster: String,
     cluster: String,
@@ -48,7 +48,7 @@ impl MoveGlobalCluster {
     ///
     /// # Errors
     /// Fails unless `allow_data_loss` is set.
-    pub fn failover(params: RdsFailoverGlobalCluster, clients: Arc<Clients>) -> Result<Self, ParameterError> {
+    pub(crate) fn failover(params: RdsFailoverGlobalCluster, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         let RdsFailoverGlobalCluster { region, global_cluster, cluster, allow_data_loss, service: _ } = params;
         if !allow_data_loss {
             return Err(ParameterError::Constraint(
@@ -60,7 +60,7 @@ impl MoveGlobalCluster {
     }
 
     /// Creates the action for `rds.switchover_global_cluster`.
-    pub fn switchover(params: RdsSwitchoverGlobalCluster, clients: Arc<Clients>) -> Self {
+    pub(crate) fn switchover(params: RdsSwitchoverGlobalCluster, clients: Arc<Clients>) -> Self {
         let RdsSwitchoverGlobalCluster { region, global_cluster, cluster, service: _ } = params;
         Self { region, global_cluster, cluster, allow_data_loss: false, clients }
     }

@@ -19,14 +19,14 @@ use kernel::model::{Applied, Observed, Verified};
 
 /// Creates a read replica. An existing replica with that name and source is accepted.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_CreateDBInstanceReadReplica.html>
-pub struct CreateReadReplica {
+pub(crate) struct CreateReadReplica {
     params: RdsCreateReadReplica,
     clients: Arc<Clients>,
 }
 
 impl CreateReadReplica {
     /// Creates the action.
-    pub fn new(params: RdsCreateReadReplica, clients: Arc<Clients>) -> Self {
+    pub(crate) fn new(params: RdsCreateReadReplica, clients: Arc<Clients>) -> Self {
         Self { params, clients }
     }
 

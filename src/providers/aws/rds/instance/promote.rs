@@ -27,7 +27,7 @@ use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
 /// Any instance that is not a replica counts as promoted, because RDS does not record a former source. `replica_of`
 /// therefore guards against the wrong replica before the promotion, but not against an instance that never was a
 /// replica. <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_PromoteReadReplica.html>
-pub struct PromoteReadReplica {
+pub(crate) struct PromoteReadReplica {
     params: RdsPromoteReadReplica,
     method: Method,
     clients: Arc<Clients>,
@@ -42,7 +42,7 @@ enum Method {
 
 impl PromoteReadReplica {
     /// Creates the action for `rds.promote_read_replica`.
-    pub fn new(params: RdsPromoteReadReplica, clients: Arc<Clients>) -> Self {
+    pub(crate) fn new(params: RdsPromoteReadReplica, clients: Arc<Clients>) -> Self {
         Self { params, method: Method::Promotion, clients }
     }
 

@@ -45,7 +45,7 @@ struct SelectedBackup {
 /// Restores into a new instance. The call that creates it also tags it with the run and step, so its ownership is known
 /// after a crash. <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_RestoreDBInstanceFromDBSnapshot.html>
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/APIReference/API_RestoreDBInstanceToPointInTime.html>
-pub struct Restore {
+pub(crate) struct Restore {
     backup: BackupSource,
     clients: Arc<Clients>,
 }
@@ -55,7 +55,7 @@ impl Restore {
     ///
     /// # Errors
     /// Fails unless `source` is set exactly when `snapshot` is `newest`.
-    pub fn snapshot(params: RdsRestoreSnapshot, clients: Arc<Clients>) -> Result<Self, ParameterError> {
+    pub(crate) fn snapshot(params: RdsRestoreSnapshot, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         if (params.snapshot == "newest") != params.source.is_some() {
             return Err(ParameterError::Constraint("`source` goes with `snapshot = \"newest\"`, and with it only"));
         }
@@ -66,7 +66,7 @@ impl Restore {
     ///
     /// # Errors
     /// Fails unless exactly one backup source is set and the time is valid.
-    pub fn point_in_time(params: RdsRestorePointInTime, clients: Arc<Clients>) -> Result<Self, ParameterError> {
+    pub(crate) fn point_in_time(params: RdsRestorePointInTime, clients: Arc<Clients>) -> Result<Self, ParameterError> {
         if params.source.is_some() == params.automated_backup.is_some() {
             return Err(ParameterError::Constraint("one of `source` and `automated_backup` says what is restored"));
         }

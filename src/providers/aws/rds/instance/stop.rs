@@ -19,14 +19,14 @@ use kernel::model::{Applied, Observed, Verified};
 
 /// Stops an instance so that it accepts no writes.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/USER_StopInstance.html>
-pub struct Stop {
+pub(crate) struct Stop {
     params: RdsStop,
     clients: Arc<Clients>,
 }
 
 impl Stop {
     /// Creates the action.
-    pub fn new(params: RdsStop, clients: Arc<Clients>) -> Self {
+    pub(crate) fn new(params: RdsStop, clients: Arc<Clients>) -> Self {
         Self { params, clients }
     }
 

@@ -281,6 +281,6 @@ fn validate_global_cluster(report: &mut Report<'_>, at: &Path, region: &str, glo
 }
 
 /// Returns the region in `arn:PARTITION:rds:REGION:ACCOUNT:cluster:NAME`.
-pub fn cluster_region(arn: &str) -> Option<&str> {
+pub(crate) fn cluster_region(arn: &str) -> Option<&str> {
     region_from_arn(arn, "rds", "cluster:")
 }

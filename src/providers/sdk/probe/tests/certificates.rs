@@ -9,16 +9,16 @@ use tokio_rustls::TlsAcceptor;
 
 use super::*;
 
-pub const DAY: i64 = 24 * 3600;
+pub(crate) const DAY: i64 = 24 * 3600;
 
 /// A certificate authority, with its certificate in a file.
-pub struct Authority {
+pub(crate) struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     file: tempfile::NamedTempFile,
 }
 
 /// A server's certificate chain and key.
-pub struct Identity {
+pub(crate) struct Identity {
     chain: Vec<CertificateDer<'static>>,
     key: KeyPair,
 }
@@ -31,12 +31,12 @@ fn authority_params() -> CertificateParams {
 }
 
 impl Authority {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::valid_for(900 * DAY)
     }
 
     /// Creates an authority that expires in this many seconds.
-    pub fn valid_for(seconds: i64) -> Self {
+    pub(crate) fn valid_for(seconds: i64) -> Self {
         let mut params = authority_params();
         params.not_after = server_params("unused", 0, seconds).0.not_after;
         let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
@@ -45,18 +45,18 @@ impl Authority {
         Self { issuer, file }
     }
 
-    pub fn file(&self) -> &Path {
+    pub(crate) fn file(&self) -> &Path {
         self.file.path()
     }
 
-    pub fn roots(&self) -> Arc<rustls::RootCertStore> {
+    pub(crate) fn roots(&self) -> Arc<rustls::RootCertStore> {
         let mut roots = rustls::RootCertStore::empty();
         roots.add(self.issuer.as_ref().der().clone()).unwrap();
         Arc::new(roots)
     }
 
     /// Issues a certificate for `name`. The validity period is given in seconds from now.
-    pub fn identity(&self, name: &str, valid_from: i64, valid_until: i64) -> Identity {
+    pub(crate) fn identity(&self, name: &str, valid_from: i64, valid_until: i64) -> Identity {
         let (params, key) = server_params(name, valid_from, valid_until);
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
         Identity { chain: vec![certificate.der().clone()], key }
@@ -64,7 +64,7 @@ impl Authority {
 
     /// Issues a certificate through an intermediate CA, whose certificate is in the chain only if `send_intermediate`
     /// is set.
-    pub fn identity_via_intermediate(&self, name: &str, send_intermediate: bool) -> Identity {
+    pub(crate) fn identity_via_intermediate(&self, name: &str, send_intermediate: bool) -> Identity {
         let mut intermediate = authority_params();
         intermediate.distinguished_name.push(rcgen::DnType::CommonName, "in between");
         let intermediate =
@@ -79,7 +79,7 @@ impl Authority {
 
     /// Issues a certificate through an intermediate CA. The chain has one certificate of that CA for each lifetime in
     /// seconds, as with cross-signing.
-    pub fn identity_via_intermediates(&self, name: &str, lifetimes: &[i64]) -> Identity {
+    pub(crate) fn identity_via_intermediates(&self, name: &str, lifetimes: &[i64]) -> Identity {
         let (mut intermediate, intermediate_key) = (authority_params(), KeyPair::generate().unwrap());
         intermediate.distinguished_name.push(rcgen::DnType::CommonName, "in between");
         let (params, key) = server_params(name, -DAY, 90 * DAY);
@@ -106,14 +106,14 @@ fn server_params(name: &str, valid_from: i64, valid_until: i64) -> (CertificateP
 
 impl Identity {
     /// Returns an acceptor that presents this identity and offers the ALPN protocols.
-    pub fn acceptor(&self, alpn: &[&[u8]]) -> TlsAcceptor {
+    pub(crate) fn acceptor(&self, alpn: &[&[u8]]) -> TlsAcceptor {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let builder = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         self.acceptor_from(builder.unwrap().with_no_client_auth(), alpn)
     }
 
     /// Writes the certificate and the key into `dir`, and returns the value of `client_certificate` for them.
-    pub fn write_to(&self, dir: &Path) -> serde_json::Value {
+    pub(crate) fn write_to(&self, dir: &Path) -> serde_json::Value {
         let (certificate_file, key_file) = (dir.join("client.pem"), dir.join("client.key"));
         let encoded = base64::Engine::encode(&base64::prelude::BASE64_STANDARD, &self.chain[0]);
         let pem = format!("-----BEGIN CERTIFICATE-----\n{encoded}\n-----END CERTIFICATE-----\n");
@@ -123,7 +123,7 @@ impl Identity {
     }
 
     /// Like [`Self::acceptor`], with the protocol versions and the client verification of `builder`.
-    pub fn acceptor_from(
+    pub(crate) fn acceptor_from(
         &self,
         builder: rustls::ConfigBuilder<rustls::ServerConfig, rustls::server::WantsServerCert>,
         alpn: &[&[u8]],
@@ -135,7 +135,7 @@ impl Identity {
     }
 
     /// Starts a server that completes the handshake and then waits.
-    pub async fn serve(&self) -> Server {
+    pub(crate) async fn serve(&self) -> Server {
         let acceptor = self.acceptor(&[]);
         Server::start(move |_, stream| {
             let acceptor = acceptor.clone();

@@ -76,7 +76,7 @@ async fn bind_same_port() -> (UdpSocket, TcpListener) {
 }
 
 /// Starts a DNS server on UDP and TCP. It drops the first datagram for `lossy` and delays the response for `slow`.
-pub async fn start_dns_server() -> (SocketAddr, [AbortOnDropHandle<()>; 2]) {
+pub(crate) async fn start_dns_server() -> (SocketAddr, [AbortOnDropHandle<()>; 2]) {
     let (udp, tcp) = bind_same_port().await;
     let address = udp.local_addr().unwrap();
     let datagrams = tokio::spawn(async move {
@@ -115,7 +115,7 @@ pub async fn start_dns_server() -> (SocketAddr, [AbortOnDropHandle<()>; 2]) {
     (address, [AbortOnDropHandle::new(datagrams), AbortOnDropHandle::new(streams)])
 }
 
-pub fn context_with_resolver(server: SocketAddr) -> ProbeContext {
+pub(crate) fn context_with_resolver(server: SocketAddr) -> ProbeContext {
     let connection = |protocol| {
         let mut connection = ConnectionConfig::new(protocol);
         connection.port = server.port();

@@ -1,61 +1,61 @@
 //! Shared helpers for probe tests: in-process servers and common imports. Tests against real servers are in
 //! `tests/it/probes`.
 
-pub mod certificates;
-pub mod dns_server;
+pub(crate) mod certificates;
+pub(crate) mod dns_server;
 mod net;
 
-pub use std::future::Future;
-pub use std::net::SocketAddr;
-pub use std::sync::Arc;
-pub use std::sync::atomic::{AtomicUsize, Ordering};
-pub use std::time::Duration;
+pub(crate) use std::future::Future;
+pub(crate) use std::net::SocketAddr;
+pub(crate) use std::sync::Arc;
+pub(crate) use std::sync::atomic::{AtomicUsize, Ordering};
+pub(crate) use std::time::Duration;
 
-pub use tokio::io::{AsyncReadExt, AsyncWriteExt};
-pub use tokio::net::{TcpListener, TcpStream};
-pub use tokio_util::task::AbortOnDropHandle;
+pub(crate) use tokio::io::{AsyncReadExt, AsyncWriteExt};
+pub(crate) use tokio::net::{TcpListener, TcpStream};
+pub(crate) use tokio_util::task::AbortOnDropHandle;
 
-pub use crate::ProbeKind;
-pub use crate::sdk::prober::{ProbeClients, ProbeContext, attempt};
-pub use crate::sdk::traits::AnyProbe;
-pub use kernel::model::{CauseKind, Health, Observation};
+pub(crate) use crate::ProbeKind;
+pub(crate) use crate::sdk::prober::{ProbeClients, ProbeContext, attempt};
+pub(crate) use crate::sdk::traits::AnyProbe;
+pub(crate) use kernel::model::{CauseKind, Health, Observation};
 
 /// A timeout that suffices on a loaded machine. Passing tests never wait for it.
-pub const LONG_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const LONG_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The timeout of an attempt that is expected to hang.
-pub const SHORT_TIMEOUT: Duration = Duration::from_millis(200);
+pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_millis(200);
 
-pub fn context() -> ProbeContext {
+pub(crate) fn context() -> ProbeContext {
     ProbeContext::new(ProbeClients::system(), LONG_TIMEOUT)
 }
 
 /// Builds a probe from its configuration.
-pub fn probe(kind: serde_json::Value) -> Box<dyn AnyProbe> {
+pub(crate) fn probe(kind: serde_json::Value) -> Box<dyn AnyProbe> {
     let kind: ProbeKind = serde_json::from_value(kind).unwrap();
     kind.build(&context()).unwrap()
 }
 
-pub fn build_error(kind: serde_json::Value) -> String {
+pub(crate) fn build_error(kind: serde_json::Value) -> String {
     let kind: ProbeKind = serde_json::from_value(kind).unwrap();
     kind.build(&context()).err().expect("it was built").to_string()
 }
 
 #[track_caller]
-pub fn assert_observed(observation: &Observation, health: Health, kind: CauseKind) {
+pub(crate) fn assert_observed(observation: &Observation, health: Health, kind: CauseKind) {
     let cause = observation.cause().map(|cause| cause.kind);
     assert_eq!((observation.health(), cause), (health, Some(kind)), "{observation:?}");
 }
 
 /// A loopback server that passes each connection, with its index, to `serve`.
-pub struct Server {
+pub(crate) struct Server {
     pub address: SocketAddr,
     connections: Arc<AtomicUsize>,
     _task: AbortOnDropHandle<()>,
 }
 
 impl Server {
-    pub async fn start<F>(serve: impl Fn(usize, TcpStream) -> F + Send + 'static) -> Self
+    pub(crate) async fn start<F>(serve: impl Fn(usize, TcpStream) -> F + Send + 'static) -> Self
     where
         F: Future<Output = ()> + Send + 'static,
     {
@@ -73,7 +73,7 @@ impl Server {
     }
 
     /// Starts a server that responds to every request with the same bytes.
-    pub async fn with_response(response: impl Into<Vec<u8>>) -> Self {
+    pub(crate) async fn with_response(response: impl Into<Vec<u8>>) -> Self {
         let response: Arc<[u8]> = response.into().into();
         Self::start(move |_, mut stream| {
             let response = Arc::clone(&response);
@@ -88,13 +88,13 @@ impl Server {
         .await
     }
 
-    pub fn connections(&self) -> usize {
+    pub(crate) fn connections(&self) -> usize {
         self.connections.load(Ordering::SeqCst)
     }
 }
 
 /// Reads a request up to the end of its headers.
-pub async fn read_request(stream: &mut TcpStream) -> Option<String> {
+pub(crate) async fn read_request(stream: &mut TcpStream) -> Option<String> {
     let mut request = Vec::new();
     while !request.ends_with(b"\r\n\r\n") {
         request.push(stream.read_u8().await.ok()?);
@@ -103,12 +103,12 @@ pub async fn read_request(stream: &mut TcpStream) -> Option<String> {
 }
 
 /// Returns an address with no listener.
-pub async fn closed_port() -> SocketAddr {
+pub(crate) async fn closed_port() -> SocketAddr {
     TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap()
 }
 
 /// Returns a loopback listener whose backlog is full, so that SYNs are dropped.
-pub async fn black_hole() -> (SocketAddr, Vec<TcpStream>, TcpListener) {
+pub(crate) async fn black_hole() -> (SocketAddr, Vec<TcpStream>, TcpListener) {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let listener = socket.listen(1).unwrap();
