@@ -162,6 +162,7 @@ class Terminal:
 
 def examples(terminal: Terminal) -> None:
     """Checks the examples of the pages that explain a subject: at rest, in an outage, and after it."""
+    files(terminal)
     terminal.start_tutorial_service()
     in_outage, *at_rest = blocks("decisions", "console")
     for page in ["services", "data-loss", "readiness", "notifications", "drills", "operations", "production"]:
@@ -169,8 +170,18 @@ def examples(terminal: Terminal) -> None:
     for block in at_rest:
         terminal.follow(block)
     terminal.run("redis-cli -p 7001 shutdown")
-    for block in [in_outage, *blocks("approvals", "console"), *blocks("switchover", "console")]:
+    for block in [in_outage, *blocks("probes", "console"), *blocks("approvals", "console")]:
         terminal.follow(block)
+    terminal.follow(*blocks("switchover", "console"))
+
+
+def files(terminal: Terminal) -> None:
+    """Checks the examples that need no daemon, on the first file of their page."""
+    terminal.add_failoverd()
+    databases = ["rds", "aurora", "postgresql", "patroni", "cloudnativepg", "mysql", "redis"]
+    for page in [*databases, "compute", "regional-outages", "plans", "actions", "permissions"]:
+        terminal.write("failoverd.toml", blocks("rds" if page == "permissions" else page, "toml")[0])
+        terminal.follow(*blocks(page, "console"))
 
 
 def on_call(terminal: Terminal) -> None:
