@@ -113,11 +113,12 @@ from-source: ## For a release: `cargo install` of the crates, and from git: does
 demo: ## A regional outage and its failover, on real servers, in a minute; SERVICES=12: with so many more services
 	@SERVICES=$(SERVICES) exec tests/demo/run.sh
 
-screenshots: build ## The pictures of docs/console.md, from a real browser
+screenshots: build ## The pictures of the README and docs/console.md, from a real browser
 	@tests/fleet/install.sh
 	@export FAILOVERD=target/release/failoverd SCREENSHOTS=target/screenshots; set -e; \
 	for test in "region.mjs 12 desktop provider" "region.mjs 12 phone link" "region.mjs 300 desktop link" \
-	"outage.mjs phone link" "moves.mjs 16379 16380"; do node tests/console/$$test; done; \
+	"outage.mjs phone link" "moves.mjs 16379 16380" "cycle.mjs desktop $$(seq 16381 16387)"; \
+	do node tests/console/$$test; done; \
 	for picture in docs/images/*.png; do cp "$$SCREENSHOTS/$${picture##*/}" "$$picture"; done
 
 chaos: build ## Random overlapping faults on real servers, as root (tests/chaos/README.md). SEEDS="7 12"

@@ -31,6 +31,7 @@ jobs:
           (umask 077; printf '%s\n' "${KEY:?the secret SIGNING_KEY is not set}" > "$RUNNER_TEMP/key")
           ssh-keygen -y -f "$RUNNER_TEMP/key" > "$RUNNER_TEMP/key.pub"
           env -u KEY SIGNING_KEY="$RUNNER_TEMP/key" make packages
+          cp "$RUNNER_TEMP/key.pub" target/dist-files/releases.pub
       - uses: actions/upload-artifact@v4
         with:
           name: packages
