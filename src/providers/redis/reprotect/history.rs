@@ -66,6 +66,12 @@ impl History {
         })
     }
 
+    /// Returns an ID that a master keeps when a replica connects. One without a backlog, as after a restart, then gets
+    /// a new replication ID and forgets the previous one, so its process stands for it.
+    pub(super) fn stable_id(&self) -> &str {
+        if self.is_counting && self.previous.is_some() { &self.id } else { &self.run_id }
+    }
+
     /// Returns each replication ID with the offset up to which the server has it, newest first.
     fn spans(&self) -> impl Iterator<Item = (&str, u64)> {
         let previous = self.previous.iter().map(|(id, end)| (id.as_str(), *end));

@@ -43,6 +43,14 @@ const MAX_LOOKUPS: usize = 10_000;
 const RECEIPT_PREFIX: &str = "failoverd:saved:";
 const RECEIPT_SECONDS: u64 = 30 * 24 * 3600;
 
+/// The names under which a result is stored. They identify the server process and the master's history, not the run, so
+/// that a run that replaces an interrupted one reports the same writes.
+struct ResultKeys {
+    current: String,
+    /// The name that versions before 0.2.0 use.
+    legacy: String,
+}
+
 /// Makes a server a replica without losing its writes.
 pub(crate) struct Rejoin {
     pub(crate) params: RedisRejoin,
@@ -173,13 +181,12 @@ impl Rejoin {
         Ok(Some(writes.count - deleted + lookup.await.map_or(deleted, |remaining| remaining.min(deleted))))
     }
 
-    /// Returns the name under which the result is stored. It identifies the server process and the master's history,
-    /// not the run, so that a run that replaces an interrupted one reports the same writes.
-    async fn result_key(&self, context: &ActionContext) -> Result<String, Failure> {
+    async fn result_keys(&self, context: &ActionContext) -> Result<ResultKeys, Failure> {
         let deadline = call_deadline(context, READ_TIMEOUT);
         let mut server = connect(&self.params.url, deadline).await?;
         let (own, master) = self.fetch_histories(&mut server, deadline).await?;
-        Ok(file_name(&format!("{}-{}", own.run_id, master.id)))
+        let key = |master_id: &str| file_name(&format!("{}-{master_id}", own.run_id));
+        Ok(ResultKeys { current: key(master.stable_id()), legacy: key(&master.id) })
     }
 
     /// Stops writes on the server, saves those that the master lacks, and stores the result.
@@ -189,8 +196,15 @@ impl Rejoin {
 
     /// Returns the stored receipt for this server and master.
     pub(crate) async fn fetch_recorded(&self, context: &ActionContext) -> Result<Option<Receipt>, Failure> {
-        let key = self.result_key(context).await?;
-        let mut json = self.clients.last_change(&key);
+        let keys = self.result_keys(context).await?;
+        match self.fetch_receipt(context, &keys.current).await? {
+            None if keys.legacy != keys.current => self.fetch_receipt(context, &keys.legacy).await,
+            receipt => Ok(receipt),
+        }
+    }
+
+    async fn fetch_receipt(&self, context: &ActionContext, key: &str) -> Result<Option<Receipt>, Failure> {
+        let mut json = self.clients.last_change(key);
         if let (None, Ok(directory)) = (&json, self.directory()) {
             json = tokio::fs::read_to_string(directory.join(format!("{key}.json"))).await.ok();
         }
@@ -285,7 +299,7 @@ impl OldData for Resync<'_> {
 
     async fn record(&mut self, receipt: &Receipt) -> ActionResult<()> {
         let (rejoin, context) = (self.rejoin, self.context);
-        let (key, json) = (rejoin.result_key(context).await?, json!(receipt).to_string());
+        let (key, json) = (rejoin.result_keys(context).await?.current, json!(receipt).to_string());
         if *receipt.stranded() == StrandedWrites::NONE {
             // The receipt of an earlier step stands.
             if rejoin.fetch_recorded(context).await?.is_none() {

@@ -107,6 +107,24 @@ async fn unrelated_data_is_saved_as_a_snapshot() -> Result<()> {
 }
 
 #[tokio::test]
+async fn saved_copy_is_reported_although_the_first_replica_gives_the_master_a_new_id() -> Result<()> {
+    let server = Redis::primary(RedisOptions::default()).await?;
+    let (master, dir) = (Redis::primary(RedisOptions::default()).await?, scratch_dir("stranded")?);
+    server.call::<()>(&["SET", "order-1", "paid"]).await?;
+    let outputs = outputs(&rejoin(&server, &master, dir.path(), false)).await?;
+    assert!(String::from_utf8_lossy(&std::fs::read(&outputs["saved_to"])?).contains("order-1"));
+
+    // Earlier versions name the receipt after the master's replication ID.
+    let info: redis::InfoDict = master.call(&["INFO"]).await?;
+    let [run_id, replication_id] = ["run_id", "master_replid"].map(|name| info.get::<String>(name).unwrap());
+    let key = master.call::<Vec<String>>(&["KEYS", "failoverd:saved:*"]).await?.remove(0);
+    master.call::<()>(&["RENAME", &key, &key.replace(&run_id, &replication_id)]).await?;
+    let upgraded = rejoin(&server, &master, &dir.path().join("another-disk"), false);
+    assert_eq!(upgraded.verify_with_outputs().await?.1, outputs);
+    Ok(())
+}
+
+#[tokio::test]
 async fn replica_that_is_ahead_is_discarded_only_on_request() -> Result<()> {
     let ((mut old, new), dir) = (failed_over(false).await?, scratch_dir("stranded")?);
     let third = old.replica().await?;
