@@ -6,7 +6,7 @@
 
 use std::fs::DirBuilder;
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use sha2::{Digest, Sha256};
@@ -26,6 +26,12 @@ impl AlertCopies {
         Self { directory: socket.with_extension("alerts") }
     }
 
+    /// The socket may lie where others can write. A link or a directory of theirs would decide what is deleted.
+    fn is_own_directory(&self) -> bool {
+        let user = rustix::process::geteuid().as_raw();
+        std::fs::symlink_metadata(&self.directory).is_ok_and(|metadata| metadata.is_dir() && metadata.uid() == user)
+    }
+
     fn path(&self, route: &Route, key: &AlertKey) -> PathBuf {
         self.directory.join(hex::encode(Sha256::digest(format!("{}\n{key}", route.name))))
     }
@@ -39,17 +45,24 @@ impl AlertCopies {
                     tracing::warn!(%error, path = %path.display(), "if the state is lost, alert {key} will stay open");
                 }
             }
-            _ => drop(std::fs::remove_file(path)),
+            _ if self.is_own_directory() => drop(std::fs::remove_file(path)),
+            _ => {}
         }
     }
 
     fn write(&self, path: &Path, notice: &Notice) -> io::Result<()> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
+        if !self.is_own_directory() {
+            return Err(io::Error::other("its directory is a link or belongs to another user; move that away"));
+        }
         std::fs::write(path, serde_json::to_vec(notice)?)
     }
 
     /// Tells the outbox of the copied alerts. Drops the copies that are damaged or belong to a removed pager.
     pub(super) fn restore(&self, outbox: &mut dyn Outbox, routes: &[Route]) -> Result<(), JournalError> {
+        if !self.is_own_directory() {
+            return Ok(());
+        }
         let Ok(entries) = std::fs::read_dir(&self.directory) else { return Ok(()) };
         for path in entries.flatten().map(|entry| entry.path()) {
             match self.read(&path, routes) {

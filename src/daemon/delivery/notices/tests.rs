@@ -112,6 +112,21 @@ async fn open_alerts_outlast_the_state() {
 }
 
 #[tokio::test]
+async fn link_in_place_of_the_alert_copies_is_not_followed() {
+    let (fixture, elsewhere) = (Fixture::new(), tempfile::tempdir().unwrap());
+    std::fs::write(elsewhere.path().join("notes"), "keep").unwrap();
+    std::os::unix::fs::symlink(elsewhere.path(), fixture.socket.with_extension("alerts")).unwrap();
+    let pager = Route { kind: ReceiverKind::Pager, ..route("pager", &FakeNotifier::rejecting("nothing")) };
+    let page = notice("a page").with_alert(Alert::firing(kernel::model::AlertCause::Paused));
+    lock(&fixture.outbox).put(&["pager".to_owned()], &page).unwrap();
+    fixture.start(vec![pager]).finish(Duration::from_secs(30)).await;
+
+    let names: Vec<_> = std::fs::read_dir(elsewhere.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+    assert_eq!(names, ["notes"]);
+    assert_eq!(lock(&fixture.outbox).alerts("pager").unwrap().len(), 1);
+}
+
+#[tokio::test]
 async fn dead_receiver_does_not_block_others() {
     let fixture = Fixture::new();
     (0..=FETCH_LIMIT).for_each(|number| fixture.put(&["dead"], &format!("number {number}")));
