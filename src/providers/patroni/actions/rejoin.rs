@@ -35,7 +35,8 @@ const USUAL_WAL_BYTES: u64 = 64 << 20;
 const STREAMING: &str = "its leader streams from the primary cluster";
 const NO_REWIND: &str =
     "Patroni may not rewind its members; run `patronictl edit-config -s postgresql.use_pg_rewind=true`";
-const REBUILD: &str = "stop its members, run `patronictl remove`, and create it anew as a standby cluster";
+const REBUILD: &str =
+    "stop its members, copy their data, run `patronictl remove`, and create it anew as a standby cluster";
 
 /// The server of a member that answers.
 struct Server {
