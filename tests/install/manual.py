@@ -48,6 +48,32 @@ rpo = "10m"
 confirm_for = "1s"
 database.redis.url = { east = "redis://127.0.0.1:7001", west = "redis://127.0.0.1:7002" }
 """
+POSTGRES_BIN = "/usr/lib/postgresql/15/bin"
+POSTGRES_PORTS = {"east": 5432, "west": 5442}
+POSTGRES_SETTINGS = """unix_socket_directories = 'HOME'
+wal_log_hints = on
+wal_keep_size = 64MB
+fsync = off
+"""
+POSTGRES_PART = """[services.shop.database.postgres]
+url = { east = "postgresql://postgres@127.0.0.1:5432/postgres", west = "postgresql://postgres@127.0.0.1:5442/postgres" }
+agent = { east = "https://127.0.0.2:7947", west = "https://127.0.0.3:7947" }
+[vantage_tls]
+ca_file = "HOME/ca.pem"
+certificate_file = "HOME/dr.pem"
+key_file = "HOME/dr.key"
+"""
+AGENT = """service = "shop"
+region = "{region}"
+daemons = ["dr"]
+listen = "{host}:7947"
+vantage_tls = {{ ca_file = "HOME/ca.pem", certificate_file = "HOME/{region}.pem", key_file = "HOME/{region}.key" }}
+[postgres]
+url = "postgresql://postgres@127.0.0.1:{port}/postgres"
+data_directory = "HOME/{region}/main"
+bin_directory = "{programs}"
+peers.{peer} = "postgresql://postgres@127.0.0.1:{peer_port}/postgres"
+"""
 PAGER = """import http.server, json
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
@@ -91,8 +117,10 @@ class Terminal:
             "AWS_EC2_METADATA_DISABLED": "true", "AWS_ENDPOINT_URL": "http://127.0.0.1:9",
         }
         start = f"ip link set lo up; umask 002; exec setpriv --reuid={NOBODY} --regid={NOBODY} --clear-groups bash"
+        # PostgreSQL leaves the process group, so only a PID namespace ends it with the shell.
+        namespaces = ["--net", "--pid", "--fork", "--mount-proc"]
         self.shell = subprocess.Popen(
-            ["unshare", "--net", "sh", "-c", start], cwd=self.home, env=environment, text=True,
+            ["unshare", *namespaces, "sh", "-c", start], cwd=self.home, env=environment, text=True,
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, process_group=0,
         )
         atexit.register(self.close)
@@ -107,24 +135,25 @@ class Terminal:
         (self.home / name).write_text(text.replace("HOME", str(self.home)))
         os.chown(self.home / name, NOBODY, NOBODY)
 
-    def run(self, command: str, shown: str = "") -> str:
+    def run(self, command: str, shown: str = "", fails: bool = False) -> str:
         print(f'{{ {command}\n}} </dev/null >"$HOME/output" 2>&1; echo $?', file=self.shell.stdin, flush=True)
         status, output = self.shell.stdout.readline(), (self.home / "output").read_text()
         is_as_shown = re.search(pattern(shown), " ".join(output.split()))
-        assert status == "0\n" and is_as_shown, f"$ {command}\n{output}exit code {status}The page shows:\n{shown}"
+        has_failed = status != "0\n"
+        assert has_failed == fails and is_as_shown, f"$ {command}\n{output}exit code {status}The page shows:\n{shown}"
         return output
 
-    def follow(self, block: str) -> None:
-        """Runs the commands of a block, and compares their output with the block's."""
+    def follow(self, block: str, fails: bool = False) -> None:
+        """Runs the commands of a block, and compares their output with the block's. With `fails`, each must fail."""
         block = block.replace("\\\n", "")
         for step in re.split(r"(?m)^\$ ", block)[1:] or block.splitlines():
             command, _, shown = step.partition("\n")
             # At a terminal, redis-cli quotes values.
             command = command.replace("redis-cli ", "redis-cli --no-raw ")
             if REPEATABLE.match(command):
-                output = until(lambda command=command, shown=shown: self.run(command, shown))
+                output = until(lambda command=command, shown=shown: self.run(command, shown, fails))
             else:
-                output = self.run(command, shown)
+                output = self.run(command, shown, fails)
             print(f"$ {command}\n{output}", end="")
 
     def expect(self, command: str, shown: str) -> None:
@@ -149,11 +178,22 @@ class Terminal:
         self.run(f"redis-server --port {port} --dbfilename {port}.rdb --repl-diskless-sync-delay 0 {options} &>/dev/null &")
         self.expect(f"redis-cli -p {port} ping", "PONG")
 
+    def start_pager(self) -> None:
+        self.write("pager.py", PAGER)
+        self.run("python3 pager.py >pages 2>/dev/null &")
+
+    def create_postgres(self, directory: str) -> None:
+        self.run(f"export PATH=$PATH:{POSTGRES_BIN} PGHOST=$HOME PGUSER=postgres")
+        self.write("settings.conf", POSTGRES_SETTINGS)
+        self.run(f"initdb --no-sync -U postgres {directory} && cat settings.conf >>{directory}/postgresql.conf")
+
+    def start_postgres(self, directory: str, port: int) -> None:
+        self.run(f"echo 'port = {port}' >>{directory}/postgresql.conf; pg_ctl start -D {directory} -l {port}.log")
+
     def start_tutorial_service(self) -> None:
         self.add_failoverd()
         self.write("failoverd.toml", FAST + TUTORIAL_SERVICE)
-        self.write("pager.py", PAGER)
-        self.run("python3 pager.py >pages 2>/dev/null &")
+        self.start_pager()
         self.start_redis(7001)
         self.start_redis(7002, "--replicaof 127.0.0.1 7001")
         self.run("redis-cli -p 7001 set order:1 book; failoverd run 2>failoverd.log &")
@@ -201,6 +241,53 @@ def on_call(terminal: Terminal) -> None:
     terminal.expect("cat pages", conflict)
     terminal.follow(stay)
     terminal.expect("failoverd services", "shop west … east (ready)")
+
+
+def placement(terminal: Terminal) -> None:
+    traffic = 'services.shop.traffic.health_switch.name = "{region}"\nhealth_switch.listen = "127.0.0.1:9465"\n'
+    terminal.write("conf.d/traffic.toml", traffic)
+    terminal.start_tutorial_service()
+    terminal.run("redis-cli -p 7002 replicaof no one")
+    terminal.expect("cat pages", *blocks("placement", "text page"))
+    terminal.follow(*blocks("placement", "console"))
+    terminal.expect("failoverd services", "shop east yes west (ready)")
+
+
+def postgresql_agent(terminal: Terminal) -> None:
+    """Strands a row in east, and finds it in the copy that the agent saves."""
+    terminal.add_failoverd()
+    terminal.start_pager()
+    service = TUTORIAL_SERVICE.partition("database.redis")[0].replace("[daemon]", '[daemon]\nname = "dr"')
+    terminal.write("failoverd.toml", FAST + service + POSTGRES_PART)
+    terminal.create_postgres("east/main")
+    terminal.start_postgres("east/main", POSTGRES_PORTS["east"])
+    terminal.run("createuser -s nobody; createdb shop; psql shop -c \"CREATE TABLE orders AS SELECT 1 AS id, 'book' AS item\"")
+    terminal.run("pg_basebackup -h 127.0.0.1 -D west/main -R -c fast --no-sync")
+    terminal.start_postgres("west/main", POSTGRES_PORTS["west"])
+    terminal.run("failoverd certs init; failoverd certs issue dr --domain third")
+    for region, host, peer in [("east", "127.0.0.2", "west"), ("west", "127.0.0.3", "east")]:
+        ports = {"port": POSTGRES_PORTS[region], "peer_port": POSTGRES_PORTS[peer]}
+        terminal.write(f"{region}.toml", AGENT.format(region=region, host=host, peer=peer, programs=POSTGRES_BIN, **ports))
+        terminal.run(f"failoverd certs issue {region} --domain {region} --host {host}")
+        terminal.run(f"failoverd agent --config {region}.toml 2>{region}.log & {region}=$!")
+    terminal.run("failoverd run 2>failoverd.log &")
+    terminal.expect("failoverd services", "shop east yes west (ready)")
+
+    terminal.run("kill -9 $east; pg_ctl stop -D east/main -m immediate")
+    terminal.expect("failoverd explain shop", "WAITING for approval")
+    terminal.run("failoverd approve shop --yes --watch")
+    terminal.run("rm -f east/main/standby.signal")
+    terminal.run("postgres --single -D east/main shop <<<\"INSERT INTO orders VALUES (2, 'lamp')\"")
+    terminal.run("touch east/main/standby.signal; pg_ctl start -D east/main -l 5432.log")
+    terminal.run("failoverd agent --config east.toml 2>east.log &")
+    terminal.expect("failoverd services", "east (needs reprotect)")
+    terminal.run("failoverd reprotect shop --watch")
+    [copy] = (terminal.home / "east/main.failoverd-stranded").iterdir()
+    values = {"/var/lib/postgresql/15/main.failoverd-stranded/TIME": str(copy)}
+    terminal.expect("cat pages", fill(*blocks("postgresql-agent", "text page"), values))
+    # The copy admits only its owner, who may not write to the default directory of sockets here.
+    terminal.run(f"unset PGUSER; echo \"unix_socket_directories = '$HOME'\" >>{copy}/postgresql.conf")
+    terminal.follow(fill(*blocks("postgresql-agent", "console"), values))
 
 
 def getting_started(terminal: Terminal) -> None:
