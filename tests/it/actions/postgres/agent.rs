@@ -194,11 +194,7 @@ async fn restarted_primary_takes_writes_only_if_no_peer_has_taken_over() -> Resu
     fixture.west.promote().await?;
     fixture.east.server.restart().await?;
     fixture.east.start_agent().await?;
-    eventually(WAIT_TIMEOUT, "the agent to notice the new primary", async || {
-        ensure!(fixture.east.log().contains("another region has taken over"), "{}", fixture.east.log());
-        Ok(())
-    })
-    .await?;
+    wait_for_log(&fixture, "another region has taken over").await?;
     assert!(fixture.east.server.is_in_recovery().await?);
     let (evidence, _) = complete(&fixture.rejoin(false), &fixture.east).await?;
     assert!(!evidence.contains("new copy"), "{evidence}{}", fixture.east.log());
@@ -359,6 +355,53 @@ async fn hold_is_reported_and_ends_without_the_standby() -> Result<()> {
     assert_eq!((held.role, held.read_only, held.has_flag(Facts::HELD)), (Some(Role::Primary), Some(true), true));
     fixture.lift().run().await?;
     fixture.wait_until_writable().await
+}
+
+/// Stops the standby, and waits until the agent has noticed that its primary is alone.
+async fn isolate(fixture: &mut Fixture) -> Result<()> {
+    fixture.west.kill9();
+    wait_for_log(fixture, "the server goes on taking writes").await
+}
+
+async fn wait_for_log(fixture: &Fixture, text: &str) -> Result<()> {
+    eventually(WAIT_TIMEOUT, text, async || {
+        ensure!(fixture.east.log().contains(text), "{}", fixture.east.log());
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn primary_that_was_alone_before_a_short_restart_goes_on_in_its_timeline() -> Result<()> {
+    let mut fixture = Fixture::start().await?;
+    isolate(&mut fixture).await?;
+    fixture.east.server.sql("INSERT INTO writes VALUES (1)").await?;
+    fixture.east.server.kill9();
+    // The agent may stop the server again before the fixture has seen it answer.
+    let _stopped = fixture.east.server.restart().await;
+    fixture.wait_until_writable().await?;
+    let east = &fixture.east.server;
+    assert_eq!(east.value("SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)").await?, "00000001");
+    assert_eq!(east.value("SELECT count(*) FROM writes WHERE id = 1").await?, "1");
+    fixture.east.wait_until_guarded().await
+}
+
+#[tokio::test]
+async fn primary_that_was_alone_stays_read_only_on_an_older_disk() -> Result<()> {
+    let mut fixture = Fixture::start().await?;
+    let (data, old_disk) = (fixture.east.server.data_dir(), fixture.east.path("old-disk"));
+    fixture.east.signal_server(Signal::STOP)?;
+    ensure!(std::process::Command::new("cp").arg("-a").arg(&data).arg(&old_disk).status()?.success());
+    fixture.east.signal_server(Signal::CONT)?;
+    fixture.east.server.sql("INSERT INTO writes VALUES (1)").await?;
+    isolate(&mut fixture).await?;
+    fixture.east.server.kill9();
+    std::fs::remove_dir_all(&data)?;
+    std::fs::rename(&old_disk, &data)?;
+    fixture.east.server.restart().await?;
+    wait_for_log(&fixture, "it stays read-only until every peer confirms").await?;
+    assert!(fixture.east.server.is_in_recovery().await?);
+    Ok(())
 }
 
 #[tokio::test]

@@ -23,7 +23,7 @@ const WAL_END_QUERY: &str = "SELECT (SELECT system_identifier::text FROM pg_cont
     FROM (SELECT pg_is_in_recovery() AS r) recovery";
 
 /// The end of a server's WAL.
-struct WalEnd {
+pub(super) struct WalEnd {
     cluster: String,
     /// Eight hexadecimal digits.
     timeline: String,
@@ -34,7 +34,7 @@ struct WalEnd {
 }
 
 impl WalEnd {
-    async fn fetch(session: &Session, deadline: Instant) -> Result<Self, Failure> {
+    pub(super) async fn fetch(session: &Session, deadline: Instant) -> Result<Self, Failure> {
         let row: Vec<String> = session.query_row(WAL_END_QUERY, deadline).await?.into_iter().flatten().collect();
         Self::parse(row).ok_or_else(|| Failure::unknown("postgres: the end of the WAL is unknown"))
     }
@@ -47,8 +47,13 @@ impl WalEnd {
         Some(Self { cluster, timeline, position, is_replaying: is_replaying == "true" })
     }
 
+    /// True if a primary has written whole pages, the last of which may end within a record.
+    pub(super) fn may_be_within_record(&self) -> bool {
+        self.position.is_multiple_of(WAL_PAGE_BYTES)
+    }
+
     /// Returns the reason that this peer keeps the server `own` from taking writes.
-    fn objection(&self, own: &Self) -> Option<String> {
+    pub(super) fn objection(&self, own: &Self) -> Option<String> {
         if self.cluster != own.cluster {
             Some(format!("belongs to cluster {}, and this server to {}", self.cluster, own.cluster))
         } else if self.timeline < own.timeline {

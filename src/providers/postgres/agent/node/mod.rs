@@ -1,6 +1,7 @@
 //! The agent's side: one PostgreSQL server, and the operations on it.
 
 mod checks;
+mod isolation;
 mod lineage;
 mod monitor;
 mod peers;

@@ -4,6 +4,7 @@
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use super::isolation::{Isolation, MAX_SILENCE};
 use super::lineage::check_not_behind;
 use super::peers::{Peers, Role};
 use super::server::{QUERY_TIMEOUT, Server};
@@ -40,6 +41,7 @@ pub(super) struct Monitor<'a> {
     last_armed: Instant,
     last_learned: Option<Instant>,
     release: Release<'a>,
+    isolation: Isolation,
     /// The last message that was logged, so that it is not repeated.
     last_message: String,
 }
@@ -63,6 +65,7 @@ impl<'a> Monitor<'a> {
             last_armed: Instant::now(),
             last_learned: None,
             release,
+            isolation: Isolation::default(),
             last_message,
         }
     }
@@ -70,6 +73,10 @@ impl<'a> Monitor<'a> {
     pub(super) async fn check(&mut self) {
         let observed = self.server.observe(&mut self.session).await;
         let session = self.session.take();
+        let has_other_role = matches!(observed, ServerState::Primary { read_only: true } | ServerState::Standby { .. });
+        if has_other_role || !self.may_go_on_alone() {
+            self.isolation.end();
+        }
         let result = match (&observed, &session) {
             (ServerState::Primary { read_only: false }, Some(session)) => self.check_primary(session).await,
             (ServerState::Primary { read_only: true }, Some(session))
@@ -106,7 +113,18 @@ impl<'a> Monitor<'a> {
         // The server was promoted, or a person has lifted the fence.
         self.state.update(State::reset_for_primary);
         let armed = self.arm(session).await;
+        if self.may_go_on_alone() && self.isolation.track(self.server, session).await? {
+            tracing::warn!("neither the daemon nor every peer answers: the server goes on taking writes");
+        }
         self.fence_if_isolated(Some(session)).await.and(armed)
+    }
+
+    /// True if no daemon is there to confirm the role of a guarded primary, and nothing asks for its fence.
+    fn may_go_on_alone(&self) -> bool {
+        lock(self.last_heartbeat).elapsed() > MAX_SILENCE
+            && self.server.settings.self_fence_after.is_none()
+            && self.state.get().fence.is_none()
+            && self.server.is_guarded()
     }
 
     /// Writes the start guard once a standby streams. Until then no other server could take over, and the guard would
@@ -180,7 +198,8 @@ impl<'a> Monitor<'a> {
         Ok(())
     }
 
-    /// Lets a former primary take writes again if every peer confirms that none has taken over or has more WAL.
+    /// Lets a former primary take writes again if every peer confirms that none has taken over or has more WAL, or if
+    /// it took them without that confirmation until a moment ago.
     async fn resume_if_confirmed(&mut self, session: &Session, observed: &ServerState) -> Result<(), Failure> {
         let fence = self.state.get().fence;
         if !matches!(fence, None | Some(FenceState::SelfImposed)) {
@@ -198,6 +217,11 @@ impl<'a> Monitor<'a> {
                     self.server.mark_fenced().await?;
                 }
                 return Ok(());
+            }
+            Peers::SomeBehind(_) if self.may_go_on_alone() && self.isolation.is_unchanged(session).await? => {
+                tracing::warn!("the daemon and a peer were away before the restart: the server accepts writes again");
+                self.isolation.end();
+                return self.server.restart_as_primary().await;
             }
             Peers::SomeBehind(_) => {
                 return Err(Failure::retryable(

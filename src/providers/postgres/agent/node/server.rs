@@ -267,6 +267,15 @@ impl Server {
         self.start_held().await
     }
 
+    /// Restarts a held primary as what it was. A promotion would begin a new timeline, and a peer that was promoted
+    /// unnoticed has one with the same number.
+    pub(super) async fn restart_as_primary(&self) -> Result<(), Failure> {
+        self.stop_keeping_wal().await?;
+        let removed = self.remove_signal();
+        let started = self.start_held().await;
+        removed.and(started).and(self.guard())
+    }
+
     /// Starts a former primary. Its fence can be lifted only if it runs, so a `start` command that fails is not the end.
     pub(super) async fn start_held(&self) -> Result<(), Failure> {
         match self.start().await {
