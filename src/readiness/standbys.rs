@@ -169,6 +169,17 @@ mod tests {
     }
 
     #[test]
+    fn past_lag_counts_once_it_has_lasted_three_minutes() {
+        for (spikes, is_lagging) in [(1, false), (17, false), (18, true)] {
+            let (config, mut standbys) = (config(), Standbys::default());
+            for seconds in [vec![1], vec![300; spikes], vec![1]].concat() {
+                standbys.sample(&config, &lagging_by(seconds));
+            }
+            assert_eq!(!standbys.lagging.is_empty(), is_lagging, "{spikes}");
+        }
+    }
+
+    #[test]
     fn only_the_failover_from_the_active_region_is_checked_in_full() {
         let (config, status) = (config(), status("shop-b-to-a", true));
         for plan in &config.plans {

@@ -7,6 +7,8 @@ use crate::model::{Aspect, Finding, HumanDuration, Lag};
 
 /// Maximum number of lag samples per standby: an hour at one every ten seconds.
 pub(super) const MAX_LAG_SAMPLES: usize = 360;
+/// Five percent of an hour. Among the few samples after a start, a single spike would be the p95.
+const MIN_SAMPLES_ABOVE_RPO: usize = MAX_LAG_SAMPLES / 20;
 
 /// The lag of one standby over the last hour.
 #[derive(Clone, Debug, Default)]
@@ -31,9 +33,10 @@ impl LagHistory {
         samples.sort_unstable();
         let p95 = samples[(samples.len() * 95 / 100).min(samples.len() - 1)];
         let max = samples[samples.len() - 1];
+        let samples_above_rpo = samples.iter().filter(|lag| **lag > rpo.get()).count();
         let problem = if latest > rpo.get() {
             Some(format!("it lags by {}, and the RPO is {rpo}", HumanDuration(latest)))
-        } else if p95 > rpo.get() {
+        } else if samples_above_rpo >= MIN_SAMPLES_ABOVE_RPO {
             Some(format!("within the last hour it lagged by {} (p95), and the RPO is {rpo}", HumanDuration(p95)))
         } else {
             None

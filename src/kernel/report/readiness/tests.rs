@@ -218,7 +218,7 @@ fn lag_is_evaluated_over_last_hour() {
     assert_eq!(verdict(&[lag(1), None]), "unknown");
     assert_eq!(verdict(&[lag(1), lag(61)]), "not_ready", "now");
     let mut often = vec![lag(1); 90];
-    often.extend(vec![lag(100); 9]);
+    often.extend(vec![lag(100); 18]);
     often.push(lag(1));
     assert_eq!(verdict(&often), "not_ready", "too often within the hour");
     let mut once = vec![lag(1); 99];
