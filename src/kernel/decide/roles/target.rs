@@ -81,16 +81,25 @@ pub(crate) fn open_incident<'a, 'i>(inputs: Inputs<'i>, legs: &[Leg<'a>]) -> Opt
     legs.iter().find_map(|leg| Some((*leg, inputs.ledger.open_incident(&leg.scenario.name)?)))
 }
 
-/// Returns the time that the RTO leaves for making the leg's `to` a standby during an outage. That is a way out if only
-/// the application has failed and no region can take over yet. Otherwise it is zero.
-pub(crate) fn time_for_rejoin(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Duration {
+/// True if a new standby in the leg's `to` is the way out of an outage: only the application has failed, and no region
+/// can take over yet.
+pub(crate) fn is_rejoin_way_out(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
     let legs = active_legs(inputs.settings, inputs, leg.service());
-    let Some((owner, incident)) = open_incident(inputs, &legs) else { return Duration::ZERO };
-    let is_way_out = Observed::new(inputs, now, leg).source() == Database::Writable
+    let Some((owner, incident)) = open_incident(inputs, &legs) else { return false };
+    Observed::new(inputs, now, leg).source() == Database::Writable
         && is_application_failure(inputs, now, leg, incident)
         && current_authorization(inputs, now, owner.scenario, incident).is_none()
-        && legs.iter().all(|leg| rank(inputs, now, *leg).fitness > Fitness::Eligible);
-    if is_way_out { time_to_decide(inputs, now, owner.scenario, incident) } else { Duration::ZERO }
+        && legs.iter().all(|leg| rank(inputs, now, *leg).fitness > Fitness::Eligible)
+}
+
+/// Returns the time that the RTO leaves for that way out, or zero if it is none.
+pub(crate) fn time_for_rejoin(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Duration {
+    match open_incident(inputs, &active_legs(inputs.settings, inputs, leg.service())) {
+        Some((owner, incident)) if is_rejoin_way_out(inputs, now, leg) => {
+            time_to_decide(inputs, now, owner.scenario, incident)
+        }
+        _ => Duration::ZERO,
+    }
 }
 
 /// True if another active leg of the service handles and announces the state of the active region.

@@ -1,6 +1,7 @@
 //! Derives where a service runs from the runs in the ledger.
 
 use crate::journal::lookup::Group;
+use crate::journal::roles::DAEMON_ACTOR;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
@@ -77,6 +78,10 @@ impl RunLedger {
 
     pub(crate) fn is_reprotect(&self) -> bool {
         matches!(self.trigger, Trigger::Reprotect { .. })
+    }
+
+    pub(crate) fn is_reprotect_by_operator(&self) -> bool {
+        matches!(&self.trigger, Trigger::Reprotect { by } if by != DAEMON_ACTOR)
     }
 
     /// Returns the change that the run makes, if it is a resize.

@@ -15,12 +15,11 @@ use crate::decide::sizes::region::observe_region;
 use crate::decide::sizes::turn::{Turn, turn};
 use crate::detect::detector::Detector;
 use crate::event::Effect;
-use crate::journal::roles::DAEMON_ACTOR;
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{EffectKind, Entry, Health, Mode, MonoTime, Now, ProbeName, SizeChange, Trigger};
+use crate::model::{EffectKind, Entry, Health, Mode, MonoTime, Now, ProbeName, SizeChange};
 use crate::notify::context::Emitter;
 use crate::plan::moves::effect;
 use crate::run::context::RunContext;
@@ -127,7 +126,6 @@ fn check_evidence(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &RunLedger) -
         let is_called_for = moves.iter().all(|(active, next)| *next == Move::LiftFence || is_writable(active));
         return is_called_for.then_some(()).ok_or_else(|| format!("{} may no longer be the primary", leg.pair.to));
     }
-    let is_by_operator = matches!(&run.trigger, Trigger::Reprotect { by } if by != DAEMON_ACTOR);
     let leaves_region =
         |(active, next): &(Leg<'_>, Move)| *next == Move::FenceOldSide && active.pair.from == leg.pair.to;
     match moves.iter().find(|(active, _)| active.index == leg.index).map(|(_, next)| *next) {
@@ -135,7 +133,7 @@ fn check_evidence(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &RunLedger) -
             Err(describe_conflict(inputs, now, leg, conflict))
         }
         // The operator's word takes the place of the lineage.
-        Some(_) if is_by_operator => {
+        Some(_) if run.is_reprotect_by_operator() => {
             check_overwrite(inputs, now, leg, discards(&run.plan)).map_err(|why| why.to_string())
         }
         Some(Move::Fence | Move::Rejoin) if run.is_reprotect() => {

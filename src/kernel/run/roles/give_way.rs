@@ -11,7 +11,7 @@ use crate::decide::roles::fault::is_application_failure;
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::shared::lead_of;
 use crate::decide::roles::stored::{Leg, active_legs, wake_at};
-use crate::decide::roles::target::time_for_rejoin;
+use crate::decide::roles::target::{is_rejoin_way_out, time_for_rejoin};
 use crate::journal::roles::DAEMON_ACTOR;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
@@ -48,7 +48,7 @@ pub(crate) fn give_way_to_failover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'
     {
         return;
     }
-    if run.is_reprotect() && !run.is_parked() && !time_for_rejoin(cx.inputs(), now, leg).is_zero() {
+    if run.is_reprotect() && !run.is_parked() && may_finish_reprotect(cx.inputs(), now, leg, run) {
         return;
     }
     let confirmed = met_since + leg.scenario.confirm_for.get();
@@ -59,6 +59,15 @@ pub(crate) fn give_way_to_failover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'
         return nothing_depends_on(cx.commit(now, Entry::RunAborting { run: id, by, compensate: false }));
     }
     clear_the_way(cx, now, &id, by);
+}
+
+/// True if a reprotect is the way out of the outage. The daemon's own goes on only while the RTO allows.
+fn may_finish_reprotect(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &RunLedger) -> bool {
+    if run.is_reprotect_by_operator() {
+        is_rejoin_way_out(inputs, now, leg)
+    } else {
+        !time_for_rejoin(inputs, now, leg).is_zero()
+    }
 }
 
 /// True for a plan that works in the active region, began before that was lost, and has not itself stopped the service.

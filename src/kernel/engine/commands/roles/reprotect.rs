@@ -7,6 +7,7 @@ use crate::decide::roles::observed::Observed;
 use crate::decide::roles::source::{DISCARD_PARAMETER, check_overwrite, check_source};
 use crate::decide::roles::standby::{describe_standby, standby_state};
 use crate::decide::roles::stored::{Leg, store_pending};
+use crate::decide::roles::target::is_rejoin_way_out;
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
 use crate::engine::commands::roles::lookup::{require_leg_to, require_legs};
 use crate::event::permissions::Authorized;
@@ -115,7 +116,9 @@ fn check_reprotect(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, discard: bool) ->
     let replaced = stopped_reprotect(inputs, leg);
     let request = Request { despite: replaced.as_ref(), ..Request::new(Occasion::Reprotect, leg.scenario) };
     let admitted = admit(inputs, now, request).map_err(|reason| refusal(reason.to_string()))?;
-    check_source(inputs, now, leg).map_err(|reason| refusal(reason.to_string()))?;
+    if !is_rejoin_way_out(inputs, now, leg) {
+        check_source(inputs, now, leg).map_err(|reason| refusal(reason.to_string()))?;
+    }
     check_overwrite(inputs, now, leg, discard).map_err(|reason| refusal(reason.to_string()))?;
     Ok((plan, admitted))
 }

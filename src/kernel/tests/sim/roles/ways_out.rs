@@ -221,6 +221,28 @@ fn old_side_rejoins_and_takes_over_when_the_application_fails_in_the_new_one() {
 }
 
 #[test]
+fn operator_reprotects_while_only_the_application_fails_and_loses_nothing() {
+    for outage_secs in [20, 900] {
+        let mut sim = Simulation::new(Setup { standby: Standby::Running, mode: Mode::Approve, ..Setup::default() });
+        sim.world.is_up[A] = false;
+        sim.run_for(30);
+        sim.approve();
+        sim.expect(30, |sim| sim.world.serves(SHOP, B));
+        sim.world.restart(A);
+        sim.run_for(30);
+        let (lost_before, reprotects) = (sim.missing_writes(SHOP), sim.runs_of("reprotect"));
+        sim.world.is_broken[B] = true;
+        sim.run_for(outage_secs);
+        sim.command(Command::Reprotect { service: "shop".into(), region: None, discard: false }).expect("started");
+        sim.run_for(30);
+        sim.approve();
+        sim.expect(40, |sim| sim.world.serves(SHOP, A));
+        assert_eq!((reprotects, sim.runs_of("switchover")), (0, 1), "{}", sim.trace());
+        assert!(sim.missing_writes(SHOP) <= lost_before);
+    }
+}
+
+#[test]
 fn cool_down_asks_in_every_mode_and_silence_does_not_overrule_it() {
     for mode in [Mode::Auto, Mode::Approve] {
         let mut sim = Simulation::new(Setup::default());
