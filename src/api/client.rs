@@ -161,7 +161,7 @@ impl Client {
     /// # Errors
     /// Returns [`ClientError`] if a request fails.
     pub async fn newest_incidents(&self, max_items: usize) -> Result<Vec<IncidentView>, ClientError> {
-        self.fetch_paged("/v1/incidents", (max_items, false), |incident: &IncidentView| incident.id.as_str()).await
+        self.fetch_paged("/v1/incidents", max_items, false, |incident: &IncidentView| incident.id.as_str()).await
     }
 
     /// Lists the open incidents.
@@ -169,9 +169,8 @@ impl Client {
     /// # Errors
     /// Returns [`ClientError`] if a request fails.
     pub async fn open_incidents(&self) -> Result<Vec<IncidentView>, ClientError> {
-        let filter = (usize::MAX, true);
         let mut open =
-            self.fetch_paged("/v1/incidents", filter, |incident: &IncidentView| incident.id.as_str()).await?;
+            self.fetch_paged("/v1/incidents", usize::MAX, true, |incident: &IncidentView| incident.id.as_str()).await?;
         open.retain(|incident| incident.closed.is_none());
         Ok(open)
     }
@@ -214,14 +213,15 @@ impl Client {
     /// # Errors
     /// Returns [`ClientError`] if a request fails.
     pub async fn newest_runs(&self, max_items: usize) -> Result<Vec<RunView>, ClientError> {
-        self.fetch_paged("/v1/runs", (max_items, false), |run: &RunView| run.id.as_str()).await
+        self.fetch_paged("/v1/runs", max_items, false, |run: &RunView| run.id.as_str()).await
     }
 
     /// Fetches a list page by page, because years of history exceed the response size limit.
     async fn fetch_paged<T: DeserializeOwned>(
         &self,
         path: &str,
-        (max_items, open): (usize, bool),
+        max_items: usize,
+        open: bool,
         id: impl Fn(&T) -> &str,
     ) -> Result<Vec<T>, ClientError> {
         let mut items: Vec<T> = Vec::new();

@@ -97,7 +97,7 @@ pub(super) fn report_clashes(layers: &Layers, report: &mut Report<'_>) {
                     _ => are_peers,
                 };
                 if earlier.index != later.index && is_definition {
-                    report_table(section, name, (earlier, later), report);
+                    report_table(section, name, earlier, later, report);
                 }
             }
         }
@@ -125,7 +125,7 @@ fn names_used<'a>(document: &'a Document<'_>, owners: &HashMap<(&str, &str), &Do
 }
 
 /// Reports two definitions of one name, if they differ in what they are about.
-fn report_table(section: &str, name: &str, (earlier, later): (&Document<'_>, &Document<'_>), report: &mut Report<'_>) {
+fn report_table(section: &str, name: &str, earlier: &Document<'_>, later: &Document<'_>, report: &mut Report<'_>) {
     let (first, second) = (&earlier.tree[section][name], &later.tree[section][name]);
     let (differs, consequence) = match section {
         "probes" => (has_other_target(first, second), "so the first target is not watched"),

@@ -64,15 +64,15 @@ impl<'a> Commands<'a> {
         let result = match self.member {
             None => self.driver.request(Event::Command { by, role, command })?,
             Some(member) if matches!(command, Command::LeadWithoutCluster) && !self.driver.is_elected() => {
-                return member.lead_standalone(self.driver, (by, role), reply);
+                return member.lead_standalone(self.driver, by, role, reply);
             }
             Some(member) => {
-                if let Some(forwarded) = member.forward_to_leader(self.driver, (&by, role), &command) {
+                if let Some(forwarded) = member.forward_to_leader(self.driver, &by, role, &command) {
                     // The requester may have disconnected. The leader has journaled the result.
                     tokio::spawn(async move { drop(reply.send(forwarded.await)) });
                     return Ok(());
                 }
-                member.submit_command(self.driver, self.poller, (by, role), command)?
+                member.submit_command(self.driver, self.poller, by, role, command)?
             }
         };
         if let Some(result) = result {
@@ -111,7 +111,7 @@ impl<'a> Commands<'a> {
     fn on_signal_command(&mut self, signal: &'static str, command: Command) -> Result<(), JournalError> {
         let (by, role) = (format!("signal {signal}"), Role::Approver);
         let (name, metrics) = (command.name(), self.driver.metrics().clone());
-        let forwarded = self.member.and_then(|member| member.forward_to_leader(self.driver, (&by, role), &command));
+        let forwarded = self.member.and_then(|member| member.forward_to_leader(self.driver, &by, role, &command));
         if let Some(forwarded) = forwarded {
             tokio::spawn(async move { log_signal_reply(signal, name, &forwarded.await, &metrics) });
         } else if let Some(reply) = self.driver.request(Event::Command { by, role, command })? {

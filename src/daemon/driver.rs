@@ -334,7 +334,7 @@ impl EngineDriver {
     }
 
     fn address(&mut self, notice: Notice, queue: &mut Vec<AddressedNotice>) {
-        self.adapters.alerts.send((&self.engine, self.clock.now()), &self.adapters.notices, notice, queue);
+        self.adapters.alerts.send(&self.engine, self.clock.now(), &self.adapters.notices, notice, queue);
     }
 
     /// Sends a notice that has no journal record.

@@ -94,7 +94,7 @@ async fn run_daemon(loaded: Loaded, options: RunOptions) -> Result<(), StartErro
     let socket = options.socket.clone().unwrap_or_else(|| loaded.file.daemon.socket.clone());
     let fatal_alert = FatalAlert::for_socket(&socket);
     let (mut event_loop, inputs, _socket) =
-        match set_up(&loaded, options, (clients, routes.clone(), reports), &socket, &stop).await {
+        match set_up(&loaded, options, clients, routes.clone(), reports, &socket, &stop).await {
             Ok(parts) => parts,
             Err(error) => {
                 if error.needs_page() {
@@ -127,7 +127,9 @@ async fn run_daemon(loaded: Loaded, options: RunOptions) -> Result<(), StartErro
 async fn set_up(
     loaded: &Loaded,
     options: RunOptions,
-    (clients, routes, report_source): (Arc<Clients>, Vec<Route>, ReportSource),
+    clients: Arc<Clients>,
+    routes: Vec<Route>,
+    report_source: ReportSource,
     socket_path: &Path,
     stop: &CancellationToken,
 ) -> Result<(EventLoop, Inputs, SocketPath), StartError> {
@@ -172,7 +174,7 @@ async fn set_up(
     let mut engine = Engine::from_ledger(reloader.engine_settings(loaded), replayed.ledger, replayed.last, clock.now());
     engine.set_action_facts(providers::registry::action_facts(&clients));
     let Backend { journal, authority, member, store_events, ballots, vote_requests } =
-        open_backend(loaded, (journal, authority), stop).await?;
+        open_backend(loaded, journal, authority, stop).await?;
     let (ballot_server, vote_publisher) = ballots.unzip();
     if member.is_some() {
         engine.join();
@@ -189,7 +191,8 @@ async fn set_up(
         ReadinessConfig::from_config(loaded),
         clients,
         status_rx.clone(),
-        (baseline_path(&state_file), poller.presented()),
+        baseline_path(&state_file),
+        poller.presented(),
         stop.clone(),
     );
     let roster = member.as_ref().map(ClusterMember::subscribe_to_roster);

@@ -100,7 +100,7 @@ async fn run_witness(loaded: &Loaded, load_options: LoadOptions, name: &VantageI
     let table = vantages.witnesses.get(name.as_str());
     let table = table.ok_or_else(|| StartError::configuration("it is not in the file"))?;
     let (ballot_server, vote_publisher, mut vote_requests) =
-        BallotListener::start(&vantages, name, (table, "witnesses.NAME.listen"), axum::Router::new(), &stop).await?;
+        BallotListener::start(&vantages, name, table, "witnesses.NAME.listen", axum::Router::new(), &stop).await?;
     let (status, status_rx) = watch::channel(Arc::new(engine.status(clock.now())));
     let heartbeat = crate::api::Heartbeat::new();
     health::start(&loaded.file, &heartbeat, status_rx, &metrics, &stop).await?;

@@ -83,10 +83,9 @@ fn compare_plan(old: &Plan, new: &Plan, changes: &mut Changes) {
         return;
     }
     let subject = ("Plan", new.name.as_str());
-    let plans = (old, new);
     for (name, pair) in by_name(&old.steps, &new.steps, |step| step.name.as_str()) {
         let statements = match pair {
-            (Some(old), Some(new)) => compare_step(old, new, plans),
+            (Some(old_step), Some(new_step)) => compare_step(old_step, new_step, old, new),
             (None, Some(new)) => vec![(false, format!("step {name} is new ({})", new.work.kind()))],
             (Some(old), None) => {
                 let effect = old.work.action().map(|spec| spec.effect);
@@ -120,7 +119,7 @@ fn parameters(step: &Step) -> Value {
 }
 
 /// Returns a statement for each change of a step, with true if it is risky.
-fn compare_step(old: &Step, new: &Step, (old_plan, new_plan): (&Plan, &Plan)) -> Vec<(bool, String)> {
+fn compare_step(old: &Step, new: &Step, old_plan: &Plan, new_plan: &Plan) -> Vec<(bool, String)> {
     let (name, mut statements) = (&new.name, Vec::new());
     if old.work.kind() != new.work.kind() {
         statements.push((true, format!("step {name} is {} instead of {}", new.work.kind(), old.work.kind())));

@@ -32,7 +32,8 @@ impl PlanRole {
     pub(super) fn for_plan(
         subject: &ReadinessConfig,
         plan: &Plan,
-        (status, summary): (Option<&StatusView>, &StatusSummary),
+        status: Option<&StatusView>,
+        summary: &StatusSummary,
     ) -> Self {
         let name = Some(&plan.name);
         // Returns whether any scenario that names the plan under this key is failed over, or `None` if none names it.

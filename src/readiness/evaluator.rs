@@ -89,7 +89,7 @@ impl Evaluator {
         last_good: Option<&PlanReadiness>,
     ) -> PlanReadiness {
         let started = Instant::now();
-        let purpose = PlanRole::for_plan(config, plan, (status, summary));
+        let purpose = PlanRole::for_plan(config, plan, status, summary);
         // These plans start without arguments, and a step that refers to a parameter could not be checked otherwise.
         let bound = (purpose == PlanRole::OtherRoles).then(|| plan.bind(&Arguments::new()).ok()).flatten();
         let checked_steps = bound.as_ref().unwrap_or(plan).steps.iter();

@@ -183,7 +183,7 @@ mod tests {
     fn only_the_failover_from_the_active_region_is_checked_in_full() {
         let (config, status) = (config(), status("shop-b-to-a", true));
         for plan in &config.plans {
-            let role = PlanRole::for_plan(&config, plan, (Some(&status), &StatusSummary::default()));
+            let role = PlanRole::for_plan(&config, plan, Some(&status), &StatusSummary::default());
             let is_current = plan.name.as_str() == "shop-failover-b-to-a";
             assert_eq!(role, if is_current { PlanRole::Failover } else { PlanRole::OtherRoles }, "{}", plan.name);
         }

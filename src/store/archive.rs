@@ -312,7 +312,7 @@ fn write_segment(
         Err(error) => return Ok(Err(error)),
     };
     let (mut write_result, mut illegal) = (Ok(()), None);
-    let tail = chain::scan_rows(connection, display_path, (base.tail.clone(), end), |record, row| {
+    let tail = chain::scan_rows(connection, display_path, base.tail.clone(), end, |record, row| {
         base.at = Some(record.at);
         base.grants.apply(&record.entry);
         illegal = illegal.take().or_else(|| base.ledger.apply(&record).err());

@@ -113,7 +113,8 @@ pub(super) fn compute_checksum(previous: &str, seq: i64, at: i64, entry: &str) -
 pub(super) fn scan_rows(
     connection: &Connection,
     path: &str,
-    (mut tail, last): (Tail, u64),
+    mut tail: Tail,
+    last: u64,
     mut visit: impl FnMut(Record, &Row),
 ) -> Result<Tail, JournalError> {
     let next_row_error = |tail: &Tail, error: &rusqlite::Error| read_error(path, tail.next_seq(), error);

@@ -71,8 +71,7 @@ pub fn read_ledger(path: &Path) -> Result<Ledger, JournalError> {
     let (connection, display_path) = (schema::open_read_only(path)?, path.display().to_string());
     let snapshot = archive::read_snapshot(&connection, &display_path)?;
     let mut replay = Replay::start((snapshot.ledger, snapshot.at)).map_err(spawn_error)?;
-    let result =
-        chain::scan_rows(&connection, &display_path, (snapshot.tail, u64::MAX), |record, _| replay.push(record));
+    let result = chain::scan_rows(&connection, &display_path, snapshot.tail, u64::MAX, |record, _| replay.push(record));
     let replayed = replay.finish();
     result?;
     match replayed.illegal {
@@ -184,7 +183,7 @@ pub(super) fn walk(
     mut visit: impl FnMut(Record, &str),
 ) -> Result<Tail, JournalError> {
     let tail = archive::walk(connection, path, &(0..=u64::MAX), &mut |record, row| visit(record, &row.checksum))?;
-    chain::scan_rows(connection, path, (tail, u64::MAX), |record, row| visit(record, &row.checksum))
+    chain::scan_rows(connection, path, tail, u64::MAX, |record, row| visit(record, &row.checksum))
 }
 
 /// Like `walk`, for a range of records. The checksum of the row before the range is trusted.
@@ -219,5 +218,5 @@ pub(super) fn walk_rows(
             ..tail
         };
     }
-    chain::scan_rows(connection, path, (tail, *range.end()), visit).map(drop)
+    chain::scan_rows(connection, path, tail, *range.end(), visit).map(drop)
 }

@@ -70,7 +70,7 @@ impl LockedStore {
         let Self { lock, connection, path } = self;
         let display_path = path.display().to_string();
         let (tail, mut grants) = archive::read_tail(&connection, &display_path)?;
-        let tail = chain::scan_rows(&connection, &display_path, (tail, u64::MAX), |record, _| {
+        let tail = chain::scan_rows(&connection, &display_path, tail, u64::MAX, |record, _| {
             grants.apply(&record.entry);
             visit(record);
         })?;

@@ -52,7 +52,7 @@ impl Origin for Instance {
 }
 
 /// Reports that templates in two files generate different tables of one name.
-fn report_clash(generated: &Path, (first, second): (&Instance, &Instance), report: &mut Report<'_>) {
+fn report_clash(generated: &Path, first: &Instance, second: &Instance, report: &mut Report<'_>) {
     let layers = report.layers();
     let file = |instance: &Instance| match layers.locate(&instance.at, true) {
         Location::Text { layer, .. } => Some(layer),
@@ -122,7 +122,7 @@ pub fn expand(tree: &mut Value, report: &mut Report<'_>) {
                         Arc::new(Instance { at: at.clone(), template, placeholder, item: (*item).to_owned() });
                     let first = instances.entry(generated.clone()).or_insert_with(|| Arc::clone(&instance));
                     if first.at != at {
-                        report_clash(&generated, (first.as_ref(), instance.as_ref()), report);
+                        report_clash(&generated, first.as_ref(), instance.as_ref(), report);
                     }
                     let table = instance.table();
                     if section == "plans" && table.get("steps").is_some() {

@@ -147,7 +147,7 @@ pub(in crate::console) async fn submit(State(console): Shared, visitor: Visitor,
         Err(rejection) => rejection,
     };
     let live = view(&console, &visitor, &uri, true).await;
-    render_page(&console, &visitor, uri.path(), &live, (status, &message))
+    render_page(&console, &visitor, uri.path(), &live, status, &message)
 }
 
 async fn execute_commands(console: Arc<Console>, visitor: Visitor, commands: Vec<Command>) -> Outcome {

@@ -75,7 +75,8 @@ pub(super) fn render_page(
     visitor: &Visitor,
     path: &str,
     live: &Live,
-    (status, said): (StatusCode, &str),
+    status: StatusCode,
+    said: &str,
 ) -> Response {
     let frame = context! { said, refused => !status.is_success(), live => true, ..frame_context(visitor, path) };
     render::page(status, &live.headline, render_main(console, visitor, live), frame)
@@ -91,7 +92,7 @@ pub(in crate::console) async fn show(State(console): Shared, visitor: Visitor, u
         live = view(&console, &visitor, &uri, true).await;
     }
     let status = if live.is_missing { StatusCode::NOT_FOUND } else { StatusCode::OK };
-    render_page(&console, &visitor, uri.path(), &live, (status, ""))
+    render_page(&console, &visitor, uri.path(), &live, status, "")
 }
 
 /// Streams the page, and then its changes. The stream ends when the visitor's session or role does, and on reload; the

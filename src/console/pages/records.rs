@@ -53,7 +53,9 @@ fn table(title: &str, columns: &'static [&'static str], rows: impl Iterator<Item
 
 fn render_tables(
     visitor: &Visitor,
-    (path, title, text): (&str, &str, &str),
+    path: &str,
+    title: &str,
+    text: &str,
     tables: &[Table],
     older: Option<String>,
 ) -> Response {
@@ -114,12 +116,7 @@ pub(in crate::console) async fn incidents(
     let mut tables = Vec::from_iter(Some(events).filter(|events| !events.rows.is_empty()));
     tables.push(table("", &["Incident", "Scenario", "Began", "State"], rows));
     let older = incidents.get(INCIDENTS_PER_PAGE - 1).map(|last| format!("/incidents?before={}", last.id));
-    render_tables(
-        &visitor,
-        ("/incidents", "Incidents", "The page of each incident links to its report."),
-        &tables,
-        older,
-    )
+    render_tables(&visitor, "/incidents", "Incidents", "The page of each incident links to its report.", &tables, older)
 }
 
 pub(in crate::console) async fn report(
@@ -195,7 +192,7 @@ pub(in crate::console) async fn readiness(State(console): Shared, visitor: Visit
         ..=MAX_SECTIONS => "Could each plan be carried out now?".to_owned(),
         all => format!("The worst {MAX_SECTIONS} of {all} plans. failoverd readiness lists all of them."),
     };
-    render_tables(&visitor, ("/readiness", "Readiness", &text), &tables.collect::<Vec<_>>(), None)
+    render_tables(&visitor, "/readiness", "Readiness", &text, &tables.collect::<Vec<_>>(), None)
 }
 
 pub(in crate::console) async fn matrix(State(console): Shared, visitor: Visitor) -> Response {
@@ -232,7 +229,9 @@ pub(in crate::console) async fn matrix(State(console): Shared, visitor: Visitor)
     ];
     render_tables(
         &visitor,
-        ("/matrix", "Recovery times", "The objectives, beside what runs and drills have measured."),
+        "/matrix",
+        "Recovery times",
+        "The objectives, beside what runs and drills have measured.",
         &tables,
         None,
     )
@@ -267,7 +266,7 @@ pub(in crate::console) async fn drills(State(console): Shared, visitor: Visitor)
         )
     });
     let tables = [table("", &["Plan", "Target", "Next", "Missed", "Last"], rows)];
-    render_tables(&visitor, ("/drills", "Drills", "To start one now: failoverd drill PLAN."), &tables, None)
+    render_tables(&visitor, "/drills", "Drills", "To start one now: failoverd drill PLAN.", &tables, None)
 }
 
 pub(in crate::console) async fn backtest(State(console): Shared, _signed_in: Visitor) -> Response {

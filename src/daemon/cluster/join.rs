@@ -36,7 +36,8 @@ pub(crate) struct Backend {
 /// Returns the backend on top of the local store.
 pub(crate) async fn open_backend(
     loaded: &Loaded,
-    (journal, authority): (SqliteJournal, SqliteAuthority),
+    journal: SqliteJournal,
+    authority: SqliteAuthority,
     stop: &CancellationToken,
 ) -> Result<Backend, StartError> {
     let (event_tx, store_events) = mpsc::channel(EVENT_QUEUE_CAPACITY);
@@ -54,7 +55,7 @@ pub(crate) async fn open_backend(
     {
         let (vantages, routes) = (Vantages::from_file(&loaded.file), router(cluster.peers()));
         let (server, publisher, requests) =
-            BallotListener::start(&vantages, name, (table, "members.NAME.listen"), routes, stop).await?;
+            BallotListener::start(&vantages, name, table, "members.NAME.listen", routes, stop).await?;
         (ballots, vote_requests) = (Some((server, publisher)), requests);
     }
     tracing::info!(endpoints = ?settings.endpoints, prefix = settings.prefix, "cluster member: it starts as a follower");

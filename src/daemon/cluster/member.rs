@@ -126,7 +126,7 @@ impl ClusterMember {
                     None => gate.role_of(&by).map(|role| Identity { by: by.clone(), role }),
                 };
                 let (by, role) = current.map_or((by, Role::Viewer), |current| (current.by, current.role.min(role)));
-                if let Some(reply) = self.submit_command(driver, poller, (by, role), command)? {
+                if let Some(reply) = self.submit_command(driver, poller, by, role, command)? {
                     self.cluster.send_reply(id, reply);
                 }
                 self.transfer_if_requested(driver)
@@ -271,7 +271,8 @@ impl ClusterMember {
         &self,
         driver: &mut EngineDriver,
         poller: &WitnessPoller,
-        (by, role): (String, Role),
+        by: String,
+        role: Role,
         command: Command,
     ) -> Result<Option<Reply>, JournalError> {
         if let Command::HandOver { to: Some(successor) } = &command
@@ -305,17 +306,19 @@ impl ClusterMember {
     pub(crate) fn lead_standalone(
         &self,
         driver: &mut EngineDriver,
-        caller: (String, Role),
+        by: String,
+        role: Role,
         reply: ReplySender,
     ) -> Result<(), JournalError> {
-        standalone::lead(&self.cluster, driver, caller, reply)
+        standalone::lead(&self.cluster, driver, by, role, reply)
     }
 
     /// Forwards a command if another member is the leader, and returns the future of its reply.
     pub(crate) fn forward_to_leader(
         &self,
         driver: &EngineDriver,
-        (by, role): (&str, Role),
+        by: &str,
+        role: Role,
         command: &Command,
     ) -> Option<BoxFuture<'static, Reply>> {
         let Membership::Follows { leader: Some(leader) } = driver.engine().membership() else { return None };

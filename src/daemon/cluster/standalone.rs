@@ -23,7 +23,8 @@ pub(super) fn note_replicated(cluster: &Cluster, driver: &mut EngineDriver, new_
 pub(super) fn lead(
     cluster: &Cluster,
     driver: &mut EngineDriver,
-    (by, role): (String, Role),
+    by: String,
+    role: Role,
     reply: ReplySender,
 ) -> Result<(), JournalError> {
     let peer_state = cluster.peers();

@@ -91,7 +91,8 @@ impl OpenAlerts {
     /// Addresses a notice and records its effect. Appends what must be written to the outbox to `queue`.
     pub(crate) fn send(
         &mut self,
-        (engine, now): (&Engine, Now),
+        engine: &Engine,
+        now: Now,
         notices: &NoticeDispatcher,
         notice: Notice,
         queue: &mut Vec<AddressedNotice>,

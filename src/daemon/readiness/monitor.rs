@@ -64,7 +64,8 @@ impl ReadinessMonitor {
         config: ReadinessConfig,
         clients: Arc<Clients>,
         status: watch::Receiver<Arc<StatusView>>,
-        (baseline_path, presented): (PathBuf, PeerCertificates),
+        baseline_path: PathBuf,
+        presented: PeerCertificates,
         stop: CancellationToken,
     ) -> (Self, mpsc::Receiver<Notice>) {
         let (notice_tx, notices) = mpsc::channel(NOTICE_QUEUE_CAPACITY);

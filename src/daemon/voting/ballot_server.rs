@@ -63,7 +63,8 @@ impl BallotListener {
     pub(crate) async fn start(
         config: &Vantages,
         name: &VantageId,
-        (table, setting): (&Witness, &'static str),
+        table: &Witness,
+        setting: &'static str,
         extra_routes: axum::Router,
         stop: &CancellationToken,
     ) -> Result<(Self, VotePublisher, mpsc::Receiver<VoteRequest>), StartError> {

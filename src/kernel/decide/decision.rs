@@ -186,12 +186,12 @@ pub(crate) fn announce(
                         reason.label(),
                     )
                 };
-                notify_once(cx, now, index, id, (reason.name(), NoticeKind::Holding), subject);
+                notify_once(cx, now, index, id, reason.name(), NoticeKind::Holding, subject);
             }
         }
         Decision::Alert => {
             let subject = || format!("{} {}: alert-only, it would act now", scenario.severity, scenario.label());
-            notify_once(cx, now, index, id, ("alert", NoticeKind::WouldAct), subject);
+            notify_once(cx, now, index, id, "alert", NoticeKind::WouldAct, subject);
         }
         Decision::AskApproval { until } => request_approval(cx, now, index, scenario, id, *until),
         Decision::Act => {
@@ -273,7 +273,8 @@ fn notify_once(
     now: Now,
     index: ScenarioIndex,
     incident: &IncidentId,
-    (name, kind): (&'static str, NoticeKind),
+    name: &'static str,
+    kind: NoticeKind,
     subject: impl FnOnce() -> String,
 ) {
     if cx.notifier.scenario_mut(index).reasons.insert(Cow::Borrowed(name)) {

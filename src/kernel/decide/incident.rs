@@ -93,7 +93,7 @@ fn open_incident(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, sce
     let extent = cx.monitor.extent(&scenario.when, now.mono);
     let mut objectives = incident_objectives(cx.inputs(), scenario);
     let id = cx.journal.ledger().next_incident(now.wall);
-    join_event(cx.decider, cx.journal.ledger(), now, (&id, &scenario.severity), &mut objectives);
+    join_event(cx.decider, cx.journal.ledger(), now, &id, &scenario.severity, &mut objectives);
     let extent_note = extent.as_ref().map(|extent| format!("; {extent}")).unwrap_or_default();
     let entry = Entry::IncidentOpened {
         incident: id.clone(),

@@ -15,7 +15,8 @@ pub(crate) fn join_event(
     decider: &Decider,
     ledger: &Ledger,
     now: Now,
-    (id, severity): (&IncidentId, &Severity),
+    id: &IncidentId,
+    severity: &Severity,
     objectives: &mut Objectives,
 ) {
     let Some(region) = &objectives.region else { return };

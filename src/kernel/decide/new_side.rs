@@ -71,9 +71,7 @@ pub(crate) fn evaluate_condition(inputs: Inputs<'_>, now: Now, scenario: &Scenar
         let Some(index) = inputs.monitor.index_of(&subject.probe) else { return Truth::False };
         match inputs.monitor.verdict(index, now.mono).health() {
             Health::Up => Truth::False,
-            Health::Down
-                if should_be_up(inputs.monitor, inputs.decider, now, (watched, run), &subject.probe, index) =>
-            {
+            Health::Down if should_be_up(inputs.monitor, inputs.decider, now, watched, run, &subject.probe, index) => {
                 Truth::True
             }
             // An open incident stays open until a recovery is observed, also across a restart.
@@ -90,7 +88,8 @@ fn should_be_up(
     monitor: &Monitor,
     decider: &Decider,
     now: Now,
-    (watched, run): (&ScenarioName, &RunLedger),
+    watched: &ScenarioName,
+    run: &RunLedger,
     probe: &ProbeName,
     index: usize,
 ) -> bool {

@@ -34,6 +34,7 @@ use crate::engine::cluster::standalone::authorize_standalone;
 use crate::engine::cluster::visibility::Visibility;
 use crate::engine::dependencies::{Dependencies, Scope};
 use crate::event::buffer::Effects;
+use crate::event::permissions::Caller;
 use crate::event::{Command, Effect, Event};
 use crate::journal::changes::audit_entry;
 use crate::journal::cluster::status::{DaemonStatus, JournalFormat};
@@ -205,7 +206,7 @@ impl Engine {
                 true
             }
             Event::Command { by, role, command: Command::LeadWithoutCluster } if self.status.is_follower() => {
-                let reply = authorize_standalone(&mut self.run_context(), now, (&by, role));
+                let reply = authorize_standalone(&mut self.run_context(), now, Caller { by: &by, role });
                 self.effects.push(Effect::Reply(reply));
                 false
             }
@@ -219,13 +220,13 @@ impl Engine {
                 false
             }
             Event::Command { by, role, command } => {
-                let reply = self.handle_command(now, (&by, role), command);
+                let reply = self.handle_command(now, Caller { by: &by, role }, command);
                 self.reconcile(now);
                 self.effects.push(Effect::Reply(reply));
                 false
             }
             Event::QueuedCommand { by, role, command } => {
-                let reply = self.handle_queued_command(now, (&by, role), command);
+                let reply = self.handle_queued_command(now, Caller { by: &by, role }, command);
                 self.effects.push(Effect::Reply(reply));
                 true
             }

@@ -90,6 +90,14 @@ pub fn rule_for(command: &Command) -> Rule {
     RULES.into_iter().find(|rule| rule.command == name).unwrap_or(rule(name, Role::Approver, "", ""))
 }
 
+/// The user who has issued a command.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Caller<'a> {
+    /// The identity that the journal records, such as `ann (uid 1000)`.
+    pub(crate) by: &'a str,
+    pub(crate) role: Role,
+}
+
 /// Proof that a user may issue a command. The functions that execute commands require it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Authorized<'a> {
@@ -104,7 +112,7 @@ impl<'a> Authorized<'a> {
     /// # Errors
     /// Fails if the role is insufficient.
     pub(crate) fn check(
-        (by, role): (&'a str, Role),
+        Caller { by, role }: Caller<'a>,
         command: &Command,
         elevation_reason: Option<&str>,
     ) -> Result<Self, Refusal> {
@@ -194,9 +202,9 @@ mod tests {
 
     #[test]
     fn insufficient_role_is_rejected() {
-        let viewer = Authorized::check(("ann", Role::Viewer), &Command::Pause, None);
+        let viewer = Authorized::check(Caller { by: "ann", role: Role::Viewer }, &Command::Pause, None);
         assert!(viewer.is_err_and(|reason| reason.code == "role" && reason.message.contains("`operators`")));
-        let operator = ("ann", Role::Operator);
+        let operator = Caller { by: "ann", role: Role::Operator };
         assert!(Authorized::check(operator, &Command::Resume, None).is_ok());
         let elevated = Authorized::check(operator, &Command::Resume, Some("bob paused"));
         assert!(elevated.is_err_and(|reason| reason.message.contains("needs approver: bob paused")));
@@ -204,7 +212,8 @@ mod tests {
 
     #[test]
     fn same_person_counts_once() {
-        let ann = Authorized::check(("ann (uid 1)", Role::Approver), &Command::Pause, None).expect("she may");
+        let ann = Authorized::check(Caller { by: "ann (uid 1)", role: Role::Approver }, &Command::Pause, None)
+            .expect("she may");
         assert!(ApprovalQuorum::try_new(ann, &["Ann (signed link)"], 2).is_none());
         assert_eq!(
             ApprovalQuorum::try_new(ann, &["bob"], 2).map(ApprovalQuorum::into_names).as_deref(),

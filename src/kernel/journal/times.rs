@@ -198,7 +198,8 @@ impl MonotonicTimes {
     /// age of a group's newest run.
     pub(crate) fn with_failovers<T>(
         &self,
-        (window, now): (Duration, MonoTime),
+        window: Duration,
+        now: MonoTime,
         ledger: &Ledger,
         inspect: impl FnOnce(&[FailoverGroup], &dyn Fn(&FailoverGroup) -> Duration) -> T,
     ) -> T {

@@ -140,11 +140,11 @@ impl Announcer {
         let (planned, lost): (Vec<_>, Vec<_>) =
             lost.into_iter().partition(|protection| protection.reason() == Some(Reason::Maintenance));
         let importance = lost.iter().copied().map(importance).max().unwrap_or(Importance::Info);
-        let lost = notice(now, &lost, ("unprotected", Alert::firing), importance);
-        let planned = notice(now, &planned, ("unprotected", Alert::firing), Importance::Info);
+        let lost = notice(now, &lost, "unprotected", Alert::firing, importance);
+        let planned = notice(now, &planned, "unprotected", Alert::firing, Importance::Info);
         lost.into_iter()
             .chain(planned)
-            .chain(notice(now, &restored, ("protected", Alert::resolved), Importance::Info))
+            .chain(notice(now, &restored, "protected", Alert::resolved, Importance::Info))
             .collect()
     }
 
@@ -200,7 +200,8 @@ impl Announcer {
 fn notice(
     now: Now,
     services: &[&Protection],
-    (state, alert): (&str, fn(AlertKey) -> Alert),
+    state: &str,
+    alert: fn(AlertKey) -> Alert,
     importance: Importance,
 ) -> Option<Notice> {
     let line = |protection: &&Protection| text::escape_line(&protection.to_string()).into_owned();

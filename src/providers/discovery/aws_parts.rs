@@ -164,7 +164,8 @@ async fn call_ecs(
 async fn list_ecs(
     clients: &Clients,
     region: &str,
-    (action, key): (&str, &str),
+    action: &str,
+    key: &str,
     mut input: Value,
     deadline: Instant,
 ) -> Result<Vec<String>, Failure> {
@@ -187,10 +188,10 @@ pub async fn discover_ecs_services(
     regions: (&str, &str),
     deadline: Instant,
 ) -> Result<String, Failure> {
-    let clusters = |region| list_ecs(clients, region, ("ListClusters", "clusterArns"), json!({}), deadline);
+    let clusters = |region| list_ecs(clients, region, "ListClusters", "clusterArns", json!({}), deadline);
     let services = |region, cluster: &str| {
         let input = json!({ "cluster": cluster, "schedulingStrategy": "REPLICA" });
-        list_ecs(clients, region, ("ListServices", "serviceArns"), input, deadline)
+        list_ecs(clients, region, "ListServices", "serviceArns", input, deadline)
     };
     let (active_clusters, standby_clusters) = tokio::try_join!(clusters(regions.0), clusters(regions.1))?;
     let mut count = 0;

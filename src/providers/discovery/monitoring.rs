@@ -16,7 +16,7 @@ use crate::sdk::failure::format_error_chain;
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
 /// Fetches JSON. Any other response is null.
-async fn fetch_json(http: &reqwest::Client, (base, path): (&str, &str)) -> Result<Value, Failure> {
+async fn fetch_json(http: &reqwest::Client, base: &str, path: &str) -> Result<Value, Failure> {
     let to_failure = |error: reqwest::Error| Failure::refused(format_error_chain(&error.without_url()));
     let request = http.get(format!("{}{path}", base.trim_end_matches('/'))).timeout(SOURCE_TIMEOUT);
     let mut response = request.send().await.and_then(reqwest::Response::error_for_status).map_err(to_failure)?;
@@ -31,8 +31,8 @@ async fn fetch_json(http: &reqwest::Client, (base, path): (&str, &str)) -> Resul
 }
 
 /// Fetches JSON and returns the array at `pointer`.
-async fn fetch_list(clients: &Clients, (base, path): (&str, &str), pointer: &str) -> Result<Vec<Value>, Failure> {
-    match fetch_json(&clients.http(None)?, (base, path)).await?.pointer_mut(pointer).map(Value::take) {
+async fn fetch_list(clients: &Clients, base: &str, path: &str, pointer: &str) -> Result<Vec<Value>, Failure> {
+    match fetch_json(&clients.http(None)?, base, path).await?.pointer_mut(pointer).map(Value::take) {
         Some(Value::Array(list)) => Ok(list),
         _ => Err(Failure::refused(format!("its response to {path} comes from another program"))),
     }
@@ -41,7 +41,7 @@ async fn fetch_list(clients: &Clients, (base, path): (&str, &str), pointer: &str
 /// Returns each blackbox target of a Prometheus with its module.
 /// <https://prometheus.io/docs/prometheus/latest/querying/api/#targets>
 pub(super) async fn blackbox_targets(clients: &Clients, base: &str) -> Result<Vec<(String, String)>, Failure> {
-    let scraped = fetch_list(clients, (base, "/api/v1/targets?state=active"), "/data/activeTargets").await?;
+    let scraped = fetch_list(clients, base, "/api/v1/targets?state=active", "/data/activeTargets").await?;
     let blackbox = |scraped: &Value| {
         let url = Url::parse(scraped["scrapeUrl"].as_str()?).ok().filter(|url| url.path().ends_with("/probe"))?;
         let mut query: BTreeMap<String, String> = url.query_pairs().into_owned().collect();
@@ -78,10 +78,10 @@ pub async fn discover_prometheus(draft: &mut Draft, clients: &Clients, base: &st
 /// <https://patroni.readthedocs.io/en/latest/rest_api.html>
 pub async fn discover_patroni(draft: &mut Draft, clients: &Clients, base: &str) -> Result<String, Failure> {
     let http = Access::load(&PatroniCluster::default(), process_environment)?.api.client(clients)?;
-    let cluster = fetch_json(&http, (base, "/cluster")).await?;
+    let cluster = fetch_json(&http, base, "/cluster").await?;
     let members =
         Member::from_api(&cluster).ok_or_else(|| Failure::refused("its response comes from another program"))?;
-    let status = fetch_json(&http, (base, "/patroni")).await.unwrap_or_default();
+    let status = fetch_json(&http, base, "/patroni").await.unwrap_or_default();
     let mut roles = cluster["members"].as_array().into_iter().flatten().map(|member| &member["role"]);
     let urls = members.iter().filter(|member| member.api.starts_with("http")).map(|member| quoted(&member.api));
     draft.patroni_clusters.push(DiscoveredCluster {

@@ -254,7 +254,7 @@ impl Http {
         }
         let (mut cookies, mut last, mut count) = (CookieJar::default(), None, 0);
         while let Some(next) =
-            dynamic.template.follow((first, last.as_ref().unwrap_or(first)), &exchange.response, &mut cookies)?
+            dynamic.template.follow(first, last.as_ref().unwrap_or(first), &exchange.response, &mut cookies)?
         {
             count += 1;
             if count > MAX_REDIRECTS {

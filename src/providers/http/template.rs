@@ -99,7 +99,8 @@ impl Template {
     /// The configured headers go only to the origin of `first`, and to its host after an upgrade to HTTPS.
     pub(super) fn follow(
         &self,
-        (first, last): (&RequestParts, &RequestParts),
+        first: &RequestParts,
+        last: &RequestParts,
         response: &Response,
         cookies: &mut CookieJar,
     ) -> Result<Option<RequestParts>, ProbeError> {

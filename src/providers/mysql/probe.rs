@@ -310,7 +310,7 @@ mod tests {
     fn mysql(channel: Option<&str>, gtids: &str, variables: &str, status: &str) -> State {
         let channels: Vec<Row> = channel.into_iter().map(row).collect();
         let variables = row(&format!("{variables} gtid_mode=ON server_uuid=b server_id=2"));
-        State::parse(Flavor::Mysql, &channels, &row(gtids), (variables, row(status))).unwrap()
+        State::parse(Flavor::Mysql, &channels, &row(gtids), variables, row(status)).unwrap()
     }
 
     #[test]

@@ -64,7 +64,7 @@ impl Parameters for MysqlFence {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        check_urls(report, at, (&self.url, None), self.ca_file.as_deref());
+        check_urls(report, at, &self.url, None, self.ca_file.as_deref());
     }
 }
 
@@ -118,7 +118,7 @@ impl Parameters for MysqlPromote {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        check_urls(report, at, (&self.url, self.source.as_ref()), self.ca_file.as_deref());
+        check_urls(report, at, &self.url, self.source.as_ref(), self.ca_file.as_deref());
         validate_service(report, at, self.service.as_deref());
     }
 }
@@ -158,7 +158,7 @@ impl Parameters for MysqlCatchUp {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        check_urls(report, at, (&self.url, Some(&self.source)), self.ca_file.as_deref());
+        check_urls(report, at, &self.url, Some(&self.source), self.ca_file.as_deref());
     }
 }
 
@@ -241,7 +241,7 @@ impl Parameters for MysqlFollow {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        check_urls(report, at, (&self.url, Some(&self.source)), self.ca_file.as_deref());
+        check_urls(report, at, &self.url, Some(&self.source), self.ca_file.as_deref());
         self.replication.check(at, report);
     }
 }
@@ -307,7 +307,7 @@ impl Parameters for MysqlRejoin {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        check_urls(report, at, (&self.url, Some(&self.source)), self.ca_file.as_deref());
+        check_urls(report, at, &self.url, Some(&self.source), self.ca_file.as_deref());
         self.replication.check(at, report);
         if self.save_to.as_ref().is_some_and(|path| path.is_relative()) {
             report.error("not_absolute", &at.key("save_to"), "this is not an absolute path", "start it with `/`");
@@ -348,7 +348,7 @@ impl Parameters for MysqlVerifyWrite {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        check_urls(report, at, (&self.url, None), self.ca_file.as_deref());
+        check_urls(report, at, &self.url, None, self.ca_file.as_deref());
     }
 }
 
@@ -434,7 +434,7 @@ impl Parameters for MysqlQuery {
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
-        check_urls(report, at, (&self.url, None), self.ca_file.as_deref());
+        check_urls(report, at, &self.url, None, self.ca_file.as_deref());
         if let Err((message, fix)) = self.validate() {
             report.error("bad_statement", &at.key("statement"), message, fix);
         }
@@ -448,7 +448,8 @@ fn describe(url: &SecretText) -> String {
 fn check_urls(
     report: &mut Report<'_>,
     at: &Path,
-    (url, source): (&SecretText, Option<&SecretText>),
+    url: &SecretText,
+    source: Option<&SecretText>,
     ca_file: Option<&std::path::Path>,
 ) {
     let mut fields = Fields::new(report, at);

@@ -54,7 +54,8 @@ pub(super) async fn is_set(connection: &mut MultiplexedConnection, deadline: Ins
 pub(super) async fn write_setting(
     context: &ActionContext,
     connection: &mut MultiplexedConnection,
-    (name, value): (&str, u64),
+    name: &str,
+    value: u64,
     deadline: Instant,
 ) -> ActionResult<()> {
     let command = cmd("CONFIG").arg("SET").arg(name).arg(value).to_owned();
@@ -72,10 +73,10 @@ pub(super) async fn set(
     let required = read_setting(connection, MIN_REPLICAS, deadline).await?;
     if read_setting(connection, MAX_LAG, deadline).await? == 0 {
         // The configured number had no effect, and must have none after the block.
-        write_setting(context, connection, (MIN_REPLICAS, BLOCK), deadline).await?;
-        write_setting(context, connection, (MAX_LAG, DEFAULT_MAX_LAG), deadline).await
+        write_setting(context, connection, MIN_REPLICAS, BLOCK, deadline).await?;
+        write_setting(context, connection, MAX_LAG, DEFAULT_MAX_LAG, deadline).await
     } else if required < BLOCK {
-        write_setting(context, connection, (MIN_REPLICAS, required + BLOCK), deadline).await
+        write_setting(context, connection, MIN_REPLICAS, required + BLOCK, deadline).await
     } else {
         Ok(())
     }
@@ -91,7 +92,7 @@ pub(super) async fn lift(
         return Ok(());
     }
     let required = read_setting(connection, MIN_REPLICAS, deadline).await?;
-    write_setting(context, connection, (MIN_REPLICAS, required % BLOCK), deadline).await
+    write_setting(context, connection, MIN_REPLICAS, required % BLOCK, deadline).await
 }
 
 /// Writes the running settings to the server's configuration file, as Sentinel does after a failover. Returns a note

@@ -123,8 +123,8 @@ impl<'a> World<'a> {
         }
         self.complete_changes(now.mono);
         self.databases.advance(now.mono);
-        let world = (&mut self.targets, &mut self.databases);
-        let settings = self.roles.follow(source, source.roles.stored_in(engine.ledger()), engine.settings(), world)?;
+        let stored = source.roles.stored_in(engine.ledger());
+        let settings = self.roles.follow(source, stored, engine.settings(), &mut self.targets, &mut self.databases)?;
         Some(Event::Reload(Box::new(settings)))
     }
 

@@ -42,7 +42,8 @@ impl Roles {
         source: &RoleSource,
         stored: Assignments,
         settings: &Settings,
-        (targets, databases): (&mut Targets, &mut Databases),
+        targets: &mut Targets,
+        databases: &mut Databases,
     ) -> Option<Settings> {
         if stored == self.stored {
             return None;

@@ -72,7 +72,7 @@ impl Trimmer {
                 send_if(&shared, &is_leader, removal).await?;
             }
             for length in lagging {
-                backfill(&shared, &is_leader, replica.reader(), (length + 1, trimmed.min(length + BATCH_SIZE))).await?;
+                backfill(&shared, &is_leader, replica.reader(), length + 1, trimmed.min(length + BATCH_SIZE)).await?;
             }
             Ok(())
         }));
@@ -87,7 +87,8 @@ async fn backfill(
     shared: &Shared,
     is_leader: &Compare,
     replica: SqliteJournal,
-    (first, last): (u64, u64),
+    first: u64,
+    last: u64,
 ) -> Result<(), TrimError> {
     if send_if(shared, &Compare::exists(shared.keys.record(first)), Vec::new()).await? {
         return Ok(());

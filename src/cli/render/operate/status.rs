@@ -30,12 +30,12 @@ pub fn render_status(view: &StatusView, now: WallTime, style: &Style) -> String 
 
 /// Renders as much of the overview as fits on a terminal with `height` lines.
 pub(crate) fn render_status_within(view: &StatusView, now: WallTime, style: &Style, height: Option<u16>) -> String {
-    let mut text = render(view, now, style, (MAX_ROWS, MAX_ROWS));
+    let mut text = render(view, now, style, MAX_ROWS, MAX_ROWS);
     // The last line is for the prompt.
     let max_lines = style.width.map_or(usize::MAX, |_| usize::from(height.unwrap_or(24)).saturating_sub(1));
-    for limits in SHORTER_LIMITS {
+    for (max_probes, max_rows) in SHORTER_LIMITS {
         if text.lines().count() > max_lines {
-            text = render(view, now, style, limits);
+            text = render(view, now, style, max_probes, max_rows);
         }
     }
     text
@@ -43,10 +43,10 @@ pub(crate) fn render_status_within(view: &StatusView, now: WallTime, style: &Sty
 
 /// Renders the overview with all rows, including healthy ones.
 pub fn render_full_status(view: &StatusView, now: WallTime, style: &Style) -> String {
-    render(view, now, style, (usize::MAX, usize::MAX))
+    render(view, now, style, usize::MAX, usize::MAX)
 }
 
-fn render(view: &StatusView, now: WallTime, style: &Style, (max_probes, max_rows): (usize, usize)) -> String {
+fn render(view: &StatusView, now: WallTime, style: &Style, max_probes: usize, max_rows: usize) -> String {
     let mut text = render_protection(view, style, max_rows);
     let mode_by = view.mode_by.as_deref().map_or(String::new(), |by| format!(", set by {by}"));
     let _ = writeln!(

@@ -29,7 +29,7 @@ pub(super) fn generate(service: &Service<'_>, output: &mut Output, report: &mut 
         scenario["failback"] = json!(output.add_plan(service, loss.restore(&restore), report));
         scenario["failback_after"] = json!(restore.after);
         let name = format!("{}-drain-{region}", service.name);
-        output.add(("scenarios", &name), scenario, service.written.origin(region), report);
+        output.add("scenarios", &name, scenario, service.written.origin(region), report);
     }
 }
 
@@ -118,7 +118,7 @@ impl<'a> Loss<'a> {
             // The only other region may still be drained from an earlier outage, so it gets its full share too.
             [to] => {
                 let change = Move { to, ..plan.change };
-                plan.stage_as(Tier::Traffic, Stage::Route, (change, ""), &ready)
+                plan.stage_as(Tier::Traffic, Stage::Route, change, "", &ready)
             }
             _ => plan.stage(Tier::Traffic, Stage::Share(0), &ready),
         };
@@ -141,7 +141,7 @@ impl<'a> Loss<'a> {
             for percent in restore.shares.iter().copied().chain([100]) {
                 let change = plan.change;
                 let shifted =
-                    plan.stage_as(Tier::Traffic, Stage::Share(percent), (change, &format!("-{percent}")), &after);
+                    plan.stage_as(Tier::Traffic, Stage::Share(percent), change, &format!("-{percent}"), &after);
                 // A part that is either on or off has no steps below 100.
                 if shifted != after {
                     after = plan.verify_health(&format!("hold-{percent}"), self.lost, hold.clone(), &shifted);

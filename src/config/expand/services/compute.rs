@@ -76,7 +76,7 @@ impl Resize<'_> {
             defaults["timeout"] = STOP_TIMEOUT.into();
             defaults["estimate"] = STOP_ESTIMATE.into();
         }
-        plan.with_defaults(&defaults, |plan| plan.stage_of(self.parts, stage, (self.regions, self.suffix), after))
+        plan.with_defaults(&defaults, |plan| plan.stage_of(self.parts, stage, self.regions, self.suffix, after))
     }
 }
 

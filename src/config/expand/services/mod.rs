@@ -97,7 +97,7 @@ fn generate_probes(service: &Service<'_>, output: &mut Output, report: &mut Repo
         });
         for (name, mut probe, origin) in health.into_iter().chain(parts) {
             probe["region"] = region.as_str().into();
-            output.add(("probes", &name), probe, origin, report);
+            output.add("probes", &name, probe, origin, report);
         }
     }
 }
@@ -113,7 +113,7 @@ fn generate_traffic_probes(service: &Service<'_>, output: &mut Output, report: &
         Some((part, probes?))
     })?;
     for (site, probe) in part.regions.iter().zip(probes) {
-        output.add(("probes", &site.probe_name), probe, site.origin.clone(), report);
+        output.add("probes", &site.probe_name, probe, site.origin.clone(), report);
     }
     Some(service.regions().iter().zip(&part.regions).map(|(region, site)| (region, site.probe_name.as_str())).collect())
 }
@@ -123,7 +123,7 @@ fn generate_alert(service: &Service<'_>, output: &mut Output, report: &mut Repor
     let watched = if service.is_active_in_all() { service.regions().len() } else { 1 };
     for (index, region) in service.regions().iter().enumerate().take(watched) {
         let name = format!("{}-lost-{region}", service.name);
-        output.add(("scenarios", &name), service.scenario_for_loss(index), service.written.origin(region), report);
+        output.add("scenarios", &name, service.scenario_for_loss(index), service.written.origin(region), report);
     }
 }
 

@@ -34,7 +34,7 @@ pub(super) fn generate(service: &Service<'_>, output: &mut Output, report: &mut 
         }
         let (from, to) = direction.names();
         let name = format!("{}-{from}-to-{to}", service.name);
-        output.add(("scenarios", &name), scenario, service.written.origin(from), report);
+        output.add("scenarios", &name, scenario, service.written.origin(from), report);
     }
 }
 

@@ -26,7 +26,8 @@ impl Output {
     /// Adds a table to a section of the file.
     pub(super) fn add(
         &mut self,
-        (section, name): (&'static str, &str),
+        section: &'static str,
+        name: &str,
         table: Value,
         origin: Arc<dyn Origin>,
         report: &mut Report<'_>,
@@ -68,7 +69,7 @@ impl Output {
         }
         // The keys of a plan are not those of a service, although some have the same name.
         let origin = Written::new(service.written.at.clone(), Value::Null).origin(region);
-        self.add(("plans", &name), table, origin, report);
+        self.add("plans", &name, table, origin, report);
         Some(name)
     }
 

@@ -62,19 +62,13 @@ impl<'a> Plan<'a> {
 
     /// Adds a stage for all parts of a tier, side by side.
     pub(super) fn stage(&mut self, tier: Tier, stage: Stage, after: &[String]) -> After {
-        self.stage_as(tier, stage, (self.change, ""), after)
+        self.stage_as(tier, stage, self.change, "", after)
     }
 
     /// Like [`Self::stage`], for a stage that occurs several times: with its own regions, and a suffix for its names.
-    pub(super) fn stage_as(
-        &mut self,
-        tier: Tier,
-        stage: Stage,
-        (change, suffix): (Move, &str),
-        after: &[String],
-    ) -> After {
+    pub(super) fn stage_as(&mut self, tier: Tier, stage: Stage, change: Move, suffix: &str, after: &[String]) -> After {
         let parts: Vec<&DeclaredPart> = self.service.parts_of(tier).collect();
-        self.stage_of(&parts, stage, (change, suffix), after)
+        self.stage_of(&parts, stage, change, suffix, after)
     }
 
     /// Like [`Self::stage_as`], for some parts only.
@@ -82,10 +76,11 @@ impl<'a> Plan<'a> {
         &mut self,
         parts: &[&DeclaredPart],
         stage: Stage,
-        (change, suffix): (Move, &str),
+        change: Move,
+        suffix: &str,
         after: &[String],
     ) -> After {
-        let last_steps = parts.iter().filter_map(|part| self.part_steps(part, stage, (change, suffix), after));
+        let last_steps = parts.iter().filter_map(|part| self.part_steps(part, stage, change, suffix, after));
         or_unchanged(last_steps.collect(), after)
     }
 
@@ -94,7 +89,8 @@ impl<'a> Plan<'a> {
         &mut self,
         part: &DeclaredPart,
         stage: Stage,
-        (change, suffix): (Move, &str),
+        change: Move,
+        suffix: &str,
         after: &[String],
     ) -> Option<String> {
         let mut last: Option<After> = None;

@@ -55,7 +55,7 @@ fn contradicts(one: &Value, other: &Value) -> bool {
 }
 
 /// Returns whether the earlier step is done if the later one runs, or `None` if only the run can tell.
-pub(super) fn is_done_before((name, earlier): (&str, &Value), later: &Value) -> Option<bool> {
+pub(super) fn is_done_before(name: &str, earlier: &Value, later: &Value) -> Option<bool> {
     let (own, others) = (as_list(&earlier["when"]), as_list(&later["when"]));
     if let Some(guard) = others.iter().find(|guard| guard["step"] == name) {
         return Some(guard["ended"] == "done");

@@ -82,7 +82,7 @@ impl<'a> PlanExpander<'a> {
             lookup.direction = self.direction;
             lookup.stand_ins = if is_skipped { None } else { self.drill["targets"].as_object() };
             for change in changes.iter().filter(|change| before[&name].contains(&change.step)) {
-                let is_done = is_done_before((&change.step, &written[&change.step]), &written[&name]);
+                let is_done = is_done_before(&change.step, &written[&change.step], &written[&name]);
                 lookup.changes.extend((is_done != Some(false)).then(|| (change.clone(), is_done.is_some())));
             }
             let Some(step) = steps.get_mut(&name).filter(|step| step.is_object()) else { continue };
@@ -166,7 +166,7 @@ impl<'a> PlanExpander<'a> {
             Some(Action { named: Some(named), .. }) if self.is_primary_of_service(named) => None,
             Some(action) if is_promotion(&action.kind) && !action.is_redirected => {
                 let named = action.named.as_ref().filter(|named| named.server.is_some());
-                named.and_then(|named| swap((named.target, PRIMARY), &named.role, &at, lookup, report))
+                named.and_then(|named| swap(named.target, PRIMARY, &named.role, &at, lookup, report))
             }
             Some(Action { kind, named: Some(Named { server: Some(_), .. }), .. })
                 if is_promotion(kind) && self.drill.is_null() =>
@@ -255,7 +255,8 @@ fn created_server<'a>(
 
 /// Exchanges the servers of two roles.
 fn swap<'a>(
-    (target, role): (&'a Target, &str),
+    target: &'a Target,
+    role: &str,
     other: &str,
     at: &Path,
     lookup: &mut Lookup<'_>,
@@ -294,7 +295,7 @@ fn switched_servers<'a>(
     };
     let (target, role) = lookup.parse(name, &at.key("target"), report)?;
     if let Some(other) = switch.get("to") {
-        return swap((target, &role), other.as_str()?, &at.key("to"), lookup, report);
+        return swap(target, &role, other.as_str()?, &at.key("to"), lookup, report);
     }
     let host = &switch["host"];
     if !host.is_object() && host.as_str().and_then(split_address).is_none() {
@@ -349,7 +350,7 @@ fn restored_servers<'a>(
         report.error("bad_switch", &at.key("fence"), "an Aurora cluster cannot be fenced", fix);
     }
     if is_dump {
-        return Some((swap((target, PRIMARY), &named.role, &at, lookup, report)?, named.clone(), old));
+        return Some((swap(target, PRIMARY, &named.role, &at, lookup, report)?, named.clone(), old));
     }
     // Later steps read the outputs of the switch, which are missing if the copy was restored but not accepted.
     let copy = Named { server: Some(endpoint_of(&Restore::first_step(name), action)?), ..named.clone() };

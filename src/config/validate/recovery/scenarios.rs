@@ -89,10 +89,10 @@ fn validate_scenario(
     if let Some(plan) = plan {
         validate_safeguards(report, at, table, objectives.rpo, plan, mode.max(file.daemon.mode));
     }
-    validate_follow_up_plan(names, plans, report, at, table, ("failback", table.failback.as_ref()));
-    validate_follow_up_plan(names, plans, report, at, table, ("fence_returned", table.fence_returned.as_ref()));
-    for follow_up in [("switchover", &table.switchover), ("fence", &table.fence), ("reprotect", &table.reprotect)] {
-        validate_follow_up_plan(names, plans, report, at, table, (follow_up.0, follow_up.1.as_ref()));
+    validate_follow_up_plan(names, plans, report, at, table, "failback", table.failback.as_ref());
+    validate_follow_up_plan(names, plans, report, at, table, "fence_returned", table.fence_returned.as_ref());
+    for (key, name) in [("switchover", &table.switchover), ("fence", &table.fence), ("reprotect", &table.reprotect)] {
+        validate_follow_up_plan(names, plans, report, at, table, key, name.as_ref());
     }
     let regions = super::regions::validate_pair(file, resolver, plans, report, at, table);
     // All members of a cluster must agree on the default service name.
@@ -183,7 +183,8 @@ fn validate_follow_up_plan(
     report: &mut Report<'_>,
     at: &Path,
     table: &Scenario,
-    (key, name): (&str, Option<&String>),
+    key: &str,
+    name: Option<&String>,
 ) {
     let Some(name) = name else { return };
     let at = at.key(key);

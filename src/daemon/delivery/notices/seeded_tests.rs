@@ -254,7 +254,7 @@ impl Daemon {
                 Effect::Journal(records) => self.records.extend(records),
                 Effect::Notify(notice) => {
                     self.pages.extend((notice.importance == Importance::Page).then(|| notice.subject.clone()));
-                    self.alerts.send((&self.engine, self.now), &self.notices, notice, &mut queue);
+                    self.alerts.send(&self.engine, self.now, &self.notices, notice, &mut queue);
                 }
                 _ => {}
             }

@@ -81,7 +81,7 @@ fn end_of_cool_down(settings: &Settings, now: MonoTime, since_end: Duration) -> 
 
 fn would_finish_move(ledger: &Ledger, scenario: &ScenarioSettings, plan: &Plan) -> bool {
     let probes: Vec<_> = scenario.when.subjects().into_iter().map(|subject| &subject.probe).collect();
-    ledger.finishes_move((&scenario.service, &scenario.name), plan, &probes)
+    ledger.finishes_move(&scenario.service, &scenario.name, plan, &probes)
 }
 
 /// Returns the times at which the cool-down and the limit allow an in-place plan to run again, based on the
@@ -108,7 +108,7 @@ fn repair_limits(
 /// Returns the time at which the limit allows another failover, or `None` if it does now.
 fn failover_limit_end(inputs: Inputs<'_>, now: Now, service: &ServiceName, outage_start: WallTime) -> Option<MonoTime> {
     let (limit, window) = (inputs.settings.failover_limit as usize, inputs.settings.failover_window.get());
-    inputs.times.with_failovers((window, now.mono), inputs.ledger, |groups, age| {
+    inputs.times.with_failovers(window, now.mono, inputs.ledger, |groups, age| {
         if limit > 0 && groups.iter().any(|group| group.accepts(service, outage_start)) {
             return None;
         }

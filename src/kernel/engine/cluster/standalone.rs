@@ -2,16 +2,15 @@
 
 use crate::decide::incident::track_incident;
 use crate::engine::commands::access::two_person_rule::{ChangeRequest, collect_approval, plan_change};
-use crate::event::permissions::Authorized;
+use crate::event::permissions::{Authorized, Caller};
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
 use crate::journal::state::incident::Incident;
-use crate::model::access::Role;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{Now, ScenarioSettings, Truth};
 use crate::run::context::RunContext;
 
 /// Authorizes standalone mode without entering it: the daemon must first prepare storage for the records.
-pub(crate) fn authorize_standalone(cx: &mut RunContext<'_>, now: Now, caller: (&str, Role)) -> Result<Answer, Refusal> {
+pub(crate) fn authorize_standalone(cx: &mut RunContext<'_>, now: Now, caller: Caller<'_>) -> Result<Answer, Refusal> {
     let caller = Authorized::check(caller, &Command::LeadWithoutCluster, None)?;
     if cx.status.store_error().is_none() {
         return Err(refuse(RefusalCode::NotNow, "etcd answered a moment ago: repeat the command after `etcd.ttl`"));

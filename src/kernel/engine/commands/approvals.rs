@@ -8,27 +8,39 @@ use crate::model::{Entry, Epoch, HumanDuration, IncidentId, Now, PlanHash, Scena
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 
+/// A person's response to an approval request.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Response {
+    pub(crate) approved: bool,
+    /// The plan and the epoch that the person was shown, if the response is bound to them.
+    pub(crate) plan_hash: Option<PlanHash>,
+    pub(crate) epoch: Option<Epoch>,
+    pub(crate) allow_data_loss: Option<HumanDuration>,
+}
+
+impl Response {
+    pub(crate) const DENIAL: Self = Self { approved: false, plan_hash: None, epoch: None, allow_data_loss: None };
+}
+
 /// Records a response if it applies to the run that would start now. A response also acknowledges the incident.
 pub(crate) fn record_response(
     cx: &mut RunContext<'_>,
     now: Now,
     by: Authorized<'_>,
     id: &IncidentId,
-    approved: bool,
-    shown: (Option<PlanHash>, Option<Epoch>),
-    allow_data_loss: Option<HumanDuration>,
+    response: &Response,
 ) -> Result<ScenarioSettings, Refusal> {
-    let (scenario, plan_hash) = validate_response(cx, by, id, approved, shown)?;
+    let (scenario, plan_hash) = validate_response(cx, by, id, response)?;
     let loss_shown = cx.monitor.loss_shown(&scenario, now.mono);
     cx.commit_or_refuse(
         now,
         Entry::ApprovalAnswered {
             incident: id.clone(),
             by: by.identity().to_owned(),
-            approved,
+            approved: response.approved,
             plan_hash,
             epoch: cx.journal.ledger().epoch.next(),
-            allow_data_loss,
+            allow_data_loss: response.allow_data_loss,
             loss_shown,
             predicted: cx.monitor.current_loss(&scenario, now.mono),
         },
@@ -42,8 +54,7 @@ pub(crate) fn validate_response(
     cx: &RunContext<'_>,
     by: Authorized<'_>,
     id: &IncidentId,
-    approved: bool,
-    (shown, epoch): (Option<PlanHash>, Option<Epoch>),
+    response: &Response,
 ) -> Result<(ScenarioSettings, PlanHash), Refusal> {
     let incident = require_open(cx.journal.ledger(), id)?;
     if incident.declared.is_some() {
@@ -55,13 +66,17 @@ pub(crate) fn validate_response(
     let plan_hash = cx.decider.plan_hash(&scenario).cloned();
     let plan_hash =
         plan_hash.ok_or_else(|| refuse(RefusalCode::Guard, format!("scenario {} names no plan", scenario.name)))?;
-    if let Some(shown) = shown.filter(|shown| *shown != plan_hash) {
+    if let Some(shown) = &response.plan_hash
+        && *shown != plan_hash
+    {
         return Err(refuse(
             RefusalCode::Guard,
             format!("the plan is {} now, not {}: review it again", plan_hash.short(), shown.short()),
         ));
     }
-    if let Some(epoch) = epoch.filter(|epoch| !cx.journal.ledger().is_epoch_current(&scenario.service, *epoch)) {
+    if let Some(epoch) = response.epoch
+        && !cx.journal.ledger().is_epoch_current(&scenario.service, epoch)
+    {
         let message =
             format!("approval was requested under epoch {epoch}, and a run of {} was started since", scenario.service);
         return Err(refuse(RefusalCode::Guard, message));
@@ -70,7 +85,7 @@ pub(crate) fn validate_response(
         let hint = if run.ended.is_none() { "; `failoverd abort` stops it" } else { "" };
         return Err(refuse(RefusalCode::NotNow, format!("run {} was started for {id}{hint}", run.id)));
     }
-    if approved {
+    if response.approved {
         by.require_person(cx.decider.required_approvals(&scenario), scenario.name.as_str())?;
     }
     Ok((scenario, plan_hash))

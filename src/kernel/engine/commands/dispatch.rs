@@ -3,8 +3,8 @@
 use crate::decide::approval::authorization::describe_missing_approvals;
 use crate::engine::Engine;
 use crate::engine::commands::access::permissions::{authorize, set_mode};
-use crate::engine::commands::access::tokens::{create_token, revoke_token, sign_out};
-use crate::engine::commands::approvals::record_response;
+use crate::engine::commands::access::tokens::{TokenRequest, create_token, revoke_token, sign_out};
+use crate::engine::commands::approvals::{Response, record_response};
 use crate::engine::commands::declared::{close_declared, declare};
 use crate::engine::commands::events::{ack_event, approve_event, deny_event, describe_approval};
 use crate::engine::commands::failback::fail_back;
@@ -18,22 +18,16 @@ use crate::engine::commands::roles::reprotect::reprotect;
 use crate::engine::commands::roles::switchover::switch_over;
 use crate::engine::commands::runs::{abort, abort_all, pause, pause_run, resume, resume_run};
 use crate::engine::commands::steps::{overrule_guard, step_approve, step_done, step_retry, step_retry_all, step_skip};
-use crate::event::permissions::Authorized;
+use crate::event::permissions::{Authorized, Caller};
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
 use crate::journal::changes::audit_entry;
 use crate::journal::writer::Origin;
-use crate::model::access::Role;
-use crate::model::{Epoch, HumanDuration, IncidentId, Now, PlanHash};
+use crate::model::{Epoch, IncidentId, Now, PlanHash};
 use crate::notify::context::Emitter;
 
 impl Engine {
     /// Executes a command. It is recorded in the journal whatever the result (S13).
-    pub(crate) fn handle_command(
-        &mut self,
-        now: Now,
-        caller: (&str, Role),
-        command: Command,
-    ) -> Result<Answer, Refusal> {
+    pub(crate) fn handle_command(&mut self, now: Now, caller: Caller<'_>, command: Command) -> Result<Answer, Refusal> {
         self.run_command(now, caller, command, Self::dispatch_command)
     }
 
@@ -41,24 +35,17 @@ impl Engine {
     pub(crate) fn handle_queued_command(
         &mut self,
         now: Now,
-        caller: (&str, Role),
+        caller: Caller<'_>,
         command: Command,
     ) -> Result<Answer, Refusal> {
         self.run_command(now, caller, command, |engine, now, by, command| match command {
             Command::Approve { incident, plan_hash, epoch, allow_data_loss } => {
-                record_response(
-                    &mut engine.run_context(),
-                    now,
-                    by,
-                    &incident,
-                    true,
-                    (plan_hash, epoch),
-                    allow_data_loss,
-                )?;
+                let response = Response { approved: true, plan_hash, epoch, allow_data_loss };
+                record_response(&mut engine.run_context(), now, by, &incident, &response)?;
                 Ok(Answer::new(format!("approved: `failoverd incidents {incident}` shows when its run starts")))
             }
             Command::Deny { incident } => {
-                record_response(&mut engine.run_context(), now, by, &incident, false, (None, None), None)?;
+                record_response(&mut engine.run_context(), now, by, &incident, &Response::DENIAL)?;
                 Ok(Answer::new(describe_denial(&incident)))
             }
             command => engine.dispatch_command(now, by, command),
@@ -68,7 +55,7 @@ impl Engine {
     fn run_command(
         &mut self,
         now: Now,
-        caller: (&str, Role),
+        caller: Caller<'_>,
         command: Command,
         dispatch: impl FnOnce(&mut Self, Now, Authorized<'_>, Command) -> Result<Answer, Refusal>,
     ) -> Result<Answer, Refusal> {
@@ -101,7 +88,7 @@ impl Engine {
             Ok(answer) => answer.text.clone(),
             Err(refusal) => format!("refused: {}", refusal.message),
         };
-        self.commit_or_refuse(now, audit_entry(caller.0.to_owned(), text, result))?;
+        self.commit_or_refuse(now, audit_entry(caller.by.to_owned(), text, result))?;
         reply
     }
 
@@ -132,10 +119,10 @@ impl Engine {
                 close_declared(&mut self.run_context(), now, by, &incident, note.as_deref())
             }
             Command::Approve { incident, plan_hash, epoch, allow_data_loss } => {
-                self.respond(now, by, &incident, true, (plan_hash, epoch), allow_data_loss)
+                self.respond(now, by, &incident, &Response { approved: true, plan_hash, epoch, allow_data_loss })
             }
             Command::AnswerMany { approve, questions: requests } => self.respond_to_many(now, by, approve, requests),
-            Command::Deny { incident } => self.respond(now, by, &incident, false, (None, None), None),
+            Command::Deny { incident } => self.respond(now, by, &incident, &Response::DENIAL),
             Command::AckEvent { event } => ack_event(&mut self.run_context(), now, by, &event),
             Command::ApproveEvent { .. } => {
                 let recorded = approve_event(&mut self.run_context(), now, by, &command)?;
@@ -177,7 +164,8 @@ impl Engine {
                 complete_duty(&mut self.run_context(), now, by, &incident, &duty, note)
             }
             Command::TokenCreate { name, role, expires, hash, person, program } => {
-                create_token(&mut self.run_context(), now, by, (name, hash), (role, expires), (person, program))
+                let request = TokenRequest { name, hash, role, lifetime: expires, person, program };
+                create_token(&mut self.run_context(), now, by, request)
             }
             Command::SignIn => Ok(Answer::new("signed in")),
             Command::SignOut { session, until } => sign_out(&mut self.run_context(), now, by, session, until),
@@ -198,17 +186,15 @@ impl Engine {
         now: Now,
         by: Authorized<'_>,
         id: &IncidentId,
-        approved: bool,
-        shown: (Option<PlanHash>, Option<Epoch>),
-        allow_data_loss: Option<HumanDuration>,
+        response: &Response,
     ) -> Result<Answer, Refusal> {
-        let scenario = record_response(&mut self.run_context(), now, by, id, approved, shown, allow_data_loss)?;
+        let scenario = record_response(&mut self.run_context(), now, by, id, response)?;
         // Evaluate now, so that the reply reports the actual result.
         self.evaluate_within_command(now);
         let incident = self.journal.ledger().incidents[id].clone();
         let missing = describe_missing_approvals(self.inputs(), now, &scenario, &incident);
-        let run = incident.run.filter(|run| approved && self.journal.ledger().is_active(run));
-        let text = match (&run, approved, incident.decision) {
+        let run = incident.run.filter(|run| response.approved && self.journal.ledger().is_active(run));
+        let text = match (&run, response.approved, incident.decision) {
             (Some(run), ..) => format!("approved: run {run} started"),
             (None, true, _) if missing.is_some() => format!("approved: {} to approve", missing.unwrap_or_default()),
             (None, true, Some(decision)) => format!("approved, valid for 10 minutes, but not started yet: {decision}"),
@@ -228,8 +214,12 @@ impl Engine {
     ) -> Result<Answer, Refusal> {
         let (mut accepted, mut refused) = (Vec::new(), Vec::new());
         for (id, plan_hash, epoch) in requests {
-            let shown = approved.then_some((plan_hash, epoch)).unzip();
-            match record_response(&mut self.run_context(), now, by, &id, approved, shown, None) {
+            let response = if approved {
+                Response { approved, plan_hash: Some(plan_hash), epoch: Some(epoch), allow_data_loss: None }
+            } else {
+                Response::DENIAL
+            };
+            match record_response(&mut self.run_context(), now, by, &id, &response) {
                 Ok(_) => accepted.push(id),
                 Err(refusal) => refused.push(format!("{id}: {refusal}")),
             }

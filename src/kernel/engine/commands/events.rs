@@ -11,7 +11,7 @@ use crate::decide::approval::event::{
 };
 use crate::decide::approval::request::{ask_further_approvers, early_request};
 use crate::decide::context::Inputs;
-use crate::engine::commands::approvals::{record_response, validate_response};
+use crate::engine::commands::approvals::{Response, record_response, validate_response};
 use crate::engine::commands::incidents::acknowledge;
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
@@ -217,7 +217,7 @@ fn validate_responses(
 ) -> Result<ValidatedResponses, Refusal> {
     let (mut valid, mut refused) = (Vec::new(), Vec::new());
     for response in responses {
-        match validate_response(cx, by, &response.incident, approved, (None, None)) {
+        match validate_response(cx, by, &response.incident, &Response { approved, ..Response::default() }) {
             Ok(_) => valid.push(response),
             Err(refusal) => refused.push((response.service, refusal)),
         }
@@ -241,7 +241,7 @@ fn record_responses(
         if let Some(request) = request {
             cx.commit_or_refuse(now, request)?;
         }
-        record_response(cx, now, by, &incident, approved, (None, None), allow_data_loss)?;
+        record_response(cx, now, by, &incident, &Response { approved, allow_data_loss, ..Response::default() })?;
         incidents.insert(incident);
         services.insert(service);
     }

@@ -99,7 +99,7 @@ pub(crate) fn start_failback(
         None => DivergenceCheck { discards: Vec::new(), summary: "no failover is on record".to_owned() },
     };
     let reversed = failback_scenario(cx.monitor, scenario);
-    check_failback_loss(cx.inputs(), now, (scenario, &reversed), &plan, allowed)?;
+    check_failback_loss(cx.inputs(), now, scenario, &reversed, &plan, allowed)?;
     let by = match collect_approval(cx, now, by, &plan_change(cx.decider, cx.runs, scenario, &plan), command)? {
         Ok(approvers) => approvers.into_names(),
         Err(pending) => return Ok(pending),
@@ -140,7 +140,7 @@ pub(crate) fn fail_back_when_due(
     let Some(Ok(plan)) = plan.map(|plan| plan.bind(&Arguments::new())) else { return true };
     let reversed = failback_scenario(cx.monitor, scenario);
     let loses_nothing = check_divergence(cx.monitor, now, scenario, false).is_ok()
-        && check_failback_loss(cx.inputs(), now, (scenario, &reversed), &plan, None).is_ok();
+        && check_failback_loss(cx.inputs(), now, scenario, &reversed, &plan, None).is_ok();
     if loses_nothing {
         cx.decider.state_mut(index).cleared_since = None;
         let trigger = Trigger::Failback { by: Trigger::POLICY.to_owned(), discards: Vec::new(), allow_data_loss: None };
@@ -214,7 +214,8 @@ fn is_old_primary_known(inputs: Inputs<'_>, scenario: &ScenarioSettings, moving:
 fn check_failback_loss(
     inputs: Inputs<'_>,
     now: Now,
-    (scenario, reversed): (&ScenarioSettings, &ScenarioSettings),
+    scenario: &ScenarioSettings,
+    reversed: &ScenarioSettings,
     plan: &Plan,
     allowed: Option<Duration>,
 ) -> Result<(), Refusal> {

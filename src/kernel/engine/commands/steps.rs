@@ -34,7 +34,8 @@ fn interrupt(
     cx: &mut RunContext<'_>,
     now: Now,
     by: Authorized<'_>,
-    (id, index): (&RunId, StepIndex),
+    id: &RunId,
+    index: StepIndex,
 ) -> Result<(), Refusal> {
     let run = cx.journal.run(id);
     let (step, is_stopped) =
@@ -72,7 +73,7 @@ pub(crate) fn step_retry(
     name: &StepName,
 ) -> Result<Answer, Refusal> {
     let (id, index) = require_step(cx.journal.ledger(), run, name)?;
-    interrupt(cx, now, by, (&id, index))?;
+    interrupt(cx, now, by, &id, index)?;
     cx.commit_or_refuse(
         now,
         Entry::StepUnparked { run: id.clone(), step: name.clone(), by: by.to_string(), accepted: false },
@@ -91,7 +92,7 @@ pub(crate) fn step_skip(
     name: &StepName,
 ) -> Result<Answer, Refusal> {
     let (id, index) = require_step(cx.journal.ledger(), run, name)?;
-    interrupt(cx, now, by, (&id, index))?;
+    interrupt(cx, now, by, &id, index)?;
     let end = StepEnd::Skipped { by: by.to_string() };
     end_step_manually(cx, now, &id, index, name, end)?;
     Ok(Answer::for_run(format!("step {name} skipped; the run continues without it"), id))

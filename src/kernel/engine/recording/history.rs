@@ -47,7 +47,7 @@ impl Recorder {
             }
             return None;
         }
-        let started = self.start_run(probe, at, (health, cause), bucket);
+        let started = self.start_run(probe, at, health, cause, bucket);
         self.open.insert(probe.clone(), Box::new(started)).map(|ended| *ended)
     }
 
@@ -55,7 +55,8 @@ impl Recorder {
         &mut self,
         probe: &ProbeName,
         at: WallTime,
-        (health, cause): (Health, Option<CauseKind>),
+        health: Health,
+        cause: Option<CauseKind>,
         bucket: Bucket,
     ) -> SampleRun {
         self.last_number += 1;

@@ -302,7 +302,7 @@ impl Ledger {
             }
             Entry::Command { by, .. } => self.apply_command(at, by, entry),
             Entry::LeaderChanged { member, term, epoch, more: extra_epochs } => {
-                self.change_leader(member, *term, (*epoch, *extra_epochs))
+                self.change_leader(member, *term, *epoch, *extra_epochs)
             }
             Entry::ModeSet { mode, by, bound } => {
                 self.mode_is_bound = *bound;
@@ -426,7 +426,8 @@ impl Ledger {
         &mut self,
         member: &VantageId,
         term: Term,
-        (epoch, extra_epochs): (Option<Epoch>, u64),
+        epoch: Option<Epoch>,
+        extra_epochs: u64,
     ) -> Result<(), RecordError> {
         if let Some((leader, current_term)) = self.leader.as_ref().filter(|(_, current_term)| term <= *current_term) {
             return Err(RecordError::StaleTerm { term, current: *current_term, leader: leader.clone() });
@@ -502,7 +503,7 @@ impl Ledger {
             ledger.opened = Some(incident.opened);
         }
         let probes: Vec<_> = ledger.votes.iter().map(|vote| &vote.probe).collect();
-        ledger.finishes_move = self.finishes_move((&ledger.service, &ledger.scenario), &ledger.plan, &probes);
+        ledger.finishes_move = self.finishes_move(&ledger.service, &ledger.scenario, &ledger.plan, &probes);
         if !ledger.is_drill() {
             self.active_by_service.insert(ledger.service.clone(), run.clone());
         }

@@ -220,7 +220,8 @@ impl Ledger {
     /// more probes, or its plan makes more moves. `probes` are the probes of its condition.
     pub(crate) fn finishes_move(
         &self,
-        (service, scenario): (&ServiceName, &ScenarioName),
+        service: &ServiceName,
+        scenario: &ScenarioName,
         plan: &Plan,
         probes: &[&ProbeName],
     ) -> bool {

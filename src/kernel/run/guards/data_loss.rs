@@ -81,7 +81,7 @@ impl RunGuards<'_> {
                 return None;
             }
             let promotion = lead.promotions().next()?;
-            return RunGuards::new(inputs, now, lead, (promotion, gate))?.data_loss(context);
+            return RunGuards::new(inputs, now, lead, promotion, gate)?.data_loss(context);
         }
         // This includes a promotion that was sent and then skipped by an operator.
         let was_sent = |step: StepIndex| self.run.steps[step].is_finished() && self.run.steps[step].attempts > 0;

@@ -63,12 +63,7 @@ pub(crate) struct RunGuards<'a> {
 
 impl<'a> RunGuards<'a> {
     /// Returns `None` for a run that no scenario guards: one that moves no service, or a plan without a scenario.
-    pub(crate) fn new(
-        inputs: Inputs<'a>,
-        now: Now,
-        run: &'a RunLedger,
-        (step, gate): (StepIndex, Gate),
-    ) -> Option<Self> {
+    pub(crate) fn new(inputs: Inputs<'a>, now: Now, run: &'a RunLedger, step: StepIndex, gate: Gate) -> Option<Self> {
         if matches!(run.trigger, Trigger::Drill { .. } | Trigger::TwoPrimaries { .. } | Trigger::Reprotect { .. })
             || run.is_reinstatement()
         {

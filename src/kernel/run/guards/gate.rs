@@ -55,7 +55,7 @@ pub(crate) fn pass_gate(
     gate: Gate,
 ) -> GateResult {
     let run = cx.journal.run(&driver.run);
-    let Some(guards) = RunGuards::new(cx.inputs(), now, run, (index, gate)) else { return GateResult::Open };
+    let Some(guards) = RunGuards::new(cx.inputs(), now, run, index, gate) else { return GateResult::Open };
     let activity = &mut driver.steps[index];
     let is_new = activity.gate.is_none();
     let mut wait = activity.gate.take().unwrap_or_else(|| GateWait::new(&guards));
@@ -93,7 +93,7 @@ pub(crate) fn watch_guards(cx: &mut RunContext<'_>, now: Now, driver: &mut Drive
         return false;
     }
     let Some((step, gate, context)) = watched_step(run, driver) else { return false };
-    let Some(guards) = RunGuards::new(cx.inputs(), now, run, (step, gate)) else { return false };
+    let Some(guards) = RunGuards::new(cx.inputs(), now, run, step, gate) else { return false };
     let objection = guards.objection(context);
     let grace = match (&objection, context) {
         (Some(objection), CheckContext::Between) => objection.grace,

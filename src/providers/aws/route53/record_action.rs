@@ -190,7 +190,8 @@ impl RecordAction {
         &self,
         context: &ActionContext,
         zone: &ZoneState,
-        (changes, description): (&Changes, &str),
+        changes: &Changes,
+        description: &str,
         deadline: Instant,
     ) -> ActionResult<Applied> {
         let api = self.open_zone(deadline).await?;
@@ -301,7 +302,7 @@ impl TryAction for RecordAction {
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         let zone = self.fetch_unless_fenced(context, deadline).await?;
-        self.send_change(context, &zone, (&zone.diff.changes, &zone.diff.desired), deadline).await
+        self.send_change(context, &zone, &zone.diff.changes, &zone.diff.desired, deadline).await
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
@@ -333,7 +334,7 @@ impl TryAction for RecordAction {
         if changes.is_empty() {
             return Ok(Applied::Accepted { evidence: "it is as before".into() });
         }
-        self.send_change(context, &zone, (&changes, &format!("the undo of {}", self.name)), deadline).await
+        self.send_change(context, &zone, &changes, &format!("the undo of {}", self.name), deadline).await
     }
 
     fn is_paced(&self) -> bool {

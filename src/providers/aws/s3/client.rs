@@ -77,7 +77,8 @@ pub(crate) async fn warm(clients: &Clients, region: &str) {
 /// Lists the objects below a prefix, oldest first.
 pub(super) async fn list_objects(
     clients: &Clients,
-    (region, bucket): (&str, &str),
+    region: &str,
+    bucket: &str,
     prefix: &str,
     deadline: Instant,
 ) -> Result<Vec<Object>, Failure> {

@@ -68,7 +68,7 @@ impl Fetch {
                 .ok_or_else(|| Failure::unknown("s3 HeadObject: no size or no time"));
         }
         let objects =
-            list_objects(&self.clients, (&self.params.region, bucket), prefix.as_deref().unwrap_or_default(), deadline);
+            list_objects(&self.clients, &self.params.region, bucket, prefix.as_deref().unwrap_or_default(), deadline);
         objects.await.map_err(|failure| self.classify(failure))
     }
 

@@ -60,7 +60,7 @@ impl Put {
 
     async fn list(&self, context: &ActionContext) -> Result<Listing, Failure> {
         let (S3Put { region, bucket, .. }, deadline) = (&self.params, call_deadline(context, READ_TIMEOUT));
-        let objects = list_objects(&self.clients, (region, bucket), &self.params.own_prefix(), deadline).await?;
+        let objects = list_objects(&self.clients, region, bucket, &self.params.own_prefix(), deadline).await?;
         let (key, size) = (self.key(context), self.file_size().await?);
         let is_uploaded = match objects.iter().find(|object| object.key == key) {
             Some(other) if other.size != size => {

@@ -154,7 +154,7 @@ pub(super) fn translate(name: &str, module: &Value, target: &str) -> Option<(Imp
             if is_tls {
                 translate_tls(&mut source, &mut probe);
             }
-            blackbox_http::translate_headers(name, &mut source, &mut probe, ("grpc.metadata", "metadata"));
+            blackbox_http::translate_headers(name, &mut source, &mut probe, "grpc.metadata", "metadata");
         }
         _ => {
             probe.set("host", if target == PLACEHOLDER { "target.example" } else { target });

@@ -24,7 +24,7 @@ fn translate_request(name: &str, source: &mut Source, probe: &mut ImportedProbe)
     probe.set("method", source.text("http.method").filter(|method| method != "GET"));
     let body = source.text("http.body").map(|body| probe.text_or_secret(name, "the `body`", body));
     probe.set("body", body.or(source.text("http.body_file").map(|file| json!({ "file": file }))));
-    let mut headers = translate_headers(name, source, probe, ("http.headers", "headers"));
+    let mut headers = translate_headers(name, source, probe, "http.headers", "headers");
     let host =
         headers.iter().find(|(header, _)| header.eq_ignore_ascii_case("host")).and_then(|(_, host)| host.as_str());
     if !probe.parameters.contains_key("server_name")
@@ -47,7 +47,7 @@ fn translate_request(name: &str, source: &mut Source, probe: &mut ImportedProbe)
     if let Some(proxy) = source.text("http.proxy_url") {
         let proxy = if proxy.contains('@') { probe.secret(name, "the `proxy_url`") } else { proxy.into() };
         probe.set("proxy", proxy);
-        translate_headers(name, source, probe, ("http.proxy_connect_header", "proxy_headers"));
+        translate_headers(name, source, probe, "http.proxy_connect_header", "proxy_headers");
         source.flag("http.skip_resolve_phase_with_proxy");
     }
     // Responses in these encodings are always decoded.
@@ -78,7 +78,8 @@ pub(super) fn translate_headers(
     name: &str,
     source: &mut Source,
     probe: &mut ImportedProbe,
-    (path, key): (&str, &str),
+    path: &str,
+    key: &str,
 ) -> Map<String, Value> {
     let mut headers = Map::new();
     for (header, value) in source.take_if(path, |value| value.as_object().cloned()).unwrap_or_default() {

@@ -53,7 +53,7 @@ impl State {
         let tables = session.query_all(&format!("{first}; {SETTINGS_QUERY}")).await?;
         let state = match &tables[..] {
             [channels, gtids, variables, status] => gtids.first().and_then(|gtids| {
-                Self::parse(session.flavor, channels, gtids, (Row::from_pairs(variables), Row::from_pairs(status)))
+                Self::parse(session.flavor, channels, gtids, Row::from_pairs(variables), Row::from_pairs(status))
             }),
             _ => None,
         };
@@ -61,12 +61,7 @@ impl State {
     }
 
     /// Interprets the results of the queries.
-    pub(crate) fn parse(
-        flavor: Flavor,
-        channels: &[Row],
-        gtids: &Row,
-        (variables, status): (Row, Row),
-    ) -> Option<Self> {
+    pub(crate) fn parse(flavor: Flavor, channels: &[Row], gtids: &Row, variables: Row, status: Row) -> Option<Self> {
         let (id_column, retrieved_column) = match flavor {
             Flavor::Mysql => ("source_uuid", "retrieved_gtid_set"),
             Flavor::Mariadb => ("source_server_id", "gtid_io_pos"),

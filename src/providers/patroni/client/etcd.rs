@@ -84,7 +84,8 @@ impl Etcd<'_> {
     pub(super) async fn write(
         &self,
         context: &ActionContext,
-        (endpoint, revision): (&str, &str),
+        endpoint: &str,
+        revision: &str,
         config: &DynamicConfig,
         deadline: Instant,
     ) -> ActionResult<()> {

@@ -59,7 +59,8 @@ impl Client {
     async fn send(
         &self,
         method: Method,
-        (api, path): (&str, &str),
+        api: &str,
+        path: &str,
         body: Option<&Value>,
         deadline: Instant,
     ) -> Result<Value, Failure> {
@@ -76,13 +77,13 @@ impl Client {
 
     /// Returns the status of the member at `api`. It answers without its DCS.
     pub(crate) async fn status(&self, api: &str, deadline: Instant) -> Result<Value, Failure> {
-        let status = self.send(Method::GET, (api, "/patroni"), None, deadline).await?;
+        let status = self.send(Method::GET, api, "/patroni", None, deadline).await?;
         if status["state"].is_string() { Ok(status) } else { Err(Failure::refused("`api` does not lead to Patroni")) }
     }
 
     /// Returns the configuration of the member at `api`.
     pub(crate) async fn config(&self, api: &str, deadline: Instant) -> Option<DynamicConfig> {
-        let config = self.send(Method::GET, (api, "/config"), None, deadline).await.ok()?;
+        let config = self.send(Method::GET, api, "/config", None, deadline).await.ok()?;
         config.is_object().then_some(DynamicConfig(config))
     }
 
@@ -96,8 +97,8 @@ impl Client {
     pub(crate) async fn read_from(&self, api: String, deadline: Instant) -> Result<Snapshot, Failure> {
         let no_dcs = |failure: Failure| Failure::new(failure.kind, format!("{failure}; can Patroni reach its DCS?"));
         // `/cluster` comes first, because it refreshes the copy from which `/config` is answered.
-        let cluster = self.send(Method::GET, (api.as_str(), "/cluster"), None, deadline).await.map_err(no_dcs)?;
-        let config = self.send(Method::GET, (api.as_str(), "/config"), None, deadline).await.map_err(no_dcs)?;
+        let cluster = self.send(Method::GET, api.as_str(), "/cluster", None, deadline).await.map_err(no_dcs)?;
+        let config = self.send(Method::GET, api.as_str(), "/config", None, deadline).await.map_err(no_dcs)?;
         let members = if config.is_object() { Member::from_api(&cluster) } else { None };
         let members = members.ok_or_else(|| Failure::unknown("Patroni: the response does not describe a cluster"))?;
         Ok(Snapshot { members, config: DynamicConfig(config), origin: Origin::Api(api) })
@@ -126,7 +127,7 @@ impl Client {
     /// Sends a patch without a change. It needs the login, and makes the member run its loop at once.
     pub(crate) async fn wake(&self, api: &str, deadline: Instant) -> Result<(), Failure> {
         let nothing = json!({ "failoverd_no_change": null });
-        self.send(Method::PATCH, (api, "/config"), Some(&nothing), deadline).await.map(drop)
+        self.send(Method::PATCH, api, "/config", Some(&nothing), deadline).await.map(drop)
     }
 
     /// Changes the dynamic configuration of `snapshot` to `config`, unless a newer run has changed the cluster.
@@ -146,11 +147,11 @@ impl Client {
             Origin::Api(api) => {
                 let patch = diff(&snapshot.config.0, &config.0);
                 let permit = context.acquire_permit()?;
-                permit.send(self.send(Method::PATCH, (api.as_str(), "/config"), Some(&patch), deadline)).await?;
+                permit.send(self.send(Method::PATCH, api.as_str(), "/config", Some(&patch), deadline)).await?;
             }
             Origin::Etcd { endpoint, revision } => {
                 let etcd = self.etcd()?.ok_or_else(|| Failure::refused("`etcd` is not set"))?;
-                etcd.write(context, (endpoint.as_str(), revision.as_str()), &config, deadline).await?;
+                etcd.write(context, endpoint.as_str(), revision.as_str(), &config, deadline).await?;
             }
         }
         // A member that is not reached reads the change within `loop_wait`.
@@ -165,7 +166,7 @@ impl Client {
     pub(crate) async fn reinitialize(&self, context: &ActionContext, member: &Member) -> ActionResult<()> {
         let (body, deadline) = (json!({ "force": false }), call_deadline(context, WRITE_TIMEOUT));
         let permit = context.acquire_permit()?;
-        permit.send(self.send(Method::POST, (member.api.as_str(), "/reinitialize"), Some(&body), deadline)).await?;
+        permit.send(self.send(Method::POST, member.api.as_str(), "/reinitialize", Some(&body), deadline)).await?;
         Ok(())
     }
 

@@ -25,7 +25,7 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    fn new(name: &str, record: &Value, (host, port): (&str, Option<u16>), is_leader: bool) -> Self {
+    fn new(name: &str, record: &Value, host: &str, port: Option<u16>, is_leader: bool) -> Self {
         let text = |key: &str| record[key].as_str().unwrap_or_default();
         Self {
             name: one_line(name),
@@ -42,8 +42,8 @@ impl Member {
         let member = |record: &Value| {
             let port = record["port"].as_u64().and_then(|port| u16::try_from(port).ok());
             let is_leader = record["role"] == "leader" || record["role"] == "standby_leader";
-            let address = (record["host"].as_str().unwrap_or_default(), port);
-            Some(Self::new(record["name"].as_str()?, record, address, is_leader))
+            let host = record["host"].as_str().unwrap_or_default();
+            Some(Self::new(record["name"].as_str()?, record, host, port, is_leader))
         };
         Some(cluster["members"].as_array()?.iter().take(MAX_MEMBERS).filter_map(member).collect())
     }
@@ -54,7 +54,7 @@ impl Member {
         let member = |(key, value): &(String, String)| {
             let (name, record) = (key.strip_prefix("members/")?, serde_json::from_str::<Value>(value).ok()?);
             let url = url::Url::parse(record["conn_url"].as_str()?).ok()?;
-            Some(Self::new(name, &record, (url.host_str()?, url.port()), leader == Some(name)))
+            Some(Self::new(name, &record, url.host_str()?, url.port(), leader == Some(name)))
         };
         keys.iter().filter_map(member).take(MAX_MEMBERS).collect()
     }

@@ -19,6 +19,7 @@ use super::progress::marker_key;
 use super::settings::PostgresRestorePointInTime;
 use super::tools::{arguments, check_success};
 use crate::postgres::client::connect;
+use crate::postgres::client::owner::Owner;
 use crate::postgres::client::programs::Program;
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline, run_blocking, single_output};
 use crate::sdk::clients::{Failure, FailureKind};
@@ -46,9 +47,6 @@ max_replication_slots = 200
 recovery_target_action = promote
 restore_command = 'if [ -f "$WAL_ARCHIVE/%f.gz" ]; then gzip -dc "$WAL_ARCHIVE/%f.gz" >"%p"; else cat "$WAL_ARCHIVE/%f" >"%p"; fi'
 "#;
-
-/// The UID and GID of the server.
-type Owner = (u32, u32);
 
 /// Recovers a base backup in a server on the side.
 #[derive(Clone)]
@@ -100,16 +98,16 @@ impl PointInTime {
         let parent = fs::metadata(self.directory().parent().unwrap_or(Path::new("/")))?;
         let own = rustix::process::geteuid();
         match parent.uid() {
-            _ if !own.is_root() => Ok((own.as_raw(), rustix::process::getegid().as_raw())),
+            _ if !own.is_root() => Ok(Owner { user: own.as_raw(), group: rustix::process::getegid().as_raw() }),
             0 => Err(io::Error::other("PostgreSQL does not run as root: give the directory around it to another user")),
-            uid => Ok((uid, parent.gid())),
+            _ => Ok(Owner::of(&parent)),
         }
     }
 
     fn program(&self, path: PathBuf, arguments: Vec<OsString>, owner: Owner) -> Program {
         let environment = [("PGDATA", self.directory()), ("WAL_ARCHIVE", &self.params.wal_archive)];
         let environment = environment.map(|(name, path)| (name, path.display().to_string())).into();
-        Program { path, arguments, environment, owner: Some(owner) }
+        Program { path, arguments, environment, owner: Some(owner.ids()) }
     }
 
     fn pg_ctl(&self, words: &[&str], owner: Owner) -> Program {
@@ -224,8 +222,8 @@ impl PointInTime {
 }
 
 /// The systemd unit forbids the call, even if it would change nothing.
-fn hand_over(file: &File, (uid, gid): Owner) -> io::Result<()> {
-    if file.metadata()?.uid() == uid { Ok(()) } else { fchown(file, Some(uid), Some(gid)) }
+fn hand_over(file: &File, Owner { user, group }: Owner) -> io::Result<()> {
+    if file.metadata()?.uid() == user { Ok(()) } else { fchown(file, Some(user), Some(group)) }
 }
 
 async fn run(context: &ActionContext, program: Program) -> ActionResult<()> {

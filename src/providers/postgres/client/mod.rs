@@ -3,6 +3,7 @@
 pub mod conninfo;
 mod copy;
 pub mod dump;
+pub(crate) mod owner;
 pub(crate) mod passfile;
 pub mod programs;
 

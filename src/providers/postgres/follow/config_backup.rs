@@ -12,6 +12,7 @@ use std::{fs, io};
 
 use super::data_dir::{io_failure, run_blocking};
 use super::disks::{links, names, remove_tree};
+use crate::postgres::client::owner::Owner;
 use crate::sdk::host::private_file;
 use crate::sdk::traits::{ActionContext, ActionResult};
 
@@ -70,7 +71,7 @@ impl ConfigBackup {
     }
 
     /// Restores the saved files, if there are any, and removes those of the source.
-    pub(crate) async fn restore(&self, context: &ActionContext, owner: (u32, u32)) -> ActionResult<()> {
+    pub(crate) async fn restore(&self, context: &ActionContext, owner: Owner) -> ActionResult<()> {
         self.run(context, "restore the settings of", move |data_dir, backup_dir| {
             if !backup_dir.exists() {
                 return Ok(());
@@ -85,7 +86,7 @@ impl ConfigBackup {
             if saved.exists() {
                 let text = with_primary_conninfo(&fs::read_to_string(saved)?, &fs::read_to_string(&target)?);
                 private_file::replace(&target, text.as_bytes())?;
-                chown(&target, Some(owner.0), Some(owner.1))?;
+                owner.chown(&target)?;
             }
             fs::File::open(data_dir)?.sync_all()?;
             // A partly removed backup must never be restored.
@@ -203,7 +204,7 @@ mod tests {
         write("postgresql.conf", "port = 2");
         write(AUTO_CONF, "work_mem = '9MB'\nprimary_conninfo = 'host=older'\nprimary_conninfo = 'host=new'\n");
         backup.save(&permitted).await.unwrap();
-        let owner = (rustix::process::getuid().as_raw(), rustix::process::getgid().as_raw());
+        let owner = Owner { user: rustix::process::getuid().as_raw(), group: rustix::process::getgid().as_raw() };
         let read = |name: &str| fs::read_to_string(data_dir.join(name)).unwrap();
         backup.restore(&denied, owner).await.unwrap_err();
         assert_eq!(read("postgresql.conf"), "port = 2");

@@ -1,12 +1,12 @@
 //! A local data directory and the server process that uses it.
 
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use rustix::process::Pid;
 
 use super::disks;
+use crate::postgres::client::owner::Owner;
 use crate::sdk::clients::Failure;
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::traits::Permit;
@@ -20,14 +20,14 @@ pub(crate) struct DataDir {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DirState {
     /// The data directory exists.
-    Present { owner: (u32, u32) },
+    Present { owner: Owner },
     /// The old directory has been moved aside, and the finished copy has not yet replaced it.
-    Swapping { owner: (u32, u32) },
+    Swapping { owner: Owner },
 }
 
 impl DirState {
     /// Returns the directory's user and group. PostgreSQL refuses to run as any other.
-    pub(crate) fn owner(self) -> (u32, u32) {
+    pub(crate) fn owner(self) -> Owner {
         match self {
             Self::Present { owner } | Self::Swapping { owner } => owner,
         }
@@ -78,12 +78,12 @@ impl DataDir {
     pub(crate) fn state(&self) -> Result<DirState, Failure> {
         let display_path = self.path.display();
         match fs::metadata(self.path.join("PG_VERSION")).and_then(|_| fs::metadata(&self.path)) {
-            Ok(metadata) => Ok(DirState::Present { owner: (metadata.uid(), metadata.gid()) }),
+            Ok(metadata) => Ok(DirState::Present { owner: Owner::of(&metadata) }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let is_missing = !self.path.exists();
                 let ready = if is_missing { fs::metadata(self.ready_path()).ok() } else { None };
                 match ready {
-                    Some(ready) => Ok(DirState::Swapping { owner: (ready.uid(), ready.gid()) }),
+                    Some(ready) => Ok(DirState::Swapping { owner: Owner::of(&ready) }),
                     None => Err(Failure::refused(format!("{display_path} is not a data directory of PostgreSQL"))),
                 }
             }
@@ -128,7 +128,7 @@ impl DataDir {
     pub(crate) fn create_copy_dir(
         &self,
         permit: Permit,
-        owner: (u32, u32),
+        owner: Owner,
     ) -> impl Future<Output = Result<PathBuf, WriteFailure>> + Send {
         permit.send(async move {
             let (new, ready, old) = (self.new_path(), self.ready_path(), self.old_path());
@@ -145,8 +145,7 @@ impl DataDir {
                     }
                 }
                 fs::DirBuilder::new().create(&new).map_err(|error| io_failure("make", &new, &error))?;
-                std::os::unix::fs::chown(&new, Some(owner.0), Some(owner.1))
-                    .map_err(|error| io_failure("own", &new, &error))?;
+                owner.chown(&new).map_err(|error| io_failure("own", &new, &error))?;
                 fs::set_permissions(&new, std::os::unix::fs::PermissionsExt::from_mode(0o700))
                     .map_err(|error| io_failure("close", &new, &error))?;
                 Ok(new)

@@ -3,9 +3,11 @@
 //! Each location may be a mount point, so the copy is made inside it and then moved up. Every step can be repeated.
 
 use std::ffi::OsString;
-use std::os::unix::fs::{DirBuilderExt, chown, symlink};
+use std::os::unix::fs::{DirBuilderExt, symlink};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
+
+use crate::postgres::client::owner::Owner;
 
 /// The directories inside a location: the copy, the copy while it is moved up, and what it has replaced.
 const NEW: &str = "failoverd-new";
@@ -26,7 +28,7 @@ pub(crate) fn links(data_dir: &Path) -> Vec<(PathBuf, PathBuf)> {
 
 /// Creates the directories for a copy, and returns the options of `pg_basebackup` that name them. `tablespaces` has
 /// the OID and the location of each on the source.
-pub(super) fn stage(data_dir: &Path, tablespaces: &[(String, String)], owner: (u32, u32)) -> io::Result<Vec<OsString>> {
+pub(super) fn stage(data_dir: &Path, tablespaces: &[(String, String)], owner: Owner) -> io::Result<Vec<OsString>> {
     let links = links(data_dir);
     let own = |link: &str| links.iter().find(|(name, _)| name == Path::new(link)).map(|(_, target)| target.as_path());
     let create = |location: &Path| {
@@ -37,7 +39,7 @@ pub(super) fn stage(data_dir: &Path, tablespaces: &[(String, String)], owner: (u
         remove_tree(&new)?;
         for directory in [location, &new].into_iter().filter(|directory| !directory.exists()) {
             fs::DirBuilder::new().mode(0o700).create(directory)?;
-            chown(directory, Some(owner.0), Some(owner.1))?;
+            owner.chown(directory)?;
         }
         Ok(new.display().to_string())
     };

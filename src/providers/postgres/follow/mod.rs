@@ -20,6 +20,7 @@ use self::data_dir::{DataDir, DirState, ServerProcess, io_failure, run_blocking}
 use self::divergence::detect_divergence;
 use self::primary::PrimaryState;
 use super::{OnDiverged, PostgresFollow};
+use crate::postgres::client::owner::Owner;
 use crate::postgres::client::programs::{ProcessOutput, Program, Target};
 use crate::postgres::client::{Session, connect};
 use crate::postgres::manager::{RoleChange, check_directory_unmanaged, check_if_reachable};
@@ -133,7 +134,7 @@ impl Follow {
     }
 
     /// Checks that the new primary accepts writes, belongs to the same cluster, and has the slot.
-    async fn check_source(&self, context: &ActionContext, owner: (u32, u32)) -> Result<(), Failure> {
+    async fn check_source(&self, context: &ActionContext, owner: Owner) -> Result<(), Failure> {
         let deadline = call_deadline(context, READ_TIMEOUT);
         let session = connect(&self.params.source, self.params.ca_file.as_deref(), deadline).await?;
         if session.is_in_recovery(deadline).await? {
@@ -165,12 +166,12 @@ impl Follow {
         }
     }
 
-    fn program(&self, name: &str, owner: (u32, u32)) -> Program {
+    fn program(&self, name: &str, owner: Owner) -> Program {
         Program {
             path: self.params.bin_directory.join(name),
             arguments: Vec::new(),
             environment: Vec::new(),
-            owner: Some(owner),
+            owner: Some(owner.ids()),
         }
     }
 
@@ -245,7 +246,7 @@ impl Follow {
     }
 
     /// Stops a standby that has to be replaced.
-    async fn stop(&self, context: &ActionContext, owner: (u32, u32)) -> ActionResult<()> {
+    async fn stop(&self, context: &ActionContext, owner: Owner) -> ActionResult<()> {
         let mut program = self.program("pg_ctl", owner);
         program.arguments = ["stop", "-w", "-m", "fast", "-D"].map(Into::into).into();
         program.arguments.push(self.data_dir.path().into());
@@ -259,7 +260,7 @@ impl Follow {
         &self,
         context: &ActionContext,
         target: &Target,
-        owner: (u32, u32),
+        owner: Owner,
     ) -> ActionResult<String> {
         ConfigBackup::new(self.data_dir.path()).save(context).await?;
         self.base_backup(context, target, owner).await?;
@@ -267,7 +268,7 @@ impl Follow {
     }
 
     /// Runs `pg_controldata` on the data directory.
-    async fn control_data(&self, owner: (u32, u32), deadline: Instant) -> Result<ProcessOutput, Failure> {
+    async fn control_data(&self, owner: Owner, deadline: Instant) -> Result<ProcessOutput, Failure> {
         let mut control = self.program("pg_controldata", owner);
         control.arguments = vec!["-D".into(), self.data_dir.path().into()];
         control.output(deadline, None).await
@@ -275,14 +276,14 @@ impl Follow {
 
     /// True if the stopped primary's timeline has the same number as the source's. `pg_rewind` would wrongly conclude
     /// that no rewind is needed.
-    pub(super) async fn has_twin_timeline(&self, context: &ActionContext, owner: (u32, u32)) -> Result<bool, Failure> {
+    pub(super) async fn has_twin_timeline(&self, context: &ActionContext, owner: Owner) -> Result<bool, Failure> {
         let deadline = call_deadline(context, READ_TIMEOUT);
         let control = self.control_data(owner, deadline).await?;
         Ok(self.data_dir.parse_timeline(&control.output)
             == Some(PrimaryState::fetch(&self.params, deadline).await?.timeline))
     }
 
-    async fn rewind(&self, context: &ActionContext, target: &Target, owner: (u32, u32)) -> ActionResult<String> {
+    async fn rewind(&self, context: &ActionContext, target: &Target, owner: Owner) -> ActionResult<String> {
         let Some(reason) = self.try_rewind(context, target, owner).await? else { return Ok("it was rewound".into()) };
         match self.params.on_diverged {
             OnDiverged::Refuse => Err(ActionError::refused(format!(
@@ -294,7 +295,7 @@ impl Follow {
 
     /// Completes the crash recovery that `pg_rewind` needs. Its own attempt finds no `config_directory` before
     /// PostgreSQL 15, and may recycle the WAL that it is about to read.
-    async fn recover(&self, context: &ActionContext, owner: (u32, u32)) -> ActionResult<()> {
+    async fn recover(&self, context: &ActionContext, owner: Owner) -> ActionResult<()> {
         if self.control_data(owner, call_deadline(context, READ_TIMEOUT)).await?.output.contains(" shut down") {
             return Ok(());
         }
@@ -313,7 +314,7 @@ impl Follow {
         &self,
         context: &ActionContext,
         target: &Target,
-        owner: (u32, u32),
+        owner: Owner,
     ) -> ActionResult<Option<String>> {
         let mut program = self.program("pg_rewind", owner);
         program.arguments = vec!["--target-pgdata".into(), self.data_dir.path().into(), "--source-server".into()];
@@ -343,7 +344,7 @@ impl Follow {
     }
 
     /// Prepares the disks of the WAL and the tablespaces for a copy, and returns the options of `pg_basebackup`.
-    async fn stage_disks(&self, context: &ActionContext, owner: (u32, u32)) -> ActionResult<Vec<std::ffi::OsString>> {
+    async fn stage_disks(&self, context: &ActionContext, owner: Owner) -> ActionResult<Vec<std::ffi::OsString>> {
         let tablespaces = primary::tablespaces(&self.params, call_deadline(context, READ_TIMEOUT)).await?;
         let path = self.data_dir.path().to_owned();
         let stage = move || {
@@ -354,7 +355,7 @@ impl Follow {
     }
 
     /// Makes a base backup of the new primary next to the data directory.
-    async fn base_backup(&self, context: &ActionContext, target: &Target, owner: (u32, u32)) -> ActionResult<()> {
+    async fn base_backup(&self, context: &ActionContext, target: &Target, owner: Owner) -> ActionResult<()> {
         let permit = context.acquire_permit()?;
         let dir = self.data_dir.create_copy_dir(permit, owner).await?;
         let mut program = self.program("pg_basebackup", owner);
@@ -387,7 +388,7 @@ impl Follow {
         Ok(format!("a new copy of the source is in its place; what was there is in {}", old_dir.display()))
     }
 
-    async fn start(&self, context: &ActionContext, owner: (u32, u32)) -> ActionResult<()> {
+    async fn start(&self, context: &ActionContext, owner: Owner) -> ActionResult<()> {
         if !self.data_dir.has_standby_signal() {
             return Err(ActionError::refused("it has no standby.signal, and would start as a primary"));
         }
@@ -443,7 +444,7 @@ pub(super) fn start_program(
     command: &[String],
     pg_ctl: PathBuf,
     (data_directory, config_directory): (&Path, Option<&Path>),
-    owner: (u32, u32),
+    owner: Owner,
     timeout: Duration,
 ) -> Program {
     if let Some((path, arguments)) = command.split_first() {
@@ -454,7 +455,7 @@ pub(super) fn start_program(
     let mut arguments: Vec<std::ffi::OsString> = ["start", "-w", "-t", &seconds, "-D"].map(Into::into).into();
     let log = data_directory.join("failoverd-start.log");
     arguments.extend([config_directory.unwrap_or(data_directory).into(), "-l".into(), log.into()]);
-    Program { path: pg_ctl, arguments, environment: Vec::new(), owner: Some(owner) }
+    Program { path: pg_ctl, arguments, environment: Vec::new(), owner: Some(owner.ids()) }
 }
 
 /// Returns the standby's `synchronous_standby_names` if every commit would hang after its promotion.

@@ -48,9 +48,9 @@ pub(super) async fn refuse(
         let lag = read_setting(server, MAX_LAG, deadline).await?;
         if lag == 0 {
             // The configured number had no effect, and must have none with the flag.
-            write_setting(context, server, (MIN_REPLICAS, 0), deadline).await?;
+            write_setting(context, server, MIN_REPLICAS, 0, deadline).await?;
         }
-        write_setting(context, server, (MAX_LAG, lag % FLAG + FLAG), deadline).await?;
+        write_setting(context, server, MAX_LAG, lag % FLAG + FLAG, deadline).await?;
     }
     let command = cmd("CONFIG").arg("SET").arg("replica-read-only").arg("yes").to_owned();
     let permit = context.acquire_permit()?;
@@ -65,7 +65,7 @@ pub(super) async fn clear(
     deadline: Instant,
 ) -> ActionResult<()> {
     match flagged_lag(server, deadline).await? {
-        Some(lag) => write_setting(context, server, (MAX_LAG, lag), deadline).await,
+        Some(lag) => write_setting(context, server, MAX_LAG, lag, deadline).await,
         None => Ok(()),
     }
 }

@@ -54,8 +54,8 @@ pub(crate) async fn suspend(
     deadline: Instant,
 ) -> ActionResult<String> {
     let lag = read_setting(server, MAX_LAG, deadline).await? % PER_REPLICA;
-    write_setting(context, server, (MAX_LAG, SUSPENDED + required * PER_REPLICA + lag), deadline).await?;
-    write_setting(context, server, (MIN_REPLICAS, 0), deadline).await?;
+    write_setting(context, server, MAX_LAG, SUSPENDED + required * PER_REPLICA + lag, deadline).await?;
+    write_setting(context, server, MIN_REPLICAS, 0, deadline).await?;
     Ok(format!("; `{MIN_REPLICAS} {required}` is suspended until its replicas have rejoined"))
 }
 
@@ -94,7 +94,7 @@ pub(crate) async fn restore(
     let Some(required) = recorded(lag) else { return Ok(()) };
     let current = read_setting(server, MIN_REPLICAS, deadline).await?;
     if current == 0 || current == BLOCK {
-        write_setting(context, server, (MIN_REPLICAS, current + required), deadline).await?;
+        write_setting(context, server, MIN_REPLICAS, current + required, deadline).await?;
     }
-    write_setting(context, server, (MAX_LAG, lag % PER_REPLICA), deadline).await
+    write_setting(context, server, MAX_LAG, lag % PER_REPLICA, deadline).await
 }

@@ -5,7 +5,7 @@ use crate::decide::context::Inputs;
 use crate::decide::policy::daemon_mode;
 use crate::engine::commands::access::two_person_rule::{ChangeRequest, collect_approval};
 use crate::engine::commands::maintenance::shortened_window;
-use crate::event::permissions::Authorized;
+use crate::event::permissions::{Authorized, Caller};
 use crate::event::{Answer, Command, Refusal};
 use crate::journal::queries::has_approval_request;
 use crate::journal::state::ledger::Ledger;
@@ -32,11 +32,11 @@ fn autonomy(scenario: &ScenarioSettings, daemon: Mode) -> u8 {
 pub(crate) fn authorize<'a>(
     cx: &mut RunContext<'_>,
     now: Now,
-    caller: (&'a str, Role),
+    caller: Caller<'a>,
     command: &Command,
 ) -> Result<Result<Authorized<'a>, Answer>, Refusal> {
-    let increase = autonomy_increase(cx.settings, cx.journal.ledger(), caller.0, command).or_else(|| {
-        shortened_window(cx.inputs(), now, caller.0, command).map(|window| format!("it ends the {window}"))
+    let increase = autonomy_increase(cx.settings, cx.journal.ledger(), caller.by, command).or_else(|| {
+        shortened_window(cx.inputs(), now, caller.by, command).map(|window| format!("it ends the {window}"))
     });
     let caller = Authorized::check(caller, command, increase.as_deref())?;
     let required = approvers_for_autonomy(cx.inputs(), caller.name(), command);

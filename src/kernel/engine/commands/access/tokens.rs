@@ -17,14 +17,23 @@ const MAX_PERSON_LEN: usize = 128;
 /// Maximum number of ended sessions that viewers can add. Those of wall displays are retained for up to a year.
 const MAX_ENDED_SESSIONS: usize = 10_000;
 
+/// The token that `failoverd token create` asks for.
+pub(crate) struct TokenRequest {
+    pub(crate) name: String,
+    pub(crate) hash: String,
+    pub(crate) role: Role,
+    pub(crate) lifetime: HumanDuration,
+    pub(crate) person: Option<String>,
+    pub(crate) program: bool,
+}
+
 pub(crate) fn create_token(
     cx: &mut RunContext<'_>,
     now: Now,
     by: Authorized<'_>,
-    (name, hash): (String, String),
-    (role, lifetime): (Role, HumanDuration),
-    (person, program): (Option<String>, bool),
+    request: TokenRequest,
 ) -> Result<Answer, Refusal> {
+    let TokenRequest { name, hash, role, lifetime, person, program } = request;
     let is_name = |person: &String| {
         (1..=MAX_PERSON_LEN).contains(&person.len()) && !person.chars().any(|c| is_hidden(c) || "()[]".contains(c))
     };

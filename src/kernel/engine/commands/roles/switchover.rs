@@ -45,7 +45,7 @@ pub(crate) fn switch_over(
             Ok(Answer::for_run(text, run))
         }
         Command::Switchover { service: None, region: Some(region), to, except } => {
-            let moves = choose_for_region(cx.settings, cx.inputs(), now, (region, to.as_ref()), except)?;
+            let moves = choose_for_region(cx.settings, cx.inputs(), now, region, to.as_ref(), except)?;
             let required = |Switchover { leg, plan, .. }: &Switchover<'_>| {
                 plan_change(cx.decider, cx.runs, leg.scenario, plan).required_approvers
             };
@@ -100,7 +100,8 @@ fn choose_for_region<'a>(
     settings: &'a Settings,
     inputs: Inputs<'_>,
     now: Now,
-    (region, to): (&RegionName, Option<&RegionName>),
+    region: &RegionName,
+    to: Option<&RegionName>,
     except: &[ServiceName],
 ) -> Result<Vec<Switchover<'a>>, Refusal> {
     for service in except {

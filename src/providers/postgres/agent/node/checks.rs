@@ -76,7 +76,7 @@ pub(super) async fn try_replication(server: &Server, url: &SecretText, timeout: 
     }
     let url = format!("{}{}replication=true", target.url, if target.url.contains('?') { '&' } else { '?' });
     let arguments = ["-XAtw", "-c", "IDENTIFY_SYSTEM", "-d", &url].map(Into::into).into();
-    let program = Program { path, arguments, environment: target.environment(), owner: Some(server.owner()?) };
+    let program = Program { path, arguments, environment: target.environment(), owner: Some(server.owner()?.ids()) };
     let process = program.output(Instant::now() + timeout, Some(&target)).await?;
     if process.well {
         return Ok(());

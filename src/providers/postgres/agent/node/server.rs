@@ -8,7 +8,6 @@
 use std::ffi::OsString;
 use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,6 +18,7 @@ use serde_json::Value;
 use super::settings::AgentSettings;
 use crate::postgres::actions::fence::Fence;
 use crate::postgres::agent::protocol::ServerState;
+use crate::postgres::client::owner::Owner;
 use crate::postgres::client::programs::{ProcessOutput, Program, Target};
 use crate::postgres::client::{Session, connect};
 use crate::postgres::follow::data_dir::{DataDir, ServerProcess, io_failure};
@@ -87,10 +87,10 @@ impl Server {
     }
 
     /// Returns the user and group of the data directory, or of its parent if it is missing.
-    pub(super) fn owner(&self) -> Result<(u32, u32), Failure> {
+    pub(super) fn owner(&self) -> Result<Owner, Failure> {
         let path = self.data_dir.path();
         let metadata = fs::metadata(path).or_else(|_| fs::metadata(path.parent().unwrap_or(path)));
-        metadata.map(|metadata| (metadata.uid(), metadata.gid())).map_err(|error| io_failure("read", path, &error))
+        metadata.map(|metadata| Owner::of(&metadata)).map_err(|error| io_failure("read", path, &error))
     }
 
     pub(super) fn is_running(&self) -> bool {
@@ -303,7 +303,7 @@ impl Server {
 
     /// Appends to a file in the data directory, and syncs it to disk.
     pub(super) fn append(&self, name: &str, text: &str) -> Result<(), Failure> {
-        let (path, (user, group)) = (self.file(name), self.owner()?);
+        let (path, Owner { user, group }) = (self.file(name), self.owner()?);
         let write = || -> io::Result<()> {
             let mut file = fs::OpenOptions::new().append(true).create(true).open(&path)?;
             std::os::unix::fs::fchown(&file, Some(user), Some(group))?;
@@ -328,7 +328,7 @@ impl Server {
         arguments: Vec<OsString>,
         timeout: Duration,
     ) -> Result<ProcessOutput, Failure> {
-        let program = Program { path, arguments, environment: Vec::new(), owner: Some(self.owner()?) };
+        let program = Program { path, arguments, environment: Vec::new(), owner: Some(self.owner()?.ids()) };
         program.output(Instant::now() + timeout, None).await
     }
 

@@ -9,6 +9,7 @@ use std::{fs, io};
 
 use super::server::Server;
 use super::wal::{ControlData, Span, count_commits, format_lsn};
+use crate::postgres::client::owner::Owner;
 use crate::postgres::follow::data_dir::{io_failure, run_blocking};
 use crate::postgres::follow::disks;
 use crate::sdk::action::phases::READ_TIMEOUT;
@@ -97,7 +98,7 @@ async fn copy_settings(server: &Server) -> String {
 }
 
 /// Makes a copy start by itself, so that its rows can be read.
-fn detach(copy: &Path, settings: &str, (user, group): (u32, u32)) -> io::Result<()> {
+fn detach(copy: &Path, settings: &str, owner: Owner) -> io::Result<()> {
     for name in ["standby.signal", "postmaster.pid", "postmaster.opts"] {
         disks::remove_tree(&copy.join(name))?;
     }
@@ -110,7 +111,7 @@ fn detach(copy: &Path, settings: &str, (user, group): (u32, u32)) -> io::Result<
             fs::rename(&path, path.with_added_extension("original"))?;
         }
         fs::write(&path, text)?;
-        std::os::unix::fs::chown(&path, Some(user), Some(group))?;
+        owner.chown(&path)?;
     }
     // PostgreSQL expects links there.
     for oid in disks::names(&copy.join("pg_tblspc"))? {
@@ -190,12 +191,12 @@ async fn run(server: &Server, program: &str, arguments: Vec<OsString>) -> Result
     if process.well { Ok(()) } else { Err(Failure::refused(process.describe())) }
 }
 
-fn create_directory(path: &Path, (user, group): (u32, u32)) -> io::Result<()> {
+fn create_directory(path: &Path, owner: Owner) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
     }
     fs::DirBuilder::new().mode(0o700).create(path)?;
-    std::os::unix::fs::chown(path, Some(user), Some(group))
+    owner.chown(path)
 }
 
 /// Removes a directory with its content, if it exists.

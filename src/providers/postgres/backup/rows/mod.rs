@@ -68,7 +68,8 @@ fn own_rows(table: &str, tree: &[Relation]) -> String {
 
 impl Table {
     async fn read(
-        (copy, live): (&Session, &Session),
+        copy: &Session,
+        live: &Session,
         request: &Request<'_>,
         index: usize,
         deadline: Instant,
@@ -130,7 +131,7 @@ impl<'a> Transfer<'a> {
         copy.query("SET search_path = pg_catalog", deadline).await?;
         let mut tables = Vec::new();
         for index in 0..request.tables.len() {
-            tables.push(Table::read((copy, live), &request, index, deadline).await?);
+            tables.push(Table::read(copy, live, &request, index, deadline).await?);
         }
         let (mut seen, mut whole, mut partitions) = (std::collections::BTreeSet::new(), Vec::new(), Vec::new());
         for table in &tables {
