@@ -16,7 +16,7 @@ from common import BINARY, PROJECT, WORK, has, run, until
 
 NOBODY = 65534
 # A reader repeats these until they show what the page shows.
-REPEATABLE = re.compile(r"redis-cli .* [gs]et |failoverd (services|status|explain|readiness|notices)")
+REPEATABLE = re.compile(r"redis-cli .* [gs]et |failoverd (services|status|explain|readiness|notices)|curl .*/metrics")
 FAST = """policy = { startup_grace = "1ms", tilt_for = "50ms" }
 defaults.probe = { interval = "200ms", timeout = "3s" }
 anchors.tcp = ["127.0.0.1:8002"]
@@ -100,7 +100,7 @@ def pattern(shown: str) -> str:
     """Matches output as a page shows it. `…` is any text, and numbers with their units may differ."""
     parts = [re.escape(" ".join(part.split())) for part in shown.split("…")]
     number = r"\d[\d.]*(\\ min\\ \d+\\ s\b|\\ (ms|s|min)\b)?"
-    return re.sub(number, r"\\d[\\d.]*( min \\d+ s| ms| s| min)?", ".*".join(parts))
+    return ".*".join(re.sub(number, r"\\d[\\d.]*( min \\d+ s| ms| s| min)?", part) for part in parts)
 
 
 class Terminal:
@@ -205,11 +205,14 @@ def examples(terminal: Terminal) -> None:
     files(terminal)
     terminal.start_tutorial_service()
     in_outage, *at_rest = blocks("decisions", "console")
-    for page in ["services", "data-loss", "readiness", "notifications", "drills", "operations", "production"]:
+    for page in ["concepts", "services", "data-loss", "readiness", "notifications", "operations", "production"]:
         at_rest += blocks(page, "console")
     for block in at_rest:
         terminal.follow(block)
-    terminal.run("redis-cli -p 7001 shutdown")
+    terminal.follow(*blocks("console", "console"))
+    terminal.run("failoverd pause; redis-cli -p 7001 shutdown")
+    terminal.follow(*blocks("troubleshooting", "console"))
+    terminal.run("failoverd resume")
     for block in [in_outage, *blocks("probes", "console"), *blocks("approvals", "console")]:
         terminal.follow(block)
     terminal.follow(*blocks("switchover", "console"))
@@ -219,9 +222,23 @@ def files(terminal: Terminal) -> None:
     """Checks the examples that need no daemon, on the first file of their page."""
     terminal.add_failoverd()
     databases = ["rds", "aurora", "postgresql", "patroni", "cloudnativepg", "mysql", "redis"]
-    for page in [*databases, "compute", "regional-outages", "plans", "actions", "permissions"]:
+    for page in [*databases, "compute", "regional-outages", "scenarios", "plans", "actions", "permissions"]:
         terminal.write("failoverd.toml", blocks("rds" if page == "permissions" else page, "toml")[0])
         terminal.follow(*blocks(page, "console"))
+    terminal.follow(*blocks("high-availability", "console"))
+
+    # The plan cannot reach its targets here, which only the column that the page leaves out shows.
+    terminal.write("failoverd.toml", blocks("targets", "toml")[0])
+    terminal.follow(*blocks("targets", "console"), fails=True)
+
+    terminal.write("failoverd.toml", blocks("rds", "toml")[0])
+    terminal.write("failoverd.test.toml", *blocks("testing", "toml test"))
+    terminal.follow(*blocks("testing", "console"), fails=True)
+    terminal.run("chmod 646 failoverd.toml")
+    terminal.follow(*blocks("SECURITY", "console"), fails=True)
+    terminal.run("rm failoverd.toml")
+    terminal.follow(*blocks("install", "console"))
+    terminal.run("rm failoverd.toml")
 
 
 def on_call(terminal: Terminal) -> None:
@@ -241,6 +258,51 @@ def on_call(terminal: Terminal) -> None:
     terminal.expect("cat pages", conflict)
     terminal.follow(stay)
     terminal.expect("failoverd services", "shop west … east (ready)")
+
+
+def second_faults(terminal: Terminal) -> None:
+    terminal.start_tutorial_service()
+    terminal.run("redis-cli -p 7001 shutdown")
+    terminal.expect("failoverd explain shop", "WAITING for approval")
+    terminal.run("failoverd approve shop --yes --watch")
+    terminal.start_redis(7001)
+    terminal.expect("failoverd services", "east (needs reprotect)")
+    terminal.expect("failoverd reprotect shop --watch", "DONE")
+    terminal.expect("failoverd services", "east (ready)")
+    terminal.run("redis-cli -p 7002 shutdown")
+    terminal.expect("cat pages", *blocks("second-faults", "text page"))
+    terminal.follow(*blocks("second-faults", "console"))
+
+
+def drills(terminal: Terminal) -> None:
+    values = {
+        '"redis://cache.{region}.shop.example"': '{ east = "redis://127.0.0.1:7001", west = "redis://127.0.0.1:7002" }',
+        "staging-a.shop.example": "127.0.0.1:7003", "staging-b.shop.example": "127.0.0.1:7004",
+    }
+    terminal.write("conf.d/page.toml", fill(*blocks("drills", "toml"), values))
+    terminal.start_redis(7003)
+    terminal.start_redis(7004, "--replicaof 127.0.0.1 7003")
+    terminal.expect("redis-cli -p 7004 role", "connected")
+    terminal.start_tutorial_service()
+    for block in blocks("drills", "console"):
+        terminal.follow(block)
+
+
+def backups(terminal: Terminal) -> None:
+    """Takes a dump, and proves it. There is no S3 here, so the upload is left out."""
+    terminal.add_failoverd()
+    terminal.create_postgres("data")
+    terminal.start_postgres("data", 5432)
+    for database in ["shop", "scratch"]:
+        terminal.run(f"createdb {database}; install -m 600 <(echo postgresql://postgres@127.0.0.1/{database}) {database}.url")
+    terminal.run("psql shop -c 'CREATE TABLE orders AS SELECT 1 AS id'")
+    values = {"/etc/failoverd": "HOME", "/var/lib/failoverd": "HOME"}
+    take, prove = (fill(block, values) for block in blocks("backups", "toml")[:2])
+    terminal.write("conf.d/take.toml", re.sub(r".*bucket.*\n", "", take))
+    terminal.write("conf.d/prove.toml", prove)
+    terminal.start_tutorial_service()
+    terminal.run("failoverd execute take-backup --yes --watch", "DONE")
+    terminal.follow(*blocks("backups", "console"))
 
 
 def placement(terminal: Terminal) -> None:
@@ -329,6 +391,7 @@ def manual_override(terminal: Terminal) -> None:
 def monitoring(terminal: Terminal) -> None:
     terminal.start_service()
     terminal.start_daemon()
+    terminal.follow(*blocks("monitoring", "console"))
     for rules in ["alerts.yml", "recording.yml"]:
         shutil.copy(PROJECT / "deploy/prometheus" / rules, terminal.home)
     faster = "global: {scrape_timeout: 1s, evaluation_interval: 1s}\n"
@@ -354,9 +417,21 @@ def quorum(terminal: Terminal) -> None:
         terminal.run(f"mkdir -m 700 {name}; cp ca.pem {name}; cp {name}.pem {name}/own.pem; cp {name}.key {name}/own.key")
         terminal.run(f"env -C {name} failoverd {command} 2>{name}.log & {name}=$!")
     terminal.expect("failoverd services", "shop us-east-1 yes us-west-2 (ready)")
-    terminal.expect("failoverd status --all", "dr … east … eu")
+    terminal.follow(*blocks("quorum", "console"))
     terminal.run("kill -9 $east; rm east-app/health")
     terminal.expect("failoverd services", "shop us-west-2")
+
+
+def sidecar_output(terminal: Terminal) -> None:
+    """Runs the sidecar's configuration without Kubernetes."""
+    terminal.add_failoverd()
+    [config] = re.findall(r"(?s)failoverd.toml: \|\n(.*?)---", *blocks("sidecar", "yaml"))
+    values = {"https://east.shop.example": "http://127.0.0.1:8002", ":8080/health": ":8002/health?west"}
+    terminal.write("failoverd.toml", fill(textwrap.dedent(config), values))
+    terminal.write("conf.d/test.toml", FAST + 'daemon = { state = "sqlite:HOME/state.db", socket = "HOME/failoverd.sock" }')
+    terminal.run("touch health; python3 -m http.server -b 127.0.0.1 8002 &>/dev/null &")
+    terminal.run("failoverd run 2>failoverd.log &")
+    terminal.follow(*(block.replace("kubectl exec shop-0 -c failoverd -- ", "") for block in blocks("sidecar", "console")))
 
 
 def sidecar(terminal: Terminal) -> None:
