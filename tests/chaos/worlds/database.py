@@ -4,6 +4,7 @@ import contextlib
 import fcntl
 import os
 import re
+import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
@@ -110,7 +111,8 @@ key.file = "{ROOT}/tsig.key"
         return numbers_in("".join(text for (text,) in self.execute(session, "SELECT id FROM writes")).encode())
 
     def read_saved(self, notices: str) -> set[int]:
-        """Returns the writes in the copies that the notices name."""
+        """Returns the writes in the copies that the notices name. A search in this process would stall its clients."""
         copies = [Path(path) for path in set(re.findall(rf"saved to (?:[\d.]+:)?({ROOT}[\w/.-]*\w)", notices))]
-        files = [file for copy in copies for file in [copy, *copy.rglob("*")] if file.is_file()]
-        return {number for file in files for number in numbers_in(file.read_bytes())}
+        search = ["grep", "--recursive", "--text", "--only-matching", "--no-filename", "-E", r"write-[0-9]+\."]
+        found = subprocess.run([*search, os.devnull, *copies], env={"LC_ALL": "C"}, capture_output=True, check=False)
+        return numbers_in(found.stdout)
