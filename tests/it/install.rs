@@ -67,6 +67,12 @@ async fn outputs_and_pages_are_as_the_manual_shows_them() -> Result<()> {
 }
 
 #[tokio::test]
+async fn examples_with_servers_of_their_own_are_as_the_manual_shows_them() -> Result<()> {
+    let pages = ["placement", "postgresql-agent", "second-faults", "drills", "backups", "sidecar-output"];
+    run_script("manual.py", |script| script.args(pages)).await
+}
+
+#[tokio::test]
 async fn commands_of_the_how_to_pages_work() -> Result<()> {
     run_script("manual.py", |script| script.args(["ci", "manual-override", "monitoring", "quorum"])).await
 }
