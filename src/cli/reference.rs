@@ -120,6 +120,13 @@ pub(crate) fn resolve_ref<'a>(schema: &'a Value, value: &'a Value) -> &'a Value 
     pointer.and_then(|pointer| schema.pointer(pointer)).unwrap_or(value)
 }
 
+/// Returns the schema of the value under an optional key of a table, such as `rds` of `Step`.
+pub(crate) fn optional_key_schema<'a>(schema: &'a Value, table: &str, key: &str) -> Option<&'a Value> {
+    let property = schema["$defs"][table]["properties"].get(key)?;
+    // An optional property is `anyOf` its type and null.
+    Some(resolve_ref(schema, property["anyOf"].get(0).unwrap_or(property)))
+}
+
 /// Returns a short, readable name for a type.
 fn type_name(schema: &Value, value: &Value) -> String {
     nested_type_name(schema, value, &[])

@@ -7,7 +7,6 @@ use serde_json::Value;
 use super::page::Page;
 use crate::cli::reference::{Rows, Section, fields, resolve_ref, unwrap_paragraphs};
 use crate::config::load::EMBEDDED;
-use providers::ProbeKind;
 use providers::registry::actions::FAMILIES;
 
 /// A type that several tables share is described where it is first seen, so these tables are visited first.
@@ -95,12 +94,8 @@ impl SchemaWalker {
 
 pub(super) fn page() -> Page {
     let schema = crate::config::schema();
-    let kinds = schemars::schema_for!(ProbeKind).to_value();
-    let kinds =
-        kinds["oneOf"].as_array().into_iter().flatten().filter_map(|candidate| candidate["properties"].as_object());
-    let families = FAMILIES.iter().copied();
-    let documented_elsewhere =
-        kinds.flat_map(|candidate| candidate.keys().cloned()).chain(families.map(str::to_owned)).collect();
+    let probe_kinds = providers::registry::probes::KINDS.iter().map(|kind| kind.name);
+    let documented_elsewhere = probe_kinds.chain(FAMILIES.iter().copied()).map(str::to_owned).collect();
     let defaults = toml::from_str::<toml::Table>(EMBEDDED).ok().and_then(|table| serde_json::to_value(table).ok());
     let mut walker = SchemaWalker {
         defaults: defaults.unwrap_or_default(),

@@ -10,6 +10,7 @@ mod short_forms;
 
 use std::collections::HashMap;
 
+#[cfg(test)]
 pub(super) use self::flatten::GROUP_KEYS;
 use self::item::Item;
 pub(super) use self::problem::Problem;

@@ -7,12 +7,11 @@ use serde_json::Value;
 
 use crate::cli::exit::{Failure, not_found, print, print_json};
 use crate::cli::reference::{
-    Field, Rows, Section, fields, new_table, parameter_rows, parameter_table, resolve_ref, summary_list, table_text,
-    unwrap_paragraphs,
+    Field, Rows, Section, fields, new_table, optional_key_schema, parameter_rows, parameter_table, resolve_ref,
+    summary_list, table_text, unwrap_paragraphs,
 };
-use crate::config::raw::Step;
 use providers::registry::actions::{KINDS, find_kind};
-use providers::{ActionConfig, Kind, Output};
+use providers::{Kind, Output};
 
 /// The reference page of one action.
 #[derive(Debug, Serialize)]
@@ -44,13 +43,15 @@ const BUILTIN_ACTIONS: [(&str, &str); 5] = [
 /// # Errors
 /// Returns a [`Failure`] if there is no such action.
 pub(crate) fn run(json: bool, name: Option<&str>) -> Result<(), Failure> {
-    let schema = schemars::schema_for!(ActionConfig).to_value();
+    let schema = crate::config::schema();
     match name {
         None if json => print_json(&KINDS.iter().map(|kind| action_page(&schema, kind)).collect::<Vec<_>>()),
         None => print(&format_list()),
         Some(name) => {
-            let builtin =
-                BUILTIN_ACTIONS.iter().find(|(kind, _)| *kind == name).map(|(kind, about)| builtin_page(kind, about));
+            let builtin = BUILTIN_ACTIONS
+                .iter()
+                .find(|(kind, _)| *kind == name)
+                .map(|(kind, about)| builtin_page(&schema, kind, about));
             let page = builtin.or_else(|| find_kind(name).map(|kind| action_page(&schema, kind)));
             let names = KINDS.iter().map(|kind| kind.name).chain(BUILTIN_ACTIONS.iter().map(|(kind, _)| *kind));
             let page = page.ok_or_else(|| not_found("action", name, names))?;
@@ -64,7 +65,7 @@ pub(crate) fn run(json: bool, name: Option<&str>) -> Result<(), Failure> {
 /// # Errors
 /// Returns a [`Failure`] if the output cannot be written.
 pub(crate) fn print_permissions(json: bool) -> Result<(), Failure> {
-    let schema = schemars::schema_for!(ActionConfig).to_value();
+    let schema = crate::config::schema();
     let pages: Vec<Page> = KINDS.iter().map(|kind| action_page(&schema, kind)).collect();
     if json {
         let entries = pages.iter().map(|page| (page.name.to_owned(), page.needs.clone().into()));
@@ -93,37 +94,26 @@ fn action_page(schema: &Value, kind: &Kind) -> Page {
 }
 
 /// Builds the page of a built-in action.
-fn builtin_page(kind: &'static str, about: &str) -> Page {
-    let schema = schemars::schema_for!(Step).to_value();
-    let (key, variant) = kind.split_once('.').map_or((kind, None), |(key, variant)| (key, Some(variant)));
-    let property = &schema["properties"][key];
-    // An optional property is `anyOf` its type and null.
-    let non_null = property["anyOf"].as_array().and_then(|alternatives| alternatives.first()).unwrap_or(property);
-    let shape = resolve_ref(&schema, non_null);
-    let verb = variant.and_then(|variant| {
-        shape["oneOf"].as_array()?.iter().find_map(|alternative| alternative["properties"].get(variant))
-    });
-    let shape = verb.map_or(shape, |verb| resolve_ref(&schema, verb));
-    let parameters = fields(&schema, shape);
-    let described = if parameters.is_empty() { property } else { shape };
+fn builtin_page(schema: &Value, kind: &'static str, about: &str) -> Page {
+    let shape = parameter_schema(schema, kind).unwrap_or(&Value::Null);
+    let parameters = fields(schema, shape);
+    let key = kind.split_once('.').map_or(kind, |(key, _)| key);
+    let described = if parameters.is_empty() { &schema["$defs"]["Step"]["properties"][key] } else { shape };
     let text = unwrap_paragraphs(described["description"].as_str().unwrap_or_default());
     Page { name: kind, about: about.to_owned(), text, needs: None, parameters, outputs: &[] }
 }
 
 /// Returns the schema of an action's parameters, found by family and then verb.
 fn parameter_schema<'a>(schema: &'a Value, kind: &str) -> Option<&'a Value> {
-    let mut current = schema;
-    for part in kind.split('.') {
-        let alternatives = current["oneOf"].as_array()?;
-        let property = alternatives.iter().find_map(|alternative| alternative["properties"].get(part))?;
-        current = resolve_ref(schema, property);
-    }
-    Some(current)
+    let Some((family, verb)) = kind.split_once('.') else { return optional_key_schema(schema, "Step", kind) };
+    let verbs = optional_key_schema(schema, "Step", family)?["oneOf"].as_array()?;
+    let parameters = verbs.iter().find_map(|alternative| alternative["properties"].get(verb))?;
+    Some(resolve_ref(schema, parameters))
 }
 
 /// Returns the manual's sections for all actions.
 pub(crate) fn sections() -> Vec<Section> {
-    let schema = schemars::schema_for!(ActionConfig).to_value();
+    let schema = crate::config::schema();
     let builtin = BUILTIN_ACTIONS.iter().map(|(name, about)| vec![format!("`{name}`"), (*about).to_owned()]);
     let provider_rows = KINDS.iter().map(|kind| vec![format!("`{}`", kind.name), kind.about.to_owned()]);
     let rows = provider_rows.chain(builtin).collect();
@@ -178,7 +168,7 @@ mod tests {
     use super::*;
 
     fn page_of(kind: &'static str) -> Page {
-        action_page(&schemars::schema_for!(ActionConfig).to_value(), find_kind(kind).expect("there is one"))
+        action_page(&crate::config::schema(), find_kind(kind).expect("there is one"))
     }
 
     #[test]
@@ -197,11 +187,15 @@ mod tests {
     #[test]
     fn builtin_actions_have_pages() {
         for (kind, about) in BUILTIN_ACTIONS {
-            let page = builtin_page(kind, about);
+            let page = builtin_page(&crate::config::schema(), kind, about);
             assert!(page.text.len() > 10, "{kind}: {}", page.text);
             assert!(format_page(&page).contains(about), "{kind}");
         }
-        let names: Vec<String> = builtin_page("approval", "").parameters.into_iter().map(|field| field.name).collect();
+        let names: Vec<String> = builtin_page(&crate::config::schema(), "approval", "")
+            .parameters
+            .into_iter()
+            .map(|field| field.name)
+            .collect();
         assert!(names.iter().any(|name| name == "message"), "{names:?}");
     }
 
@@ -223,7 +217,7 @@ mod tests {
 
     #[test]
     fn every_action_has_a_page_with_all_its_parameters() {
-        let schema = schemars::schema_for!(ActionConfig).to_value();
+        let schema = crate::config::schema();
         for kind in KINDS.iter() {
             let (page, kind) = (action_page(&schema, kind), kind.name);
             assert!(!page.about.is_empty(), "{kind}");
@@ -241,7 +235,7 @@ mod tests {
             (kind.calls_aws)()
                 || ["kubernetes.", "velero.", "cloudflare."].iter().any(|prefix| kind.name.starts_with(prefix))
         };
-        let schema = schemars::schema_for!(ActionConfig).to_value();
+        let schema = crate::config::schema();
         for kind in KINDS.iter().filter(|kind| is_of_provider(kind)) {
             let text = action_page(&schema, kind).text;
             let disclaimers = ["Not guaranteed: ", "does not guarantee", "Neither guarantees"];
@@ -251,7 +245,7 @@ mod tests {
 
     #[test]
     fn page_shows_readable_type_names() {
-        let schema = schemars::schema_for!(ActionConfig).to_value();
+        let schema = crate::config::schema();
         let page = action_page(&schema, find_kind("http.request").expect("there is one"));
         let kind = |name: &str| page.parameters.iter().find(|field| field.name == name).map(|field| field.kind.clone());
         assert_eq!(kind("status").as_deref(), Some("list of integer"));

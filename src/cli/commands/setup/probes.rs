@@ -7,11 +7,11 @@ use serde_json::Value;
 
 use crate::cli::exit::{Failure, not_found, print, print_json};
 use crate::cli::reference::{
-    Field, Rows, Section, fields, nested_fields, new_table, parameter_rows, parameter_table, resolve_ref, summary_list,
-    table_text, unwrap_paragraphs,
+    Field, Rows, Section, fields, nested_fields, new_table, optional_key_schema, parameter_rows, parameter_table,
+    summary_list, table_text, unwrap_paragraphs,
 };
+use providers::CauseRow;
 use providers::registry::probes::{KINDS, Row};
-use providers::{CauseRow, ProbeKind};
 
 /// The reference page of one probe kind.
 #[derive(Debug, Serialize)]
@@ -64,16 +64,12 @@ pub(crate) fn run(json: bool, kind: Option<&str>) -> Result<(), Failure> {
 
 /// Returns the pages of all kinds.
 fn all_pages() -> Vec<Page> {
-    let schema = schemars::schema_for!(ProbeKind).to_value();
-    KINDS.iter().filter_map(|row| Some(probe_page(&schema, row, parameter_schema(&schema, row.name)?))).collect()
+    let schema = crate::config::schema();
+    let page = |row: &Row| Some(probe_page(&schema, row, optional_key_schema(&schema, "Probe", row.name)?));
+    KINDS.iter().filter_map(page).collect()
 }
 
-fn parameter_schema<'a>(schema: &'a Value, kind: &str) -> Option<&'a Value> {
-    schema["oneOf"].as_array()?.iter().find_map(|alternative| alternative["properties"].get(kind))
-}
-
-fn probe_page(schema: &Value, row: &Row, kind_schema: &Value) -> Page {
-    let parameters = resolve_ref(schema, kind_schema);
+fn probe_page(schema: &Value, row: &Row, parameters: &Value) -> Page {
     let mut seen = BTreeSet::new();
     Page {
         name: row.name.to_owned(),
