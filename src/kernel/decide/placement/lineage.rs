@@ -116,15 +116,17 @@ fn has_active_lost_data(inputs: Inputs<'_>, observed: Observed<'_>, leg: Leg<'_>
     // After a failover, the other regions are expected to have writes that the active one lacks.
     let was_standby = leg.pending(inputs.ledger).is_none_or(|pending| pending.reason == PendingReason::Lost);
     observed.pairs().filter(|(_, target)| !is_empty(target)).any(|(source, target)| {
-        was_replaced_beside(source, target)
-            || ((was_standby || has_same_history(source, target)) && has_lost_log_of(source, target))
+        let is_copy = was_standby || has_gone_back_in_shared_history(source, target);
+        was_replaced_beside(source, target) || (is_copy && has_lost_log_of(source, target))
     })
 }
 
-/// True if the standby has replicated from this primary since its promotion, whatever the journal says.
-fn has_same_history(primary: &Detector, standby: &Detector) -> bool {
+/// True if the primary was seen to go backwards, and the standby has replicated from it since its promotion, whatever
+/// the journal says. The name of the history alone proves nothing: a former primary that restarts may begin a timeline
+/// with the same number, and pass it on to a third region.
+fn has_gone_back_in_shared_history(primary: &Detector, standby: &Detector) -> bool {
     let history = standby.received.as_ref().and_then(|received| received.history.as_deref());
-    history.is_some() && history == primary.log_history.history()
+    primary.setback.is_some() && history.is_some() && history == primary.log_history.history()
 }
 
 /// Pages once when a database of the active region has returned without its data. A Redis replica copies that within

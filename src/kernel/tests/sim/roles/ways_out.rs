@@ -304,17 +304,22 @@ fn reprotect_without_progress_pages_once() {
 
 #[test]
 fn third_region_with_stranded_writes_is_no_sign_that_the_new_primary_lost_data() {
-    let mut sim = Simulation::new(Setup { regions: 3, ..Setup::default() });
-    (sim.world.counts_keys, sim.world.is_up[C]) = (false, false);
-    sim.run_for(5);
-    sim.world.partition = Some(Partition::Region(A));
-    sim.expect(30, |sim| sim.world.serves(SHOP, B));
-    // It gets the stranded writes before the old primary is rebuilt, and then has a longer log than the new one.
-    sim.world.server_mut(SHOP, C).log = sim.world.server(SHOP, A).log.clone();
-    (sim.world.hanging, sim.world.is_up[C]) = (Some("follow"), true);
-    sim.run_for(20);
-    assert_eq!(sim.pages("has data that it lacks"), 0, "{}", sim.trace());
-    (sim.world.hanging, sim.world.partition) = (None, None);
-    sim.expect_protected(B);
-    assert_eq!(sim.missing_writes(SHOP), 0);
+    for has_twin_timeline in [false, true] {
+        let mut sim = Simulation::new(Setup { regions: 3, ..Setup::default() });
+        (sim.world.counts_keys, sim.world.is_up[C]) = (false, false);
+        sim.run_for(5);
+        sim.world.partition = Some(Partition::Region(A));
+        sim.expect(30, |sim| sim.world.serves(SHOP, B));
+        // It gets the stranded writes before the old primary is rebuilt, and then has a longer log than the new one.
+        sim.world.server_mut(SHOP, C).log = sim.world.server(SHOP, A).log.clone();
+        if has_twin_timeline {
+            sim.world.server_mut(SHOP, C).history = sim.world.server(SHOP, B).history;
+        }
+        (sim.world.hanging, sim.world.is_up[C]) = (Some("follow"), true);
+        sim.run_for(20);
+        assert_eq!(sim.pages("has data that it lacks"), 0, "{}", sim.trace());
+        (sim.world.hanging, sim.world.partition) = (None, None);
+        sim.expect_protected(B);
+        assert_eq!(sim.missing_writes(SHOP), 0);
+    }
 }

@@ -39,8 +39,8 @@ pub struct Server {
     pub source: Option<usize>,
     pub is_fenced: bool,
     pub log: Vec<Write>,
-    /// The history of its log. A promotion starts a new one.
-    history: u64,
+    /// The history of its log. A promotion starts a new one. As in PostgreSQL, two may have the same number.
+    pub history: u64,
     /// The length of its log when it was promoted.
     promoted_at: Option<usize>,
     /// The number of writes that were saved when it last became a standby.
