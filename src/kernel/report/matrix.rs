@@ -151,7 +151,7 @@ pub struct DrillView {
     pub plan: PlanName,
     /// The drill target.
     pub target: DrillTarget,
-    /// Its cron expression.
+    /// Its cron expression. `None` also while it rests, because the service is not in the region that the plan leaves.
     pub schedule: Option<String>,
     /// The next scheduled time.
     pub next: Option<WallTime>,
@@ -177,7 +177,7 @@ pub fn evidence(settings: &Settings, ledger: &Ledger, now: WallTime) -> Evidence
         name: settings.name.to_string(),
         at: now,
         rows: rows.collect(),
-        drills: settings.drills.all.iter().map(|drill| drill_view(ledger, drill, now)).collect(),
+        drills: settings.drills.all.iter().map(|drill| drill_view(settings, ledger, drill, now)).collect(),
         regions: outlooks(settings),
         budgets,
     }
@@ -198,11 +198,8 @@ fn matrix_row(
     let passed = drills.iter().filter(|(_, drill)| drill.is_passed());
     let passed = passed.filter_map(|(_, drill)| drill.judged.as_ref()).map(|judgment| judgment.at);
     // The scheduled drills of a dormant direction rest, so it cannot be overdue.
-    let is_current = scenario.regions.as_ref().is_none_or(|pair| {
-        ledger.roles.get(&scenario.service).map_or(pair.is_initial, |roles| roles.active == pair.from)
-    });
     let drill_every = match &scenario.plan {
-        Some(plan) if is_current => settings.drills.every.get(plan).copied(),
+        Some(plan) if is_current(ledger, scenario) => settings.drills.every.get(plan).copied(),
         _ => None,
     };
     let mut row = MatrixRow {
@@ -220,6 +217,13 @@ fn matrix_row(
     };
     row.verdict = assess_compliance(&row, passed.max(), now);
     row
+}
+
+/// False for a direction that does not start from its service's active region.
+fn is_current(ledger: &Ledger, scenario: &ScenarioSettings) -> bool {
+    scenario.regions.as_ref().is_none_or(|pair| {
+        ledger.roles.get(&scenario.service).map_or(pair.is_initial, |roles| roles.active == pair.from)
+    })
 }
 
 fn greatest_loss(runs: &[RunOutcome]) -> Option<HumanDuration> {
@@ -283,15 +287,17 @@ fn assess_compliance(row: &MatrixRow, passed: Option<WallTime>, now: WallTime) -
     }
 }
 
-fn drill_view(ledger: &Ledger, drill: &DrillSettings, now: WallTime) -> DrillView {
+fn drill_view(settings: &Settings, ledger: &Ledger, drill: &DrillSettings, now: WallTime) -> DrillView {
     let (plan, target) = (&drill.plan.name, &drill.terms.target);
     let is_on_target = |(_, run): &RunOutcome| run.drill.as_ref() == Some(target);
     let drills: Vec<RunOutcome> = ledger.index.outcomes.for_plan(plan).filter(is_on_target).collect();
+    let is_resting = settings.scenario_of_plan(plan).is_some_and(|scenario| !is_current(ledger, scenario));
+    let schedule = if is_resting { None } else { drill.schedule.as_ref() };
     DrillView {
         plan: plan.clone(),
         target: target.clone(),
-        schedule: drill.schedule.as_ref().map(ToString::to_string),
-        next: drill.schedule.as_ref().and_then(|schedule| schedule.next_after(now, &drill.blocked)),
+        schedule: schedule.map(ToString::to_string),
+        next: schedule.and_then(|schedule| schedule.next_after(now, &drill.blocked)),
         blocked: drill.blocked.iter().map(ToString::to_string).collect(),
         last: newest_drill(&drills),
         missed: ledger.missed_drills.get(&(plan.clone(), target.clone())).cloned(),
