@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -106,6 +107,9 @@ class History:
 
 
 def main() -> None:
+    # Linux shares the CPU between sessions, and each server has one. In that of run.py, the clients of all histories
+    # would together get the share of a single server, and stall whenever the machine is busy.
+    os.setsid()
     order = json.load(sys.stdin)
     history = History(order["binary"], Layout(**order["layout"]), order["has_daemon"])
     try:
