@@ -14,9 +14,9 @@ use crate::fleet::two_way::pairs::{PostgresPair, RedisPair};
 use crate::fleet::two_way::writers::{Writers, longest_pause};
 use crate::fleet::two_way::{TIMEOUT, Testbed, public_urls};
 use crate::fleet::wait_until;
+use crate::support::harness;
 use crate::support::stats::{ResultsTable, Series, format_goal, format_ms};
 
-const BINARY: &str = env!("CARGO_BIN_EXE_failoverd");
 /// The longest acceptable pause, in milliseconds.
 const TARGET_MS: f64 = 2000.0;
 
@@ -27,7 +27,7 @@ pub async fn bench(rounds: usize) -> Result<()> {
     let mut longest: f64 = 0.0;
     for name in ["postgres", "redis"] {
         let (mut ours, mut script) = (Series::default(), Series::default());
-        let mut testbed = Testbed::start(BINARY, start(name).await?).await?;
+        let mut testbed = Testbed::start(harness::binary(), start(name).await?).await?;
         for _ in 0..rounds {
             ours.push(testbed.switch_over().await?.as_secs_f64() * 1000.0);
         }
@@ -55,7 +55,7 @@ async fn start(name: &str) -> Result<Box<dyn Database>> {
     if name == "redis" {
         return Ok(Box::new(RedisPair::start().await?));
     }
-    Ok(Box::new(PostgresPair::start(Path::new(BINARY)).await?))
+    Ok(Box::new(PostgresPair::start(&harness::binary()).await?))
 }
 
 /// Switches a new pair of servers over with the script, and returns the pause.
