@@ -90,7 +90,7 @@ mod tests {
             { name = "ask", approval = "Go on?" },
             { timeout = "1m", parallel = [{ verify.probe = "api" }, [{ task = "Call." }, { run_plan = "q" }]] },
         ]"#;
-        for text in [list, crate::config::load::EMBEDDED, include_str!("../../config/examples/minimal.toml")] {
+        for text in [list, crate::config::load::EMBEDDED, include_str!("../../../config/examples/minimal.toml")] {
             assert!(conforms(&schema, &schema, &parse_toml(text)));
         }
     }
