@@ -91,7 +91,9 @@ class Mariadb(Mysql):
         self.administer(region, f"CHANGE MASTER TO {source}, MASTER_USE_GTID=slave_pos", "START SLAVE")
 
     def command(self, region: str) -> list[object]:
-        return ["mariadbd", f"--defaults-file={ROOT}/{region}.cnf"]
+        # It aborts on a full disk, and may still be writing its stack trace when that fault ends.
+        supervisor = 'while "$@"; [ $? = 134 ]; do :; done'
+        return ["sh", "-c", supervisor, "sh", "mariadbd", f"--defaults-file={ROOT}/{region}.cnf"]
 
     def promote(self, region: str) -> None:
         self.administer(region, "STOP SLAVE", "RESET SLAVE ALL", "SET GLOBAL read_only = 0")
