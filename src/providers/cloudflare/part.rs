@@ -2,10 +2,11 @@
 
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::CloudflareDns;
-use crate::sdk::part::{Change, Part, PartStep, Site, Stage, route_probe};
+use super::Verb;
+use crate::sdk::part::{Change, Part, PartStep, Site, Stage, action_table, route_probe};
 
 /// A Cloudflare DNS record that points to the active region. The keys are those of `cloudflare.dns`.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -17,12 +18,12 @@ impl Part for CloudflarePart {
         let mut record = site.table.clone();
         // These do not decide where traffic goes.
         record.as_object_mut()?.retain(|key, _| key != "ttl" && key != "proxied");
-        Some(route_probe(&json!({ "cloudflare": { "dns": record } })))
+        Some(route_probe(&action_table(Verb::Dns, record)))
     }
 
     fn steps(stage: Stage, change: &Change<'_, Self>) -> Vec<PartStep> {
         match stage {
-            Stage::Route => vec![PartStep::new("route", json!({ "cloudflare": { "dns": change.to.table } }))],
+            Stage::Route => vec![PartStep::of("route", Verb::Dns, change.to.table.clone())],
             _ => Vec::new(),
         }
     }

@@ -6,8 +6,9 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::Verb;
 use crate::sdk::config::SecretText;
-use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage};
+use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, hours, minutes, seconds};
 
 /// A CloudNativePG cluster in each region, in a distributed topology with streaming replication: the primary cluster in
 /// the active region, and replica clusters in the others.
@@ -61,32 +62,28 @@ impl Part for CloudnativepgPart {
     fn steps(stage: Stage, change: &Change<'_, Self>) -> Vec<PartStep> {
         let (from, to) = (change.from, change.to);
         let (old, new) = (cluster(from, json!({})), cluster(to, json!({})));
-        let step = |name: &str, verb: &str, parameters: Value, timeout: &str| {
-            PartStep::new(name, json!({ "cloudnativepg": { verb: parameters }, "timeout": timeout }))
-        };
-        let fence = |timeout| step("fence", "fence", cluster(from, json!({ "url": from.settings.url })), timeout);
+        let step = |name, verb, parameters, timeout| PartStep::of(name, verb, parameters).timeout(timeout);
+        let fence = |timeout| step("fence", Verb::Fence, cluster(from, json!({ "url": from.settings.url })), timeout);
         match (stage, change.purpose) {
             (Stage::CatchUp, _) => {
                 let catch_up = json!({ "url": to.settings.url, "source": from.settings.url });
-                vec![PartStep::new("catch-up", json!({ "postgres": { "catch_up": catch_up }, "timeout": "5m" }))]
+                vec![PartStep::of("catch-up", crate::postgres::Verb::CatchUp, catch_up).timeout(minutes(5))]
             }
             // The promotion waits for this step, and the API server is probably gone.
-            (Stage::Fence, Purpose::Failover) => vec![fence("5s")],
+            (Stage::Fence, Purpose::Failover) => vec![fence(seconds(5))],
             (Stage::Fence, Purpose::Switchover) => vec![
-                step("demote", "demote", cluster(from, json!({ "successor": new })), "10m"),
-                step("last-write", "catch_up", json!({ "url": to.settings.url, "demoted": old }), "2m"),
+                step("demote", Verb::Demote, cluster(from, json!({ "successor": new })), minutes(10)),
+                step("last-write", Verb::CatchUp, json!({ "url": to.settings.url, "demoted": old }), minutes(2)),
             ],
-            (Stage::Fence, _) => vec![fence("10m")],
+            (Stage::Fence, _) => vec![fence(minutes(10))],
             (Stage::Promote, purpose) => {
                 let demoted = (purpose == Purpose::Switchover).then_some(old);
                 let promote = json!({ "url": to.settings.url, "demoted": demoted, "service": change.qualified_name() });
-                vec![step("promote", "promote", cluster(to, promote), "10m")]
+                vec![step("promote", Verb::Promote, cluster(to, promote), minutes(10))]
             }
             (Stage::Verify, Purpose::Switchover) => {
                 // Traffic waits for this step, and a later demotion removes the token too.
-                let mut clear = step("clear-token", "clear_token", new, "5s");
-                clear.table["on_error"] = "continue".into();
-                vec![clear]
+                vec![step("clear-token", Verb::ClearToken, new, seconds(5)).optional()]
             }
             (Stage::Rejoin, _) => {
                 let rejoin = json!({
@@ -96,7 +93,7 @@ impl Part for CloudnativepgPart {
                     "reuse_archive": from.settings.reuse_archive,
                     "discard": { "param": "discard" },
                 });
-                vec![step("rejoin", "rejoin", cluster(from, rejoin), "24h")]
+                vec![step("rejoin", Verb::Rejoin, cluster(from, rejoin), hours(24))]
             }
             _ => Vec::new(),
         }

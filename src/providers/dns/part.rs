@@ -2,10 +2,11 @@
 
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::DnsUpdate;
-use crate::sdk::part::{Change, Part, PartStep, Site, Stage, route_probe};
+use super::Verb;
+use crate::sdk::part::{Change, Part, PartStep, Site, Stage, action_table, route_probe};
 
 /// A DNS record that is pointed to the active region by a dynamic update. The keys are those of `dns.update`.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -14,12 +15,12 @@ pub struct DnsPart(pub DnsUpdate);
 
 impl Part for DnsPart {
     fn probe(site: &Site<'_, Self>) -> Option<Value> {
-        Some(route_probe(&json!({ "dns": { "update": site.table } })))
+        Some(route_probe(&action_table(Verb::Update, site.table.clone())))
     }
 
     fn steps(stage: Stage, change: &Change<'_, Self>) -> Vec<PartStep> {
         match stage {
-            Stage::Route => vec![PartStep::new("route", json!({ "dns": { "update": change.to.table } }))],
+            Stage::Route => vec![PartStep::of("route", Verb::Update, change.to.table.clone())],
             _ => Vec::new(),
         }
     }

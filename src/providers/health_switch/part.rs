@@ -4,9 +4,10 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::Verb;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
-use crate::sdk::part::{Change, Part, PartStep, Site, Stage, check_distinct};
+use crate::sdk::part::{Change, Part, PartStep, Site, Stage, action_table, check_distinct};
 
 /// One health switch for each region, which the DNS provider's health checks read. That of the active region is turned
 /// on, and then the others are turned off, as by `health_switch.set`. They are served at `health_switch.listen`.
@@ -22,14 +23,14 @@ pub struct HealthSwitchPart {
 impl Part for HealthSwitchPart {
     fn probe(site: &Site<'_, Self>) -> Option<Value> {
         // It reads a local file, so it has the default interval.
-        let step = json!({ "health_switch": { "set": { "name": site.settings.name, "on": true } } });
+        let step = action_table(Verb::Set, json!({ "name": site.settings.name, "on": true }));
         Some(json!({ "route": { "step": step }, "timeout": "5s" }))
     }
 
     fn steps(stage: Stage, change: &Change<'_, Self>) -> Vec<PartStep> {
         let set = |step: String, site: &Site<'_, Self>, on: bool| {
             let Self { name, url } = site.settings;
-            PartStep::new(step, json!({ "health_switch": { "set": { "name": name, "on": on, "url": url } } }))
+            PartStep::of(step, Verb::Set, json!({ "name": name, "on": on, "url": url }))
         };
         match stage {
             Stage::Route => {

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
+use super::Verb;
 use crate::sdk::action::count::Like;
 use crate::sdk::action::sizes::Sizes;
 use crate::sdk::config::diagnostics::report::Report;
@@ -58,15 +59,15 @@ fn context<'a>(site: &Site<'a, KubernetesPart>, sites: &[Site<'_, KubernetesPart
 
 fn cronjob_steps(stage: Stage, change: &Change<'_, KubernetesPart>) -> Vec<PartStep> {
     let (name, verb) = match (stage, change.purpose) {
-        (Stage::Grow(_), _) => ("start", "resume"),
-        (Stage::Shrink, Purpose::Failover | Purpose::Switchover) => ("stop", "suspend"),
-        (Stage::Shrink, _) => ("shrink", "suspend"),
+        (Stage::Grow(_), _) => ("start", Verb::Resume),
+        (Stage::Shrink, Purpose::Failover | Purpose::Switchover) => ("stop", Verb::Suspend),
+        (Stage::Shrink, _) => ("shrink", Verb::Suspend),
         _ => return Vec::new(),
     };
     let site = change.scaled_site(stage);
     let KubernetesPart { kubeconfig, cronjob, .. } = site.settings;
     let parameters = json!({ "kubeconfig": kubeconfig, "context": context(site, change.sites), "cronjob": cronjob });
-    vec![PartStep::new(name, json!({ "kubernetes": { verb: parameters } }))]
+    vec![PartStep::of(name, verb, parameters)]
 }
 
 impl Part for KubernetesPart {
@@ -89,12 +90,12 @@ impl Part for KubernetesPart {
             active_only: part.active_only,
             keep_limits: part.keep_limits,
         };
-        sizes.steps(stage, change, source, |replicas, exact| {
-            json!({ "kubernetes": { "scale": {
+        sizes.steps(stage, change, source, Verb::Scale, |replicas, exact| {
+            json!({
                 "kubeconfig": part.kubeconfig, "context": context(site, change.sites),
                 "deployment": part.deployment, "statefulset": part.statefulset, "rollout": part.rollout,
                 "replicas": replicas, "exact": exact, "keep_limits": part.keep_limits,
-            } } })
+            })
         })
     }
 

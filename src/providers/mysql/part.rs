@@ -6,9 +6,10 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::Verb;
 use super::settings::MysqlReplication;
 use crate::sdk::config::SecretText;
-use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage};
+use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, hours, minutes, seconds};
 
 /// A self-managed MySQL or MariaDB server in each region: the primary in the active one, and GTID replicas in the
 /// others. Servers that Group Replication, InnoDB ReplicaSet or Galera manages are refused.
@@ -39,24 +40,24 @@ impl Part for MysqlPart {
 
     fn steps(stage: Stage, change: &Change<'_, Self>) -> Vec<PartStep> {
         let (from, to) = (change.from.settings, change.to.settings);
-        let step = |name, action: Value, timeout| PartStep::new(name, json!({ "mysql": action, "timeout": timeout }));
+        let step = |name, verb, parameters, timeout| PartStep::of(name, verb, parameters).timeout(timeout);
         let fence = |timeout| {
             let fence = json!({ "url": from.url, "starts_read_only": from.starts_read_only, "ca_file": from.ca_file });
-            step("fence", json!({ "fence": fence }), timeout)
+            step("fence", Verb::Fence, fence, timeout)
         };
         let catch_up = |name, timeout| {
-            step(name, json!({ "catch_up": { "url": to.url, "source": from.url, "ca_file": to.ca_file } }), timeout)
+            step(name, Verb::CatchUp, json!({ "url": to.url, "source": from.url, "ca_file": to.ca_file }), timeout)
         };
         match (stage, change.purpose) {
-            (Stage::CatchUp, _) => vec![catch_up("catch-up", "5m")],
+            (Stage::CatchUp, _) => vec![catch_up("catch-up", minutes(5))],
             // The promotion waits for this step, and the server is probably gone.
-            (Stage::Fence, Purpose::Failover) => vec![fence("2s")],
-            (Stage::Fence, Purpose::Switchover) => vec![fence("10s"), catch_up("last-write", "10s")],
-            (Stage::Fence, _) => vec![fence("10m")],
+            (Stage::Fence, Purpose::Failover) => vec![fence(seconds(2))],
+            (Stage::Fence, Purpose::Switchover) => vec![fence(seconds(10)), catch_up("last-write", seconds(10))],
+            (Stage::Fence, _) => vec![fence(minutes(10))],
             (Stage::Promote, _) => {
                 let service = change.qualified_name();
                 let promote = json!({ "url": to.url, "source": from.url, "service": service, "ca_file": to.ca_file });
-                vec![step("promote", json!({ "promote": promote }), "30m")]
+                vec![step("promote", Verb::Promote, promote, minutes(30))]
             }
             (Stage::Rejoin, _) => {
                 let rejoin = json!({
@@ -67,7 +68,7 @@ impl Part for MysqlPart {
                     "discard": { "param": "discard" },
                     "ca_file": from.ca_file,
                 });
-                vec![step("rejoin", json!({ "rejoin": rejoin }), "24h")]
+                vec![step("rejoin", Verb::Rejoin, rejoin, hours(24))]
             }
             _ => Vec::new(),
         }

@@ -2,11 +2,12 @@
 
 use serde_json::{Value, json};
 
+use super::Verb;
 use super::client::config::slot_name;
 use super::settings::PatroniCluster;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
-use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage};
+use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, hours, minutes, seconds};
 
 impl Part for PatroniCluster {
     fn probe(site: &Site<'_, Self>) -> Option<Value> {
@@ -27,23 +28,23 @@ impl Part for PatroniCluster {
 
     fn steps(stage: Stage, change: &Change<'_, Self>) -> Vec<PartStep> {
         let (from, to) = (change.from.settings, change.to.settings);
-        let step = |name, action: Value, timeout| PartStep::new(name, json!({ "patroni": action, "timeout": timeout }));
-        let catch_up = |name, timeout| step(name, json!({ "catch_up": { "cluster": to, "source": from } }), timeout);
+        let step = |name, verb, parameters, timeout| PartStep::of(name, verb, parameters).timeout(timeout);
+        let catch_up = |name, timeout| step(name, Verb::CatchUp, json!({ "cluster": to, "source": from }), timeout);
         let fence = |name, demote: bool, timeout| {
-            step(name, json!({ "fence": { "cluster": from, "demote": demote } }), timeout)
+            step(name, Verb::Fence, json!({ "cluster": from, "demote": demote }), timeout)
         };
         match (stage, change.purpose) {
-            (Stage::CatchUp, _) => vec![catch_up("catch-up", "5m")],
+            (Stage::CatchUp, _) => vec![catch_up("catch-up", minutes(5))],
             // The promotion waits for this step, and the cluster is probably gone.
-            (Stage::Fence, Purpose::Failover) => vec![fence("fence", false, "4s")],
+            (Stage::Fence, Purpose::Failover) => vec![fence("fence", false, seconds(4))],
             // Patroni 3 demotes with an immediate shutdown, which does not send the remaining WAL.
             (Stage::Fence, Purpose::Switchover) => vec![
-                fence("fence", false, "30s"),
-                catch_up("last-write", "30s"),
-                fence("demote", true, "2m"),
-                catch_up("last-commit", "30s"),
+                fence("fence", false, seconds(30)),
+                catch_up("last-write", seconds(30)),
+                fence("demote", true, minutes(2)),
+                catch_up("last-commit", seconds(30)),
             ],
-            (Stage::Fence, _) => vec![fence("fence", true, "10m")],
+            (Stage::Fence, _) => vec![fence("fence", true, minutes(10))],
             (Stage::Promote, _) => {
                 let promote = json!({
                     "cluster": to,
@@ -51,12 +52,12 @@ impl Part for PatroniCluster {
                     "slots": change.standbys().map(|site| slot_name(site.region)).collect::<Vec<_>>(),
                     "service": change.qualified_name(),
                 });
-                vec![step("promote", json!({ "promote": promote }), "5m")]
+                vec![step("promote", Verb::Promote, promote, minutes(5))]
             }
             (Stage::Rejoin, _) => {
                 let slot = slot_name(change.from.region);
                 let rejoin = json!({ "cluster": from, "source": to, "slot": slot, "discard": { "param": "discard" } });
-                vec![step("rejoin", json!({ "rejoin": rejoin }), "24h")]
+                vec![step("rejoin", Verb::Rejoin, rejoin, hours(24))]
             }
             _ => Vec::new(),
         }

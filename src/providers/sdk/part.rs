@@ -9,6 +9,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use crate::sdk::action::family::ActionVerb;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use kernel::model::HumanDuration;
@@ -182,6 +183,44 @@ impl PartStep {
     pub fn new(name: impl Into<String>, table: Value) -> Self {
         Self { name: name.into(), table }
     }
+
+    /// Creates the step of an action. Its parameters are a table, because they may hold references and leave defaults out.
+    pub(crate) fn of(name: impl Into<String>, verb: impl ActionVerb, parameters: Value) -> Self {
+        Self::new(name, action_table(verb, parameters))
+    }
+
+    pub(crate) fn timeout(mut self, timeout: HumanDuration) -> Self {
+        self.table["timeout"] = json!(timeout);
+        self
+    }
+
+    pub(crate) fn estimate(mut self, estimate: HumanDuration) -> Self {
+        self.table["estimate"] = json!(estimate);
+        self
+    }
+
+    /// Lets the run go on if the step fails.
+    pub(crate) fn optional(mut self) -> Self {
+        self.table["on_error"] = "continue".into();
+        self
+    }
+}
+
+pub(crate) const fn seconds(count: u64) -> HumanDuration {
+    HumanDuration::secs(count)
+}
+
+pub(crate) const fn minutes(count: u64) -> HumanDuration {
+    seconds(60 * count)
+}
+
+pub(crate) const fn hours(count: u64) -> HumanDuration {
+    minutes(60 * count)
+}
+
+/// Returns `{ family: { verb: parameters } }`.
+pub(crate) fn action_table(verb: impl ActionVerb, parameters: Value) -> Value {
+    verb.kind().rsplit('.').fold(parameters, |inner, key| Value::from_iter([(key, inner)]))
 }
 
 /// Returns a probe of a provider's API, with an interval (default: 10 s) and a timeout that suit a rate-limited API.

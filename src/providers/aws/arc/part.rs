@@ -4,10 +4,11 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use super::Verb;
 use super::{ArcEndpoint, ArcState};
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
-use crate::sdk::part::{Change, Part, PartStep, Site, Stage, check_distinct, route_probe};
+use crate::sdk::part::{Change, Part, PartStep, Site, Stage, action_table, check_distinct, route_probe};
 
 /// One routing control for each region. That of the active region is on. All change in one call, as by
 /// `arc.routing_control`.
@@ -26,7 +27,7 @@ impl Part for ArcPart {
     fn probe(site: &Site<'_, Self>) -> Option<Value> {
         let Self { endpoints, routing_control, .. } = site.settings;
         let set = json!({ "endpoints": endpoints, "states": { routing_control: ArcState::On } });
-        Some(route_probe(&json!({ "arc": { "routing_control": set } })))
+        Some(route_probe(&action_table(Verb::RoutingControl, set)))
     }
 
     fn check(sites: &[Site<'_, Self>], at: &Path, report: &mut Report<'_>) {
@@ -44,6 +45,6 @@ impl Part for ArcPart {
         };
         let Self { endpoints, overrides, .. } = change.to.settings;
         let set = json!({ "endpoints": endpoints, "states": states, "overrides": overrides });
-        vec![PartStep::new("route", json!({ "arc": { "routing_control": set } }))]
+        vec![PartStep::of("route", Verb::RoutingControl, set)]
     }
 }

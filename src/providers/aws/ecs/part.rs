@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
+use super::Verb;
 use crate::sdk::action::count::Like;
 use crate::sdk::action::sizes::Sizes;
 use crate::sdk::part::{Change, Part, PartStep, Purpose, Stage};
@@ -48,14 +49,15 @@ impl Part for EcsPart {
             active_only: part.active_only,
             keep_limits: part.keep_limits,
         };
-        sizes.steps(stage, change, source, |count, exact| {
-            json!({ "ecs": { "update_service": {
+        // A switchover grows before the promotion, when a health check that writes cannot pass.
+        let waits_for_targets = grows && change.purpose != Purpose::Switchover;
+        sizes.steps(stage, change, source, Verb::UpdateService, |count, exact| {
+            json!({
                 "region": site.region, "cluster": part.cluster, "service": part.service,
                 "desired_count": count, "exact": exact, "keep_limits": part.keep_limits,
-            "done_at_percent": if grows { part.done_at_percent } else { None },
-                // A switchover grows before the promotion, when a health check that writes cannot pass.
-            "healthy_targets": if grows && change.purpose != Purpose::Switchover { part.healthy_targets } else { None },
-            } } })
+                "done_at_percent": if grows { part.done_at_percent } else { None },
+                "healthy_targets": if waits_for_targets { part.healthy_targets } else { None },
+            })
         })
     }
 }

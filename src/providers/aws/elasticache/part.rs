@@ -4,7 +4,8 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::sdk::part::{Change, Part, PartStep, Site, Stage, api_probe};
+use super::Verb;
+use crate::sdk::part::{Change, Part, PartStep, Site, Stage, api_probe, hours, minutes};
 use kernel::model::HumanDuration;
 
 /// An ElastiCache global datastore with a replication group in each region.
@@ -29,10 +30,15 @@ fn member(site: &Site<'_, ElasticachePart>) -> Value {
     json!({ "region": site.region, "global_replication_group": global, "replication_group": replication_group })
 }
 
-fn wait_secondary(name: &str, secondary: &Site<'_, ElasticachePart>, source_region: &str, timeout: &str) -> PartStep {
+fn wait_secondary(
+    name: &str,
+    secondary: &Site<'_, ElasticachePart>,
+    source_region: &str,
+    timeout: HumanDuration,
+) -> PartStep {
     let mut wait = member(secondary);
     wait["source_region"] = source_region.into();
-    PartStep::new(name, json!({ "elasticache": { "wait_secondary": wait }, "timeout": timeout }))
+    PartStep::of(name, Verb::WaitSecondary, wait).timeout(timeout)
 }
 
 impl Part for ElasticachePart {
@@ -42,16 +48,13 @@ impl Part for ElasticachePart {
 
     fn steps(stage: Stage, change: &Change<'_, Self>) -> Vec<PartStep> {
         match stage {
-            Stage::CatchUp => vec![wait_secondary("catch-up", change.to, change.from.region, "5m")],
+            Stage::CatchUp => vec![wait_secondary("catch-up", change.to, change.from.region, minutes(5))],
             Stage::Promote => {
                 let mut promote = member(change.to);
                 promote["service"] = change.qualified_name().into();
-                vec![PartStep::new(
-                    "promote",
-                    json!({ "elasticache": { "failover_global": promote }, "timeout": "15m" }),
-                )]
+                vec![PartStep::of("promote", Verb::FailoverGlobal, promote).timeout(minutes(15))]
             }
-            Stage::Rejoin => vec![wait_secondary("rejoin", change.from, change.to.region, "6h")],
+            Stage::Rejoin => vec![wait_secondary("rejoin", change.from, change.to.region, hours(6))],
             _ => Vec::new(),
         }
     }

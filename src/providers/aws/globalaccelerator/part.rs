@@ -4,9 +4,10 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::Verb;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
-use crate::sdk::part::{Change, Part, PartStep, Site, Stage, check_distinct, route_probe};
+use crate::sdk::part::{Change, Part, PartStep, Site, Stage, action_table, check_distinct, route_probe};
 
 /// One endpoint group for each region. The traffic dial of the active region is opened, and then the others are
 /// closed, as by `globalaccelerator.set_dial`.
@@ -20,13 +21,13 @@ pub struct GlobalacceleratorPart {
 impl Part for GlobalacceleratorPart {
     fn probe(site: &Site<'_, Self>) -> Option<Value> {
         let dial = json!({ "endpoint_group": site.settings.endpoint_group, "percent": 100 });
-        Some(route_probe(&json!({ "globalaccelerator": { "set_dial": dial } })))
+        Some(route_probe(&action_table(Verb::SetDial, dial)))
     }
 
     fn steps(stage: Stage, change: &Change<'_, Self>) -> Vec<PartStep> {
         let dial = |name: String, site: &Site<'_, Self>, percent: u32| {
             let dial = json!({ "endpoint_group": site.settings.endpoint_group, "percent": percent });
-            PartStep::new(name, json!({ "globalaccelerator": { "set_dial": dial } }))
+            PartStep::of(name, Verb::SetDial, dial)
         };
         match stage {
             Stage::Route => {

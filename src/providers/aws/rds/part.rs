@@ -7,9 +7,11 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::Verb;
 use crate::aws::rds::settings::promote::FENCED_OR;
+use crate::sdk::action::family::ActionVerb;
 use crate::sdk::config::SecretText;
-use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, api_probe};
+use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, api_probe, hours, minutes, seconds};
 use kernel::model::HumanDuration;
 
 /// An RDS DB instance in each region: the primary, and its read replicas.
@@ -72,12 +74,12 @@ enum Engine {
 }
 
 impl RdsPart {
-    /// Returns the key of the provider that logs in with `url`.
-    fn provider(&self) -> &'static str {
+    /// True if `url` is that of MySQL or MariaDB, and not of PostgreSQL.
+    fn is_mysql(&self) -> bool {
         match (self.engine, &self.url) {
-            (Some(Engine::Mysql | Engine::Mariadb), _) => "mysql",
-            (None, Some(SecretText::Plain(url))) if url.starts_with("mysql:") || url.starts_with("mariadb:") => "mysql",
-            _ => "postgres",
+            (Some(Engine::Mysql | Engine::Mariadb), _) => true,
+            (None, Some(SecretText::Plain(url))) => url.starts_with("mysql:") || url.starts_with("mariadb:"),
+            _ => false,
         }
     }
 
@@ -89,7 +91,7 @@ impl RdsPart {
 impl Part for RdsPart {
     fn probe(site: &Site<'_, Self>) -> Option<Value> {
         let Self { url, ca_file, .. } = site.settings;
-        let provider = site.settings.provider();
+        let provider = if site.settings.is_mysql() { "mysql" } else { "postgres" };
         let by_sql = |url| json!({ provider: { "url": url, "ca_file": ca_file } });
         Some(url.as_ref().map_or_else(|| Self::api_probe(site), by_sql))
     }
@@ -104,7 +106,7 @@ impl Part for RdsPart {
         let primary = format!("{}:{}", from.region, from.settings.instance);
         let wait = |name: &str, max_lag: Option<&str>| {
             let wait = json!({ "region": to.region, "instance": to.settings.instance, "replica_of": primary, "max_lag": max_lag });
-            PartStep::new(name, json!({ "rds": { "wait_replica": wait }, "timeout": "15m" }))
+            PartStep::of(name, Verb::WaitReplica, wait).timeout(minutes(15))
         };
         match stage {
             // The lag of an idle PostgreSQL source reaches five minutes.
@@ -114,23 +116,26 @@ impl Part for RdsPart {
                     "region": from.region, "instance": from.settings.instance,
                     "security_group": from.settings.security_group, "if_primary": true,
                 });
-                // The promotion waits no longer than this, so `check` counts all of it.
-                let (estimate, timeout) =
-                    if purpose == Purpose::Failover { (Some("40s"), "40s") } else { (None, "15m") };
-                let table = json!({ "rds": { "fence": fence }, "estimate": estimate, "timeout": timeout });
-                let mut steps = vec![PartStep::new("fence", table)];
-                steps.extend((purpose == Purpose::Switchover).then(|| wait("last-write", None)));
-                steps
+                let fence = PartStep::of("fence", Verb::Fence, fence);
+                match purpose {
+                    // The promotion waits no longer than this, so `check` counts all of it.
+                    Purpose::Failover => vec![fence.estimate(seconds(40)).timeout(seconds(40))],
+                    Purpose::Switchover => vec![fence.timeout(minutes(15)), wait("last-write", None)],
+                    _ => vec![fence.timeout(minutes(15))],
+                }
             }
             Stage::Promote => {
                 let promote = json!({
                     "region": to.region, "instance": to.settings.instance, "replica_of": format!("{FENCED_OR}{primary}"),
                     "service": change.qualified_name(),
                 });
-                vec![PartStep::new("promote", json!({ "rds": { "promote_read_replica": promote }, "timeout": "30m" }))]
+                vec![PartStep::of("promote", Verb::PromoteReadReplica, promote).timeout(minutes(30))]
+            }
+            Stage::Verify if to.settings.is_mysql() => {
+                verify_write(crate::mysql::Verb::VerifyWrite, to.settings.url.as_ref(), to.settings.ca_file.as_ref())
             }
             Stage::Verify => {
-                verify_write(to.settings.provider(), to.settings.url.as_ref(), to.settings.ca_file.as_ref())
+                verify_write(crate::postgres::Verb::VerifyWrite, to.settings.url.as_ref(), to.settings.ca_file.as_ref())
             }
             Stage::Rejoin => {
                 let Self { instance, class, subnet_group, security_groups, multi_az, kms_key, tags, .. } =
@@ -142,7 +147,7 @@ impl Part for RdsPart {
                     "multi_az": multi_az, "kms_key": kms_key, "tags": tags,
                     "delete_retired": from.settings.delete_retired,
                 });
-                vec![PartStep::new("rejoin", json!({ "rds": { "rejoin": rejoin }, "timeout": "24h" }))]
+                vec![PartStep::of("rejoin", Verb::Rejoin, rejoin).timeout(hours(24))]
             }
             _ => Vec::new(),
         }
@@ -194,29 +199,30 @@ impl Part for AuroraPart {
             Stage::Promote => {
                 let mut promote = Self::member(change.to);
                 promote["service"] = change.qualified_name().into();
-                let action = if change.purpose == Purpose::Switchover {
-                    json!({ "switchover_global_cluster": promote })
+                let verb = if change.purpose == Purpose::Switchover {
+                    Verb::SwitchoverGlobalCluster
                 } else {
                     promote["allow_data_loss"] = true.into();
-                    json!({ "failover_global_cluster": promote })
+                    Verb::FailoverGlobalCluster
                 };
-                vec![PartStep::new("promote", json!({ "rds": action, "timeout": "30m" }))]
+                vec![PartStep::of("promote", verb, promote).timeout(minutes(30))]
             }
-            Stage::Verify => {
-                verify_write("postgres", change.to.settings.url.as_ref(), change.to.settings.ca_file.as_ref())
-            }
+            Stage::Verify => verify_write(
+                crate::postgres::Verb::VerifyWrite,
+                change.to.settings.url.as_ref(),
+                change.to.settings.ca_file.as_ref(),
+            ),
             Stage::Rejoin => {
                 let mut rejoin = Self::member(change.from);
                 rejoin["source_region"] = change.to.region.into();
-                vec![PartStep::new("rejoin", json!({ "rds": { "rejoin_cluster": rejoin }, "timeout": "24h" }))]
+                vec![PartStep::of("rejoin", Verb::RejoinCluster, rejoin).timeout(hours(24))]
             }
             _ => Vec::new(),
         }
     }
 }
 
-fn verify_write(provider: &str, url: Option<&SecretText>, ca_file: Option<&PathBuf>) -> Vec<PartStep> {
-    let step =
-        |url| PartStep::new("verify", json!({ provider: { "verify_write": { "url": url, "ca_file": ca_file } } }));
+fn verify_write(verb: impl ActionVerb, url: Option<&SecretText>, ca_file: Option<&PathBuf>) -> Vec<PartStep> {
+    let step = |url| PartStep::of("verify", verb, json!({ "url": url, "ca_file": ca_file }));
     url.map(step).into_iter().collect()
 }

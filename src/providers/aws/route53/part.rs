@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use super::Verb;
 use crate::dns::RouteRecordType;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -75,20 +76,20 @@ impl Route53Part {
             "target": target, "target_zone": self.target_zone, "evaluate_target_health": self.evaluate_target_health,
             "values": self.values, "ttl": self.ttl, "sentinel": self.sentinel, "region": self.region,
         });
-        let mut steps = vec![PartStep::new("route", json!({ "route53": { "upsert_alias": upsert } }))];
+        let mut steps = vec![PartStep::of("route", Verb::UpsertAlias, upsert)];
         if self.verify && self.load_balancer.is_none() {
             // The answer to one query has one address family.
             let is_queried = |value: &&String| self.dual_stack != Some(true) || !value.contains(':');
             let values = self.values.as_ref().map(|values| values.iter().filter(is_queried).collect::<Vec<_>>());
             let verify = json!({ "name": self.name, "record": self.record, "target": self.target, "values": values });
-            steps.push(PartStep::new("resolve", json!({ "dns": { "verify": verify } })));
+            steps.push(PartStep::of("resolve", crate::dns::Verb::Verify, verify));
         }
         steps
     }
 
     fn shift(&self, key: &str, value: Value) -> Vec<PartStep> {
         let shift = json!({ "zone": self.zone, "name": self.name, "sentinel": self.sentinel, "region": self.region, key: value });
-        vec![PartStep::new("route", json!({ "route53": { "shift": shift } }))]
+        vec![PartStep::of("route", Verb::Shift, shift)]
     }
 
     /// Returns the set identifier with this percentage of the region's weight, rounded up.

@@ -6,10 +6,11 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::postgres::Verb;
 use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
-use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage};
+use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, hours, minutes, seconds};
 
 /// A self-managed PostgreSQL server in each region: the primary in the active one, and streaming standbys in the
 /// others. Readiness refuses servers that have a manager: use `patroni` or `cloudnativepg` for those.
@@ -50,27 +51,26 @@ impl Part for PostgresPart {
 
     fn steps(stage: Stage, change: &Change<'_, Self>) -> Vec<PartStep> {
         let (from, to) = (change.from.settings, change.to.settings);
-        let step =
-            |name, action: Value, timeout| PartStep::new(name, json!({ "postgres": action, "timeout": timeout }));
+        let step = |name, verb, parameters, timeout| PartStep::of(name, verb, parameters).timeout(timeout);
         let catch_up = |name, timeout| {
-            step(name, json!({ "catch_up": { "url": to.url, "source": from.url, "ca_file": to.ca_file } }), timeout)
+            step(name, Verb::CatchUp, json!({ "url": to.url, "source": from.url, "ca_file": to.ca_file }), timeout)
         };
         let fence = |timeout| {
             let fence =
                 json!({ "url": from.url, "ca_file": from.ca_file, "allow_standby": true, "agent": agent(change.from) });
-            step("fence", json!({ "fence": fence }), timeout)
+            step("fence", Verb::Fence, fence, timeout)
         };
         match (stage, change.purpose) {
-            (Stage::CatchUp, _) => vec![catch_up("catch-up", "5m")],
+            (Stage::CatchUp, _) => vec![catch_up("catch-up", minutes(5))],
             // The promotion waits for this step, and the server is probably gone.
-            (Stage::Fence, Purpose::Failover) => vec![fence("2s")],
+            (Stage::Fence, Purpose::Failover) => vec![fence(seconds(2))],
             // Without `allow_standby`, the step waits until the server has restarted in recovery.
             (Stage::Fence, Purpose::Switchover) if from.agent.is_some() => {
                 let fence = json!({ "url": from.url, "ca_file": from.ca_file, "agent": agent(change.from) });
-                vec![step("fence", json!({ "fence": fence }), "2m"), catch_up("last-write", "15s")]
+                vec![step("fence", Verb::Fence, fence, minutes(2)), catch_up("last-write", seconds(15))]
             }
-            (Stage::Fence, Purpose::Switchover) => vec![fence("10s"), catch_up("last-write", "10s")],
-            (Stage::Fence, _) => vec![fence("10m")],
+            (Stage::Fence, Purpose::Switchover) => vec![fence(seconds(10)), catch_up("last-write", seconds(10))],
+            (Stage::Fence, _) => vec![fence(minutes(10))],
             (Stage::Promote, _) => {
                 let promote = json!({
                     "url": to.url,
@@ -79,7 +79,7 @@ impl Part for PostgresPart {
                     "synchronous_standby_names": "",
                     "lift_fence": true,
                 });
-                vec![PartStep::new("promote", json!({ "postgres": { "promote": promote } }))]
+                vec![PartStep::of("promote", Verb::Promote, promote)]
             }
             (Stage::Rejoin, _) => {
                 let rejoin = json!({
@@ -90,7 +90,7 @@ impl Part for PostgresPart {
                     "discard": { "param": "discard" },
                     "ca_file": from.ca_file,
                 });
-                vec![step("rejoin", json!({ "rejoin": rejoin }), "24h")]
+                vec![step("rejoin", Verb::Rejoin, rejoin, hours(24))]
             }
             _ => Vec::new(),
         }

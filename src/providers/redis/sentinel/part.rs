@@ -6,10 +6,11 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::Verb;
 use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
-use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage};
+use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, hours, minutes, seconds};
 
 /// Redis or Valkey under Sentinel: the master in the active region, and replicas in all regions. One group of sentinels
 /// monitors them all. The promotion goes through a sentinel, also if most of them were lost.
@@ -43,13 +44,11 @@ impl Part for SentinelPart {
 
     fn steps(stage: Stage, change: &Change<'_, Self>) -> Vec<PartStep> {
         let (from, to) = (change.from.settings, change.to.settings);
-        let step = |name: &str, action: Value, timeout: &str| {
-            PartStep::new(name, json!({ "sentinel": action, "timeout": timeout }))
-        };
-        let fence = |timeout| step("fence", json!({ "fence": { "servers": from.servers } }), timeout);
+        let step = |name, verb, parameters, timeout| PartStep::of(name, verb, parameters).timeout(timeout);
+        let fence = |timeout| step("fence", Verb::Fence, json!({ "servers": from.servers }), timeout);
         let fence_returned =
-            step("fence", json!({ "fence": { "servers": from.servers, "successors": to.servers } }), "10m");
-        let catch_up = json!({ "catch_up": { "servers": to.servers, "source": from.servers } });
+            step("fence", Verb::Fence, json!({ "servers": from.servers, "successors": to.servers }), minutes(10));
+        let catch_up = json!({ "servers": to.servers, "source": from.servers });
         let mut rejoin = json!({
             "master": to.master,
             "servers": from.servers,
@@ -58,14 +57,15 @@ impl Part for SentinelPart {
             "save_to": from.save_to,
         });
         match (stage, change.purpose) {
-            (Stage::CatchUp, _) => vec![step("catch-up", catch_up, "5m")],
+            (Stage::CatchUp, _) => vec![step("catch-up", Verb::CatchUp, catch_up, minutes(5))],
             // The promotion waits for this step, and the servers are probably gone.
-            (Stage::Fence, Purpose::Failover) => vec![fence("2s")],
-            (Stage::Fence, Purpose::Switchover) => vec![fence("10s"), step("last-write", catch_up, "10s")],
+            (Stage::Fence, Purpose::Failover) => vec![fence(seconds(2))],
+            (Stage::Fence, Purpose::Switchover) => {
+                vec![fence(seconds(10)), step("last-write", Verb::CatchUp, catch_up, seconds(10))]
+            }
             // Sentinel does not wait for a reprotect, which may need an approval.
             (Stage::Fence, Purpose::Fence) => {
-                let mut save = step("save", json!({ "save_stranded": rejoin }), "10m");
-                save.table["on_error"] = "continue".into();
+                let save = step("save", Verb::SaveStranded, rejoin, minutes(10)).optional();
                 vec![fence_returned, save]
             }
             (Stage::Fence, _) => vec![fence_returned],
@@ -76,11 +76,11 @@ impl Part for SentinelPart {
                     "sentinels": to.sentinels,
                     "service": change.qualified_name(),
                 });
-                vec![step("promote", json!({ "promote": promote }), "2m")]
+                vec![step("promote", Verb::Promote, promote, minutes(2))]
             }
             (Stage::Rejoin, _) => {
                 rejoin["discard"] = json!({ "param": "discard" });
-                vec![step("rejoin", json!({ "rejoin": rejoin }), "1h")]
+                vec![step("rejoin", Verb::Rejoin, rejoin, hours(1))]
             }
             _ => Vec::new(),
         }

@@ -39,6 +39,12 @@ pub trait Family {
     fn needs(&self) -> Requirements;
 }
 
+/// One kind of action. Each provider has an enum of its own, which `actions!` declares as `Verb`.
+pub(crate) trait ActionVerb {
+    /// Returns the name as spelled in the configuration: `family.verb`.
+    fn kind(self) -> &'static str;
+}
+
 /// Declares the actions of a provider, each with the type of its parameters and its uses of a server.
 macro_rules! actions {
     (
@@ -52,6 +58,21 @@ macro_rules! actions {
         #[serde(rename_all = "snake_case")]
         pub enum $family {
             $( $(#[doc = $does])+ $verb($parameters), )+
+        }
+
+        /// The actions without their parameters, for the steps of a part.
+        #[derive(Clone, Copy)]
+        #[allow(dead_code, clippy::enum_variant_names, reason = "they mirror the actions, of which parts use some")]
+        pub(crate) enum Verb {
+            $( $verb, )+
+        }
+
+        impl $crate::sdk::action::family::ActionVerb for Verb {
+            fn kind(self) -> &'static str {
+                match self {
+                    $( Self::$verb => $kind, )+
+                }
+            }
         }
 
         impl $family {

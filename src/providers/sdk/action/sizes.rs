@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::count::{Autoscaled, Like};
+use super::family::ActionVerb;
 use crate::sdk::part::{Change, PartStep, Purpose, Stage};
 use kernel::model::execution::sizing::LOAD_PARAMETER;
 
@@ -20,14 +21,15 @@ pub(crate) struct Sizes {
 }
 
 impl Sizes {
-    /// Returns the step of a stage. `source` is the resource in the region `from`, and `table` builds the step from the
-    /// count and `exact`.
+    /// Returns the step of a stage. `source` is the resource in the region `from`, and `parameters` builds those
+    /// of `verb` from the count and `exact`.
     pub(crate) fn steps<P>(
         &self,
         stage: Stage,
         change: &Change<'_, P>,
         source: Like,
-        table: impl Fn(Value, bool) -> Value,
+        verb: impl ActionVerb,
+        parameters: impl Fn(Value, bool) -> Value,
     ) -> Vec<PartStep> {
         let (name, count) = match (stage, change.purpose) {
             (Stage::Grow(percent), _) => ("grow", self.share_of_active(percent, change, source)),
@@ -40,7 +42,7 @@ impl Sizes {
             }
             _ => return Vec::new(),
         };
-        vec![PartStep::new(name, table(count, stage == Stage::Shrink))]
+        vec![PartStep::of(name, verb, parameters(count, stage == Stage::Shrink))]
     }
 
     fn share_of_active<P>(&self, percent: u32, change: &Change<'_, P>, source: Like) -> Value {
