@@ -3,8 +3,10 @@
 //! The position is a number of transactions, taken from GTID sets. No lag is reported: on a silent link, a replica
 //! reports `Seconds_Behind_Source` as 0 for a minute. The kernel compares the positions of both servers instead.
 
+mod divergence;
 mod lineage;
 pub(crate) mod marks;
+mod primaries;
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -76,6 +78,7 @@ impl ProbeParameters for MysqlProbe {
             pool: ConnectionCache::new(context.nudge.clone()),
             lacks_tls: AtomicBool::new(false),
             tracker: Mutex::default(),
+            lineage: Mutex::default(),
         }))
     }
 }
@@ -88,6 +91,7 @@ struct Mysql {
     /// True if the last connection was made without TLS. The server logs each handshake that is broken off.
     lacks_tls: AtomicBool,
     tracker: Mutex<Tracker>,
+    lineage: Mutex<Lineage>,
 }
 
 impl Mysql {
@@ -116,6 +120,7 @@ impl Mysql {
             return Err(ProbeError::target(CauseKind::QueryFailed, "its Galera node has no quorum, or is not in sync"));
         }
         let mut facts = lock(&self.tracker).record(&state, started, self.timeout);
+        lock(&self.lineage).record(session, &state, &mut facts);
         if let Some(epoch) = epoch::read_without_waiting(session).await? {
             facts.set_epoch(epoch);
         }
@@ -192,7 +197,6 @@ struct Tracker {
     last_source: Option<String>,
     /// The last time at which no commit waited, or a replica had just acknowledged one.
     acknowledged_at: Option<Instant>,
-    lineage: Lineage,
 }
 
 impl Tracker {
@@ -205,11 +209,6 @@ impl Tracker {
             }
             (Role::Replica, Some(channel)) => self.describe_replica(state, channel, &mut facts),
             (Role::Replica, None) => {}
-        }
-        if let Some(lost) = self.lineage.record(state) {
-            // It is ahead of its source, and what it receives does not continue its data.
-            facts.streaming = Some(false);
-            facts.offset = facts.offset.map(|offset| offset.saturating_add(lost));
         }
         // The members of a cluster share one log, and several sources have no common one.
         if !state.has_gtids() || state.manager().is_some() || state.channels.len() > 1 {

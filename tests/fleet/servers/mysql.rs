@@ -149,6 +149,23 @@ impl Mysql {
         self.sql(&setup).await.map(drop)
     }
 
+    /// Copies the data directory, like a snapshot of the disk.
+    pub async fn snapshot(&mut self) -> Result<()> {
+        self.signal(Signal::STOP)?;
+        let mut copy = command("cp");
+        copy.arg("-a").arg(self.data()).arg(self.dir().join("snapshot"));
+        run(copy, TIMEOUT).await?;
+        self.signal(Signal::CONT)
+    }
+
+    /// Restarts the server with the data of [`Self::snapshot`].
+    pub async fn restart_from_snapshot(&mut self) -> Result<()> {
+        self.kill9();
+        std::fs::rename(self.data(), self.dir().join("lost"))?;
+        std::fs::rename(self.dir().join("snapshot"), self.data())?;
+        self.start().await
+    }
+
     /// Starts the server, also after [`Self::kill9`].
     pub async fn start(&mut self) -> Result<()> {
         let mut shell = command("sh");

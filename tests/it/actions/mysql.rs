@@ -505,3 +505,89 @@ async fn former_primary_that_lost_its_last_transactions_is_rebuilt() -> Result<(
     assert_eq!(old.ids().await?, [1]);
     Ok(())
 }
+
+async fn wait_for_ids(server: &Mysql, expected: &[i64]) -> Result<()> {
+    eventually(WAIT_TIMEOUT, "the rows", async || {
+        let ids = server.ids().await?;
+        ensure!(ids == expected, "it has {ids:?}");
+        Ok(())
+    })
+    .await
+}
+
+/// Returns a primary with the rows 2 and 3, and a replica that streams from it with equal GTIDs and the rows 1 and 3.
+async fn pair_with_reused_gtid(product: Product) -> Result<[Mysql; 2]> {
+    let [mut primary, replica] = Mysql::pair(product).await?;
+    primary.snapshot().await?;
+    primary.write(1).await?;
+    let written_at = jiff::Timestamp::now().as_second();
+    wait_for_ids(&replica, &[1]).await?;
+    replica.sql("STOP REPLICA").await?;
+    eventually(WAIT_TIMEOUT, "the next second", async || {
+        ensure!(jiff::Timestamp::now().as_second() > written_at, "the logs count whole seconds");
+        Ok(())
+    })
+    .await?;
+    primary.restart_from_snapshot().await?;
+    primary.sql("SET GLOBAL read_only = 0").await?;
+    primary.write(2).await?;
+    // A later restart, which loses nothing, must neither hide the first nor count itself.
+    primary.kill9();
+    primary.start().await?;
+    primary.sql("SET GLOBAL read_only = 0").await?;
+    primary.write(3).await?;
+    replica.sql("START REPLICA").await?;
+    wait_for_ids(&replica, &[1, 3]).await?;
+    Ok([primary, replica])
+}
+
+async fn replica_with_reused_gtid_is_reported_and_rebuilt(product: Product) -> Result<()> {
+    let ([mut primary, replica], dir) = (pair_with_reused_gtid(product).await?, scratch_dir("stranded")?);
+    let [source, standby] = [&primary, &replica].map(|server| build_probe(json!({ "mysql": { "url": server.url() } })));
+    let wait_for_flag = async |expected: bool| {
+        eventually(WAIT_TIMEOUT, "the comparison", async || {
+            expect_facts(&source).await;
+            ensure!(expect_facts(&standby).await.has_flag(Facts::DIVERGED) == expected, "it is not {expected}");
+            Ok(())
+        })
+        .await
+    };
+    wait_for_flag(true).await?;
+    let follow = action("follow", json!({ "url": replica.url(), "source": primary.url() }));
+    assert_contains(&expect_refused(follow.apply().await, false)?, "under the same GTIDs");
+    let rejoin = action("rejoin", json!({ "url": replica.url(), "source": primary.url(), "save_to": dir.path() }));
+    rejoin.run().await?;
+    assert_eq!(replica.ids().await?, [2, 3]);
+    assert_contains(&rejoin.verify_with_outputs().await?.1["saved_to"], &dir.path().to_string_lossy());
+    wait_for_flag(false).await?;
+
+    primary.kill9();
+    primary.start().await?;
+    primary.sql("SET GLOBAL read_only = 0").await?;
+    primary.write(4).await?;
+    replica.sql("STOP REPLICA; START REPLICA").await?;
+    wait_for_ids(&replica, &[2, 3, 4]).await?;
+    expect_in_progress(follow.observe().await).context("a restart that loses nothing is no divergence")?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb_replica_with_a_reused_gtid_is_reported_and_rebuilt() -> Result<()> {
+    replica_with_reused_gtid_is_reported_and_rebuilt(Product::Mariadb).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mysql_replica_with_a_reused_gtid_is_reported_and_rebuilt() -> Result<()> {
+    replica_with_reused_gtid_is_reported_and_rebuilt(Product::Mysql84).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn former_primary_with_a_reused_gtid_is_saved_and_rebuilt() -> Result<()> {
+    let ([old, new], dir) = (pair_with_reused_gtid(Product::Mysql9).await?, scratch_dir("stranded")?);
+    action("promote", json!({ "url": new.url() })).run().await?;
+    let rejoin = action("rejoin", json!({ "url": old.url(), "source": new.url(), "save_to": dir.path() }));
+    rejoin.run().await?;
+    assert_contains(&rejoin.verify_with_outputs().await?.1["note"], "under the same GTIDs");
+    assert_eq!(old.ids().await?, [1, 3]);
+    Ok(())
+}

@@ -57,6 +57,11 @@ pub(crate) fn check_lineage(primary: &Detector, standby: &Detector) -> Result<()
         return Ok(());
     };
     let diverged = |reason: String| Err(UnknownLoss::OtherHistory { standby: name.clone(), why: reason });
+    if standby.has_flag(Facts::DIVERGED) {
+        return diverged(format!(
+            "it has writes that {primary_name} has lost, and lacks those that took their numbers"
+        ));
+    }
     if let (Some(standby_value), Some(primary_value)) = (received.history.as_deref(), primary.log_history.history())
         && standby_value != primary_value
     {
@@ -126,6 +131,9 @@ pub(crate) fn has_lost_log_of(primary: &Detector, standby: &Detector) -> bool {
     let (Some(Role::Replica), Some(received)) = (standby.role(), &standby.received) else {
         return false;
     };
+    if standby.has_flag(Facts::DIVERGED) {
+        return true;
+    }
     if let Some(SetbackKind::Older { offset }) = setback_since_stream(primary, standby) {
         return offset < received.proven();
     }

@@ -126,6 +126,9 @@ impl Facts {
 
     /// The name of the figure that is present while a standby fails to replicate, although nobody has stopped it.
     pub const REPLICATION_BROKEN: &str = "replication_broken";
+    /// The name of the figure that is present if a standby holds other writes than its primary at the same positions.
+    #[doc(hidden)]
+    pub const DIVERGED: &str = "diverged";
     /// The name of the figure that is present if the server's manager overwrites the former primary after a promotion,
     /// whatever the daemon does.
     pub const PROMOTION_IS_FINAL: &str = "promotion_is_final";

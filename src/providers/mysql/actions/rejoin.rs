@@ -16,6 +16,7 @@ use crate::mysql::rebuild::pair::Pair;
 use crate::mysql::rebuild::steps::{Rebuild, check_source};
 use crate::mysql::rebuild::{self, dump};
 use crate::mysql::server::privileges::{self, Need};
+use crate::mysql::server::reused_gtids::{self, Reuse};
 use crate::mysql::server::state::{SEMI_SYNC_REPLICA, SEMI_SYNC_SOURCE, State};
 use crate::mysql::server::{binary_log, read_only, relay_log};
 use crate::mysql::settings::{MysqlFollow, MysqlRejoin};
@@ -90,6 +91,25 @@ impl Rejoin {
                 && !channel.is_login_rejected()
         });
         is_trying && !self.params.discard && is_intact(own, primary)
+    }
+
+    /// True if the servers hold different transactions under one GTID. Logs that cannot be read must not keep a service
+    /// without its standby, and the probe compares them again.
+    async fn has_reused_gtids(&self, context: &ActionContext) -> bool {
+        let comparison = async {
+            // A timeout would leave the caller's sessions in the middle of a statement.
+            let mut pair = Pair::connect(context, &self.params).await?;
+            Ok::<_, Failure>(reused_gtids::compare(&mut pair.server, &mut pair.source).await?)
+        };
+        let timeout = reused_gtids::TIMEOUT.min(context.remaining() / 2);
+        let result = tokio::time::timeout(timeout, Box::pin(comparison)).await;
+        match result.unwrap_or_else(|_| Err(Failure::retryable("no response in time"))) {
+            Ok(reuse) => reuse == Reuse::Found,
+            Err(failure) => {
+                tracing::warn!("the binary logs were not compared: {failure}");
+                false
+            }
+        }
     }
 
     /// Stops all writes on the server, those from another source included.
@@ -248,7 +268,8 @@ impl TryAction for Rejoin {
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let pair = Pair::connect_checked(context, &self.params).await?;
         let evidence = pair.own.describe();
-        Ok(if self.is_following(&pair) || self.is_reconnecting(&pair) {
+        let is_copy = self.is_following(&pair) && !self.has_reused_gtids(context).await;
+        Ok(if is_copy || self.is_reconnecting(&pair) {
             Observed::InProgress { evidence }
         } else {
             Observed::NotDone { evidence, before: Value::Null }
@@ -275,6 +296,9 @@ impl TryAction for Rejoin {
         }
         if reason.is_none() && self.divergence == Divergence::Rebuild && !pair.own.executed.is_empty() {
             reason = binary_log::doubt_after_restart(&mut pair.server, &pair.own).await?;
+        }
+        if reason.is_none() && self.has_reused_gtids(context).await {
+            reason = Some("it has other transactions than the source under the same GTIDs".to_owned());
         }
         if reason.is_none() {
             reason = self.replicate(context, &mut pair, &link).await?;
@@ -323,7 +347,7 @@ impl TryAction for Rejoin {
         let (summary, outputs) = match pair.records(&self.clients).await?.report(context, &mut pair.source).await? {
             Some(record) if record.gtids.is_empty() => {
                 let note = format!(
-                    "It may have had writes that its binary log lacks, and was rebuilt because {}",
+                    "It may have had writes that its GTIDs do not show, and was rebuilt because {}",
                     record.reason
                 );
                 (record.stranded.to_string(), record.stranded.outputs(UNIT, &note))

@@ -183,6 +183,11 @@ impl Session {
         Ok(first.map(|row| Row::from_driver(&row).first().to_owned()))
     }
 
+    /// Gives up the session, for a command after which the connection takes no more statements.
+    pub(crate) fn into_connection(mut self) -> Result<Conn, ClientError> {
+        self.connection.take().ok_or_else(|| ClientError::Io(std::io::ErrorKind::NotConnected.into()))
+    }
+
     fn connection(&mut self) -> Result<&mut Conn, ClientError> {
         self.connection.as_mut().ok_or_else(|| ClientError::Io(std::io::ErrorKind::NotConnected.into()))
     }

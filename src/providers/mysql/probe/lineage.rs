@@ -1,51 +1,82 @@
-//! Detects a MySQL source that was replaced by an empty or older server with another UUID.
-//!
-//! Its replicas reconnect without an error, and both sides count from zero under the new UUID. Only their whole GTID
-//! sets show the loss, so the probe of a primary shares its set with the probes of the replicas.
+//! Detects a replica that has transactions which its source has lost, and reconnects without an error all the same.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::Arc;
 
-use crate::mysql::client::Flavor;
-use crate::mysql::server::gtid::Gtids;
+use super::divergence::Divergence;
+use super::primaries::Server;
+use crate::mysql::client::{Flavor, Session};
 use crate::mysql::server::state::State;
-use crate::sdk::sync::lock;
-use kernel::model::Role;
-
-/// The transactions of each probed primary, by its UUID, which is globally unique.
-static PRIMARIES: Mutex<BTreeMap<String, Weak<Gtids>>> = Mutex::new(BTreeMap::new());
+use kernel::model::{Facts, Role};
 
 /// The lineage of one probed server.
 #[derive(Default)]
-pub(super) struct Lineage {
-    /// Keeps the server's entry in [`PRIMARIES`] alive.
-    shared: Option<Arc<Gtids>>,
-    /// The address of the server's source, and the first UUID that was seen there.
-    first_source: Option<(String, String)>,
+pub(super) enum Lineage {
+    #[default]
+    Unknown,
+    Primary {
+        _published: Arc<Server>,
+    },
+    Replica(Link),
+}
+
+/// A replica's history with the source at one address.
+#[derive(Default)]
+pub(super) struct Link {
+    address: String,
+    /// The first identity that was seen there.
+    first_id: Option<String>,
+    was_seen: bool,
+    divergence: Divergence,
 }
 
 impl Lineage {
-    /// Records a state. Returns the number of transactions that a replica has and its source has lost.
-    pub(super) fn record(&mut self, state: &State) -> Option<u64> {
+    /// Records a state, and corrects the facts of a replica that is no copy of its source.
+    pub(super) fn record(&mut self, session: &Session, state: &State, facts: &mut Facts) {
+        let server = Server::new(session, state);
+        *self = match (state.role(), state.channel()) {
+            (Role::Primary, _) => {
+                server.publish(state.flavor);
+                Self::Primary { _published: server }
+            }
+            (Role::Replica, Some(channel)) => {
+                let mut link = match std::mem::take(self) {
+                    Self::Replica(link) if link.address == channel.source() => link,
+                    _ => Link { address: channel.source(), ..Link::default() },
+                };
+                link.record(server, state, facts);
+                Self::Replica(link)
+            }
+            (Role::Replica, None) => Self::Unknown,
+        };
+    }
+}
+
+impl Link {
+    fn record(&mut self, replica: Arc<Server>, state: &State, facts: &mut Facts) {
+        let source = Server::source_of(state);
+        if let Some(lost) = self.lost_by_replacement(state, source.as_deref()) {
+            // It is ahead of its source, and what it receives does not continue its data.
+            facts.streaming = Some(false);
+            facts.offset = facts.offset.map(|offset| offset.saturating_add(lost));
+        }
+        // A probe that is built for a single attempt would not wait for the result.
+        let is_repeated = std::mem::replace(&mut self.was_seen, true);
+        if is_repeated && facts.offset.is_some() && self.divergence.update(replica, source) {
+            facts.set_flag(Facts::DIVERGED);
+        }
+    }
+
+    /// Returns the number of transactions that a MySQL source lacks because it was replaced by an empty or older server.
+    /// Both sides count from zero under its new UUID, so only their whole sets show that.
+    fn lost_by_replacement(&mut self, state: &State, source: Option<&Server>) -> Option<u64> {
         if state.flavor != Flavor::Mysql {
             return None;
         }
-        if state.role() == Role::Primary {
-            let (executed, mut primaries) = (Arc::new(state.executed.clone()), lock(&PRIMARIES));
-            if primaries.insert(state.id().to_owned(), Arc::downgrade(&executed)).is_none() {
-                primaries.retain(|_, executed| executed.strong_count() > 0);
-            }
-            (self.shared, self.first_source) = (Some(executed), None);
-            return None;
-        }
-        self.shared = None;
-        let channel = state.channel()?;
-        let source_id = channel.source_id.as_ref()?;
-        self.first_source.take_if(|(address, _)| *address != channel.source());
-        let (_, first_id) = self.first_source.get_or_insert_with(|| (channel.source(), source_id.clone()));
-        let source = lock(&PRIMARIES).get(source_id)?.upgrade()?;
+        let source_id = state.channel()?.source_id.as_ref()?;
+        let first_id = self.first_id.get_or_insert_with(|| source_id.clone());
+        let source = &source?.executed;
         // The source's own transactions may be newer than its last probe.
-        let lost = state.executed.missing_from(&source, "").without_origin(source_id).without_origin(state.id());
+        let lost = state.executed.missing_from(source, "").without_origin(source_id).without_origin(state.id());
         // A few transactions of an unknown origin are more likely errant than lost.
         (lost.position(first_id) > 0 || lost.count() > source.count()).then(|| lost.count())
     }

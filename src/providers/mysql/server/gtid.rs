@@ -103,6 +103,21 @@ impl Gtids {
         self
     }
 
+    /// True if a transaction originated on the server with the identity `origin`.
+    pub(crate) fn has_origin(&self, origin: &str) -> bool {
+        self.clone().without_origin(origin) != *self
+    }
+
+    pub(crate) fn is_within(&self, other: &Self) -> bool {
+        self.missing_from(other, "").is_empty()
+    }
+
+    /// MySQL: returns each UUID with its ranges that have no tag.
+    pub(crate) fn untagged(&self) -> impl Iterator<Item = (&str, &[Range])> {
+        let untagged = self.ranges.iter().filter(|((_, tag), _)| tag.is_empty());
+        untagged.map(|((uuid, _), ranges)| (uuid.as_str(), ranges.as_slice()))
+    }
+
     /// True if `other` lacks a transaction of this set that originated on the server with the identity `origin`.
     pub(crate) fn has_more_of(&self, origin: &str, other: &Self) -> bool {
         if self.flavor == Flavor::Mysql {

@@ -16,7 +16,7 @@ const SETTINGS_QUERY: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name LIKE 'rp
     ('server_id', 'server_uuid', 'read_only', 'super_read_only', 'innodb_read_only', 'log_bin', 'log_slave_updates', \
     'log_replica_updates', 'gtid_mode', 'persisted_globals_load', 'group_replication_group_name', 'wsrep_on', \
     'wsrep_provider', 'ssl_cert', 'ssl_key'); \
-    SHOW GLOBAL STATUS WHERE Variable_name LIKE 'Rpl_semi_sync%' OR Variable_name = 'wsrep_ready'";
+    SHOW GLOBAL STATUS WHERE Variable_name LIKE 'Rpl_semi_sync%' OR Variable_name IN ('wsrep_ready', 'Uptime')";
 
 /// The variable that makes commits wait for a replica.
 pub(crate) const SEMI_SYNC_SOURCE: &str = "rpl_semi_sync_source_enabled";

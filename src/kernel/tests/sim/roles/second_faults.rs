@@ -79,6 +79,27 @@ fn fuller_copy_outlasts_a_restart_and_both_choices_work() {
 }
 
 #[test]
+fn standby_that_streams_past_lost_writes_is_no_protection() {
+    for (command, region) in [(fail_over_to_b(), B), (reprotect(true), A)] {
+        let mut sim = Simulation::new(Setup::default());
+        (sim.world.compares_only_positions, sim.world.counts_keys) = (true, false);
+        // The primary catches up with its standby before the daemon looks again.
+        sim.world.restore_disk(SHOP, A);
+        for _ in 0..50 {
+            sim.time += super::world::TICK_MS;
+            sim.world.advance(sim.time);
+        }
+        assert!(sim.world.is_streaming(SHOP, B));
+        sim.restore_state(&[]);
+        sim.expect(20, |sim| sim.pages("has data that it lacks") == 1);
+        assert!(!sim.is_protected());
+        sim.command(command).expect("started");
+        sim.expect_protected(region);
+        assert_eq!(sim.missing_writes(SHOP), 1, "only the write that was never replicated");
+    }
+}
+
+#[test]
 fn operator_fails_over_although_state_and_region_are_lost_together() {
     let mut sim = Simulation::new(Setup::default());
     for region in [B, A] {

@@ -122,6 +122,8 @@ pub struct World {
     pub has_manager: bool,
     /// True if the servers report how many keys they have, as only Redis does.
     pub counts_keys: bool,
+    /// True if a standby checks only that its source has as many writes, as in MySQL.
+    pub compares_only_positions: bool,
     now: u64,
     histories: u64,
 }
@@ -153,6 +155,7 @@ impl World {
             shares_database: false,
             has_manager: false,
             counts_keys: true,
+            compares_only_positions: false,
             now: 0,
             histories: 0,
         }
@@ -210,14 +213,23 @@ impl World {
         let servers = &self.services[self.database_of(service)].servers;
         let server = &servers[region];
         let is_connected = |source: usize| {
-            let continues_log =
-                server.log.is_empty() || servers[source].log.get(server.log.len() - 1) == server.log.last();
+            let continues_log = server.log.is_empty()
+                || servers[source].log.get(server.log.len() - 1) == server.log.last()
+                || (self.compares_only_positions && servers[source].log.len() >= server.log.len());
             self.is_up[source]
                 && self.are_linked(region, source)
                 && servers[source].history == server.history
                 && continues_log
         };
         self.is_up[region] && !server.is_cut_off && !server.is_too_far_behind && server.source.is_some_and(is_connected)
+    }
+
+    /// True for a standby that holds other writes than its source at the same positions, and may stream all the same.
+    fn has_diverged(&self, service: usize, region: usize) -> bool {
+        let server = self.server(service, region);
+        let differs =
+            |source| server.log.iter().zip(&self.server(service, source).log).any(|(own, other)| own != other);
+        self.compares_only_positions && server.source.is_some_and(differs)
     }
 
     /// Replicates the earlier writes, then lets the client make one.
@@ -331,6 +343,9 @@ impl World {
             if !self.counts_keys {
                 facts.keys = None;
             }
+            if self.has_diverged(service, region) {
+                facts.set_flag(Facts::DIVERGED);
+            }
             if self.has_manager {
                 facts.set_flag(Facts::PROMOTION_IS_FINAL);
             }
@@ -443,7 +458,11 @@ impl World {
             "fence" => server.is_fenced || (server.source.is_some() && !server.accepts_writes),
             "promote" => server.source.is_none() && !server.is_fenced,
             "route" => self.services[service].traffic == region,
-            "follow" => server.source == Some(source) && self.is_streaming(service, region),
+            "follow" => {
+                server.source == Some(source)
+                    && self.is_streaming(service, region)
+                    && !self.has_diverged(service, region)
+            }
             _ => server.is_large == (verb == "grow"),
         };
         let (evidence, reason) = ("as requested".to_owned(), "no response".to_owned());

@@ -1,0 +1,82 @@
+//! Compares the logs of a replica and its source in the background: at first sight, and after each restart of either.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::FutureExt;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::primaries::Server;
+use crate::mysql::client::error::ClientError;
+use crate::mysql::server::reused_gtids::{self, Reuse};
+
+/// The shortest pause before a comparison is repeated without a restart.
+const MIN_PAUSE: Duration = Duration::from_secs(2);
+const MAX_PAUSE: Duration = Duration::from_secs(600);
+/// That pause is at least this many times as long as the comparison took, which bounds the load on the servers.
+const PAUSE_FACTOR: u32 = 20;
+
+/// The comparisons of one replica with one source.
+#[derive(Default)]
+pub(super) struct Divergence {
+    /// It outlasts the loss of the source, which is when it matters most.
+    is_found: bool,
+    running: Option<AbortOnDropHandle<Comparison>>,
+    last: Option<Comparison>,
+    /// The number of comparisons in a row that have failed.
+    failures: u32,
+}
+
+struct Comparison {
+    begun_at: Instant,
+    took: Duration,
+    result: Result<Reuse, ClientError>,
+}
+
+impl Divergence {
+    /// Starts a comparison if one is due. Returns true if the servers are known to differ.
+    pub(super) fn update(&mut self, replica: Arc<Server>, source: Option<Arc<Server>>) -> bool {
+        if let Some(finished) = self.running.as_mut().and_then(FutureExt::now_or_never) {
+            self.running = None;
+            self.last = finished.ok();
+            if let Some(Comparison { result: Ok(reuse), .. }) = self.last {
+                self.is_found = reuse == Reuse::Found;
+                self.failures = 0;
+            } else {
+                self.failures += 1;
+            }
+        }
+        if let Some(source) = source
+            && self.running.is_none()
+            && self.is_due(&replica, &source)
+        {
+            self.running = Some(AbortOnDropHandle::new(tokio::spawn(compare(replica, source))));
+        }
+        self.is_found
+    }
+
+    fn is_due(&self, replica: &Server, source: &Server) -> bool {
+        let Some(last) = &self.last else { return true };
+        if replica.may_have_started_since(last.begun_at) || source.may_have_started_since(last.begun_at) {
+            return true;
+        }
+        let pause = match last.result {
+            Ok(Reuse::NotFound) => return false,
+            // A rebuild ends a divergence.
+            Ok(Reuse::Found | Reuse::Undecided) => MIN_PAUSE.max(last.took * PAUSE_FACTOR),
+            Err(_) => MIN_PAUSE * 2_u32.saturating_pow(self.failures),
+        };
+        last.begun_at.elapsed() > last.took + pause.min(MAX_PAUSE)
+    }
+}
+
+async fn compare(replica: Arc<Server>, source: Arc<Server>) -> Comparison {
+    let begun_at = Instant::now();
+    let deadline = begun_at + reused_gtids::TIMEOUT;
+    let comparison = async {
+        let (mut replica, mut source) = (replica.connect(deadline).await?, source.connect(deadline).await?);
+        reused_gtids::compare(&mut replica, &mut source).await
+    };
+    let result = tokio::time::timeout_at(deadline.into(), comparison).await.unwrap_or(Err(ClientError::Timeout));
+    Comparison { begun_at, took: begun_at.elapsed(), result }
+}
