@@ -34,7 +34,11 @@ fn machine(server: Postgres) -> Result<Machine> {
 
 impl Fixture {
     async fn start() -> Result<Self> {
-        let fixture = Self::unguarded("").await?;
+        Self::guarded("").await
+    }
+
+    async fn guarded(extra: &str) -> Result<Self> {
+        let fixture = Self::unguarded(extra).await?;
         // The agent guards the server after a request from a daemon that may act.
         eventually(WAIT_TIMEOUT, "the start guard", async || {
             fixture.fence().observe().await;
@@ -384,6 +388,26 @@ async fn primary_that_was_alone_before_a_short_restart_goes_on_in_its_timeline()
     assert_eq!(east.value("SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)").await?, "00000001");
     assert_eq!(east.value("SELECT count(*) FROM writes WHERE id = 1").await?, "1");
     fixture.east.wait_until_guarded().await
+}
+
+#[tokio::test]
+async fn server_is_started_and_held_if_its_agent_died_while_restarting_it() -> Result<()> {
+    let hangs = "start = ['/bin/sleep', '60']";
+    let mut fixture = Fixture::guarded(hangs).await?;
+    isolate(&mut fixture).await?;
+    fixture.east.server.kill9();
+    let _stopped = fixture.east.server.restart().await;
+    eventually(WAIT_TIMEOUT, "the restart without the guard", async || {
+        ensure!(!fixture.east.server.data_dir().join("standby.signal").exists(), "{}", fixture.east.log());
+        Ok(())
+    })
+    .await?;
+    let config = fixture.east.path("agent.toml");
+    std::fs::write(&config, std::fs::read_to_string(&config)?.replace(hangs, ""))?;
+    fixture.east.start_agent().await?;
+    wait_for_log(&fixture, "it stays read-only until every peer confirms").await?;
+    fixture.west.restart().await?;
+    fixture.wait_until_writable().await
 }
 
 #[tokio::test]

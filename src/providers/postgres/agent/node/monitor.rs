@@ -78,6 +78,7 @@ impl<'a> Monitor<'a> {
             self.isolation.end();
         }
         let result = match (&observed, &session) {
+            _ if self.state.get().is_resuming => self.finish_restart(&observed).await,
             (ServerState::Primary { read_only: false }, Some(session)) => self.check_primary(session).await,
             (ServerState::Primary { read_only: true }, Some(session))
                 if self.state.get().fence == Some(FenceState::SelfImposed) =>
@@ -107,6 +108,22 @@ impl<'a> Monitor<'a> {
             tracing::info!("{message}");
             self.last_message = message;
         }
+    }
+
+    /// Guards and starts a server whose agent died while restarting it. Nobody knows how long ago that was, so a stopped
+    /// one comes up held.
+    async fn finish_restart(&self, observed: &ServerState) -> Result<(), Failure> {
+        let result = match observed {
+            // It is still starting or stopping.
+            ServerState::Unresponsive { .. } => return Ok(()),
+            ServerState::Stopped => {
+                self.server.guard()?;
+                self.server.start_held().await
+            }
+            _ => self.server.guard(),
+        };
+        self.state.update(|state| state.is_resuming = false);
+        result
     }
 
     async fn check_primary(&mut self, session: &Session) -> Result<(), Failure> {
@@ -221,7 +238,10 @@ impl<'a> Monitor<'a> {
             Peers::SomeBehind(_) if self.may_go_on_alone() && self.isolation.is_unchanged(session).await? => {
                 tracing::warn!("the daemon and a peer were away before the restart: the server accepts writes again");
                 self.isolation.end();
-                return self.server.restart_as_primary().await;
+                self.state.update(|state| state.is_resuming = true);
+                let restarted = self.server.restart_as_primary().await;
+                self.state.update(|state| state.is_resuming = false);
+                return restarted;
             }
             Peers::SomeBehind(_) => {
                 return Err(Failure::retryable(

@@ -30,6 +30,9 @@ pub(super) struct State {
     pub(super) fence: Option<FenceState>,
     /// True if the server ran as a primary until the daemon fenced it.
     pub(super) was_writable: bool,
+    /// True while the agent restarts a held primary without its start guard.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_resuming: bool,
     pub(super) job: Option<Job>,
     /// Identifies the content of the data directory that the job has saved.
     pub(super) saved_version: Option<String>,
@@ -70,6 +73,7 @@ impl State {
 
     /// Starts a job. It inherits what a failed job has saved.
     pub(super) fn begin_job(&mut self, run: String) {
+        self.is_resuming = false;
         let failed = self.job.take().filter(|job| matches!(job.state, JobState::Failed { .. }));
         let stranded = failed.and_then(|job| job.stranded);
         if stranded.is_none() {
