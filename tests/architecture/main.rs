@@ -37,8 +37,8 @@ fn read(path: impl AsRef<Path>) -> String {
     std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap()
 }
 
-/// Returns the top folder of a module, or its AWS service. The vendors' clients that the SDK's `Clients` caches count as
-/// part of the SDK.
+/// Returns the top folder of a module, or its AWS service. The vendors' clients add methods to the SDK's `Clients`, so
+/// they count as its folder.
 fn folder(module: &Segments) -> String {
     match module.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["aws" | "kubernetes", "client", ..] => "sdk".to_owned(),
@@ -89,6 +89,15 @@ fn providers_have_no_import_cycles() {
     let providers = Crate::load("src/providers");
     let edges = providers.dependencies().into_iter().map(|(from, to)| (folder(from), folder(to)));
     assert_none("these providers use each other", cycles(edges));
+}
+
+#[test]
+fn sdk_uses_no_provider() {
+    let providers = Crate::load("src/providers");
+    let is_provider = |module: &Segments| !["sdk", "loader"].contains(&module[0].as_str());
+    let uses = providers.dependencies().into_iter().filter(|(from, to)| from[0] == "sdk" && is_provider(to));
+    let uses = uses.map(|(from, to)| format!("{} uses {}", from.join("::"), to.join("::")));
+    assert_none("the SDK must not know a provider", uses);
 }
 
 #[test]

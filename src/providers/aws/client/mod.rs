@@ -1,5 +1,6 @@
 //! Per-region AWS clients, the calls made through them, and the classification of their errors.
 
+mod cache;
 pub(super) mod call;
 mod classify;
 pub(crate) mod credentials;

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
+use jiff::Timestamp;
 use kube::config::Kubeconfig;
 
 use super as kubernetes;
-use crate::sdk::clients::cached_cluster::CachedClient;
-use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::clients::{ClientCache, Clients, Failure};
 use crate::sdk::config::KubernetesCluster;
 use crate::sdk::config::diagnostics::diagnostic::Level;
 use crate::sdk::config::trust;
@@ -16,13 +16,29 @@ use crate::sdk::config::trust::FilePurpose;
 use crate::sdk::host::watched_files::Fingerprint;
 use crate::sdk::sync::lock;
 
+/// A client, and the time at which the token that failoverd signed for it must be replaced.
+#[derive(Clone)]
+struct CachedClient {
+    client: kube::Client,
+    token_expiry: Option<Instant>,
+}
+
+impl CachedClient {
+    /// `valid_until` is the expiry of a client certificate from a credentials plugin, which kube does not renew.
+    fn is_expired(&self) -> bool {
+        self.token_expiry.is_some_and(|expiry| expiry <= Instant::now())
+            || self.client.valid_until().is_some_and(|expiry| expiry <= Timestamp::now())
+    }
+}
+
 impl Clients {
     /// Returns the client of a Kubernetes cluster.
     ///
     /// # Errors
     /// Returns [`Failure`] if the kubeconfig cannot be loaded before `deadline`. No call was made.
     pub async fn kubernetes(&self, cluster: &KubernetesCluster, deadline: Instant) -> Result<kube::Client, Failure> {
-        let cache = Arc::clone(lock(&self.shared.clusters).entry(cluster.clone()).or_default());
+        let clusters = self.cache::<ClientCache<KubernetesCluster, CachedClient>>();
+        let cache = Arc::clone(lock(&clusters).entry(cluster.clone()).or_default());
         if let Some(cached) = cache.current().filter(|cached| !cached.is_expired()) {
             return Ok(cached.client);
         }

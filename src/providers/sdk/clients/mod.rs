@@ -1,14 +1,14 @@
 //! Clients for external services, with rate limits, TLS and error classification.
 //!
-//! [`Clients`] caches the AWS, Kubernetes and HTTP clients and limits the request rate of each API. The requests
-//! themselves are made by the providers.
+//! [`Clients`] holds the clients that providers share, and limits the request rate of each API. The methods that build a
+//! vendor's client are in that provider's `client/cache.rs`.
 //!
 //! No client retries on its own: the engine decides whether a call may be repeated (S8), and each call needs a permit
 //! first (S3).
 
-pub(crate) mod cached_cluster;
 mod rate_limiter;
 
+use std::any::Any;
 use std::collections::{BTreeMap, HashMap};
 use std::num::NonZeroU32;
 use std::path::PathBuf;
@@ -17,11 +17,9 @@ use std::time::Instant;
 
 use governor::Quota;
 
-use crate::sdk::config::values::arn::Partition;
-use crate::sdk::config::{KubernetesCluster, Limits};
+use crate::sdk::config::Limits;
 use crate::sdk::host::jobs::Jobs;
 use crate::sdk::sync::lock;
-use cached_cluster::CachedClient;
 use kernel::model::AwsRole;
 
 pub use super::failure::{Failure, FailureKind};
@@ -81,7 +79,6 @@ pub struct Clients {
     home: Arc<Home>,
     local_files: Arc<LocalFiles>,
     jobs: Option<Arc<Jobs>>,
-    adjust_aws: Option<Arc<crate::aws::client::ConfigHook>>,
     /// The AWS identity to use. `None` means the daemon's own.
     role: Option<AwsRole>,
 }
@@ -104,14 +101,12 @@ pub struct LocalFiles {
     pub vantage_tls: Option<[PathBuf; 3]>,
 }
 
-/// AWS clients by identity and region.
-type AwsRegions = HashMap<(Option<AwsRole>, String), Arc<crate::aws::client::Region>>;
-
 /// Clients that are rebuilt when their credential or certificate files change.
-type ClientCache<K, C> = std::sync::Mutex<HashMap<K, Arc<super::host::watched_files::Watched<C>>>>;
+pub(crate) type ClientCache<K, C> = std::sync::Mutex<HashMap<K, Arc<super::host::watched_files::Watched<C>>>>;
 
 /// The services that the daemon only watches.
 #[derive(Debug, Default)]
+#[doc(hidden)]
 pub enum AlertOnly {
     /// All of them, as in any process that is not a daemon.
     #[default]
@@ -127,8 +122,8 @@ pub(crate) struct Shared {
     sns: RateLimit,
     kubernetes: RateLimit,
     aws: RateLimit,
-    aws_regions: tokio::sync::Mutex<AwsRegions>,
-    pub(crate) clusters: ClientCache<KubernetesCluster, CachedClient>,
+    /// One value of each type that a provider has asked for.
+    caches: std::sync::Mutex<Vec<Arc<dyn Any + Send + Sync>>>,
     /// Keyed by `ca_file`.
     http_clients: ClientCache<Option<PathBuf>, reqwest::Client>,
     /// Authenticates with the vantage certificate.
@@ -146,29 +141,24 @@ impl Clients {
             sns: RateLimit::new(limits.sns, 10),
             kubernetes: RateLimit::new(limits.kubernetes, 20),
             aws: RateLimit::new(limits.aws, 10),
-            aws_regions: tokio::sync::Mutex::default(),
-            clusters: std::sync::Mutex::default(),
+            caches: std::sync::Mutex::default(),
             http_clients: std::sync::Mutex::default(),
             vantage_client: Default::default(),
             alert_only: std::sync::Mutex::default(),
             changes: std::sync::Mutex::default(),
         };
-        Self {
-            shared: Arc::new(shared),
-            home: Arc::default(),
-            local_files: Arc::default(),
-            jobs: None,
-            adjust_aws: None,
-            role: None,
-        }
+        Self { shared: Arc::new(shared), home: Arc::default(), local_files: Arc::default(), jobs: None, role: None }
     }
 
-    /// Overrides the AWS configuration from the environment and the shared files. For tests that run concurrently in
-    /// one process.
-    #[must_use]
-    pub fn with_aws(mut self, adjust: Box<crate::aws::client::ConfigHook>) -> Self {
-        self.adjust_aws = Some(Arc::from(adjust));
-        self
+    /// Returns a provider's cache, which all identities share. It is created at its first use.
+    pub(crate) fn cache<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
+        let mut caches = lock(&self.shared.caches);
+        if let Some(cache) = caches.iter().find_map(|cache| Arc::clone(cache).downcast().ok()) {
+            return cache;
+        }
+        let cache = Arc::<T>::default();
+        caches.push(cache.clone());
+        cache
     }
 
     /// Sets the daemon's location.
@@ -221,24 +211,6 @@ impl Clients {
         &self.home
     }
 
-    /// Returns the regions whose STS endpoints are tried, in order, for credentials to call `target_region`. A region
-    /// that hosts global control planes comes last, since it is also called by users who run nothing there.
-    pub fn sts_regions<'a>(&'a self, target_region: &'a str) -> Vec<&'a str> {
-        let partition = Partition::for_region(target_region);
-        match self
-            .home
-            .region
-            .as_deref()
-            .filter(|home| *home != target_region && Partition::for_region(home) == partition)
-        {
-            None => vec![target_region],
-            Some(home) if [partition.route53.region, partition.iam.region].contains(&target_region) => {
-                vec![home, target_region]
-            }
-            Some(home) => vec![target_region, home],
-        }
-    }
-
     /// Returns clients that call AWS as `role`, or as the daemon itself if it is `None`.
     #[must_use]
     pub fn acting_as(&self, role: Option<&AwsRole>) -> Self {
@@ -247,7 +219,6 @@ impl Clients {
             home: Arc::clone(&self.home),
             local_files: Arc::clone(&self.local_files),
             jobs: self.jobs.clone(),
-            adjust_aws: self.adjust_aws.clone(),
             role: role.cloned(),
         }
     }
@@ -275,45 +246,6 @@ impl Clients {
                 api.name()
             ))
         })
-    }
-
-    /// Returns the clients of an AWS region. `AWS_ENDPOINT_URL` and its per-service variants are honoured.
-    ///
-    /// # Errors
-    /// Returns [`FailureKind::Again`] if the shared configuration is not loaded before `deadline`.
-    pub async fn aws(&self, region: &str, deadline: Instant) -> Result<Arc<crate::aws::client::Region>, Failure> {
-        let build = async {
-            let mut regions = self.shared.aws_regions.lock().await;
-            let key = (self.role.clone(), region.to_owned());
-            if let Some(cached) = regions.get(&key).filter(|cached| cached.is_current()) {
-                return cached.clone();
-            }
-            let sts = self.sts_regions(region);
-            let built = Arc::new(
-                Box::pin(crate::aws::client::Region::load(
-                    region,
-                    &sts,
-                    self.adjust_aws.as_deref(),
-                    self.role.as_ref(),
-                ))
-                .await,
-            );
-            regions.insert(key, built.clone());
-            built
-        };
-        tokio::time::timeout_at(deadline.into(), build)
-            .await
-            .map_err(|_| Failure::retryable("not called: the AWS configuration could not be read in time"))
-    }
-
-    /// Returns the clients of an AWS region once the AWS rate limit allows one call.
-    ///
-    /// # Errors
-    /// See [`Self::aws`] and [`Self::pace`]. No call was made.
-    pub async fn paced_aws(&self, region: &str, deadline: Instant) -> Result<Arc<crate::aws::client::Region>, Failure> {
-        let client = self.aws(region, deadline).await?;
-        self.pace(Api::Aws, deadline).await?;
-        Ok(client)
     }
 
     /// Returns an HTTP client that follows no redirects and, if `ca_file` is given, trusts it instead of the system's
