@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
 use super::lists;
@@ -29,7 +30,12 @@ pub fn read(tree: &mut Value, report: &mut Report<'_>) -> Option<File> {
         }
         discard_invalid(tree, &path, &mut attempts, report);
     }
-    repair_until_parsed(tree, &Path::default(), |tree| serde_path_to_error::deserialize(tree), &mut attempts, report)
+    repair_until_parsed(tree, &Path::default(), from_table, &mut attempts, report)
+}
+
+/// Parses any part of the configuration. Each other deserializer would add a copy of the code of all its types.
+pub(crate) fn from_table<T: DeserializeOwned>(table: &Value) -> Result<T, ParseError> {
+    serde_path_to_error::deserialize(table)
 }
 
 /// Parses one table, which stands at `at`. Returns `None`, and reports all its errors, if it is invalid.

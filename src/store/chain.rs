@@ -77,7 +77,7 @@ impl Tail {
         let seq = i64::try_from(record.seq).map_err(|_| RowError::SeqTooLarge)?;
         let entry = serde_json::to_string(&record.entry).map_err(RowError::Serialize)?;
         // A row that cannot be replayed would prevent the daemon from ever starting again.
-        serde_json::from_str::<Entry>(&entry).map_err(RowError::RoundTrip)?;
+        serde_json::from_slice::<Entry>(entry.as_bytes()).map_err(RowError::RoundTrip)?;
         let checksum = compute_checksum(&self.checksum, seq, record.at.0, &entry);
         let tail = Self { seq: record.seq, checksum: checksum.clone(), highest_epoch: highest };
         Ok((Row { seq, at: record.at.0, entry, checksum }, tail))
@@ -155,7 +155,7 @@ pub(super) fn verify_row(tail: &Tail, row: &Row) -> Result<(Record, Tail), RowEr
         return Err(RowError::ChecksumMismatch);
     }
     // The checksum matches, so the row is intact. Most likely a newer version wrote it.
-    let entry: Entry = serde_json::from_str(&row.entry).map_err(RowError::UnknownEntry)?;
+    let entry: Entry = serde_json::from_slice(row.entry.as_bytes()).map_err(RowError::UnknownEntry)?;
     let highest_epoch = tail.highest_epoch_after(&entry)?;
     Ok((Record { seq, at: WallTime(row.at), entry }, Tail { seq, checksum: row.checksum.clone(), highest_epoch }))
 }

@@ -36,7 +36,7 @@ struct OutboxRow {
 
 impl OutboxRow {
     fn into_item(self) -> Result<OutboxItem, serde_json::Error> {
-        let notice: Notice = serde_json::from_str(&self.notice)?;
+        let notice: Notice = serde_json::from_slice(self.notice.as_bytes())?;
         Ok(OutboxItem { id: self.id, route: self.route, notice, attempts: self.attempts })
     }
 }
@@ -241,7 +241,7 @@ impl Outbox for SqliteOutbox {
             statement.query_map([route], |row| row.get(0))?.collect()
         })?;
         // A later release may have written an alert that this one does not know.
-        Ok(rows.iter().filter_map(|json| serde_json::from_str(json).ok()).collect())
+        Ok(rows.iter().filter_map(|json| serde_json::from_slice(json.as_bytes()).ok()).collect())
     }
 
     fn set_alert(&mut self, route: &str, key: &AlertKey, notice: Option<&Notice>) -> Result<(), JournalError> {

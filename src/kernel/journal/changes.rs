@@ -51,11 +51,11 @@ impl StateChange {
     pub(crate) fn decode(entry: &Entry) -> Result<Option<Self>, serde_json::Error> {
         let Entry::Command { command, result, .. } = entry else { return Ok(None) };
         Ok(Some(match result.as_str() {
-            ROLES => Self::Roles(serde_json::from_str(command)?),
-            SIZES => Self::Sizes(serde_json::from_str(command)?),
-            MAINTENANCE => Self::Maintenance(serde_json::from_str(command)?),
-            EVENT => Self::Event(serde_json::from_str(command)?),
-            TOKEN => Self::Token(serde_json::from_str(command)?),
+            ROLES => Self::Roles(serde_json::from_slice(command.as_bytes())?),
+            SIZES => Self::Sizes(serde_json::from_slice(command.as_bytes())?),
+            MAINTENANCE => Self::Maintenance(serde_json::from_slice(command.as_bytes())?),
+            EVENT => Self::Event(serde_json::from_slice(command.as_bytes())?),
+            TOKEN => Self::Token(serde_json::from_slice(command.as_bytes())?),
             _ => return Ok(None),
         }))
     }

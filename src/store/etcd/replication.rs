@@ -54,7 +54,8 @@ pub(super) fn encode_row(row: &Row) -> String {
 /// Returns the write that raises the schema version, if one of the rows needs that. It belongs in their transaction, so
 /// that an older member never reads them.
 pub(super) fn schema_write(keys: &Keys, rows: &[Row]) -> Option<Op> {
-    let skips_epochs = |row: &Row| serde_json::from_str(&row.entry).is_ok_and(|entry| needs_third_format(&entry));
+    let skips_epochs =
+        |row: &Row| serde_json::from_slice(row.entry.as_bytes()).is_ok_and(|entry| needs_third_format(&entry));
     rows.iter().any(skips_epochs).then(|| Op::put(keys.schema(), SCHEMA_SKIPPED_EPOCHS.to_string()))
 }
 

@@ -3,10 +3,9 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::config::deserialize::read_table;
+use crate::config::deserialize::{from_table, read_table};
 use crate::config::expand::aws_role;
 use crate::config::expand::regional::{Scope, Written, part_label, part_probe};
 use crate::config::raw::Probe;
@@ -165,8 +164,9 @@ impl DeclaredPart {
     }
 
     fn complete_probe(&self, probe: Value, region: usize) -> Option<Value> {
-        let Value::Object(mut table) = without_nulls(probe) else { return None };
-        let kind = Probe::deserialize(&table).ok().and_then(|probe| probe.kinds().pop());
+        let probe = without_nulls(probe);
+        let kind = from_table::<Probe>(&probe).ok().and_then(|probe| probe.kinds().pop());
+        let Value::Object(mut table) = probe else { return None };
         if kind.as_ref().is_some_and(|kind| kind.cloud_limit().is_some()) {
             table.entry("interval").or_insert(CLOUD_INTERVAL.into());
         }

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use serde_json::{Map, Value, json};
 
 use super::parts::{self, DeclaredPart, Move};
-use crate::config::deserialize::read_table;
+use crate::config::deserialize::{from_table, read_table};
 use crate::config::expand::regional::{Scope, Validator, Written};
 use crate::config::raw::declaration::{Active, Declaration, UserStage};
 use crate::config::raw::{self, Probe};
@@ -52,7 +52,7 @@ impl<'a> Service<'a> {
         let at = Path::from_keys(&["services", name]);
         validate_name_key(report, &at, name);
         validate_keys(&table, &at, report);
-        let parse = |table: &Value| serde_path_to_error::deserialize::<_, Declaration>(table);
+        let parse = from_table::<Declaration>;
         let declaration = read_table(&table, &at, parse, report)?;
         validate_regions(&declaration.regions, context, &at.key("regions"), report);
         validate_aws_regions(&declaration, &at.key("regions"), report);
@@ -259,7 +259,7 @@ impl<'a> Service<'a> {
         for (region, probe) in self.regions().iter().zip(&probes).filter(|(_, probe)| !names_identity(probe)) {
             let at = Path::from_keys(&["probes", &format!("{}-health-{region}", self.name)]);
             report.set_origin(at.clone(), health.origin(region));
-            read_table(probe, &at, |probe| serde_path_to_error::deserialize::<_, Probe>(probe), report);
+            read_table(probe, &at, from_table::<Probe>, report);
         }
     }
 

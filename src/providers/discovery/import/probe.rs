@@ -59,9 +59,10 @@ impl ImportedProbe {
 
     /// Returns the reason that `failoverd check` would reject the probe. With `inspects`, its files must exist.
     pub(super) fn problem(&self, inspects: bool, clients: &ProbeClients) -> Option<String> {
-        let kind: ProbeKind = match serde_json::from_value(json!({ self.kind: self.parameters })) {
+        // Any other deserializer than the loader's would add a copy of the code of all probes and actions.
+        let kind: ProbeKind = match serde_path_to_error::deserialize(&json!({ self.kind: self.parameters })) {
             Ok(kind) => kind,
-            Err(error) => return Some(error.to_string()),
+            Err(error) => return Some(error.inner().to_string()),
         };
         let layers = Layers::default();
         let mut report = Report::new(&layers, inspects);

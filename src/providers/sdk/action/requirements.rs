@@ -3,6 +3,8 @@
 //!
 //! This is the single source for `failoverd iam`, `rbac` and `actions`, for readiness, and for the proof that a plan
 //! does not depend on what it recovers from.
+//!
+//! A generic function here is compiled for each of a hundred actions, closures included, so plain ones do the work.
 
 use serde_json::Value;
 
@@ -241,31 +243,40 @@ impl<P: 'static> Requirement<P> {
 
     /// Describes the requirement as parts of a sentence.
     fn describe(&self) -> Vec<String> {
-        let quoted = |names: &[&str]| names.iter().map(|part| format!("`{part}`")).collect::<Vec<_>>();
-        let verbs =
-            |verbs: &[Verb]| join_with_and(&quoted(&verbs.iter().map(|verb| verb.as_str()).collect::<Vec<_>>()));
         let parts = match &self.kind {
             RequirementKind::Aws { actions, .. } | RequirementKind::AwsEverywhere { actions, .. } => quoted(actions),
-            RequirementKind::Key { actions, subject: of, .. } => {
-                vec![format!("{} on the KMS key of {of}", join_with_and(&quoted(actions)))]
-            }
-            RequirementKind::Kubernetes { verbs: required_verbs, resource, .. } => {
-                vec![format!("{} on `{resource}`", verbs(required_verbs))]
-            }
-            RequirementKind::KubernetesNamed { verbs: required_verbs, .. } => {
-                vec![format!("{} on its resource", verbs(required_verbs))]
-            }
+            RequirementKind::Key { actions, subject, .. } => describe_key(actions, subject),
+            RequirementKind::Kubernetes { verbs, resource, .. } => describe_verbs(verbs, Some(resource)),
+            RequirementKind::KubernetesNamed { verbs, .. } => describe_verbs(verbs, None),
             RequirementKind::AwsDeclared(_) => vec!["the permissions that the step names".to_owned()],
             RequirementKind::Call(_) | RequirementKind::Calls(_) => Vec::new(),
             RequirementKind::Manual(text) => vec![(*text).to_owned()],
         };
-        match self.applicability {
-            Applicability::Always => parts,
-            Applicability::Conditional(text) | Applicability::Optional(text) => {
-                vec![format!("{} ({text})", join_with_and(&parts))]
-            }
+        self.applicability.qualify(parts)
+    }
+}
+
+impl Applicability {
+    fn qualify(self, parts: Vec<String>) -> Vec<String> {
+        match self {
+            Self::Always => parts,
+            Self::Conditional(text) | Self::Optional(text) => vec![format!("{} ({text})", join_with_and(&parts))],
         }
     }
+}
+
+fn quoted(names: &[&str]) -> Vec<String> {
+    names.iter().map(|name| format!("`{name}`")).collect()
+}
+
+fn describe_key(actions: &[&str], subject: &str) -> Vec<String> {
+    vec![format!("{} on the KMS key of {subject}", join_with_and(&quoted(actions)))]
+}
+
+fn describe_verbs(verbs: &[Verb], resource: Option<&str>) -> Vec<String> {
+    let verbs: Vec<&str> = verbs.iter().map(|verb| verb.as_str()).collect();
+    let resource = resource.map_or_else(|| "its resource".to_owned(), |resource| format!("`{resource}`"));
+    vec![format!("{} on {resource}", join_with_and(&quoted(&verbs)))]
 }
 
 /// Joins parts as `a`, `a and b` or `a, b and c`.
@@ -283,8 +294,11 @@ fn join_with_and(parts: &[String]) -> String {
 
 /// Describes an action's requirements. Returns `None` if they depend on what the step does.
 pub fn describe_requirements<P: RequiredPermissions>() -> Option<String> {
-    let parts: Vec<String> = P::NEEDS.iter().flat_map(Requirement::describe).collect();
-    (!parts.is_empty()).then(|| join_with_and(&parts))
+    let mut parts = Vec::new();
+    for requirement in P::NEEDS {
+        parts.extend(requirement.describe());
+    }
+    if parts.is_empty() { None } else { Some(join_with_and(&parts)) }
 }
 
 /// Returns true if an action with these parameters calls AWS.
@@ -307,7 +321,13 @@ impl Requirements {
         for requirement in P::NEEDS {
             requirements.add(requirement, parameters);
         }
-        let mut services: Vec<&str> = requirements
+        requirements.add_api_servers(region);
+        requirements
+    }
+
+    /// Adds the servers that the permissions imply.
+    fn add_api_servers(&mut self, region: Option<&str>) {
+        let mut services: Vec<&str> = self
             .aws
             .iter()
             .filter(|requirement| !requirement.dispensable)
@@ -316,40 +336,29 @@ impl Requirements {
         services.dedup();
         if let Some(region) = region {
             let api = |service: &str| Endpoint::Aws { service: service.to_owned(), region: region.to_owned() };
-            requirements.calls.extend(services.into_iter().map(api));
+            self.calls.extend(services.into_iter().map(api));
         }
-        for requirement in requirements.kubernetes.iter().filter(|requirement| !requirement.dispensable) {
+        for requirement in self.kubernetes.iter().filter(|requirement| !requirement.dispensable) {
             let server = Endpoint::Kubernetes(requirement.on.cluster.clone());
-            if !requirements.calls.contains(&server) {
-                requirements.calls.push(server);
+            if !self.calls.contains(&server) {
+                self.calls.push(server);
             }
         }
-        requirements
     }
 
     fn add<P: 'static>(&mut self, requirement: &Requirement<P>, parameters: &P) {
         let optional = matches!(requirement.applicability, Applicability::Optional(_));
         match &requirement.kind {
             RequirementKind::Aws { actions, on, condition } => {
-                let (on, condition) = (on(parameters), condition(parameters));
-                if on.is_empty() {
-                    return;
+                let on = on(parameters);
+                if !on.is_empty() {
+                    self.add_actions(actions, Some(on), condition(parameters), optional);
                 }
-                self.aws.extend(actions.iter().map(|&action| AwsPermission {
-                    action: action.to_owned(),
-                    on: Some(on.clone()),
-                    condition: condition.clone(),
-                    dispensable: optional,
-                }));
             }
             RequirementKind::AwsEverywhere { actions, when } => {
-                let permissions = actions.iter().filter(|_| when(parameters)).map(|&action| AwsPermission {
-                    action: action.to_owned(),
-                    on: None,
-                    condition: None,
-                    dispensable: optional,
-                });
-                self.aws.extend(permissions);
+                if when(parameters) {
+                    self.add_actions(actions, None, None, optional);
+                }
             }
             RequirementKind::AwsDeclared(needs) => self.aws.extend(needs(parameters)),
             RequirementKind::Key { actions, via, region, .. } => {
@@ -374,6 +383,15 @@ impl Requirements {
             RequirementKind::Calls(servers) => self.calls.extend(servers(parameters)),
             RequirementKind::Manual(_) => {}
         }
+    }
+
+    fn add_actions(&mut self, actions: &[&str], on: Option<Vec<Arn>>, condition: Option<Value>, optional: bool) {
+        self.aws.extend(actions.iter().map(|&action| AwsPermission {
+            action: action.to_owned(),
+            on: on.clone(),
+            condition: condition.clone(),
+            dispensable: optional,
+        }));
     }
 
     fn add_verbs(&mut self, verbs: &[Verb], kind: &ResourceType, on: &ObjectSelection, optional: bool) {

@@ -40,6 +40,11 @@ async fn scrubbed<T: Scrub>(future: impl Future<Output = T>) -> T {
     output
 }
 
+/// Like [`scrubbed`]. For one more allocation, it is compiled once for each output, and not for each action.
+fn scrub_boxed<'a, T: Scrub + Send + 'a>(future: BoxFuture<'a, T>) -> BoxFuture<'a, T> {
+    Box::pin(scrubbed(future))
+}
+
 /// Object-safe version of [`Probe`].
 pub trait AnyProbe: Send + Sync {
     /// See [`Probe::attempt`].
@@ -103,15 +108,15 @@ pub trait AnyAction: Send + Sync {
 
 impl<A: Action> AnyAction for A {
     fn observe<'a>(&'a self, context: &'a ActionContext) -> BoxFuture<'a, Observed> {
-        Box::pin(scrubbed(Action::observe(self, context)))
+        scrub_boxed(Box::pin(Action::observe(self, context)))
     }
 
     fn apply<'a>(&'a self, context: &'a ActionContext, before: &'a Value) -> BoxFuture<'a, Result<Applied, Denied>> {
-        Box::pin(scrubbed(Action::apply(self, context, before)))
+        scrub_boxed(Box::pin(Action::apply(self, context, before)))
     }
 
     fn verify<'a>(&'a self, context: &'a ActionContext) -> BoxFuture<'a, Verified> {
-        Box::pin(scrubbed(Action::verify(self, context)))
+        scrub_boxed(Box::pin(Action::verify(self, context)))
     }
 
     fn compensate<'a>(
@@ -119,11 +124,11 @@ impl<A: Action> AnyAction for A {
         context: &'a ActionContext,
         before: &'a Value,
     ) -> BoxFuture<'a, Result<Applied, Denied>> {
-        Box::pin(scrubbed(Action::compensate(self, context, before)))
+        scrub_boxed(Box::pin(Action::compensate(self, context, before)))
     }
 
     fn ready<'a>(&'a self, ready_context: &'a ReadyContext) -> BoxFuture<'a, Vec<Finding>> {
-        Box::pin(scrubbed(Action::ready(self, ready_context)))
+        scrub_boxed(Box::pin(Action::ready(self, ready_context)))
     }
 
     fn warm(&self) -> BoxFuture<'_, ()> {
@@ -131,7 +136,7 @@ impl<A: Action> AnyAction for A {
     }
 
     fn measure(&self) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(scrubbed(Action::measure(self)))
+        scrub_boxed(Box::pin(Action::measure(self)))
     }
 
     fn verify_interval(&self) -> Duration {
