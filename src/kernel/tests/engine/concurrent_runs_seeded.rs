@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::rng::Rng;
+use crate::support::rng::Rng;
 use failoverd_kernel::journal::state::grants::Grants;
 use failoverd_kernel::journal::state::ledger::Ledger;
 use failoverd_kernel::journal::state::run::StepState;

@@ -10,6 +10,7 @@ use failoverd_kernel::model::*;
 use failoverd_kernel::{Answer, Command, Effect, Engine, Event, Refusal, StepDownReason};
 
 use crate::settings::*;
+use crate::support::{START_WALL_MS, now_at};
 
 /// A target's scripted response to a call.
 #[derive(Clone, Debug)]
@@ -44,13 +45,10 @@ pub struct Harness {
     settings: Settings,
 }
 
-/// 2026-01-05T00:00:00Z
-const START_WALL_MS: i64 = 1_767_571_200_000;
-
 impl Harness {
     /// Creates a newly started daemon. All probes are up, and the standby lags by 100 ms.
     pub fn new(settings: Settings) -> Self {
-        let now = Now { mono: MonoTime(1_000_000_000), wall: WallTime(START_WALL_MS) };
+        let now = now_at(0);
         let engine = Engine::new(settings.clone(), &[], now).unwrap();
         let observations = settings.probes.iter().map(|probe| (probe.name.clone(), up())).collect();
         let mut harness = Self {

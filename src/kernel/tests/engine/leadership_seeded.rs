@@ -18,7 +18,7 @@ use failoverd_kernel::model::*;
 use failoverd_kernel::{Command, Engine, Event};
 
 use crate::harness::Harness;
-use crate::rng::Rng;
+use crate::support::rng::Rng;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 

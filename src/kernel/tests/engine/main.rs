@@ -40,13 +40,14 @@ mod resizes;
 mod restart;
 mod retries;
 mod returning_region;
-mod rng;
 mod scheduled_plans;
 mod scorecard;
 mod settings;
 mod standalone;
 mod step_limits;
 mod steps;
+#[path = "../support/mod.rs"]
+mod support;
 mod timers;
 mod two_person_rule;
 mod two_primaries;

@@ -45,7 +45,6 @@ mod node;
 mod operators;
 mod pins;
 mod probes;
-mod rng;
 mod roles;
 #[cfg(feature = "sabotage")]
 mod sabotage;
@@ -53,6 +52,8 @@ mod setup;
 mod sim;
 mod store;
 mod store_faults;
+#[path = "../support/mod.rs"]
+mod support;
 mod trace;
 mod votes;
 mod world;

@@ -7,9 +7,7 @@ use failoverd_kernel::model::*;
 
 use crate::check::Checker;
 use crate::member::Shell;
-
-/// 2026-01-05T00:00:00Z
-const START_WALL_MS: i64 = 1_767_571_200_000;
+use crate::support::START_WALL_MS;
 
 /// A daemon's clocks relative to simulation time.
 #[derive(Clone, Copy, Debug)]

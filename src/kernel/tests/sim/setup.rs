@@ -4,8 +4,8 @@ use crate::fixtures;
 use failoverd_kernel::model::*;
 use serde_json::{Value, json};
 
-use crate::rng::Rng;
 use crate::store_faults::StoreFaults;
+use crate::support::rng::Rng;
 
 pub const PRIMARY_PROBES: [&str; 3] = ["api", "db", "cache"];
 pub const STANDBY: &str = "standby";

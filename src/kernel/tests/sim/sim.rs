@@ -11,9 +11,9 @@ use failoverd_kernel::{Command, Event};
 use crate::mutation::Mutation;
 use crate::node::{Clock, Node};
 use crate::probes::PeerState;
-use crate::rng::Rng;
 use crate::setup::{Case, FAULTS_END_MS, FaultRates, PROBE_INTERVAL_MS};
 use crate::store::{Request, Response, Store};
+use crate::support::rng::Rng;
 use crate::trace::{Trace, Violation, ensure};
 use crate::world::World;
 

@@ -11,10 +11,10 @@ use failoverd_kernel::journal::cluster::restore::Copies;
 use failoverd_kernel::model::*;
 
 use crate::mutation::Mutation;
-use crate::rng::Rng;
 use crate::setup::FAULTS_END_MS;
 use crate::sim::{Sim, SimEvent};
 use crate::store::{LEASE_TTL_MS, Operation, Snapshot, Store};
+use crate::support::rng::Rng;
 use crate::trace::Violation;
 
 /// The advice in a page about a full store.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use failoverd_kernel::model::*;
 use serde_json::{Value, json};
 
-use crate::rng::Rng;
+use crate::support::rng::Rng;
 use crate::trace::Violation;
 
 /// The state of the target that a step changes.

@@ -17,7 +17,7 @@ use failoverd_kernel::model::{Entry, Role, RunResult, Trigger};
 use self::setup::Setup;
 use self::simulation::Simulation;
 use self::world::{EAST, WEST, World};
-use crate::rng::Rng;
+use crate::support::rng::Rng;
 use crate::trace::Violation;
 use crate::{SEEDS, env_number, parallel};
 

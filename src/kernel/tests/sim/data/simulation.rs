@@ -1,7 +1,5 @@
 //! Runs a real engine against the two-region world, with the data checker attached.
 
-use std::collections::{BTreeSet, VecDeque};
-
 use failoverd_kernel::journal::state::run::{RunLedger, StepState};
 use failoverd_kernel::model::*;
 use failoverd_kernel::report::protection::{Announcer, Reason};
@@ -11,12 +9,11 @@ use failoverd_kernel::{Answer, Command, Effect, Engine, Event, Refusal};
 use super::checker::DataChecker;
 use super::setup::{SCENARIO, Setup};
 use super::world::{EAST, WEST, World};
+use crate::support::{Requests, now_at};
 use crate::trace::Violation;
 
 /// The step of virtual time, in milliseconds.
 const TICK_MS: u64 = 100;
-/// 2026-01-05T00:00:00Z
-const START_WALL_MS: i64 = 1_767_571_200_000;
 
 pub struct Simulation {
     pub world: World,
@@ -30,12 +27,7 @@ pub struct Simulation {
     setup: Setup,
     checker: DataChecker,
     announcer: Announcer,
-    requested_probes: BTreeSet<ProbeName>,
-    calls: VecDeque<StepCall>,
-}
-
-fn now_at(milliseconds: u64) -> Now {
-    Now { mono: MonoTime((milliseconds + 1_000) * 1_000_000), wall: WallTime(START_WALL_MS + milliseconds as i64) }
+    requests: Requests,
 }
 
 impl Simulation {
@@ -51,8 +43,7 @@ impl Simulation {
             setup,
             checker: DataChecker::new(setup),
             announcer: Announcer::default(),
-            requested_probes: BTreeSet::new(),
-            calls: VecDeque::new(),
+            requests: Requests::default(),
         };
         sim.restart();
         sim
@@ -66,7 +57,7 @@ impl Simulation {
     pub fn restart(&mut self) {
         self.engine = Engine::new(self.setup.settings(), &self.records, self.now()).expect("its own records");
         self.announcer = Announcer::default();
-        self.calls.clear();
+        self.requests.calls.clear();
         self.checker.on_restart(self.world.now);
         let effects = self.engine.begin(self.now(), "test");
         self.dispatch(effects);
@@ -79,7 +70,7 @@ impl Simulation {
     pub fn tick(&mut self) {
         self.world.advance(self.world.now + TICK_MS);
         let is_round = self.world.now.is_multiple_of(1_000);
-        let requested = std::mem::take(&mut self.requested_probes);
+        let requested = std::mem::take(&mut self.requests.probes);
         for probe in ["api", "backup-api", "db", "standby"]
             .into_iter()
             .filter(|name| is_round || requested.contains(&ProbeName::from(*name)))
@@ -93,7 +84,7 @@ impl Simulation {
             self.send_event(Event::Observed { probe: probe.into(), started: self.now().mono, observation });
         }
         // A call takes one tick, so that the world can change between two phases.
-        for call in std::mem::take(&mut self.calls) {
+        for call in std::mem::take(&mut self.requests.calls) {
             self.perform_call(&call);
         }
         if self.engine.next_wake().is_some_and(|wake| wake <= self.now().mono) {
@@ -136,10 +127,8 @@ impl Simulation {
                     self.checker.on_notice(self.world.now, &notice);
                     self.notices.push(notice);
                 }
-                Effect::ProbeNow(probe) => drop(self.requested_probes.insert(probe)),
-                Effect::Call(call) => self.calls.push_back(*call),
                 Effect::Reply(answer) => reply = Some(answer),
-                Effect::Cancel(_) | Effect::Pace { .. } | Effect::HandOver { .. } => {}
+                other => self.requests.add(other),
             }
         }
         reply

@@ -5,7 +5,7 @@ use failoverd_kernel::model::*;
 
 use super::setup::{CHORES, REGIONS, Setup};
 use super::simulation::Simulation;
-use crate::rng::Rng;
+use crate::support::rng::Rng;
 use crate::{SEEDS, env_number, parallel};
 
 pub fn execute(plan: &str) -> Command {

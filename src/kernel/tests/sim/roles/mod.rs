@@ -24,7 +24,7 @@ use failoverd_kernel::model::{Entry, RunKind, RunResult, Trigger};
 
 use self::setup::{REGIONS, SERVICES, Setup, Standby};
 use self::simulation::Simulation;
-use crate::rng::Rng;
+use crate::support::rng::Rng;
 use crate::trace::{Violation, ensure};
 use crate::{SEEDS, env_number, parallel};
 

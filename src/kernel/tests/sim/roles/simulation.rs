@@ -11,10 +11,8 @@ use failoverd_kernel::{Answer, Command, Effect, Engine, Event, Refusal};
 
 use super::setup::{REGIONS, Setup, Standby, probe_name};
 use super::world::{Daemon, Provider, Status, TICK_MS, World};
+use crate::support::{Requests, START_WALL_MS, now_at};
 use crate::trace::Violation;
-
-/// 2026-01-05T00:00:00Z
-const START_WALL_MS: i64 = 1_767_571_200_000;
 
 pub struct Simulation {
     pub world: World,
@@ -28,8 +26,7 @@ pub struct Simulation {
     engines: Vec<Engine>,
     leader: usize,
     term: u64,
-    requested_probes: BTreeSet<ProbeName>,
-    calls: Vec<StepCall>,
+    requests: Requests,
     second: Option<SecondDaemon>,
     pub referee: Referee,
 }
@@ -37,20 +34,7 @@ pub struct Simulation {
 /// A daemon with the same configuration and a journal of its own.
 struct SecondDaemon {
     engine: Engine,
-    requested_probes: BTreeSet<ProbeName>,
-    calls: Vec<StepCall>,
-}
-
-impl SecondDaemon {
-    fn send(&mut self, now: Now, event: Event) {
-        for effect in self.engine.handle(now, event) {
-            match effect {
-                Effect::ProbeNow(probe) => drop(self.requested_probes.insert(probe)),
-                Effect::Call(call) => self.calls.push(*call),
-                _ => {}
-            }
-        }
-    }
+    requests: Requests,
 }
 
 impl Simulation {
@@ -66,8 +50,7 @@ impl Simulation {
             engines: Vec::new(),
             leader: 0,
             term: 0,
-            requested_probes: BTreeSet::new(),
-            calls: Vec::new(),
+            requests: Requests::default(),
             second: None,
             referee: Referee::default(),
         };
@@ -88,7 +71,7 @@ impl Simulation {
     }
 
     fn now(&self) -> Now {
-        Now { mono: MonoTime((self.time + 1_000) * 1_000_000), wall: WallTime(START_WALL_MS + self.time as i64) }
+        now_at(self.time)
     }
 
     /// Creates an engine from the journal as it is stored.
@@ -113,8 +96,7 @@ impl Simulation {
             records: self.records.clone(),
             violation: None,
             engines: self.engines.iter().map(copy).collect(),
-            requested_probes: self.requested_probes.clone(),
-            calls: self.calls.clone(),
+            requests: self.requests.clone(),
             second: None,
             referee: Referee::default(),
             ..*self
@@ -160,7 +142,7 @@ impl Simulation {
     pub fn start_second_daemon(&mut self) {
         let mut engine = Engine::new(self.setup.settings(2), &[], self.now()).expect("no records");
         drop(engine.begin(self.now(), "test"));
-        self.second = Some(SecondDaemon { engine, requested_probes: BTreeSet::new(), calls: Vec::new() });
+        self.second = Some(SecondDaemon { engine, requests: Requests::default() });
     }
 
     pub fn stop_second_daemon(&mut self) {
@@ -181,7 +163,7 @@ impl Simulation {
 
     /// Lets every second call in flight reach its target. No outcome comes back.
     fn lose_calls(&mut self) {
-        for call in std::mem::take(&mut self.calls).iter().filter(|call| call.call.0.is_multiple_of(2)) {
+        for call in std::mem::take(&mut self.requests.calls).iter().filter(|call| call.call.0.is_multiple_of(2)) {
             self.perform(Daemon::First, call);
         }
         self.referee.restart_clocks();
@@ -215,12 +197,12 @@ impl Simulation {
     pub fn tick(&mut self) {
         self.time += TICK_MS;
         self.world.advance(self.time);
-        let (now, requested) = (self.now(), std::mem::take(&mut self.requested_probes));
+        let (now, requested) = (self.now(), std::mem::take(&mut self.requests.probes));
         for event in self.probe(Daemon::First, &requested) {
             self.engines.iter_mut().for_each(|engine| engine.ingest(now, event.clone()));
         }
         // A call takes one step of time, so that the world can change between two phases.
-        let calls = std::mem::take(&mut self.calls);
+        let calls = std::mem::take(&mut self.requests.calls);
         for member in 0..self.engines.len() {
             let engine = &mut self.engines[member];
             if engine.is_pending() || engine.next_wake().is_some_and(|wake| wake <= now.mono) {
@@ -256,14 +238,14 @@ impl Simulation {
     fn tick_second_daemon(&mut self) {
         let now = self.now();
         let Some(second) = &mut self.second else { return };
-        let (requested, calls) = (std::mem::take(&mut second.requested_probes), std::mem::take(&mut second.calls));
+        let Requests { probes: requested, calls } = std::mem::take(&mut second.requests);
         let mut events = self.probe(Daemon::Second, &requested);
         for call in calls {
             events.push(Event::Outcome { call: call.call, outcome: self.perform(Daemon::Second, &call) });
         }
         let Some(second) = &mut self.second else { return };
         events.into_iter().for_each(|event| second.engine.ingest(now, event));
-        second.send(now, Event::Tick);
+        second.engine.handle(now, Event::Tick).into_iter().for_each(|effect| second.requests.add(effect));
     }
 
     fn judge(&mut self, daemon: Daemon, check: impl FnOnce(&mut Referee, Scene<'_>) -> Result<(), Violation>) {
@@ -322,10 +304,8 @@ impl Simulation {
                     self.record(check_no_doubt(&notice));
                     self.notices.push(notice);
                 }
-                Effect::ProbeNow(probe) => drop(self.requested_probes.insert(probe)),
-                Effect::Call(call) => self.calls.push(*call),
                 Effect::Reply(answer) => reply = Some(answer),
-                _ => {}
+                other => self.requests.add(other),
             }
         }
         reply

@@ -10,7 +10,7 @@ use super::commands::{every_command, start_maintenance};
 use super::setup::{REGIONS, Setup, Standby};
 use super::simulation::Simulation;
 use super::world::Partition;
-use crate::rng::Rng;
+use crate::support::rng::Rng;
 use crate::{SEEDS, env_number, parallel};
 
 const EVENTS_PER_SEED: usize = 10;

@@ -1,4 +1,4 @@
-//! A SplitMix64 generator, so that the seed alone determines a simulation.
+//! A SplitMix64 generator, so that the seed alone determines a seeded test.
 
 #[derive(Clone, Debug)]
 pub struct Rng(u64);
@@ -6,6 +6,11 @@ pub struct Rng(u64);
 impl Rng {
     pub fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5851_f42d_4c95_7f2d)
+    }
+
+    /// Creates a generator without scrambling the seed.
+    pub fn from_state(state: u64) -> Self {
+        Self(state)
     }
 
     pub fn next(&mut self) -> u64 {
