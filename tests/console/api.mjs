@@ -44,14 +44,19 @@ let events = "";
 const stream = (await get("/v1/events", bearer(operator))).on("data", (more) => (events += more));
 broken.add("/api").add("/scale-api");
 await linkOf("alice");
-assert.match((await remote("status", operator)).out, /Fail over to us-west-2\?/);
+// A daemon that gets no CPU for a moment drops its votes. It withdraws the question, aborts a run that has changed
+// nothing yet, and then asks again.
+await until("the question", async () => (await remote("status", operator)).out.includes("Fail over to us-west-2?"));
 assert.equal((await remote("ack", "", { FAILOVERD_CERTIFICATE_FILE: `${dir}/robot.pem` })).code, 0);
-assert.equal((await remote("approve --yes", operator)).code, 3);
-const approved = remote("approve --yes", approver);
-await until("the stopped run", () => /event: run\n.*"parked"/.test(events));
+await until("the refusal of an operator", async () => (await remote("approve --yes", operator)).code === 3);
+let approvals = 0;
+await until("the stopped run", async () => {
+  if ((await remote("approve --yes", approver)).code === 0) approvals += 1;
+  return /event: run\n.*"parked"/.test(events);
+});
 broken.delete("/scale-api");
 assert.equal((await remote("step retry scale-api", operator)).code, 0);
-assert.equal((await approved).code, 0);
+assert(approvals > 0);
 await until("the end of the run", () => /event: run\n.*"result":"done"/.test(events));
 assert.match(events, /^event: status\n.*event: probe\n.*event: scenario\n/s);
 await cli("readiness --now");
@@ -62,7 +67,8 @@ assert.deepEqual(await new Validator().validate(structuredClone(document)), { va
 const ajv = new (require("ajv/dist/2020"))({ strict: false, validateFormats: false });
 const [run] = await json(await get("/v1/runs?limit=1", bearer(operator)));
 assert.equal(run.steps.find(({ name }) => name === "scale-api").estimate_seconds, 40);
-assert.deepEqual(await json(await get(`/v1/runs?before=${run.id}`, bearer(operator))), []);
+const earlier = await json(await get(`/v1/runs?before=${run.id}`, bearer(operator)));
+assert.deepEqual(earlier.filter(({ result }) => result !== "aborted"), []);
 let validated = 0;
 for (const [path, methods] of Object.entries(document.paths)) {
   const schema = methods.get?.responses[200].content["application/json"]?.schema;

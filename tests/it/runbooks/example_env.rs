@@ -23,6 +23,8 @@ use crate::fleet::kube::Kube;
 use crate::fleet::process::{Failoverd, ProcessOutput, RunningProcess};
 use crate::fleet::{eventually, scratch_dir};
 
+/// The reason with which the daemon aborts a run after it got no CPU for a moment.
+const STALLED: &str = "the loop stalled before the first change";
 /// Upper bound for any wait in these tests on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(100);
 /// The directories in which the examples keep their secrets and state.
@@ -301,7 +303,7 @@ impl ExampleEnv {
         })
         .await?
         .map_err(anyhow::Error::msg)?;
-        let finished = self.wait_for_run().await?;
+        let finished = self.wait_for_next_run().await?;
         ensure!(finished.run.plan.as_str() == plan, "the run is of {}", finished.run.plan);
         Ok(finished)
     }
@@ -311,7 +313,7 @@ impl ExampleEnv {
     pub async fn approve(&mut self, scenario: &str) -> Result<FinishedRun> {
         for _ in 0..5 {
             match self.approve_once(scenario).await {
-                Err(reason) if reason.to_string().contains("the loop stalled before the first change") => {}
+                Err(reason) if reason.to_string().contains(STALLED) => {}
                 other => return other,
             }
         }
@@ -338,11 +340,22 @@ impl ExampleEnv {
         })
         .await?;
         self.run_ok(&["approve", "--yes"]).await?;
-        self.wait_for_run().await
+        self.wait_for_next_run().await
+    }
+
+    /// Waits for a run that the daemon starts by itself. One that a stall aborts is followed by another.
+    pub async fn wait_for_run(&mut self) -> Result<FinishedRun> {
+        for _ in 0..5 {
+            match self.wait_for_next_run().await {
+                Err(reason) if reason.to_string().contains(STALLED) => {}
+                other => return other,
+            }
+        }
+        bail!("five runs were given up: the machine is too loaded for this test")
     }
 
     /// Waits for the next run to succeed, and responds to its prompts.
-    pub async fn wait_for_run(&mut self) -> Result<FinishedRun> {
+    async fn wait_for_next_run(&mut self) -> Result<FinishedRun> {
         let client = self.client()?;
         let deadline = tokio::time::Instant::now() + TIMEOUT;
         let mut prompted = BTreeSet::new();

@@ -9,7 +9,7 @@ use kernel::report::view::StepStateView::{Failed, Parked, Skipped};
 use kube::Api;
 use serde_json::Value;
 
-use super::example_env::{ExampleEnv, FinishedRun, assert_done_except};
+use super::example_env::{ExampleEnv, assert_done_except};
 use super::external::{create_db_at_port, install_script, jsonpath, kubectl, psql, psql_with, upload_backup};
 use crate::fleet::aws::moto::{Fault, FaultKind, Moto};
 use crate::fleet::eventually;
@@ -147,17 +147,6 @@ impl Company {
     }
 }
 
-/// Waits for a run that the daemon starts by itself. On a loaded machine the event loop may stall; the daemon then
-/// aborts the run before its first change, and starts another.
-async fn automatic_run(example: &mut ExampleEnv) -> Result<FinishedRun> {
-    loop {
-        match example.wait_for_run().await {
-            Err(reason) if reason.to_string().contains("the loop stalled before the first change") => {}
-            other => return other,
-        }
-    }
-}
-
 /// Installs the example's script. There is no kubelet with logs here, so `echo` stands in for kubectl.
 fn install_triage(example: &ExampleEnv) -> Result<()> {
     let script = include_str!("../../../config/examples/regional-failover/triage.sh");
@@ -202,7 +191,7 @@ async fn region_fails_over_to_a_real_api_server() -> Result<()> {
     company.api.set(Some(MockResponse::status(503)));
     drop(old);
     company.db.kill9();
-    let (finished, moved) = tokio::join!(automatic_run(&mut company.example), async {
+    let (finished, moved) = tokio::join!(company.example.wait_for_run(), async {
         let is_moved = async || {
             ensure!(dns.dig("api.insights.example", "A").await? == ["127.0.0.2"], "not yet");
             anyhow::Ok(())
@@ -322,7 +311,7 @@ async fn service_follows_its_database_there_and_back() -> Result<()> {
     let _daemon = company.example.start().await?;
 
     company.db.kill9();
-    automatic_run(&mut company.example).await?;
+    company.example.wait_for_run().await?;
     assert_eq!(dns.dig("api.insights.example", "A").await?, ["127.0.0.2"]);
     assert_eq!(env_var(&fetch_deployment(&west).await?, "POSTGRES_HOST").as_deref(), Some(REPLICA));
     psql(&company.standby.url(), "INSERT INTO audit_log VALUES ('companies', 'INSERT', now())")?;
@@ -335,7 +324,7 @@ async fn service_follows_its_database_there_and_back() -> Result<()> {
     company.example.wait_for_standby("insights", WEST).await?;
 
     company.standby.kill9();
-    automatic_run(&mut company.example).await?;
+    company.example.wait_for_run().await?;
     assert_eq!(dns.dig("api.insights.example", "A").await?, ["127.0.0.1"]);
     assert_eq!(env_var(&fetch_deployment(&east).await?, "POSTGRES_HOST").as_deref(), Some(PRIMARY));
     assert_eq!(psql(&company.db.url(), "SELECT count(*), pg_is_in_recovery() FROM audit_log")?, "1|f");
@@ -360,7 +349,7 @@ async fn replica_is_not_promoted_beside_a_healthy_primary() -> Result<()> {
     drop(old);
     company.wait_for_probe("cluster", Health::Down).await?;
     company.api.set(Some(MockResponse::status(503)));
-    let stop = automatic_run(&mut company.example).await.err().context("the run stops")?.to_string();
+    let stop = company.example.wait_for_run().await.err().context("the run stops")?.to_string();
     ensure!(stop.starts_with("promote-rds is parked") && stop.contains("still accepts writes"), "{stop}");
     assert_eq!(psql(&company.standby.url(), "SELECT pg_is_in_recovery()")?, "t");
     Ok(())
