@@ -11,6 +11,7 @@ use crate::vantage::serve::{LazyTlsStream, TlsSource};
 
 /// Information about the peer of a connection.
 #[derive(Clone, Debug)]
+#[doc(hidden)]
 pub struct Connection {
     pub(super) address: IpAddr,
     /// The common name of the client certificate, if the handshake verified one.

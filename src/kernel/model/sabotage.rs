@@ -66,6 +66,7 @@ impl Sabotage {
 /// A bug that makes the daemon harm a service that works.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[doc(hidden)]
 pub enum Harm {
     /// The stored roles alone decide which side is fenced.
     StoredStateFences,
@@ -117,6 +118,7 @@ pub(crate) const fn is_broken(_: Sabotage) -> bool {
 
 /// Enables only the given harm on this thread, or none.
 #[cfg(feature = "sabotage")]
+#[doc(hidden)]
 pub fn cause_only(harm: Option<Harm>) {
     CAUSED.set(harm);
 }

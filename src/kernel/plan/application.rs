@@ -42,6 +42,7 @@ pub(crate) fn required_application<'a>(
 
 /// True if nothing runs in the scenario's target until its plan grows it. No probe can tell such a standby from a lost
 /// region.
+#[doc(hidden)]
 pub fn is_pilot_light(settings: &Settings, scenario: &ScenarioSettings) -> bool {
     let mut steps = scenario.plan.iter().filter_map(|plan| settings.plan(plan)).flat_map(|plan| &plan.steps);
     scenario.replication.is_empty()

@@ -45,6 +45,7 @@ pub fn home_region(settings: &Settings, scenario: &ScenarioSettings) -> Option<R
 
 /// Returns the region that a scenario's plan takes the service out of. `None` if it repairs the service where it is, or
 /// if the probes do not show the regions.
+#[doc(hidden)]
 pub fn left_region(settings: &Settings, scenario: &ScenarioSettings) -> Option<RegionName> {
     let home = home_region(settings, scenario)?;
     let leaves = scenario.failback_after.is_some() || target_region(settings, scenario)? != home;

@@ -7,6 +7,7 @@ use crate::model::{FailureDomain, OnSilentWitnesses, Settings, VantageId};
 /// The locations that the engine's settings lack. No decision depends on them: they only judge protection.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
+#[doc(hidden)]
 pub struct Layout {
     /// The daemons that can lead. Empty without a cluster.
     pub members: BTreeSet<VantageId>,
@@ -35,6 +36,7 @@ impl Site {
 }
 
 /// True if a failure domain is this region or zone, or a zone of this region (`us-east-1a`).
+#[doc(hidden)]
 pub fn is_in(domain: &FailureDomain, place: &str) -> bool {
     let suffix = domain.as_str().strip_prefix(place);
     suffix.is_some_and(|suffix| suffix.len() < 2 && suffix.bytes().all(|byte| byte.is_ascii_lowercase()))
@@ -43,6 +45,7 @@ pub fn is_in(domain: &FailureDomain, place: &str) -> bool {
 /// What would be missing for a decision after the loss of a region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[doc(hidden)]
 pub enum Shortfall {
     /// No daemon is left.
     #[error("no daemon would be left to act")]

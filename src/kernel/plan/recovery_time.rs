@@ -107,6 +107,7 @@ const DNS_ACTIONS: [&str; 5] =
 const ASSUMED_TTL: Duration = Duration::from_secs(60);
 
 /// Returns the time after the end of a plan for which resolvers may still send clients to the old address.
+#[doc(hidden)]
 pub fn resolver_time(plan: &Plan) -> Duration {
     let remaining = |step: &Step| {
         let ttl = record_ttl(step)?;
@@ -122,6 +123,7 @@ pub fn resolver_time(plan: &Plan) -> Duration {
 }
 
 /// Returns the [`resolver_time`] of a scenario's plan.
+#[doc(hidden)]
 pub fn resolver_time_of(settings: &Settings, scenario: &ScenarioSettings) -> Duration {
     scenario.plan.as_ref().and_then(|plan| settings.plan(plan)).map(resolver_time).unwrap_or_default()
 }

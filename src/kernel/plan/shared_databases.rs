@@ -8,6 +8,7 @@ use crate::plan::moves::moves;
 
 /// The groups of services with `regions` whose failovers promote the same server, directly or through a third service.
 #[derive(Debug, Default)]
+#[doc(hidden)]
 pub struct SharedDatabases {
     groups: Vec<Vec<ServiceName>>,
     members: HashMap<ServiceName, Member>,

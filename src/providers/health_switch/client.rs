@@ -71,6 +71,7 @@ pub fn is_valid_name(name: &str) -> bool {
 }
 
 /// Returns the file that holds the state of a switch, once a run has set it.
+#[doc(hidden)]
 pub fn switch_path(directory: &Path, name: &str) -> PathBuf {
     directory.join(format!("{name}.json"))
 }

@@ -20,6 +20,7 @@ use crate::model::{Notice, NoticeKind, Now, Settings};
 
 /// The summaries that are being collected.
 #[derive(Debug, Default)]
+#[doc(hidden)]
 pub struct Summaries {
     outages: Outages,
     returns: Returns,

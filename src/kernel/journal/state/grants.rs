@@ -54,6 +54,7 @@ impl Grants {
 }
 
 /// True if the entry needs the third journal format, which adds skipped epochs.
+#[doc(hidden)]
 pub fn needs_third_format(entry: &Entry) -> bool {
     matches!(StateChange::decode(entry), Ok(Some(StateChange::Roles(RoleChange::EpochsSkipped { .. }))))
 }

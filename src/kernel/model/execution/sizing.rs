@@ -8,9 +8,11 @@ use serde::{Deserialize, Serialize};
 use crate::model::ids::{RegionName, ServiceName};
 
 /// The parameter of a drain or a restore that holds the load of each serving region, in percent of its normal load.
+#[doc(hidden)]
 pub const LOAD_PARAMETER: &str = "load_percent";
 
 /// Returns the load of each of `serving` regions, in percent of its load while all `regions` serve.
+#[doc(hidden)]
 pub fn load_percent(regions: usize, serving: usize) -> usize {
     (100 * regions).div_ceil(serving.max(1))
 }
@@ -18,6 +20,7 @@ pub fn load_percent(regions: usize, serving: usize) -> usize {
 /// The part that a step has in giving a region its size.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[doc(hidden)]
 pub struct Sizing {
     /// What the step does.
     pub change: SizeChange,
@@ -36,6 +39,7 @@ impl Sizing {
 /// A change of a region's compute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[doc(hidden)]
 pub enum SizeChange {
     /// Adds the capacity for the region's load.
     Grow,

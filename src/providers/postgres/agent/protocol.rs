@@ -15,20 +15,25 @@ use crate::sdk::rejoin::receipt::Receipt;
 pub const PATH: &str = "/v1/agent";
 
 /// The response header with the highest epoch that the agent or its server holds.
+#[doc(hidden)]
 pub const EPOCH_HEADER: &str = "failoverd-epoch";
 
 /// The request header that is `true` if the caller is in mode `alert-only` for the service.
+#[doc(hidden)]
 pub const ALERT_ONLY_HEADER: &str = "failoverd-alert-only";
 
 /// The response header that is `true` while a fenced server is being restarted in recovery.
+#[doc(hidden)]
 pub const RESTARTING_HEADER: &str = "failoverd-restarting";
 
 /// The path that answers a request for the status with the [`Checks`]. Earlier releases do not have it.
+#[doc(hidden)]
 pub const CHECKS_PATH: &str = "/v1/agent/checks";
 
 /// What the agent finds when it tries, without changing anything, what a rejoin needs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
+#[doc(hidden)]
 pub struct Checks {
     /// For each peer that has one, the reason that the server could not become its standby.
     pub(crate) problems: BTreeMap<String, String>,

@@ -14,6 +14,7 @@ struct Reporter {
 }
 
 /// Runs `work`, and passes each change of its progress to `send`.
+#[doc(hidden)]
 pub async fn with_progress<T>(send: impl Fn(String) + Send + 'static, work: impl Future<Output = T>) -> T {
     REPORTER.scope(Reporter { send: Box::new(send), last: RefCell::default() }, work).await
 }

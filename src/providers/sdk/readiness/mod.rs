@@ -14,9 +14,11 @@ use crate::sdk::traits::ReadyContext;
 use kernel::model::{Aspect, Finding};
 
 /// The fact of a finding that holds the name under which `readiness.accepts` accepts its problem.
+#[doc(hidden)]
 pub const ACCEPT_AS: &str = "accept as";
 
 /// The fact of a finding that names a customer-managed KMS key, on which the step needs its key permissions.
+#[doc(hidden)]
 pub const CUSTOMER_KEY: &str = "customer-managed key";
 
 /// Creates the finding for a problem that does not stop the step, and that an operator may accept under `name`.

@@ -50,6 +50,7 @@ pub(crate) trait MarkSession: Send {
 }
 
 /// The identity of a daemon, and the servers that it marks.
+#[doc(hidden)]
 pub struct Marker {
     /// The mark as of `started`.
     first: Mark,
@@ -138,6 +139,7 @@ struct Link {
 }
 
 /// A database probe that also reports the other daemons on its servers, while it is marking them.
+#[doc(hidden)]
 pub struct MarkingProbe {
     probe: Arc<dyn AnyProbe>,
     links: Vec<Arc<Link>>,
