@@ -59,9 +59,12 @@ impl Claim {
         let request = notice.approval.as_ref();
         let needs_operator =
             matches!(notice.kind, NoticeKind::Holding | NoticeKind::RunParked | NoticeKind::ApprovalAsked);
+        if !needs_operator && request.is_none() {
+            return None;
+        }
         Some(Self {
             person: person.to_owned(),
-            incident: notice.incident.clone().filter(|_| needs_operator || request.is_some())?,
+            incident: notice.incident.clone()?,
             plan_hash: request.map(|request| request.plan_hash.clone()),
             epoch: request.map(|request| request.epoch),
             until: request.map_or(notice.at + DEFAULT_LINK_TTL, |request| request.until),

@@ -124,7 +124,10 @@ impl TestFile {
             report.error("no_test", &root, message, "write tests as `[[test]]` with `name`, `given` and `expect`");
         }
         let diagnostics = report.finish();
-        let Some(raw) = raw.filter(|_| !diagnostics.has_errors()) else { return Err(diagnostics) };
+        let raw = match raw {
+            Some(raw) if !diagnostics.has_errors() => raw,
+            _ => return Err(diagnostics),
+        };
         let line_ends = text.match_indices('\n').map(|(offset, _)| offset).collect();
         Ok(Self { path: path.to_owned(), layers, raw, line_ends })
     }

@@ -130,8 +130,11 @@ fn recovery(cx: &Inputs<'_>) -> Figure {
     let times = RecoveryTimes::new(cx);
     let alone = cx.services.iter().filter_map(|service| Some((service.name, times.of(service)?, service.scenario.rto)));
     // When a whole region is lost, a service also waits for those that it depends on.
-    let outlooks = cx.snapshot.evidence.iter().flat_map(|evidence| &evidence.regions).filter(|_| cx.is_overview());
-    let together = outlooks.filter_map(|outlook| {
+    let outlooks = match &cx.snapshot.evidence {
+        Some(evidence) if cx.is_overview() => evidence.regions.as_slice(),
+        _ => &[],
+    };
+    let together = outlooks.iter().filter_map(|outlook| {
         let tightest = &outlook.tightest;
         Some((cx.fleet.of_scenario(&tightest.scenario)?.name, tightest.back, tightest.rto))
     });

@@ -76,8 +76,10 @@ pub(super) struct Count {
 /// Counts the services in each state. This is also the key of the map.
 pub(super) fn counts(cx: &Inputs<'_>) -> Vec<Count> {
     let mut counts: BTreeMap<State, usize> = BTreeMap::new();
-    for service in cx.services.iter().filter(|_| cx.services.len() > 1) {
-        *counts.entry(service.state).or_default() += 1;
+    if cx.services.len() > 1 {
+        for service in &cx.services {
+            *counts.entry(service.state).or_default() += 1;
+        }
     }
     counts.into_iter().map(|(state, count)| Count { state, tone: state.tone(), label: state.label(), count }).collect()
 }
@@ -243,12 +245,12 @@ fn tile(cx: &Inputs<'_>, service: &Service<'_>) -> Tile {
 /// Returns the outline of a service in a region where it does not run, if it could run there or has left it.
 fn standby_tile(cx: &Inputs<'_>, service: &Service<'_>, region: Option<&RegionName>, is_pair: bool) -> Option<Tile> {
     let scenario = service.scenario;
-    let ready = |is_target: bool| match scenario.predicted_loss.filter(|_| is_target) {
-        Some(lag) if scenario.rpo.is_some_and(|rpo| lag > rpo) => {
+    let ready = |is_target: bool| match scenario.predicted_loss {
+        Some(lag) if is_target && scenario.rpo.is_some_and(|rpo| lag > rpo) => {
             (Tone::Bad, format!("lag {}", format_span(lag.get())))
         }
-        Some(lag) => (Tone::Plain, format!("lag {}", format_span(lag.get()))),
-        None => (Tone::Plain, "standby".to_owned()),
+        Some(lag) if is_target => (Tone::Plain, format!("lag {}", format_span(lag.get()))),
+        _ => (Tone::Plain, "standby".to_owned()),
     };
     let (tone, label) = match service.placement {
         Some(placement) => match placement.standbys.iter().find(|standby| Some(&standby.region) == region)?.state {

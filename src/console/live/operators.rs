@@ -163,9 +163,14 @@ pub(super) fn blocked(cx: &Inputs<'_>) -> Vec<Line> {
 /// Returns the reasons that services could not be failed over now. An outage on the page has priority.
 pub(super) fn unprotected(cx: &Inputs<'_>) -> Vec<Line> {
     let is_quiet = cx.target.incident.is_none() && cx.services.iter().all(|service| !service.is_down);
-    let up = cx.services.iter().filter(|_| is_quiet);
+    if !is_quiet {
+        return Vec::new();
+    }
     merge_alike(
-        up.filter_map(|service| Some((Tone::Warn, service.name, service.unprotected?.detail.clone()))).collect(),
+        cx.services
+            .iter()
+            .filter_map(|service| Some((Tone::Warn, service.name, service.unprotected?.detail.clone())))
+            .collect(),
     )
 }
 

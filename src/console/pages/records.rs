@@ -275,8 +275,9 @@ pub(in crate::console) async fn backtest(State(console): Shared, _signed_in: Vis
     };
     let status = Arc::clone(&console.parts.handle.watch().borrow());
     let is_busy = status.run.is_some() || status.scenarios.iter().any(|scenario| scenario.incident.is_some());
-    let Some(options) = console.parts.configuration.clone().filter(|_| !is_busy) else {
-        return unavailable("The daemon runs no backtest during an incident or a run");
+    let options = match console.parts.configuration.clone() {
+        Some(options) if !is_busy => options,
+        _ => return unavailable("The daemon runs no backtest during an incident or a run"),
     };
     match console.backtests.page(options, || console.now()).await {
         Ok(page) => render::document(&page),

@@ -121,9 +121,10 @@ pub(crate) fn outage_notices(inputs: NotifyInputs<'_>, now: Now) -> Vec<Notice> 
 /// Returns the outages that have open incidents.
 fn outages(inputs: NotifyInputs<'_>) -> impl Iterator<Item = Outage<'_>> {
     let mut outages: BTreeMap<&IncidentId, Vec<&Incident>> = BTreeMap::new();
-    let candidates = inputs.ledger.open_incidents().filter(|_| !inputs.settings.public_routes.is_empty());
-    for incident in candidates.filter(|incident| is_public(inputs.settings, incident)) {
-        outages.entry(incident.outage_id()).or_default().push(incident);
+    if !inputs.settings.public_routes.is_empty() {
+        for incident in inputs.ledger.open_incidents().filter(|incident| is_public(inputs.settings, incident)) {
+            outages.entry(incident.outage_id()).or_default().push(incident);
+        }
     }
     outages.into_values().filter_map(move |open| {
         // The newest incident shows whether a new outage has started since the last resolution.

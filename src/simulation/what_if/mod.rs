@@ -143,9 +143,12 @@ fn lose_daemon(model: &Model, mut settings: Settings) -> Vec<Finding> {
     let (lost, stores) = (settings.name.clone(), &model.layout.stores);
     let has_majority = stores.len() > 2 || stores.iter().all(|store| store.name != lost.as_str());
     let successor = settings.witnesses.iter_mut().find(|other| model.layout.members.contains(&other.name));
-    let Some(successor) = successor.filter(|_| has_majority) else {
-        let alarm = if model.has_heartbeat { "its heartbeat stops" } else { "no [heartbeat] reports that" };
-        return vec![finding(Judgement::NotCovered, format!("nothing fails over until it is back, and {alarm}"))];
+    let successor = match successor {
+        Some(successor) if has_majority => successor,
+        _ => {
+            let alarm = if model.has_heartbeat { "its heartbeat stops" } else { "no [heartbeat] reports that" };
+            return vec![finding(Judgement::NotCovered, format!("nothing fails over until it is back, and {alarm}"))];
+        }
     };
     std::mem::swap(&mut successor.name, &mut settings.name);
     std::mem::swap(&mut successor.domain, &mut settings.domain);

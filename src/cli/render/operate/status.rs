@@ -94,8 +94,10 @@ fn render_protection(view: &StatusView, style: &Style, max_rows: usize) -> Strin
     let (tone, first) = if down.is_empty() { (tone, first) } else { (Tone::Bad, format!("DOWN: {down}; {first}")) };
     let mut text = format!("{}\n", style.paint(tone, &sanitize(&first)));
     let shown = max_incidents(max_rows);
-    for entry in unprotected.iter().take(shown).filter(|_| view.protection.len() > 1) {
-        let _ = writeln!(text, "  {}", sanitize(&entry.to_string()));
+    if view.protection.len() > 1 {
+        for entry in unprotected.iter().take(shown) {
+            let _ = writeln!(text, "  {}", sanitize(&entry.to_string()));
+        }
     }
     if let more @ 1.. = unprotected.len().saturating_sub(shown) {
         let _ = writeln!(text, "  and {more} more: `failoverd status --all`");

@@ -94,8 +94,9 @@ pub(crate) fn merge_directions(settings: &Settings, objectives: &[Objective]) ->
     by_service.retain(|_, directions| directions.windows(2).all(|pair| pair[0] == pair[1]));
     let mut shown = HashSet::new();
     let merged = rows().filter_map(|(scenario, objective)| {
-        let Some(directions) = by_service.get(&scenario.service).filter(|_| scenario.regions.is_some()) else {
-            return Some(objective.clone());
+        let directions = match by_service.get(&scenario.service) {
+            Some(directions) if scenario.regions.is_some() => directions,
+            _ => return Some(objective.clone()),
         };
         let name = format!("{}, {} directions", scenario.service, directions.len());
         shown.insert(&scenario.service).then(|| Objective { scenario: name.as_str().into(), ..objective.clone() })

@@ -27,9 +27,11 @@ pub fn validate(report: &mut Report<'_>, steps_at: &Path, plan: &Plan, outputs: 
             }
         }
         // `becomes`, in a step with an action, reads the outputs of that step itself.
-        for server in step.terms.roles.assigns.iter().filter(|_| step.work.action().is_none()) {
-            for (_, reference) in Reference::find_all(&server.address) {
-                validate_reference(report, &at.key("switch").key("host"), &reference, &predecessors, outputs);
+        if step.work.action().is_none() {
+            for server in &step.terms.roles.assigns {
+                for (_, reference) in Reference::find_all(&server.address) {
+                    validate_reference(report, &at.key("switch").key("host"), &reference, &predecessors, outputs);
+                }
             }
         }
         for value in step.terms.values.values() {

@@ -84,13 +84,16 @@ pub(crate) fn incident_view(settings: &Settings, ledger: &Ledger, incident: &Inc
         closed: incident.closed,
         acknowledged_by: incident.acknowledged_by.clone(),
         decision: incident.decision.clone(),
-        approval: incident.asked.as_ref().filter(|_| is_pending).map(|request| ApprovalView {
-            plan_hash: request.plan_hash.clone(),
-            epoch: request.epoch,
-            until: request.until,
-            needed,
-            given: counted.iter().map(|approval| display_name(&approval.by).to_owned()).collect(),
-        }),
+        approval: match &incident.asked {
+            Some(request) if is_pending => Some(ApprovalView {
+                plan_hash: request.plan_hash.clone(),
+                epoch: request.epoch,
+                until: request.until,
+                needed,
+                given: counted.iter().map(|approval| display_name(&approval.by).to_owned()).collect(),
+            }),
+            _ => None,
+        },
         run: incident.run.clone(),
         timeline: incident.timeline.iter().map(|(at, text)| TimelineView { at: *at, text: text.clone() }).collect(),
     }

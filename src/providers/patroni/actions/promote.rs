@@ -120,11 +120,10 @@ impl TryAction for Promote {
         }
         // Another member than the former standby leader may lead now.
         let has_primary = self.has_primary(&snapshot, deadline).await?;
-        let Some(leader) = snapshot.leader().filter(|_| has_primary) else {
-            return Ok(match snapshot.config.is_paused() {
-                true => Verified::Lost { reason: PAUSED.into() },
-                false => Verified::NotYet { evidence: "Patroni has not promoted a member yet".into() },
-            });
+        let leader = match snapshot.leader() {
+            Some(leader) if has_primary => leader,
+            _ if snapshot.config.is_paused() => return Ok(Verified::Lost { reason: PAUSED.into() }),
+            _ => return Ok(Verified::NotYet { evidence: "Patroni has not promoted a member yet".into() }),
         };
         let (url, session) = (self.client.connection_string(leader)?, self.client.connect(leader, deadline).await?);
         Ok(match prove_writable(context, ConnectParams { url: &url, ca_file: None }, &session, deadline).await? {

@@ -80,14 +80,14 @@ impl History {
 
     /// Compares this server with `master`, which must have been read later.
     pub(super) fn surplus_over(&self, master: &Self) -> Surplus {
-        let shared = self.spans().filter(|_| self.is_counting).find_map(|(id, end)| {
+        let shared = self.spans().find_map(|(id, end)| {
             master.spans().find(|(other, _)| *other == id).map(|(_, other_end)| (id, end.min(other_end)))
         });
         match shared {
-            Some((_, offset)) if offset >= self.offset => Surplus::Nothing,
-            Some((id, offset)) => Surplus::Tail { id: id.to_owned(), offset },
-            None if self.keys == 0 => Surplus::Nothing,
-            None => Surplus::Unknown,
+            Some((_, offset)) if self.is_counting && offset >= self.offset => Surplus::Nothing,
+            Some((id, offset)) if self.is_counting => Surplus::Tail { id: id.to_owned(), offset },
+            _ if self.keys == 0 => Surplus::Nothing,
+            _ => Surplus::Unknown,
         }
     }
 }
