@@ -32,10 +32,11 @@ build: ## The optimized binary: target/release/failoverd
 test: prepare-tests ## For each change: linters, unit and kernel tests, 1,000 seeds, and a round trip on each system
 	$(call phase,format,cargo fmt --all --check)
 	$(call phase,scripts,tests/lint/run.sh)
-	$(call side_by_side,quick)
+	@$(MAKE) test-daemon TIER=quick
+	$(call phase,seeds,SIM_SEEDS=1000 $(LINTED) cargo test $(CARGO_FLAGS) --test sim --quiet seeds_hold)
 
 test-long: prepare-tests ## The rest of what CI runs: the other tests on real servers, the whole simulator, the runbooks
-	$(call side_by_side,long)
+	$(side_by_side)
 	$(call phase,dependencies,tests/deny.sh)
 	$(call phase,documentation,$(LINTED) cargo test $(CARGO_FLAGS) --doc --quiet)
 
@@ -44,18 +45,18 @@ prepare-tests:
 	$(call phase,kubernetes,tests/fleet/kubernetes.sh >/dev/null)
 	@cargo fetch --locked --quiet --target "$$(rustc --print host-tuple)"
 
-# $(call side_by_side,tier): the simulator runs in virtual time, so it gets the CPU time that the others leave.
+# The simulator runs in virtual time, so it gets the CPU time that the others leave.
 define side_by_side
-@log=$$(mktemp); set -m; nice -n 19 $(MAKE) test-simulator TIER=$(1) >"$$log" 2>&1 & simulator=$$!; set +m; \
+@log=$$(mktemp); set -m; nice -n 19 $(MAKE) test-simulator >"$$log" 2>&1 & simulator=$$!; set +m; \
 trap 'kill -- -$$simulator 2>/dev/null || true; rm -f "$$log"' EXIT; failed=0; \
-$(MAKE) test-daemon TIER=$(1) || failed=$$?; wait $$simulator || failed=$$?; cat "$$log"; exit $$failed
+$(MAKE) test-daemon TIER=long || failed=$$?; wait $$simulator || failed=$$?; cat "$$log"; exit $$failed
 endef
 
-TIER := all
-test-simulator: ## Of both, the simulator
-	$(call phase,simulator,$(if $(filter quick,$(TIER)),SIM_SEEDS=1000 $(SIMULATOR) seeds_hold,SIM_SEEDS=10000 $(SIMULATOR)) --quiet)
+test-simulator: ## The whole simulator, on a kernel that it can break on purpose
+	$(call phase,simulator,SIM_SEEDS=10000 $(SIMULATOR) --quiet)
 
-test-daemon: ## Of both, the other tests
+TIER := all
+test-daemon: ## The other tests of both tiers
 	$(call phase,lint and build,$(HUGE_PAGES) $(LINTED) cargo test $(CARGO_FLAGS) --all-targets --no-run)
 	$(call phase,tests,$(RUN_TESTS))
 	@tests/it/slowest.py target/nextest/default/junit.xml
@@ -142,9 +143,9 @@ bench-runtime: ## CPU and memory of probes, and 10,000 services, each with its a
 	@cargo bench --locked --bench daemon -- runtime
 
 # It measures the binary of the `make build` that it times, so the benchmark itself is built like the tests, as in CI.
-bench-cost: ## The same table with the times of `make demo`, `make test` and `make build` from nothing (as root)
+bench-cost: ## The same table with the times of `make demo`, `make test` and `make build` from nothing (as root). PARTS="build size"
 	@tests/fleet/install.sh benches
-	@CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false $(LINTED) cargo test $(CARGO_FLAGS) --bench daemon -- test build runtime
+	@CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false $(LINTED) cargo test $(CARGO_FLAGS) --bench daemon -- $(or $(PARTS),test build runtime)
 
 clean: ## Remove what was built (not the caches in ~/.cache/failoverd)
 	@cargo clean

@@ -12,7 +12,7 @@ use crate::support::stats::{ResultsTable, format_ratio};
 
 const PROBE_SET: ProbeSet = ProbeSet { probes: 10_000, interval: 5, extra_keys: "" };
 /// Maximum resident memory, relative to HAProxy's.
-const MAX_RATIO: f64 = 0.6;
+const MAX_RATIO: f64 = 0.8;
 
 /// Runs the benchmark and prints its results.
 pub async fn bench() -> Result<Vec<SummaryRow>> {

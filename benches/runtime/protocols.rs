@@ -42,6 +42,8 @@ struct Protocol {
     /// The attempts that `failoverd` makes in a second, and the checks that the references make.
     rate: u64,
     reference_rate: u64,
+    /// The aim, as a multiple of the cheapest reference.
+    max_ratio: f64,
     note: &'static str,
 }
 
@@ -74,6 +76,7 @@ async fn bench_tls() -> Result<SummaryRow> {
         rate: PER_SECOND,
         // At the full rate, HAProxy's handshakes queue until all its checks time out.
         reference_rate: PER_SECOND / 5,
+        max_ratio: 1.0,
         note: "each makes a full handshake and verifies an ECDSA certificate.",
     })
     .await
@@ -91,6 +94,7 @@ async fn bench_dns() -> Result<SummaryRow> {
         ),
         rate: PER_SECOND,
         reference_rate: PER_SECOND,
+        max_ratio: 1.0,
         note: "HAProxy has no such check.",
     })
     .await
@@ -112,6 +116,7 @@ async fn bench_postgres() -> Result<SummaryRow> {
         // PostgreSQL starts a process for each connection, and does not keep up with more on two cores.
         rate: PER_SECOND / 5,
         reference_rate: PER_SECOND / 5,
+        max_ratio: 0.5,
         note: "failoverd logs in and reads role, position and lag; HAProxy stops at the request for a password.",
     })
     .await
@@ -128,6 +133,7 @@ async fn bench_redis() -> Result<SummaryRow> {
         blackbox: Some(format!("prober: tcp, tcp: {{ preferred_ip_protocol: ip4, {ping} }}")),
         rate: PER_SECOND,
         reference_rate: PER_SECOND,
+        max_ratio: 0.5,
         note: "failoverd also reads role and position; the others send PING.",
     })
     .await
@@ -150,7 +156,7 @@ async fn compare(protocol: Protocol) -> Result<SummaryRow> {
     let best = others.iter().flatten().min_by(|left, right| left.micros_per_probe.total_cmp(&right.micros_per_probe));
     let reference = best.map_or(("a reference", None), |best| (best.checker, Some(best.micros_per_probe)));
     let figure = format!("CPU per {} probe, {}/s", protocol.name, protocol.rate);
-    Ok(SummaryRow::relative(&figure, ours.micros_per_probe, reference, 1.0, format_micros))
+    Ok(SummaryRow::relative(&figure, ours.micros_per_probe, reference, protocol.max_ratio, format_micros))
 }
 
 fn interval_ms(per_second: u64) -> u64 {
