@@ -78,5 +78,9 @@ async fn compare(replica: Arc<Server>, source: Arc<Server>) -> Comparison {
         reused_gtids::compare(&mut replica, &mut source).await
     };
     let result = tokio::time::timeout_at(deadline.into(), comparison).await.unwrap_or(Err(ClientError::Timeout));
+    if let Err(error) = &result {
+        let (replica, source) = (&replica.address.host, &source.address.host);
+        tracing::warn!("the binary logs of {replica} and its source {source} were not compared: {error}");
+    }
     Comparison { begun_at, took: begun_at.elapsed(), result }
 }

@@ -18,7 +18,7 @@ static PRIMARIES: Mutex<BTreeMap<String, Weak<Server>>> = Mutex::new(BTreeMap::n
 /// A server as its probe last saw it.
 pub(super) struct Server {
     pub(super) executed: Gtids,
-    address: Address,
+    pub(super) address: Address,
     ip: IpAddr,
     id: String,
     uptime: Duration,
