@@ -24,6 +24,22 @@ MAX_SECONDS = 1500
 # Servers that are set up at the same moment would starve the probes of the other histories.
 STAGGER_SECONDS = 8
 STARTING = threading.Lock()
+# A saturated machine does not recover: probes time out, and are repeated sooner and on new connections.
+MIN_IDLE_CORES = 0.4
+MAX_WAITS = 8
+
+
+def idle_seconds() -> float:
+    """Returns the idle time of all cores together."""
+    return float(Path("/proc/uptime").read_text().split()[1])
+
+
+def wait_for_room() -> None:
+    for _ in range(MAX_WAITS):
+        before = idle_seconds()
+        time.sleep(STAGGER_SECONDS)
+        if idle_seconds() - before >= MIN_IDLE_CORES * STAGGER_SECONDS:
+            return
 
 
 def play(binary: Path, schedule: Schedule, folder: Path, has_daemon: bool = True) -> dict:
@@ -32,7 +48,7 @@ def play(binary: Path, schedule: Schedule, folder: Path, has_daemon: bool = True
     order = json.dumps({**dataclasses.asdict(schedule), "binary": str(binary.resolve()), "has_daemon": has_daemon})
     argv = [*ISOLATED, *REAPING, sys.executable, "-B", Path(__file__).resolve().with_name("history.py")]
     with STARTING:
-        time.sleep(STAGGER_SECONDS)
+        wait_for_room()
     try:
         ended = subprocess.run(
             argv, input=order, text=True, cwd=folder, capture_output=True, timeout=MAX_SECONDS, check=False

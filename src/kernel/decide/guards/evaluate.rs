@@ -36,7 +36,7 @@ const STAGES: [GuardStage; 12] = [
     |cx, index| vec![condition_guard(cx, index), startup_grace_guard(cx.inputs.monitor, cx.now)],
     |cx, index| vec![unless_approved(cx, flapping_guard(cx, index)), confirmation_guard(cx, index)],
     |cx, _| control_guard(cx).into_iter().collect(),
-    |cx, _| vec![Guard::new(GuardName::Replicas, replica_veto(cx.inputs.monitor, cx.now, cx.scenario))],
+    |cx, _| vec![Guard::new(GuardName::Replicas, replica_veto(cx.inputs, cx.now, cx.scenario))],
     correlation_guards,
     |cx, index| target_guards(cx, cx.inputs.decider.state(index).lacks_quorum),
     |cx, _| {

@@ -6,6 +6,8 @@
 
 use std::time::Duration;
 
+use crate::decide::context::Inputs;
+use crate::decide::roles::stored::active_legs;
 use crate::detect::monitor::Monitor;
 use crate::model::{HoldReason, Now, ReplicationPair, ScenarioSettings};
 
@@ -15,16 +17,36 @@ use crate::model::{HoldReason, Now, ReplicationPair, ScenarioSettings};
 const MAX_HEARTBEAT_AGE: Duration = Duration::from_secs(35);
 
 /// Returns a replica's veto, if the scenario enables `replica_veto`.
-pub(crate) fn replica_veto(monitor: &Monitor, now: Now, scenario: &ScenarioSettings) -> Option<HoldReason> {
+pub(crate) fn replica_veto(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> Option<HoldReason> {
     if !scenario.replica_veto {
         return None;
     }
     let required_down = scenario.when.down_probes();
-    let pairs = scenario
+    let mut pairs = scenario
         .replication
         .iter()
         .filter(|pair| pair.primary.as_ref().is_some_and(|primary| required_down.contains(primary)));
-    pairs.filter_map(|pair| pair_veto(monitor, now, pair)).next()
+    pairs.find_map(|pair| {
+        pair_veto(inputs.monitor, now, pair).or_else(|| other_region_veto(inputs, now, scenario, pair))
+    })
+}
+
+/// Returns the veto of a standby in a third region. Only one that is ahead of the target counts: the messages of any
+/// other may come from the target, and would block the failover for good.
+fn other_region_veto(
+    inputs: Inputs<'_>,
+    now: Now,
+    scenario: &ScenarioSettings,
+    target: &ReplicationPair,
+) -> Option<HoldReason> {
+    let monitor = inputs.monitor;
+    let legs = active_legs(inputs.settings, inputs, &scenario.service);
+    let standbys = legs.iter().filter(|leg| leg.scenario.replica_veto && leg.pending(inputs.ledger).is_none());
+    standbys
+        .flat_map(|leg| &leg.scenario.replication)
+        .filter(|pair| pair.primary == target.primary)
+        .filter(|pair| monitor.received_unseen(pair, now.mono) > monitor.received_unseen(target, now.mono))
+        .find_map(|pair| pair_veto(monitor, now, pair))
 }
 
 fn pair_veto(monitor: &Monitor, now: Now, pair: &ReplicationPair) -> Option<HoldReason> {

@@ -1,6 +1,7 @@
 //! Chooses the region that a service moves to: the one with the least loss, then the least time. One outage has one
 //! incident, which belongs to the scenario of that region.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use crate::decide::approval::authorization::current_authorization;
@@ -34,6 +35,8 @@ struct Rank {
     fitness: Fitness,
     loss: Duration,
     lost_bytes: u64,
+    /// The log that it has received since the primary was last seen, which no prediction covers.
+    unseen: Reverse<u64>,
     plan_time: Duration,
     /// The position of the region in `regions`.
     position: Option<usize>,
@@ -48,6 +51,7 @@ fn rank(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Rank {
     let plan = scenario.plan.as_ref().and_then(|plan| inputs.settings.plan(plan));
     let loss = inputs.monitor.predicted_loss(scenario, now.mono);
     let regions = placement(inputs.settings, leg.service()).map(|placement| &placement.regions);
+    let unseen = scenario.replication.iter().filter_map(|pair| inputs.monitor.received_unseen(pair, now.mono));
     Rank {
         fitness: match blocking {
             _ if !is_stale && Observed::new(inputs, now, leg).target() == Database::Writable => Fitness::Promoted,
@@ -57,6 +61,7 @@ fn rank(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Rank {
         },
         loss: loss.map_or(Duration::MAX, |loss| loss.map_or(Duration::ZERO, |(loss, _)| HumanDuration::get(loss))),
         lost_bytes: inputs.monitor.predicted_writes(scenario, now.mono).bytes.unwrap_or_default(),
+        unseen: Reverse(unseen.fold(0, u64::saturating_add)),
         plan_time: plan.map(|plan| plan_duration(inputs.ledger, plan)).unwrap_or_default(),
         position: regions.and_then(|regions| regions.iter().position(|region| *region == leg.pair.to)),
     }
@@ -131,7 +136,9 @@ pub(crate) fn reconsider_target(cx: &mut DecideContext<'_>, now: Now, legs: &[Le
     let Some(best) = best_triggered(inputs, now, legs).filter(|best| best.index != owner.index) else { return };
     let is_undecided = matches!(
         incident.decision,
-        None | Some(Decision::Hold(HoldReason::Confirming { .. } | HoldReason::RunActive { .. }))
+        None | Some(Decision::Hold(
+            HoldReason::Confirming { .. } | HoldReason::ReplicaStreams { .. } | HoldReason::RunActive { .. }
+        ))
     );
     if is_undecided || rank(inputs, now, best).fitness < rank(inputs, now, owner).fitness {
         take_over_incident(cx, now, best);

@@ -243,6 +243,17 @@ impl Monitor {
         Some(diverged_at.map(|since| last_write.since(since)).ok_or_else(unknown))
     }
 
+    /// Returns how much log a standby has beyond the last known position of a primary that is down. If that primary is
+    /// only out of the daemon's reach, this goes on growing.
+    pub(crate) fn received_unseen(&self, pair: &ReplicationPair, now: MonoTime) -> Option<u64> {
+        let index = self.index_of(pair.primary.as_ref()?)?;
+        self.down_since(index, now)?;
+        let (primary, standby) = (&self.detectors[index], self.detector(&pair.standby)?);
+        check_lineage(primary, standby).ok()?;
+        let (_, last_known) = primary.log_history.newest()?;
+        standby.received.as_ref()?.proven().checked_sub(last_known)
+    }
+
     /// True if the standby has every write that the primary had acknowledged at `since`.
     pub(crate) fn has_caught_up(&self, primary: &Detector, standby: &Detector, since: MonoTime) -> bool {
         let complete_until =

@@ -160,7 +160,7 @@ pub(crate) fn drive_precheck(cx: &mut RunContext<'_>, now: Now, driver: &mut Dri
 /// A replica may have received a message from the primary since the run started.
 fn replica_veto_reason(inputs: Inputs<'_>, now: Now, run: &RunId) -> Option<String> {
     let scenario = inputs.settings.scenario(&inputs.ledger.runs[run].scenario)?;
-    replica_veto(inputs.monitor, now, scenario).map(|reason| reason.to_string())
+    replica_veto(inputs, now, scenario).map(|reason| reason.to_string())
 }
 
 fn fail_precheck(cx: &mut RunContext<'_>, now: Now, driver: &Driver, reason: &str) -> bool {

@@ -210,3 +210,23 @@ fn promoted_target_is_not_given_up_for_a_primary_that_returns_with_less() {
 fn promotion_that_a_manager_enforces_is_finished() {
     old_side_returns_with_other_data(true).expect_protected(B);
 }
+
+#[test]
+fn third_region_that_still_receives_vetoes_the_failover_and_then_takes_over() {
+    const THIRD: usize = 2;
+    for is_third_fit in [true, false] {
+        let mut sim = Simulation::new(Setup { regions: 3, ..Setup::default() });
+        sim.world.reports_messages = true;
+        sim.world.is_broken[THIRD] = !is_third_fit;
+        sim.world.unreachable = Some(A);
+        // The preferred standby gets all that the daemon knows of or expects.
+        sim.run_for(2);
+        sim.world.server_mut(SHOP, B).is_cut_off = true;
+        sim.run_for(40);
+        assert!(sim.world.serves(SHOP, A) && sim.pages("received data") > 0, "{}", sim.trace());
+        sim.world.is_broken[THIRD] = false;
+        sim.run_for(10);
+        sim.world.is_up[A] = false;
+        sim.expect(30, |sim| sim.world.serves(SHOP, THIRD));
+    }
+}

@@ -124,6 +124,10 @@ pub struct World {
     pub counts_keys: bool,
     /// True if a standby checks only that its source has as many writes, as in MySQL.
     pub compares_only_positions: bool,
+    /// A region that the first daemon cannot reach, although the other regions can.
+    pub unreachable: Option<usize>,
+    /// True if a standby reports the age of its last message.
+    pub reports_messages: bool,
     now: u64,
     histories: u64,
 }
@@ -155,6 +159,8 @@ impl World {
             shares_database: false,
             has_manager: false,
             counts_keys: true,
+            unreachable: None,
+            reports_messages: false,
             compares_only_positions: false,
             now: 0,
             histories: 0,
@@ -186,6 +192,7 @@ impl World {
 
     pub fn reaches(&self, daemon: Daemon, region: usize) -> bool {
         match daemon {
+            Daemon::First if self.unreachable == Some(region) => false,
             Daemon::First => self.reaches_traffic(daemon) && self.partition != Some(Partition::Region(region)),
             Daemon::Second => self.are_linked(0, region),
         }
@@ -345,6 +352,9 @@ impl World {
             }
             if self.has_diverged(service, region) {
                 facts.set_flag(Facts::DIVERGED);
+            }
+            if self.reports_messages && facts.streaming == Some(true) {
+                facts.last_message = Some(Duration::ZERO);
             }
             if self.has_manager {
                 facts.set_flag(Facts::PROMOTION_IS_FINAL);
