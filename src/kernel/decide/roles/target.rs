@@ -10,6 +10,7 @@ use crate::decide::guards::guard::{GuardContext, GuardName};
 use crate::decide::guards::target::target_guards;
 use crate::decide::placement::state::Database;
 use crate::decide::policy::{plan_duration, time_to_decide};
+use crate::decide::replication::replica_veto::replica_veto;
 use crate::decide::roles::fault::is_application_failure;
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::stored::{Leg, active_legs, placement};
@@ -121,8 +122,8 @@ pub(crate) fn is_spare(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, truth: Truth)
     owner.is_some_and(|owner| owner.index != leg.index)
 }
 
-/// Passes the service's incident to a better target. A smaller loss counts only at the end of the confirmation; later,
-/// the target changes only for a fitter one, so that an approval request stays valid.
+/// Passes the service's incident to a better target. A smaller loss counts only at the end of the confirmation or of
+/// a veto; later, the target changes only for a fitter one, so that an approval request stays valid.
 pub(crate) fn reconsider_target(cx: &mut DecideContext<'_>, now: Now, legs: &[Leg<'_>]) {
     let inputs = cx.inputs();
     if legs.len() < 2 {
@@ -134,12 +135,12 @@ pub(crate) fn reconsider_target(cx: &mut DecideContext<'_>, now: Now, legs: &[Le
         return;
     }
     let Some(best) = best_triggered(inputs, now, legs).filter(|best| best.index != owner.index) else { return };
-    let is_undecided = matches!(
-        incident.decision,
-        None | Some(Decision::Hold(
-            HoldReason::Confirming { .. } | HoldReason::ReplicaStreams { .. } | HoldReason::RunActive { .. }
-        ))
-    );
+    let is_undecided = match incident.decision {
+        None | Some(Decision::Hold(HoldReason::Confirming { .. } | HoldReason::RunActive { .. })) => true,
+        // Standbys that still receive overtake each other with every probe.
+        Some(Decision::Hold(HoldReason::ReplicaStreams { .. })) => replica_veto(inputs, now, owner.scenario).is_none(),
+        _ => false,
+    };
     if is_undecided || rank(inputs, now, best).fitness < rank(inputs, now, owner).fitness {
         take_over_incident(cx, now, best);
     }

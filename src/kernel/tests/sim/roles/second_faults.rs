@@ -230,3 +230,20 @@ fn third_region_that_still_receives_vetoes_the_failover_and_then_takes_over() {
         sim.expect(30, |sim| sim.world.serves(SHOP, THIRD));
     }
 }
+
+#[test]
+fn standbys_that_overtake_each_other_do_not_change_the_target_during_a_veto() {
+    const THIRD: usize = 2;
+    let mut sim = Simulation::new(Setup { regions: 3, ..Setup::default() });
+    sim.world.reports_messages = true;
+    sim.world.unreachable = Some(A);
+    sim.expect(30, |sim| sim.pages("received data") > 0);
+    let target = |sim: &Simulation| sim.ledger().open_incidents().next().expect("an incident").scenario.clone();
+    let first = target(&sim);
+    for slower in [B, THIRD] {
+        sim.world.server_mut(SHOP, slower).is_cut_off = true;
+        sim.run_for(3);
+        assert_eq!(target(&sim), first, "{}", sim.trace());
+        sim.world.server_mut(SHOP, slower).is_cut_off = false;
+    }
+}
