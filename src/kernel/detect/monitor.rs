@@ -1,7 +1,7 @@
 //! The health state of all targets: local observations and other vantages' votes.
 
 use std::cell::RefCell;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +27,18 @@ fn group_by_region(settings: &Settings) -> ProbesByRegion {
     groups
 }
 
+/// Lists the standbys of each primary, by probe index.
+fn group_standbys(settings: &Settings, index: &HashMap<ProbeName, usize>) -> HashMap<usize, BTreeSet<usize>> {
+    let mut standbys: HashMap<usize, BTreeSet<usize>> = HashMap::new();
+    for pair in settings.scenarios.iter().flat_map(|scenario| &scenario.replication) {
+        let primary = pair.primary.as_ref().and_then(|primary| index.get(primary));
+        if let (Some(primary), Some(standby)) = (primary, index.get(&pair.standby)) {
+            standbys.entry(*primary).or_default().insert(*standby);
+        }
+    }
+    standbys
+}
+
 /// The probes with their votes, and the state that invalidates votes (isolation, tilt).
 #[derive(Debug)]
 pub(crate) struct Monitor {
@@ -36,6 +48,7 @@ pub(crate) struct Monitor {
     pub(super) detectors: Vec<Detector>,
     pub(super) peers: Vec<Vec<PeerVote>>,
     pub(super) probes_by_region: ProbesByRegion,
+    pub(super) standbys_by_primary: HashMap<usize, BTreeSet<usize>>,
     /// The indices of the anchors.
     anchors: Vec<usize>,
     /// Valid until the next event.
@@ -82,6 +95,7 @@ impl Monitor {
             detectors: Vec::new(),
             peers: Vec::new(),
             probes_by_region: ProbesByRegion::new(),
+            standbys_by_primary: HashMap::new(),
             anchors: Vec::new(),
             outage_cache: RefCell::default(),
             windows_by_source: Vec::new(),
@@ -116,6 +130,7 @@ impl Monitor {
         (self.detectors, self.peers) = votes.unzip();
         self.index = settings.probes.iter().enumerate().map(|(index, probe)| (probe.name.clone(), index)).collect();
         self.probes_by_region = group_by_region(&settings);
+        self.standbys_by_primary = group_standbys(&settings, &self.index);
         self.anchors = settings.anchors.iter().filter_map(|anchor| self.index.get(anchor).copied()).collect();
         self.outage_cache.borrow_mut().clear();
         self.settings = settings;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use crate::decide::context::Inputs;
 use crate::decide::roles::stored::active_legs;
 use crate::detect::monitor::Monitor;
+use crate::detect::replication::unseen;
 use crate::model::{HoldReason, Now, ReplicationPair, ScenarioSettings};
 
 /// Maximum age of a message that shows the primary to be alive. An idle primary may send only every 30 s (PostgreSQL:
@@ -45,7 +46,7 @@ fn other_region_veto(
     standbys
         .flat_map(|leg| &leg.scenario.replication)
         .filter(|pair| pair.primary == target.primary)
-        .filter(|pair| monitor.received_unseen(pair, now.mono) > monitor.received_unseen(target, now.mono))
+        .filter(|pair| unseen::received(monitor, pair, now.mono) > unseen::received(monitor, target, now.mono))
         .find_map(|pair| pair_veto(monitor, now, pair))
 }
 

@@ -14,6 +14,7 @@ use crate::decide::replication::replica_veto::replica_veto;
 use crate::decide::roles::fault::is_application_failure;
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::stored::{Leg, active_legs, placement};
+use crate::detect::replication::unseen;
 use crate::journal::changes::RoleChange;
 use crate::journal::state::incident::Incident;
 use crate::model::{Decision, HoldReason, HumanDuration, Now, Truth};
@@ -52,7 +53,7 @@ fn rank(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Rank {
     let plan = scenario.plan.as_ref().and_then(|plan| inputs.settings.plan(plan));
     let loss = inputs.monitor.predicted_loss(scenario, now.mono);
     let regions = placement(inputs.settings, leg.service()).map(|placement| &placement.regions);
-    let unseen = scenario.replication.iter().filter_map(|pair| inputs.monitor.received_unseen(pair, now.mono));
+    let unseen = scenario.replication.iter().filter_map(|pair| unseen::received(inputs.monitor, pair, now.mono));
     Rank {
         fitness: match blocking {
             _ if !is_stale && Observed::new(inputs, now, leg).target() == Database::Writable => Fitness::Promoted,

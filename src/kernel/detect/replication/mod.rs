@@ -7,3 +7,4 @@ pub(crate) mod positions;
 pub(crate) mod predicted_loss;
 pub(crate) mod replica_position;
 pub(crate) mod setback;
+pub(crate) mod unseen;

@@ -11,6 +11,7 @@ use std::time::Duration;
 use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::{UnknownLoss, check_lineage, same_cluster};
+use crate::detect::replication::unseen;
 use crate::model::{
     ExpectedState, Health, HumanDuration, Lag, LossShown, MonoTime, PredictedLoss, ProbeName, ReplicationPair, Role,
     ScenarioSettings, Writes,
@@ -160,7 +161,10 @@ impl Monitor {
         let fenced = self.primary_of(scenario, pair).filter(|primary| primary.is_fenced());
         Ok(match fenced.and_then(|primary| primary.log_history.last_write()) {
             Some(last_write) => lag.time.saturating_sub(at.since(last_write)),
-            None => lag.time + writes.ended_at.unwrap_or(now).since(at),
+            None => {
+                let predicted = lag.time + writes.ended_at.unwrap_or(now).since(at);
+                predicted.max(unseen::loss(self, pair, at.minus(lag.time), now))
+            }
         })
     }
 
@@ -243,17 +247,6 @@ impl Monitor {
         Some(diverged_at.map(|since| last_write.since(since)).ok_or_else(unknown))
     }
 
-    /// Returns how much log a standby has beyond the last known position of a primary that is down. If that primary is
-    /// only out of the daemon's reach, this goes on growing.
-    pub(crate) fn received_unseen(&self, pair: &ReplicationPair, now: MonoTime) -> Option<u64> {
-        let index = self.index_of(pair.primary.as_ref()?)?;
-        self.down_since(index, now)?;
-        let (primary, standby) = (&self.detectors[index], self.detector(&pair.standby)?);
-        check_lineage(primary, standby).ok()?;
-        let (_, last_known) = primary.log_history.newest()?;
-        standby.received.as_ref()?.proven().checked_sub(last_known)
-    }
-
     /// True if the standby has every write that the primary had acknowledged at `since`.
     pub(crate) fn has_caught_up(&self, primary: &Detector, standby: &Detector, since: MonoTime) -> bool {
         let complete_until =
@@ -277,7 +270,9 @@ impl Monitor {
         let (Some(standby), Some(primary)) = (detector(&pair.standby), pair.primary.as_ref().and_then(detector)) else {
             return Writes::default();
         };
-        let end = primary.positions.extrapolate(writes.ended_at.unwrap_or(now));
+        let expected = primary.positions.extrapolate(writes.ended_at.unwrap_or(now));
+        let received = unseen::standbys_ahead(self, pair, now).filter_map(|other| Some(other.positions.newest()?.1));
+        let end = received.chain(expected).max_by_key(|position| position.offset);
         match (end, standby.positions.newest()) {
             (Some(end), Some((_, standby_position))) if same_cluster(primary, standby) => {
                 primary.in_own_unit(end.writes_beyond(standby_position))

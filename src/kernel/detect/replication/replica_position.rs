@@ -17,6 +17,9 @@ pub(crate) struct ReplicaPosition {
     /// The arrival time of the first response with that position, by which it had been replayed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) replayed_by: Option<MonoTime>,
+    /// The last observation with a lower `offset`. Its source has sent something since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) advanced_after: Option<MonoTime>,
     /// Bytes at the end of `offset` that were neither replayed nor received over a working stream.
     #[serde(default)]
     unproven: u64,
@@ -40,9 +43,15 @@ impl ReplicaPosition {
         };
         let unchanged =
             previous.as_ref().and_then(|previous| previous.replayed).filter(|(_, earlier)| *earlier == replayed);
+        let advanced_after = match &previous {
+            Some(previous) if previous.offset < offset => Some(previous.at),
+            Some(previous) => previous.advanced_after,
+            None => None,
+        };
         Self {
             at,
             offset,
+            advanced_after,
             replayed_by: unchanged.and(previous.as_ref()).and_then(|previous| previous.replayed_by),
             history: facts.history.clone().or(previous.and_then(|previous| previous.history)),
             replayed: unchanged.or(Some((at, replayed))),

@@ -247,3 +247,23 @@ fn standbys_that_overtake_each_other_do_not_change_the_target_during_a_veto() {
         sim.world.server_mut(SHOP, slower).is_cut_off = false;
     }
 }
+
+#[test]
+fn writes_that_only_a_third_region_has_received_count_as_the_loss_of_the_target() {
+    const THIRD: usize = 2;
+    for is_target_cut_off in [true, false] {
+        let mut sim = Simulation::new(Setup { regions: 3, ..Setup::default() });
+        sim.world.reports_messages = true;
+        sim.world.unreachable = Some(A);
+        sim.run_for(2);
+        sim.world.server_mut(SHOP, B).is_cut_off = is_target_cut_off;
+        sim.run_for(40);
+        (sim.world.is_up[A], sim.world.is_up[THIRD]) = (false, false);
+        if is_target_cut_off {
+            sim.run_for(60);
+            assert!(!sim.world.is_writable(SHOP, B) && sim.pages("--allow-data-loss") > 0, "{}", sim.trace());
+        } else {
+            sim.expect(30, |sim| sim.world.serves(SHOP, B));
+        }
+    }
+}
