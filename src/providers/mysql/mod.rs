@@ -70,6 +70,7 @@ pub(crate) fn fuzz_parsers(data: &[u8]) {
     let _url = client::address::Address::parse(&text, None, &|_| Ok(Default::default()));
     let _options = client::option_file::parse(&text, &["client"]);
     let _login_file = client::option_file::decode_login_file(data);
+    let _gtid = server::log_events::parse_mariadb_gtid(data, 1);
     let (first, second) = text.split_once('|').unwrap_or((&text, ""));
     for flavor in [client::Flavor::Mysql, client::Flavor::Mariadb] {
         if let (Some(first), Some(second)) =

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
+use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::primaries::Server;
@@ -15,6 +16,9 @@ const MIN_PAUSE: Duration = Duration::from_secs(2);
 const MAX_PAUSE: Duration = Duration::from_secs(600);
 /// That pause is at least this many times as long as the comparison took, which bounds the load on the servers.
 const PAUSE_FACTOR: u32 = 20;
+
+/// Limits the comparisons that run at once. All are due when the daemon starts, and many servers may share their disks.
+static TURNS: Semaphore = Semaphore::const_new(16);
 
 /// The comparisons of one replica with one source.
 #[derive(Default)]
@@ -71,6 +75,7 @@ impl Divergence {
 }
 
 async fn compare(replica: Arc<Server>, source: Arc<Server>) -> Comparison {
+    let _turn = TURNS.acquire().await;
     let begun_at = Instant::now();
     let deadline = begun_at + reused_gtids::TIMEOUT;
     let comparison = async {

@@ -86,9 +86,7 @@ async fn read_events(session: Session, request: BinlogStreamRequest<'_>) -> Resu
 fn parse_transaction(event: &Event) -> Option<Transaction> {
     let header = event.header();
     if header.event_type_raw() == MARIADB_GTID_EVENT {
-        let (number, rest) = event.data().split_first_chunk()?;
-        let (number, domain) = (u64::from_le_bytes(*number), u32::from_le_bytes(*rest.first_chunk()?));
-        let gtid = Gtids::parse(Flavor::Mariadb, &format!("{domain}-{}-{number}", header.server_id()))?;
+        let gtid = parse_mariadb_gtid(event.data(), header.server_id())?;
         return Some(Transaction { gtid, committed_at: header.timestamp().into() });
     }
     if header.event_type() != Ok(EventType::GTID_EVENT) {
@@ -99,6 +97,13 @@ fn parse_transaction(event: &Event) -> Option<Transaction> {
     let uuid = [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-");
     let gtid = Gtids::parse(Flavor::Mysql, &format!("{uuid}:{}", event.gno()))?;
     Some(Transaction { gtid, committed_at: event.original_commit_timestamp() / 1_000_000 })
+}
+
+/// Parses the body of a GTID event, which the driver knows only for MySQL.
+pub(crate) fn parse_mariadb_gtid(body: &[u8], server_id: u32) -> Option<Gtids> {
+    let (number, rest) = body.split_first_chunk()?;
+    let (number, domain) = (u64::from_le_bytes(*number), u32::from_le_bytes(*rest.first_chunk()?));
+    Gtids::parse(Flavor::Mariadb, &format!("{domain}-{server_id}-{number}"))
 }
 
 fn to_sids(gtids: &Gtids) -> Vec<Sid<'static>> {

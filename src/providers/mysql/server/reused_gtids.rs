@@ -114,7 +114,11 @@ fn possible_restarts(files: &[Row], max_size: u64) -> Vec<String> {
 /// Treats a log that is purged or turned off, or that the user may not read, as empty.
 fn unless_unavailable<T: Default>(result: Result<T, ClientError>) -> Result<T, ClientError> {
     match result {
-        Err(ClientError::Server { code: 1045 | 1227 | 1236 | 1381, .. }) => Ok(T::default()),
+        Err(ClientError::Server { code: 1236 | 1381, .. }) => Ok(T::default()),
+        Err(error @ ClientError::Server { code: 1045 | 1227, .. }) => {
+            tracing::warn!("a replica that has skipped transactions would go unnoticed: {error}");
+            Ok(T::default())
+        }
         other => other,
     }
 }
