@@ -43,7 +43,7 @@ pub(super) fn draw(history: &History, (from, to): (i64, i64), outages: &[Span], 
     for outage in outages.iter().filter(|outage| outage.from <= to && outage.to >= from) {
         let (x, width) = scale.span(outage.from, outage.to);
         let plot_height = height - 24;
-        draw_rect(&mut svg, "outage", (x, 0.0), (width, plot_height as f64), &outage.label);
+        draw_rect(&mut svg, "outage", Rect { x, y: 0.0, width, height: plot_height as f64 }, &outage.label);
     }
     for (lane, series) in visible.iter().enumerate() {
         draw_label(&mut svg, lane, series.probe.as_str());
@@ -55,13 +55,18 @@ pub(super) fn draw(history: &History, (from, to): (i64, i64), outages: &[Span], 
             };
             let label = format!("{} {health}, {} to {}", series.probe, WallTime(start), WallTime(end));
             let (x, width) = scale.span(start, end);
-            draw_rect(&mut svg, class, (x, (lane * LANE_HEIGHT + 4) as f64), (width, 14.0), &label);
+            draw_rect(&mut svg, class, Rect { x, y: (lane * LANE_HEIGHT + 4) as f64, width, height: 14.0 }, &label);
         }
     }
     draw_label(&mut svg, visible.len(), "labelled");
     for outage in outages.iter().filter(|outage| outage.from <= to && outage.to >= from) {
         let (x, width) = scale.span(outage.from, outage.to);
-        draw_rect(&mut svg, "label", (x, (visible.len() * LANE_HEIGHT + 7) as f64), (width, 8.0), &outage.label);
+        draw_rect(
+            &mut svg,
+            "label",
+            Rect { x, y: (visible.len() * LANE_HEIGHT + 7) as f64, width, height: 8.0 },
+            &outage.label,
+        );
     }
     for (index, lane) in marks.iter().enumerate() {
         let lane_at = visible.len() + 1 + index;
@@ -138,7 +143,15 @@ fn downsample(series: &Series, scale: &Scale) -> Vec<(i64, i64, Health)> {
     merged
 }
 
-fn draw_rect(svg: &mut String, class: &str, (x, y): (f64, f64), (width, height): (f64, f64), label: &str) {
+struct Rect {
+    x: f64,
+    y: f64,
+    width: f64,
+    height: f64,
+}
+
+fn draw_rect(svg: &mut String, class: &str, rect: Rect, label: &str) {
+    let Rect { x, y, width, height } = rect;
     let _ = writeln!(
         svg,
         "<rect class=\"{class}\" x=\"{x:.1}\" y=\"{y:.0}\" width=\"{width:.1}\" height=\"{height:.0}\"><title>{}</title></rect>",

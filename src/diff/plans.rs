@@ -52,7 +52,9 @@ fn compare_probe(old: &LoadedProbe, new: &LoadedProbe, changes: &mut Changes) {
         changes.about(subject, Protection, true, format!("the kind is {kind} instead of {}", old.kind.name()));
     } else {
         let mut keys = changed_keys(&to_json(&old.kind)[kind], &to_json(&new.kind)[kind]);
-        keys.extend((old.role != new.role).then(|| "role_arn".to_owned()));
+        if old.role != new.role {
+            keys.insert("role_arn".to_owned());
+        }
         if !keys.is_empty() {
             changes.about(subject, Protection, true, describe_keys(&keys));
         }

@@ -200,7 +200,9 @@ fn pack(statements: Vec<Statement>) -> Vec<Vec<Statement>> {
         remaining = remaining.saturating_sub(serialized_len(&statement.value));
         part.push(statement);
     }
-    parts.extend((!part.is_empty()).then_some(part));
+    if !part.is_empty() {
+        parts.push(part);
+    }
     parts
 }
 

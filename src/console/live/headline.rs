@@ -109,7 +109,9 @@ pub(super) fn subtitle(cx: &Inputs<'_>) -> String {
     if let ([service], Some(_)) = (&cx.services[..], &cx.target.service) {
         let after: Vec<&str> = service.scenario.after.iter().map(|name| name.as_str()).collect();
         parts.push(format!("Severity {}, mode {}.", service.scenario.severity, service.scenario.mode));
-        parts.extend((!after.is_empty()).then(|| format!("It comes after {}.", format_names(&after))));
+        if !after.is_empty() {
+            parts.push(format!("It comes after {}.", format_names(&after)));
+        }
     }
     let not_up = cx.status.probes.iter().filter(|probe| probe.health != Health::Up).count();
     if cx.is_overview() && parts.is_empty() && not_up > 0 && cx.down_services().is_empty() {

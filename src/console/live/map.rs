@@ -98,7 +98,9 @@ pub(super) fn map(cx: &Inputs<'_>) -> Map {
         let region = probe.region.as_ref();
         if region.is_some() || columns.contains_key(&None) {
             let (_, probes) = columns.entry(region).or_default();
-            probes.extend(is_probe_shown(cx, probe).then_some(probe));
+            if is_probe_shown(cx, probe) {
+                probes.push(probe);
+            }
         }
     }
     // The predicted loss on a tile is more exact than a probe's own figure, and two numbers would confuse.

@@ -67,7 +67,9 @@ pub(super) fn people(cx: &Inputs<'_>) -> Vec<Line> {
         let link = if cx.target.incident.is_none() { cx.link("Open", &format!("/events/{name}")) } else { None };
         let tone = if by.is_some() { Tone::Plain } else { Tone::Warn };
         lines.push(Line { link, ..Line::new(tone, text).with_buttons(button) });
-        unacknowledged.extend(by.is_none().then_some(name));
+        if by.is_none() {
+            unacknowledged.push(name);
+        }
     }
     lines.sort_by_key(|line| line.tone);
     if unacknowledged.len() > 2 {

@@ -108,7 +108,9 @@ fn region(count: usize) -> StatusView {
         services,
         not_ready: Vec::new(),
     }];
-    status.events.extend((count > 1).then_some(event));
+    if count > 1 {
+        status.events.push(event);
+    }
     status
 }
 

@@ -95,7 +95,7 @@ pub(super) fn next_batch<'a>(queue: &Queue<'a>, route: &Route, severities: &[Sev
         entry.item.attempts < MAX_GROUPED_ATTEMPTS && (is_same_change || !(is_public || route.keeps_alerts()))
     };
     let notice = &chosen.item.notice;
-    if let Some(key) = group_key(notice)
+    if let Some(key @ (region, kind, _)) = group_key(notice)
         && can_join(chosen)
     {
         let items = queue.group(is_backlog, |entry| {
@@ -110,7 +110,7 @@ pub(super) fn next_batch<'a>(queue: &Queue<'a>, route: &Route, severities: &[Sev
                     let severity = by_severity(&items, severities)[0].notice.severity.clone();
                     Notice { severity, ..newest.notice.clone() }
                 }
-                None => regional_digest(&items, key, severities),
+                None => regional_digest(&items, region, kind, severities),
             };
             return Some(DeliveryBatch { items, notice });
         }
@@ -177,11 +177,7 @@ fn label<'a>(scenario: &'a ScenarioName, region: &RegionName) -> &'a str {
 
 /// Merges the notices of several services in a region. The subject gives their number and the highest severity, and
 /// the body lists each.
-fn regional_digest(
-    items: &[&OutboxItem],
-    (region, kind, _): (&RegionName, NoticeKind, Importance),
-    severities: &[Severity],
-) -> Notice {
+fn regional_digest(items: &[&OutboxItem], region: &RegionName, kind: NoticeKind, severities: &[Severity]) -> Notice {
     let items = by_severity(items, severities);
     let first = &items[0].notice;
     let mut scenarios: Vec<&str> =

@@ -29,8 +29,12 @@ pub(crate) fn add_journal_alerts(inputs: NotifyInputs<'_>, now: Now, open: &mut 
     for incident in ledger.open_incidents() {
         let key = |cause| AlertKey::new(cause, incident.alert_id());
         open.insert(key(AlertCause::Incident));
-        open.extend(needs_approval(settings, ledger, incident).then(|| key(AlertCause::Question)));
-        open.extend(is_escalated(settings, ledger, incident).then(|| key(AlertCause::Escalation)));
+        if needs_approval(settings, ledger, incident) {
+            open.insert(key(AlertCause::Question));
+        }
+        if is_escalated(settings, ledger, incident) {
+            open.insert(key(AlertCause::Escalation));
+        }
     }
     open.extend(open_outages(inputs).map(|id| AlertKey::new(AlertCause::Outage, id)));
     ledger.active_runs().chain(ledger.waiting_drill()).for_each(|run| add_run_alerts(run, open));
@@ -51,7 +55,9 @@ pub(crate) fn add_journal_alerts(inputs: NotifyInputs<'_>, now: Now, open: &mut 
         let paged = pending.iter().filter(|resize| resize.has_paged);
         open.extend(paged.map(|resize| AlertKey::new(AlertCause::Run, resize.sizing.run_key(service))));
     }
-    open.extend(ledger.paused.is_some().then(|| AlertCause::Paused.into()));
+    if ledger.paused.is_some() {
+        open.insert(AlertCause::Paused.into());
+    }
 }
 
 fn add_run_alerts(run: &RunLedger, open: &mut BTreeSet<AlertKey>) {

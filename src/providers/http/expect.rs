@@ -83,7 +83,9 @@ impl Expect {
             content.push(Rule::Json(json.clone()));
         }
         content.extend(compile_table("json_matches", config.json_matches, Rule::JsonMatches)?);
-        content.extend(config.needs_whole_body.then_some(Rule::WholeBody));
+        if config.needs_whole_body {
+            content.push(Rule::WholeBody);
+        }
         let is_default = config.status.is_empty() && config.max_latency.is_none() && content.is_empty();
         let rules = || Rules { status: config.status.into(), max_latency: config.max_latency, content: content.into() };
         Ok(Self((!is_default).then(rules).map(Box::new)))

@@ -98,7 +98,9 @@ impl Databases {
             return;
         }
         self.servers[standby].source = Some(primary.unwrap_or(self.servers.len()));
-        self.servers.extend(primary.is_none().then(Server::default));
+        if primary.is_none() {
+            self.servers.push(Server::default());
+        }
     }
 
     pub(super) fn behind(&self, probe: &ProbeName) -> Option<ServerId> {
@@ -175,7 +177,9 @@ impl Databases {
     pub(super) fn set_replication(&mut self, server: ServerId, state: Replication) {
         let Some(source) = self.servers[server].source else { return };
         self.servers[source].waits_for.retain(|standby| *standby != server);
-        self.servers[source].waits_for.extend((state == Replication::Synchronous).then_some(server));
+        if state == Replication::Synchronous {
+            self.servers[source].waits_for.push(server);
+        }
         self.servers[server].is_stopped = state == Replication::Stopped;
         self.servers[server].lag = if let Replication::Lag(lag) = state { lag } else { Duration::ZERO };
         self.servers[server].offset = self.offset(server, self.now);

@@ -88,7 +88,9 @@ impl<'a> World<'a> {
                 let vantages = self.vantages.iter_mut().filter(|vantage| is_in(&vantage.identity.domain, name));
                 vantages.for_each(|vantage| vantage.is_up = *is_up);
                 self.lost.remove(name);
-                self.lost.extend((!*is_up).then(|| name.clone()));
+                if !*is_up {
+                    self.lost.insert(name.clone());
+                }
             }
             Action::Vantage { name, is_up } => {
                 let vantages = self.vantages.iter_mut().filter(|vantage| vantage.identity.name == *name);

@@ -38,7 +38,9 @@ fn render_overview(scenarios: &[ScenarioView], style: &Style) -> String {
     for scenario in scenarios {
         let (tone, condition) = truth_label(scenario.truth);
         let mut names: Vec<&str> = blocking_guards(scenario).iter().map(|guard| guard.name.as_str()).collect();
-        names.extend(matches!(scenario.decision, Some(Decision::AskApproval { .. })).then_some("approval"));
+        if matches!(scenario.decision, Some(Decision::AskApproval { .. })) {
+            names.push("approval");
+        }
         table.add_row([
             style.cell(Tone::Head, format_subject(scenario)),
             style.cell(tone, condition),

@@ -164,7 +164,9 @@ impl<'a> Lookup<'a> {
         let (mut depends_on, mut is_alternative) = (None, false);
         for (change, is_certain) in self.changes.iter().filter(|(change, _)| change.target == target.name) {
             let Some((_, new)) = change.servers.iter().find(|(changed, _)| changed == role) else { continue };
-            self.assumed.extend(is_certain.then(|| change.step.clone()));
+            if *is_certain {
+                self.assumed.insert(change.step.clone());
+            }
             let is_created = !new.created_by.is_empty();
             // Of several restores, the one that ran counts. If none ran, the step fails for want of an output.
             if !is_certain && is_alternative && is_created && new.region == server.region {

@@ -83,7 +83,9 @@ impl<'a> PlanExpander<'a> {
             lookup.stand_ins = if is_skipped { None } else { self.drill["targets"].as_object() };
             for change in changes.iter().filter(|change| before[&name].contains(&change.step)) {
                 let is_done = is_done_before(&change.step, &written[&change.step], &written[&name]);
-                lookup.changes.extend((is_done != Some(false)).then(|| (change.clone(), is_done.is_some())));
+                if is_done != Some(false) {
+                    lookup.changes.push((change.clone(), is_done.is_some()));
+                }
             }
             let Some(step) = steps.get_mut(&name).filter(|step| step.is_object()) else { continue };
             let (change, added) = self.expand_step(&name, step, &mut lookup, filler, report);

@@ -253,7 +253,9 @@ impl Daemon {
             match effect {
                 Effect::Journal(records) => self.records.extend(records),
                 Effect::Notify(notice) => {
-                    self.pages.extend((notice.importance == Importance::Page).then(|| notice.subject.clone()));
+                    if notice.importance == Importance::Page {
+                        self.pages.push(notice.subject.clone());
+                    }
                     self.alerts.send(&self.engine, self.now, &self.notices, notice, &mut queue);
                 }
                 _ => {}
@@ -297,7 +299,9 @@ impl Daemon {
         let mut expected: BTreeSet<String> = blind.map(|(name, _)| format!("blind/{name}")).collect();
         for incident in self.engine.ledger().open_incidents() {
             expected.insert(incident.id.to_string());
-            expected.extend(self.engine.is_unanswered(incident).then(|| format!("{}/question", incident.id)));
+            if self.engine.is_unanswered(incident) {
+                expected.insert(format!("{}/question", incident.id));
+            }
         }
         expected
     }
@@ -375,7 +379,9 @@ async fn run_seed(settings: &Settings, seed: u64) {
     for notice in lock(&chat.0).received.iter().filter(|notice| notice.incident.is_some()) {
         let is_end = notice.kind == NoticeKind::IncidentClosed;
         assert!(is_end || !closed.contains(&notice.incident), "seed {seed}: after the end: {}", notice.subject);
-        closed.extend(is_end.then(|| notice.incident.clone()));
+        if is_end {
+            closed.insert(notice.incident.clone());
+        }
     }
 }
 

@@ -58,8 +58,36 @@ fn explained_probes(monitor: &Monitor, decider: &Decider, index: ScenarioIndex, 
     wanted.filter(|probe| monitor.is_down(*probe, now)).collect()
 }
 
-/// Returns the scenario's rivals whose conditions are met, with the probes that they explain.
-fn active_rivals(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Vec<(ScenarioIndex, Vec<usize>)> {
+/// A scenario, and the probes whose failure it explains.
+struct Candidate {
+    index: ScenarioIndex,
+    explained: Vec<usize>,
+}
+
+/// The sort key of a candidate. The smaller key ranks first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    explained_probes: Reverse<usize>,
+    watched_probes: usize,
+    index: ScenarioIndex,
+}
+
+impl Candidate {
+    fn new(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Self {
+        Self { index, explained: explained_probes(inputs.monitor, inputs.decider, index, now.mono) }
+    }
+
+    fn rank(&self, decider: &Decider) -> Rank {
+        Rank {
+            explained_probes: Reverse(self.explained.len()),
+            watched_probes: decider.related[self.index].down_probes.len(),
+            index: self.index,
+        }
+    }
+}
+
+/// Returns the scenario's rivals whose conditions are met.
+fn active_rivals(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Vec<Candidate> {
     let rivals = inputs.decider.related[index].rivals.iter().copied().map(ScenarioIndex);
     let active = rivals.filter(|rival| {
         let other = &inputs.settings.scenarios[*rival];
@@ -67,37 +95,25 @@ fn active_rivals(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Vec<(Sce
             && inputs.monitor.truth(&other.when, now.mono) == Truth::True
             && !inputs.monitor.is_ruled_out(other, now.mono)
     });
-    active.map(|rival| (rival, explained_probes(inputs.monitor, inputs.decider, rival, now.mono))).collect()
-}
-
-/// Returns a scenario's sort key. The smaller key ranks first.
-fn scenario_rank(
-    decider: &Decider,
-    index: ScenarioIndex,
-    explained: &[usize],
-) -> (Reverse<usize>, usize, ScenarioIndex) {
-    (Reverse(explained.len()), decider.related[index].down_probes.len(), index)
+    active.map(|rival| Candidate::new(inputs, now, rival)).collect()
 }
 
 /// Returns the reason that `other` ranks before `candidate`, if it does.
-fn preference(
-    monitor: &Monitor,
-    decider: &Decider,
-    candidate: (ScenarioIndex, &[usize]),
-    other: (ScenarioIndex, &[usize]),
-    reach: &Reach,
-) -> Option<Preference> {
-    let explains_more = other.1.len() > candidate.1.len();
-    let overlap = other.1.iter().any(|probe| candidate.1.contains(probe));
-    let related =
-        overlap || (explains_more && monitor.any_in_reach(candidate.1, reach) && monitor.any_in_reach(other.1, reach));
-    let (candidate_rank, other_rank) =
-        (scenario_rank(decider, candidate.0, candidate.1), scenario_rank(decider, other.0, other.1));
-    (related && other_rank < candidate_rank).then_some(match () {
-        () if explains_more => Preference::ExplainsMore,
-        () if other_rank.1 < candidate_rank.1 => Preference::MoreSpecific,
-        () => Preference::ComesFirst,
-    })
+fn preference(inputs: Inputs<'_>, candidate: &Candidate, other: &Candidate, reach: &Reach) -> Option<Preference> {
+    let explains_more = other.explained.len() > candidate.explained.len();
+    let overlaps = other.explained.iter().any(|probe| candidate.explained.contains(probe));
+    let is_in_reach = |scenario: &Candidate| inputs.monitor.any_in_reach(&scenario.explained, reach);
+    let is_related = overlaps || (explains_more && is_in_reach(candidate) && is_in_reach(other));
+    let (candidate_rank, other_rank) = (candidate.rank(inputs.decider), other.rank(inputs.decider));
+    if !is_related || other_rank >= candidate_rank {
+        None
+    } else if explains_more {
+        Some(Preference::ExplainsMore)
+    } else if other_rank.watched_probes < candidate_rank.watched_probes {
+        Some(Preference::MoreSpecific)
+    } else {
+        Some(Preference::ComesFirst)
+    }
 }
 
 /// Returns the scenario that explains the outage better, and the reason.
@@ -110,14 +126,12 @@ pub(crate) fn better_scenario(
     if inputs.decider.related[index].rivals.is_empty() {
         return None;
     }
-    let explained = explained_probes(inputs.monitor, inputs.decider, index, now.mono);
+    let own = Candidate::new(inputs, now, index);
     let reach = incident.extent.as_ref().map_or(&Reach::Services, |extent| &extent.reach);
     let rivals = active_rivals(inputs, now, index);
-    let better = rivals.iter().filter_map(|(rival, rival_explained)| {
-        let reason = preference(inputs.monitor, inputs.decider, (index, &explained), (*rival, rival_explained), reach)?;
-        Some((scenario_rank(inputs.decider, *rival, rival_explained), *rival, reason))
-    });
-    better.min_by_key(|(rank, ..)| *rank).map(|(_, rival, reason)| (rival, reason))
+    let better = rivals.iter().filter_map(|rival| Some((rival, preference(inputs, &own, rival, reach)?)));
+    let (best, reason) = better.min_by_key(|(rival, _)| rival.rank(inputs.decider))?;
+    Some((best.index, reason))
 }
 
 /// Returns the reason that this scenario may act, or `None` if it had no competitor.
@@ -127,17 +141,19 @@ pub(crate) fn explain_choice(
     index: ScenarioIndex,
     incident: &Incident,
 ) -> Option<Choice> {
-    let explained = explained_probes(inputs.monitor, inputs.decider, index, now.mono);
+    let own = Candidate::new(inputs, now, index);
     let reach = incident.extent.as_ref().map_or(&Reach::Services, |extent| &extent.reach);
     let rivals = active_rivals(inputs, now, index);
-    let over = rivals.iter().filter_map(|(rival, rival_explained)| {
-        let reason = preference(inputs.monitor, inputs.decider, (*rival, rival_explained), (index, &explained), reach)?;
-        Some((inputs.settings.scenarios[*rival].name.clone(), reason))
+    let over = rivals.iter().filter_map(|rival| {
+        let reason = preference(inputs, rival, &own, reach)?;
+        Some((inputs.settings.scenarios[rival.index].name.clone(), reason))
     });
     let over: Vec<_> = over.collect();
-    let explains_all =
-        rivals.iter().flat_map(|(_, rival_explained)| rival_explained).all(|probe| explained.contains(probe));
-    (!over.is_empty()).then(|| Choice { explains: inputs.monitor.probe_names(explained), all: explains_all, over })
+    if over.is_empty() {
+        return None;
+    }
+    let explains_all = rivals.iter().flat_map(|rival| &rival.explained).all(|probe| own.explained.contains(probe));
+    Some(Choice { explains: inputs.monitor.probe_names(own.explained), all: explains_all, over })
 }
 
 /// Returns the in-doubt probe of a broader scenario, and the time until which to wait for it.

@@ -56,7 +56,9 @@ fn former_primary(inputs: Inputs<'_>, observed: Observed<'_>, leg: Leg<'_>) -> L
     };
     if observed.pairs().any(contradicts) && !is_caused(Harm::EpochsIgnored) {
         Lineage::Unknown
-    } else if observed.pairs().any(was_promoted_later) && !is_caused(Harm::EpochsIgnored) {
+    } else if observed.pairs().any(|(source, target)| was_promoted_later(source, target))
+        && !is_caused(Harm::EpochsIgnored)
+    {
         Lineage::Behind
     } else {
         Lineage::Superseded
@@ -64,7 +66,7 @@ fn former_primary(inputs: Inputs<'_>, observed: Observed<'_>, leg: Leg<'_>) -> L
 }
 
 /// True if the former primary has been promoted again, further along the log than its successor.
-fn was_promoted_later((source, target): (&Detector, &Detector)) -> bool {
+fn was_promoted_later(source: &Detector, target: &Detector) -> bool {
     let promoted_at = |detector: &Detector| detector.facts.as_ref()?.promoted_at;
     promoted_at(source).zip(promoted_at(target)).is_some_and(|(source, target)| target > source)
 }

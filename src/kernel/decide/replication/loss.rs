@@ -98,7 +98,7 @@ pub(crate) fn record_loss(cx: &mut DecideContext<'_>, now: Now, scenario: &Scena
 pub(crate) fn record_loss_of(cx: &mut DecideContext<'_>, now: Now, scenario: &ScenarioSettings, id: &RunId) {
     let run = cx.journal.run(id);
     let recorded = run.measured.clone();
-    let predicted = (run.predicted_loss, run.predicted_writes);
+    let predicted = PredictedLoss { time: run.predicted_loss, writes: run.predicted_writes };
     for pair in &scenario.replication {
         let Comparison::Diverged(divergence) = compare_primaries(cx.monitor, now, pair) else { continue };
         let previous =
@@ -112,15 +112,13 @@ pub(crate) fn record_loss_of(cx: &mut DecideContext<'_>, now: Now, scenario: &Sc
             continue;
         }
         // Writes made after it came back could not have been predicted.
-        let underpredicted = previous.is_none() && exceeds_prediction(&divergence, predicted);
+        let underpredicted = previous.is_none() && exceeds_prediction(&divergence, &predicted);
         let text = divergence.to_string();
         let entry = Entry::LossMeasured { run: id.clone(), divergence, underpredicted };
         if cx.commit(now, entry) && underpredicted {
             let subject = format!(
-                "{} {}: more was lost than predicted ({}): {text}; keep the old primary until you have inspected it",
-                scenario.severity,
-                scenario.name,
-                PredictedLoss { time: predicted.0, writes: predicted.1 }
+                "{} {}: more was lost than predicted ({predicted}): {text}; keep the old primary until you have inspected it",
+                scenario.severity, scenario.name,
             );
             cx.notify_run(now, NoticeKind::LossUnderpredicted, Importance::Page, id, subject);
         }
@@ -138,7 +136,8 @@ fn can_measure_loss(monitor: &Monitor, ledger: &Ledger, now: Now, scenario: &Sce
 
 /// True if the loss exceeds the prediction: by time if the old primary reports it, otherwise by transactions. False if
 /// there was no prediction.
-fn exceeds_prediction(lost: &Divergence, (time, writes): (Option<HumanDuration>, Writes)) -> bool {
+fn exceeds_prediction(lost: &Divergence, predicted: &PredictedLoss) -> bool {
+    let PredictedLoss { time, writes } = *predicted;
     match (lost.time, time) {
         _ if lost.is_none() => false,
         (Some(lost), Some(predicted)) => lost > predicted,

@@ -286,7 +286,9 @@ pub(crate) fn describe_approval(inputs: Inputs<'_>, now: Now, recorded: Recorded
         .filter(|candidate| candidate.state != ApprovalState::Approved)
         .map(|candidate| candidate.scenario);
     let left_out = list_names(left_out.map(|scenario| scenario.service.as_str()));
-    lines.extend((!left_out.is_empty()).then(|| format!("Not covered by this approval: {left_out}")));
+    if !left_out.is_empty() {
+        lines.push(format!("Not covered by this approval: {left_out}"));
+    }
     lines.extend(refusals);
     Answer { text: lines.join("\n"), run }
 }

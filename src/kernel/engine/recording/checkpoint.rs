@@ -140,7 +140,7 @@ struct ScenarioSnapshot {
 }
 
 impl ScenarioSnapshot {
-    fn from_parts((state, notices): (&ScenarioState, &ScenarioNotices)) -> Self {
+    fn from_parts(state: &ScenarioState, notices: &ScenarioNotices) -> Self {
         let ScenarioState { truth, lacks_quorum, met_since, unknown_since, cleared_since, not_before, wake, .. } =
             *state;
         let ScenarioNotices {
@@ -228,7 +228,7 @@ impl Engine {
                 .states()
                 .iter()
                 .zip(self.notifier.all_scenarios())
-                .map(ScenarioSnapshot::from_parts)
+                .map(|(state, notices)| ScenarioSnapshot::from_parts(state, notices))
                 .collect(),
             times: self.journal.times().clone(),
             last_ballots,

@@ -225,7 +225,9 @@ impl Engine {
     /// opened, in this process or another, has ended.
     pub fn open_alerts(&self, now: Now) -> BTreeSet<AlertKey> {
         let mut open = open_alerts(self.inputs(), now);
-        open.extend(self.awaits_second_approver(now).then(AlertKey::of_pending_command));
+        if self.awaits_second_approver(now) {
+            open.insert(AlertKey::of_pending_command());
+        }
         open
     }
 

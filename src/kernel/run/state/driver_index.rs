@@ -42,7 +42,9 @@ impl DriverIndex {
         self.by_call.extend(calls.chain(undo).map(|call| (call, position)));
         let prechecked = match &driver.precheck {
             Precheck::Running(attempt) => {
-                self.of_every_probe.extend(attempt.requested.is_empty().then_some(position));
+                if attempt.requested.is_empty() {
+                    self.of_every_probe.push(position);
+                }
                 attempt.requested.as_slice()
             }
             Precheck::Passed { down, .. } => down.as_slice(),

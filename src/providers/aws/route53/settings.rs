@@ -158,7 +158,9 @@ impl RecordScope<'_> {
             .map(|name| iam_record_name(name))
             .collect();
         let mut types = self.types.clone();
-        types.extend((!sentinel.is_empty()).then_some("TXT"));
+        if !sentinel.is_empty() {
+            types.push("TXT");
+        }
         types.sort_unstable();
         let operator =
             if self.name.contains(UNRESOLVED) || sentinel.contains(UNRESOLVED) { "StringLike" } else { "StringEquals" };

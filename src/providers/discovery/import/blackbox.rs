@@ -205,7 +205,9 @@ fn translate_tcp(name: &str, source: &mut Source, probe: &mut ImportedProbe, tar
         if let Some(keys) = translated.as_object_mut() {
             keys.retain(|_, value| !value.is_null());
         }
-        steps.extend((translated != json!({})).then_some(translated));
+        if translated != json!({}) {
+            steps.push(translated);
+        }
         step.leftovers().iter().for_each(|key| source.leave(&format!("tcp.query_response.{key}")));
     }
     probe.set("steps", steps);

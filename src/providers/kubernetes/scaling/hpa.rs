@@ -1,6 +1,7 @@
 //! The HorizontalPodAutoscaler of a workload.
 //! <https://kubernetes.io/docs/tasks/run-application/horizontal-pod-autoscale/>
 
+use std::ops::RangeInclusive;
 use std::time::Instant;
 
 use kube::api::{DynamicObject, Patch};
@@ -51,7 +52,12 @@ async fn find_autoscaler(scale: &ScaleTarget, deadline: Instant) -> Result<Optio
 }
 
 /// Returns the reason why an autoscaler with these limits would undo the step, if it would.
-pub(crate) async fn limits_conflict(scale: &ScaleTarget, (min, max): (i64, i64), deadline: Instant) -> Option<String> {
+pub(crate) async fn limits_conflict(
+    scale: &ScaleTarget,
+    limits: RangeInclusive<i64>,
+    deadline: Instant,
+) -> Option<String> {
+    let (min, max) = limits.into_inner();
     let count = scale.replicas;
     if count > max || (scale.exact && count < min) {
         return Some(format!("it would set {count} replicas back to its limits of {min}-{max}: remove `keep_limits`"));
@@ -74,7 +80,7 @@ pub(crate) async fn check_autoscaler(scale: &ScaleTarget, deadline: Instant) -> 
     let autoscaler = find_autoscaler(scale, deadline).await.ok()??;
     let Bounds { min, max } = bounds(&autoscaler);
     let (min, max, count) = (i64::from(min), i64::from(max), scale.replicas);
-    let limits = if scale.keep_limits { (min, max) } else { (min.min(count), max.max(count)) };
+    let limits = if scale.keep_limits { min..=max } else { min.min(count)..=max.max(count) };
     let subject = format!("HorizontalPodAutoscaler {}", ObjectRef::from_object(&autoscaler));
     Some(Finding::from_problem(subject, Aspect::Serves, limits_conflict(scale, limits, deadline).await))
 }

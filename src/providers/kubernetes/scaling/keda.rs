@@ -257,7 +257,7 @@ impl WithKeda {
         } else if min == 0 && (max > 0 || self.scale.replicas > 0) {
             Some(format!("it scales to and from zero by itself ({desired}): remove `keep_limits`"))
         } else {
-            limits_conflict(&self.scale, (min, max), deadline).await
+            limits_conflict(&self.scale, min..=max, deadline).await
         };
         let mut findings = vec![
             Finding::from_problem(scaled_object.name(), Aspect::Serves, unmet).with("limits", scaled_object.limits),

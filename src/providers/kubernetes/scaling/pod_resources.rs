@@ -49,9 +49,8 @@ impl PodResources<'_> {
         match bound {
             Bound::Limit => explicit("limits"),
             Bound::Request => explicit("requests").or_else(|| {
-                explicit("limits").filter(|_| {
-                    self.containers().all(|container| self.container_amount(container, bound, name).is_none())
-                })
+                let has_request = |container| self.container_amount(container, bound, name).is_some();
+                if self.containers().any(has_request) { None } else { explicit("limits") }
             }),
         }
     }

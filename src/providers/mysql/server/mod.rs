@@ -5,7 +5,7 @@ pub(super) mod epoch;
 pub(super) mod events;
 pub(super) mod gtid;
 pub(super) mod layout;
-pub(crate) mod log_events;
+pub(super) mod log_events;
 pub(super) mod privileges;
 pub(super) mod read_only;
 pub(super) mod relay_log;

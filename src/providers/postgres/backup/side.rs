@@ -156,7 +156,9 @@ impl SideDatabase {
             rename(&self.name, &name),
             result_statement(context, &live, Ok(&summary)).await?,
         ];
-        statements.extend(discard.then(|| rename(&kept, &self.name)));
+        if discard {
+            statements.push(rename(&kept, &self.name));
+        }
         statements.extend(live.query_column(GRANTS_QUERY, deadline).await?);
         statements.extend(live.query_column(SETTINGS_QUERY, deadline).await?);
         let (renamer, terminator) = (

@@ -393,9 +393,9 @@ impl Follow {
             return Err(ActionError::refused("it has no standby.signal, and would start as a primary"));
         }
         let pg_ctl = self.params.bin_directory.join("pg_ctl");
-        let directories = (self.data_dir.path(), self.params.config_directory.as_deref());
+        let config_directory = self.params.config_directory.as_deref();
         let timeout = START_TIMEOUT.min(context.remaining() / 2);
-        let program = start_program(&self.params.start, pg_ctl, directories, owner, timeout);
+        let program = start_program(&self.params.start, pg_ctl, self.data_dir.path(), config_directory, owner, timeout);
         let permit = context.acquire_permit()?;
         let process = program.execute(permit, call_deadline(context, START_TIMEOUT), None).await?;
         if process.well {
@@ -443,7 +443,8 @@ impl Follow {
 pub(super) fn start_program(
     command: &[String],
     pg_ctl: PathBuf,
-    (data_directory, config_directory): (&Path, Option<&Path>),
+    data_directory: &Path,
+    config_directory: Option<&Path>,
     owner: Owner,
     timeout: Duration,
 ) -> Program {

@@ -134,7 +134,7 @@ pub async fn run(program: &Program, success: &[u8], deadline: Instant) -> Result
     let grace = program.grace.min(quarter);
     let (mut child, mut tree) = spawn(program)?;
     let (out, err) = (Arc::default(), Arc::default());
-    let limit = (program.output_limit, program.keep);
+    let (limit, retain) = (program.output_limit, program.keep);
     let pipes = (child.stdin.take(), child.stdout.take(), child.stderr.take());
     let io = async {
         let write = async {
@@ -143,7 +143,7 @@ pub async fn run(program: &Program, success: &[u8], deadline: Instant) -> Result
                 let _written = pipe.write_all(text.as_bytes()).await;
             }
         };
-        tokio::join!(write, drain(pipes.1, limit, &out), drain(pipes.2, limit, &err));
+        tokio::join!(write, drain(pipes.1, limit, retain, &out), drain(pipes.2, limit, retain, &err));
     }
     .fuse();
     tokio::pin!(io);
@@ -207,7 +207,7 @@ fn to_termination(status: std::process::ExitStatus) -> Termination {
 
 type SharedOutput = Arc<Mutex<CapturedOutput>>;
 
-async fn drain(pipe: Option<impl AsyncRead + Unpin>, (limit, retain): (usize, Retain), output: &SharedOutput) {
+async fn drain(pipe: Option<impl AsyncRead + Unpin>, limit: usize, retain: Retain, output: &SharedOutput) {
     let Some(mut pipe) = pipe else { return };
     let mut buffer = vec![0; 16 * 1024];
     while let Ok(length) = pipe.read(&mut buffer).await {

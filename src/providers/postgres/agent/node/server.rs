@@ -365,8 +365,9 @@ impl Server {
     async fn start_with(&self, command: &[String]) -> Result<(), Failure> {
         let settings = &self.settings;
         let pg_ctl = settings.bin_directory.join("pg_ctl");
-        let directories = (self.data_dir.path(), settings.config_directory.as_deref());
-        let program = start_program(command, pg_ctl, directories, self.owner()?, START_TIMEOUT);
+        let config_directory = settings.config_directory.as_deref();
+        let program =
+            start_program(command, pg_ctl, self.data_dir.path(), config_directory, self.owner()?, START_TIMEOUT);
         let process = program.output(Instant::now() + START_TIMEOUT * 2, None).await?;
         if process.well { Ok(()) } else { Err(Failure::unknown(process.describe())) }
     }
