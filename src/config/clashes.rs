@@ -7,9 +7,10 @@ use std::collections::{HashMap, HashSet};
 
 use serde_json::Value;
 
-use providers::loader::layers::{Layer, Layers};
+use providers::loader;
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::path::{Path, Segment};
+use providers::sdk::config::sources::{Layer, Layers};
 
 /// The code of a clash that leaves something unwatched. The daemon pages for it.
 pub(crate) const UNWATCHED: &str = "clash_leaves_unwatched";
@@ -73,7 +74,7 @@ pub(super) fn report_clashes(layers: &Layers, report: &mut Report<'_>) {
         return;
     }
     let read = |(index, layer): (usize, &Layer)| {
-        (index, Layers { texts: vec![layer.clone()], variables: Vec::new() }.merge().unwrap_or_default())
+        (index, loader::merge(&Layers { texts: vec![layer.clone()], variables: Vec::new() }).unwrap_or_default())
     };
     let trees = layers.texts.iter().enumerate().skip(MAIN_FILE).map(read);
     let documents: Vec<Document<'_>> =

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use providers::loader::layers::{Layers, Node};
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::path::Path;
+use providers::sdk::config::sources::{Layers, Node};
 
 /// The maximum number of tables in each section, including generated ones.
 const SECTION_LIMITS: [(&str, usize); 4] =

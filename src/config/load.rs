@@ -13,12 +13,13 @@ use super::raw::File;
 use super::{clashes, deserialize, expand, limits, renamed, step_lists, validate};
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::{Assignments, Settings};
-use providers::loader::layers::{Layers, PREFIX, Variable};
+use providers::loader::{self, PREFIX};
 use providers::sdk::config::diagnostics::diagnostic::{ConfigDiagnostic, Diagnostics, Level};
 use providers::sdk::config::diagnostics::report::{Report, file_diagnostic, syntax_diagnostics};
 use providers::sdk::config::diagnostics::suggest;
 use providers::sdk::config::path::Path;
-use providers::sdk::config::{layers, text_file, trust};
+use providers::sdk::config::sources::{Layers, Variable};
+use providers::sdk::config::{text_file, trust};
 
 /// The commented default configuration that is compiled into the binary.
 pub const EMBEDDED: &str = include_str!("../../config/failoverd.toml");
@@ -129,7 +130,7 @@ impl Sources {
     fn new(mut layers: Layers, diagnostics: Diagnostics, options: &LoadOptions) -> Self {
         // First, because the name of a variable is matched against the names of the steps.
         let list_problems = step_lists::rewrite(&mut layers);
-        layers.add_environment(&options.environment);
+        loader::add_environment(&mut layers, &options.environment);
         Self { layers, diagnostics, list_problems }
     }
 }
@@ -153,7 +154,7 @@ fn load_layers(options: &LoadOptions, sources: Sources, stored: Option<&Assignme
         return Err(report.finish());
     }
     clashes::report_clashes(&layers, &mut report);
-    let mut tree = match layers.merge() {
+    let mut tree = match loader::merge(&layers) {
         Ok(tree) => tree,
         Err(error) => {
             report.error("merge", &Path::default(), format!("the layers cannot be merged: {error}"), "");
@@ -270,7 +271,7 @@ fn read_file(layers: &mut Layers, file: &FilePath, options: &LoadOptions, diagno
 }
 
 fn add_layer(layers: &mut Layers, file: Option<&FilePath>, text: &str, diagnostics: &mut Diagnostics) {
-    match layers::parse(file, text) {
+    match loader::parse(file, text) {
         Ok(layer) => layers.texts.push(layer),
         Err(errors) => {
             let layer = layers.texts.len() + diagnostics.0.len();
@@ -296,7 +297,7 @@ fn validate_root_keys(layers: &Layers, report: &mut Report<'_>) {
     let variables = layers.variables.iter().map(|variable| Path(variable.path.0.iter().take(1).cloned().collect()));
     for path in roots.chain(variables) {
         if let Some(providers::sdk::config::path::Segment::Key(key)) = path.0.first()
-            && !layers::is_root_key(key)
+            && !loader::is_root_key(key)
         {
             let allowed = File::keys();
             let fix = suggest::fix(key, "key", allowed.iter().copied());

@@ -7,11 +7,12 @@ use serde_json::{Map, Value};
 use super::expand::{self, Order, step_position};
 use super::load::{LoadOptions, read_sources};
 use super::renamed;
-use providers::loader::layers::Layers;
+use providers::loader;
 use providers::registry::actions::FAMILIES;
 use providers::sdk::config::Diagnostics;
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::path::Path;
+use providers::sdk::config::sources::Layers;
 use providers::sdk::sanitize::redact::redact;
 
 /// The sections that are printed last, in the order in which they build on each other.
@@ -34,7 +35,8 @@ impl Expanded {
         let mut layers = read_sources(options)?.layers;
         renamed::apply(&mut layers);
         let embedded = Layers { texts: layers.texts.iter().take(1).cloned().collect(), variables: Vec::new() };
-        let (mut tree, defaults) = (layers.merge().unwrap_or_default(), embedded.merge().unwrap_or_default());
+        let (mut tree, defaults) =
+            (loader::merge(&layers).unwrap_or_default(), loader::merge(&embedded).unwrap_or_default());
         let mut report = Report::new(&layers, false);
         let generated = expand::expand_tables(&mut tree, &mut report);
         remove_defaults(&mut tree, &defaults);

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use config::{Value, ValueKind};
 
-use providers::loader::layers::{Layers, Node};
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::path::{Path, Segment};
+use providers::sdk::config::sources::{Layers, Node};
 
 #[doc(hidden)]
 pub use crate::compat::config::renamed::*;

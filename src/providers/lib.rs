@@ -4,7 +4,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`sdk`] | the traits, clients, diagnostics and helpers that providers are written against |
-//! | [`loader`] | the files and variables of a configuration, to which diagnostics point |
+//! | [`loader`] | parses and merges the files and variables of a configuration |
 //! | [`scheduler`] | starts the attempts of all probes |
 //! | [`registry`] | the enums of all actions and probes, generated from the lists at the end of this file |
 //! | [`notify`] | notification receivers |

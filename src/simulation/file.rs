@@ -16,9 +16,10 @@ use crate::config::deserialize::read_table;
 use kernel::model::time_format::format_span;
 use kernel::model::{HumanDuration, ProbeName, ScenarioSettings, ServiceName, WallTime};
 use kernel::plan::layout::is_in;
-use providers::loader::layers::{self, Layers, Location};
+use providers::loader;
 use providers::sdk::config::diagnostics::report::{Report, file_diagnostic, syntax_diagnostics};
 use providers::sdk::config::path::Path;
+use providers::sdk::config::sources::{Layers, Location};
 use providers::sdk::config::{Diagnostics, Level, text_file};
 
 /// The end of the name of a test file.
@@ -107,11 +108,11 @@ impl TestFile {
         // The first layer of a configuration holds its defaults, and a test file has none.
         for (file, text) in [(None, ""), (Some(path), text)] {
             let layer =
-                layers::parse(file, text).map_err(|errors| Diagnostics(syntax_diagnostics(file, text, 1, errors)));
+                loader::parse(file, text).map_err(|errors| Diagnostics(syntax_diagnostics(file, text, 1, errors)));
             layers.texts.push(layer?);
         }
         let (root, mut report) = (Path::default(), Report::new(&layers, false));
-        let tree = layers.merge().unwrap_or_default();
+        let tree = loader::merge(&layers).unwrap_or_default();
         let is_configuration = tree.get("test").is_none()
             && ["daemon", "services", "probes", "scenarios", "plans"].iter().any(|key| tree.get(key).is_some());
         let raw: Option<RawFile> = match is_configuration {

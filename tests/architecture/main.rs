@@ -94,10 +94,9 @@ fn providers_have_no_import_cycles() {
 #[test]
 fn sdk_uses_no_provider() {
     let providers = Crate::load("src/providers");
-    let is_provider = |module: &Segments| !["sdk", "loader"].contains(&module[0].as_str());
-    let uses = providers.dependencies().into_iter().filter(|(from, to)| from[0] == "sdk" && is_provider(to));
+    let uses = providers.dependencies().into_iter().filter(|(from, to)| from[0] == "sdk" && to[0] != "sdk");
     let uses = uses.map(|(from, to)| format!("{} uses {}", from.join("::"), to.join("::")));
-    assert_none("the SDK must not know a provider", uses);
+    assert_none("the SDK must know neither a provider nor the loader", uses);
 }
 
 #[test]

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use serde_json::{Map, Value};
 
 use crate::config::{clashes, step_lists};
-use providers::loader::layers::Location;
 use providers::sdk::config::diagnostics::report::{Origin, Report};
 use providers::sdk::config::diagnostics::suggest;
 use providers::sdk::config::path::{Path, Segment};
+use providers::sdk::config::sources::Location;
 
 /// Sections that a template may define.
 const SECTIONS: [&str; 7] = ["targets", "probes", "groups", "services", "scenarios", "plans", "notify"];

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use config::{Map, Value, ValueKind};
 
-use providers::loader::layers::{Layer, Node};
+use providers::sdk::config::sources::{Layer, Node};
 
 /// A value and its spans. The methods for tables do nothing on any other value.
 #[derive(Clone)]

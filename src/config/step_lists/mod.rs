@@ -14,10 +14,10 @@ use std::collections::HashMap;
 pub(super) use self::flatten::GROUP_KEYS;
 use self::item::Item;
 pub(super) use self::problem::Problem;
-use providers::loader::layers::{Layer, Layers, Node};
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::diagnostics::suggest;
 use providers::sdk::config::path::Path;
+use providers::sdk::config::sources::{Layer, Layers, Node};
 
 /// The tables in which plans and services are defined: the root, and each template.
 const ROOTS: [&[&str]; 2] = [&[], &["each", "*"]];

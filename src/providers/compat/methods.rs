@@ -218,8 +218,7 @@ impl crate::sdk::clients::Clients {
 impl crate::sdk::config::diagnostics::diagnostic::ConfigDiagnostic {
     pub fn place(&self) -> String { location }
 }
-impl crate::loader::layers::Layers {
-    pub fn take_environment(&mut self, environment: &std::collections::BTreeMap<String, String>) { add_environment }
+impl crate::sdk::config::sources::Layers {
     pub fn written(&self, layer: usize, path: &crate::sdk::config::path::Path)
         -> Vec<std::ops::Range<usize>> { spans_under }
     pub fn written_order(&self, path: &crate::sdk::config::path::Path) -> (usize, usize) { source_order }

@@ -8,6 +8,7 @@ pub mod clients;
 pub mod halt;
 pub mod health_switch;
 mod kubernetes;
+pub mod layers;
 mod methods;
 
 /// Declares the former `build` function of a family of actions, which returned its error as a string.

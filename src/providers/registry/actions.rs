@@ -6,11 +6,11 @@ use std::sync::{Arc, LazyLock};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::loader::layers::Layers;
 use crate::sdk::action::server_use::ServerUse;
 use crate::sdk::clients::Clients;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
+use crate::sdk::config::sources::Layers;
 use crate::sdk::sanitize::redact::redact;
 use crate::sdk::traits::AnyAction;
 use crate::{Family, Kind, Parameters, Requirements, with_actions};

@@ -18,9 +18,10 @@ use crate::readiness::locations::Locator;
 use kernel::model::time_format::format_span;
 use kernel::plan::layout::Shortfall;
 use kernel::plan::{left_region, recovery_budgets, region_outlooks, resolver_time_of};
+use providers::loader;
 use providers::sdk::config::diagnostics::diagnostic::{Diagnostics, Level};
 use providers::sdk::config::diagnostics::report::file_diagnostic;
-use providers::sdk::config::{layers, text_file};
+use providers::sdk::config::text_file;
 
 /// Runs `failoverd check`.
 ///
@@ -76,7 +77,7 @@ pub fn check(global: &Global, inspect: bool, explain: bool) -> Result<(), Failur
 /// Fails if no file sets anything, which is what a full disk or a failed template leaves.
 fn reject_empty(global: &Global, loaded: &Loaded) -> Result<(), Failure> {
     let is_empty = |file: &std::path::PathBuf| {
-        let layer = text_file::read(file).ok().and_then(|text| layers::parse(None, &text).ok());
+        let layer = text_file::read(file).ok().and_then(|text| loader::parse(None, &text).ok());
         layer.is_some_and(|layer| layer.root.table.is_empty())
     };
     let Some(file) = loaded.sources.first() else { return Ok(()) };

@@ -4,9 +4,9 @@ use serde_json::{Map, Value, json};
 
 use crate::ProbeKind;
 use crate::discovery::draft::{Draft, ProbeTarget};
-use crate::loader::layers::Layers;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
+use crate::sdk::config::sources::Layers;
 use crate::sdk::prober::{ProbeClients, ProbeContext};
 use crate::sdk::sanitize::redact::{is_secret_key, redact};
 use kernel::model::HumanDuration;

@@ -326,12 +326,12 @@ fn any_invalid_value_is_handled() {
     let text = std::fs::read_to_string(example("minimal.toml")).unwrap();
     let layers = Layers {
         texts: vec![
-            layers::parse(None, EMBEDDED).unwrap(),
-            layers::parse(Some(&example("minimal.toml")), &text).unwrap(),
+            loader::parse(None, EMBEDDED).unwrap(),
+            loader::parse(Some(&example("minimal.toml")), &text).unwrap(),
         ],
         variables: Vec::new(),
     };
-    let merged = layers.merge().unwrap();
+    let merged = loader::merge(&layers).unwrap();
     let mut paths = Vec::new();
     collect_paths(&merged, Path::default(), &mut paths);
     assert!(paths.len() > 150);

@@ -6,8 +6,8 @@ use std::path::Path as FilePath;
 use std::sync::Arc;
 
 use super::diagnostic::{ConfigDiagnostic, Diagnostics, Level};
-use crate::loader::layers::{EMBEDDED_NAME, Layers, Location, SyntaxError};
 use crate::sdk::config::path::{Path, Segment};
+use crate::sdk::config::sources::{EMBEDDED_NAME, Layers, Location, SyntaxError};
 use crate::sdk::sanitize::redact::possible_keys;
 use crate::sdk::sanitize::secrets::redact;
 

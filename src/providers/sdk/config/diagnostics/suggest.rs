@@ -1,6 +1,6 @@
 //! "Did you mean" suggestions for misspelled names.
 
-pub use crate::loader::path::is_plain_name;
+pub use crate::sdk::config::path::is_plain_name;
 
 /// Returns the candidate closest to `input`, if one is close enough.
 pub fn nearest<'a>(input: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
