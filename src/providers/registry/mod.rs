@@ -2,6 +2,8 @@
 //! them depends on it.
 
 pub mod actions;
+#[doc(hidden)]
+pub mod api_calls;
 mod builder;
 mod dump_format;
 #[doc(hidden)]

@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 
 use serde_json::{Map, Value, json};
 
+use super::pacing;
 use super::parts::{self, DeclaredPart, Move};
 use crate::config::deserialize::{from_table, read_table};
 use crate::config::expand::regional::{Scope, Validator, Written};
@@ -163,9 +164,8 @@ impl<'a> Service<'a> {
         let inherits_rpo = self.context.severities.get(severity).is_some_and(|table| table.get("rpo").is_some());
         if self.has(Tier::Database) && declaration.rpo.is_none() && !inherits_rpo {
             let message = "`rpo` is missing: a service with a database must limit the data that a failover may lose";
-            let is_read_from_api = |part: &DeclaredPart| {
-                part.probe(0).is_some_and(|probe| probe.get("rds").or(probe.get("elasticache")).is_some())
-            };
+            let is_read_from_api =
+                |part: &DeclaredPart| part.probe(0).is_some_and(|probe| !pacing::api_calls(&probe).is_empty());
             let fix = match self.parts_of(Tier::Database).any(is_read_from_api) {
                 true => "add `rpo = \"10m\"`. CloudWatch cannot prove a loss of seconds; that takes a login (`url`)",
                 false => "add `rpo = \"10s\"`",

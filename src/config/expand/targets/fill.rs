@@ -192,8 +192,8 @@ fn add_server_values(
     report: &mut Report<'_>,
 ) {
     let (kind, uses) = (site.kind, server_uses(site.kind));
-    // The `host` of `aws.call` is that of the API.
-    let fields = SERVER_FIELDS.into_iter().filter(|key| *key != "port" && (*key != "host" || kind != "aws.call"));
+    let takes_host = !uses.contains(&ServerUse::CallsOtherHost);
+    let fields = SERVER_FIELDS.into_iter().filter(|key| *key != "port" && (*key != "host" || takes_host));
     values.extend(fields.filter_map(|key| Some((key, field(named, key)?))));
     let is_cluster = kind == "aurora" || uses.contains(&ServerUse::NamesCluster);
     let own_key = if is_cluster { "cluster" } else { "instance" };

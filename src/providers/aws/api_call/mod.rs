@@ -17,7 +17,7 @@ actions! {
     /// Any AWS API.
     AwsAction {
         /// Sends one signed request to any AWS API, and checks the result.
-        Call(AwsCall) = "aws.call",
+        Call(AwsCall) = "aws.call" => [CallsOtherHost],
     }
 }
 

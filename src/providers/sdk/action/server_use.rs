@@ -18,6 +18,8 @@ pub enum ServerUse {
     SourceInstance(&'static str),
     /// An identifier can name that primary only within the server's own region.
     NeedsLocalSource,
+    /// Its `host` is that of an API, not of the server.
+    CallsOtherHost,
 }
 
 /// What a restore starts from.
