@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use failoverd::api::client::Client;
-use kernel::model::{Decision, Health, RunResult};
+use kernel::model::{Decision, Health, RunResult, StopReason};
 use kernel::report::view::{RunView, StandbyState, StatusView, StepStateView, StepView};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -370,7 +370,10 @@ impl ExampleEnv {
             }
             for step in newest.iter().flat_map(|run| &run.steps) {
                 self.respond(step.name.as_str(), &step.kind, step.state, &mut prompted).await?;
-                let stuck = step.state == StepStateView::Parked && !matches!(&*step.kind, "approval" | "task");
+                // A standby that misses its probes for a few seconds stops the run, which then continues by itself.
+                let may_resume = step.stopped_by == Some(StopReason::TargetDown);
+                let is_prompt = matches!(&*step.kind, "approval" | "task");
+                let stuck = step.state == StepStateView::Parked && !is_prompt && !may_resume;
                 ensure!(!stuck, "{} is parked: {}\n{newest:#?}", step.name, step.detail);
             }
             ensure!(tokio::time::Instant::now() < deadline, "no end of the run: {newest:#?}");
