@@ -13,6 +13,7 @@ mod probe;
 mod promote;
 #[cfg(feature = "cloudnativepg")]
 mod readiness;
+#[cfg(feature = "cloudnativepg")]
 mod rejoin;
 #[cfg(feature = "cloudnativepg")]
 mod resource;
