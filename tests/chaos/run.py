@@ -30,8 +30,9 @@ MAX_WAITS = 8
 
 
 def idle_seconds() -> float:
-    """Returns the idle time of all cores together."""
-    return float(Path("/proc/uptime").read_text().split()[1])
+    """Returns the time of all cores together that was idle, or that went to processes which yield (`nice`)."""
+    _, _, nice, _, idle, *_ = Path("/proc/stat").read_text().split()
+    return (int(nice) + int(idle)) / os.sysconf("SC_CLK_TCK")
 
 
 def wait_for_room() -> None:
