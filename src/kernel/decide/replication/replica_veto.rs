@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::decide::context::Inputs;
 use crate::decide::roles::stored::active_legs;
 use crate::detect::monitor::Monitor;
-use crate::detect::replication::unseen;
+use crate::detect::replication::lineage::check_lineage;
 use crate::model::{HoldReason, Now, ReplicationPair, ScenarioSettings};
 
 /// Maximum age of a message that shows the primary to be alive. An idle primary may send only every 30 s (PostgreSQL:
@@ -46,8 +46,15 @@ fn other_region_veto(
     standbys
         .flat_map(|leg| &leg.scenario.replication)
         .filter(|pair| pair.primary == target.primary)
-        .filter(|pair| unseen::received(monitor, pair, now.mono) > unseen::received(monitor, target, now.mono))
+        .filter(|pair| position(monitor, pair) > position(monitor, target))
         .find_map(|pair| pair_veto(monitor, now, pair))
+}
+
+/// Returns how much of its primary's log a standby has.
+fn position(monitor: &Monitor, pair: &ReplicationPair) -> Option<u64> {
+    let (primary, standby) = (monitor.detector(pair.primary.as_ref()?)?, monitor.detector(&pair.standby)?);
+    check_lineage(primary, standby).ok()?;
+    Some(standby.received.as_ref()?.proven())
 }
 
 fn pair_veto(monitor: &Monitor, now: Now, pair: &ReplicationPair) -> Option<HoldReason> {
@@ -55,16 +62,20 @@ fn pair_veto(monitor: &Monitor, now: Now, pair: &ReplicationPair) -> Option<Hold
     let index = monitor.index_of(primary)?;
     let standby = monitor.detector(&pair.standby)?;
     let (observed_at, received_at) = standby.primary_contact?;
-    // Applies only if every vantage reports the primary down, and only from the time that the last one did.
-    let failed = monitor.last_writes_of(index, now.mono).ended_at?;
     // A primary that dies during a probe attempt may send until the attempt times out.
     let detector = monitor.detector_at(index);
-    let dead = failed.minus(detector.time_to_failure()) + detector.settings.timeout.get();
-    let is_recent = now.mono.since(observed_at) <= standby.settings.max_age.get()
-        && now.mono.since(received_at) <= MAX_HEARTBEAT_AGE;
-    (received_at > dead && is_recent).then(|| HoldReason::ReplicaStreams {
-        standby: pair.standby.clone(),
-        primary: primary.clone(),
-        heard: now.wall_of(received_at),
-    })
+    let timeout = detector.settings.timeout.get();
+    let first_seemed_dead = monitor.down_since(index, now.mono)? + timeout;
+    // That is later if the primary has answered since: a single attempt, or a vantage that is outvoted.
+    let ended_at = monitor.last_writes_of(index, now.mono).ended_at;
+    let last_seemed_dead = ended_at.map_or(now.mono, |at| at.minus(detector.time_to_failure())) + timeout;
+    // Such an answer must not end a veto, so the standby gets the time to report a newer message.
+    let max_age = standby.settings.max_age.get();
+    let awaits_message = received_at > first_seemed_dead && now.mono < last_seemed_dead + max_age;
+    let is_recent = now.mono.since(observed_at) <= max_age && now.mono.since(received_at) <= MAX_HEARTBEAT_AGE;
+    if !is_recent || (received_at <= last_seemed_dead && !awaits_message) {
+        return None;
+    }
+    let (standby, primary) = (pair.standby.clone(), primary.clone());
+    Some(HoldReason::ReplicaStreams { standby, primary, heard: now.wall_of(received_at) })
 }

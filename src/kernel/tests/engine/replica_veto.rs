@@ -120,3 +120,34 @@ fn precheck_applies_replica_veto() {
     assert_eq!((harness.result(), harness.changes().as_str()), (Some(RunResult::Aborted), ""));
     assert!(harness.latest_run().aborting.as_ref().is_some_and(|(reason, _)| reason.contains("standby received data")));
 }
+
+/// A link that loses most packets lets an attempt through now and then.
+#[test]
+fn single_answer_of_the_primary_does_not_end_the_veto() {
+    let mut harness = primary_unreachable();
+    run_with_message_age(&mut harness, 20, |_| Duration::from_millis(900));
+    harness.end_outage();
+    run_with_message_age(&mut harness, 1, |_| Duration::from_millis(900));
+    harness.fail_probes(&PRIMARY_PROBES);
+    run_with_message_age(&mut harness, 20, |_| Duration::from_millis(900));
+    assert_eq!((harness.decision().as_str(), harness.runs().len()), ("hold:replica_streams", 0));
+}
+
+#[test]
+fn outvoted_vantage_that_reaches_the_primary_does_not_end_the_veto() {
+    let mut harness = Harness::settled(settings_with(|settings| settings.quorum = 2));
+    harness.fail_probes(&PRIMARY_PROBES);
+    let run = |harness: &mut Harness, nearby: Health, age: Duration| {
+        harness.vote("far", "north", "standby", Health::Up);
+        for probe in PRIMARY_PROBES {
+            harness.vote("near", "east", probe, nearby);
+            harness.vote("far", "north", probe, Health::Down);
+        }
+        run_with_message_age(harness, 1, |_| age);
+    };
+    (0..30).for_each(|_| run(&mut harness, Health::Up, Duration::from_millis(200)));
+    assert_eq!((harness.decision().as_str(), harness.runs().len()), ("hold:replica_streams", 0));
+    // Once all have lost it, the older messages do not hold the failover for their whole 35 s.
+    (0..10).for_each(|second| run(&mut harness, Health::Down, Duration::from_secs(second)));
+    assert_ne!(harness.decision(), "hold:replica_streams");
+}
