@@ -17,6 +17,8 @@ use crate::run::steps::retry::{backoff, is_out_of_attempts, response_deadline};
 
 /// Interval between checks of a stopped step's target, and the time limit of each.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// An action gives up on a silent target up to this long before its deadline, so that it can still say why.
+const EARLY_RETURN: Duration = Duration::from_millis(150);
 /// A run older than this resumes only on an operator's command.
 const MAX_AUTO_RESUME_AGE: Duration = Duration::from_secs(12 * 3600);
 
@@ -97,7 +99,7 @@ fn on_observed(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: St
         Observed::Unsuccessful { reason, in_doubt } => on_unsuccessful(cx, now, driver, index, reason, in_doubt),
         Observed::Unknown { reason } => {
             let deadline = response_deadline(run, index, &driver.steps[index]);
-            if deadline.is_some_and(|deadline| now.mono >= deadline) && !is_suspended {
+            if deadline.is_some_and(|deadline| now.mono + EARLY_RETURN >= deadline) && !is_suspended {
                 let reason = format!("it could not be observed in time: {reason}");
                 time_out(cx, now, driver, index, Phase::Observe, reason);
             } else {

@@ -217,3 +217,18 @@ fn outcome_of_wrong_phase_is_not_retried_immediately() {
     harness.run_for(1);
     assert_eq!(harness.phases("fence"), "observe observe");
 }
+
+#[test]
+fn observation_that_has_used_up_the_timeout_is_the_last() {
+    for (took_ms, phases) in [(1_950, "observe"), (1_500, "observe observe")] {
+        let mut harness = Harness::settled(settings_with(|s| s.plans[0].steps[0].timeout = HumanDuration::secs(2)));
+        harness.script_always("fence", Phase::Observe, &Reply::Hang);
+        start_manual_failover(&mut harness);
+        let call = harness.calls.iter().find(|call| call.step.as_str() == "fence").unwrap().call;
+        harness.set_time(harness.now.mono + Duration::from_millis(took_ms));
+        let outcome = CallOutcome::Observed(Observed::Unknown { reason: "no connection in time".into() });
+        harness.send_event(Event::Outcome { call, outcome });
+        harness.run_for(1);
+        assert_eq!(harness.phases("fence"), phases);
+    }
+}
