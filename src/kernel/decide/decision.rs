@@ -13,14 +13,20 @@ use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::lacks_only_application;
 use crate::decide::outlook::predict_outlook;
 use crate::decide::placement::choices::{describe_choices, describe_stay};
-use crate::decide::policy::{effective_mode, time_to_decide};
+use crate::decide::placement::state::Database;
+use crate::decide::policy::{effective_mode, plan_duration, time_to_decide};
 use crate::decide::roles::fault::unproven_benefit;
+use crate::decide::roles::observed::Observed;
+use crate::decide::roles::source::check_overwrite;
+use crate::decide::roles::stored::active_legs;
+use crate::decide::roles::target::is_rejoin_way_out;
 use crate::journal::queries::has_approval_request;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
+use crate::model::time_format::format_span;
 use crate::model::{
     Condition, Decision, Entry, HoldReason, HumanDuration, Importance, IncidentId, Mode, MonoTime, NoticeKind, Now,
-    OnNoAnswer, ScenarioSettings, Trigger,
+    OnNoAnswer, ScenarioSettings, ServiceName, Trigger,
 };
 use crate::notify::context::Emitter;
 
@@ -103,6 +109,10 @@ fn ways_out(cx: GuardContext<'_>, id: &IncidentId, reason: &HoldReason) -> Strin
         HoldReason::Paused { .. } if inputs.ledger.paused.is_none() => None,
         // A conflict names its own commands, and any other doubt refuses them all.
         HoldReason::StateInDoubt { .. } => return String::new(),
+        HoldReason::LagUnknown { .. } => match describe_rejoin(inputs, now, &scenario.service) {
+            Some(rejoin) => reason.remedy(id).map(|remedy| format!("{rejoin}. {remedy}")),
+            None => reason.remedy(id),
+        },
         _ => reason.remedy(id),
     };
     let text = match remedy {
@@ -121,6 +131,23 @@ fn ways_out(cx: GuardContext<'_>, id: &IncidentId, reason: &HoldReason) -> Strin
         None => String::new(),
     };
     if text.is_empty() { format!(". To see what must change: `failoverd explain {}`", scenario.label()) } else { text }
+}
+
+/// Describes the reprotect after which the service can move without loss, if only its application has failed.
+fn describe_rejoin(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> Option<String> {
+    active_legs(inputs.settings, inputs, service).into_iter().find_map(|leg| {
+        let plan = inputs.settings.plan(leg.pair.reprotect.as_ref()?)?;
+        let is_possible = Observed::new(inputs, now, leg).target() == Database::Fenced
+            && is_rejoin_way_out(inputs, now, leg)
+            && check_overwrite(inputs, now, leg, false).is_ok();
+        if !is_possible {
+            return None;
+        }
+        let (region, duration) = (&leg.pair.to, format_span(plan_duration(inputs.ledger, plan)));
+        Some(format!(
+            "To lose nothing, first make {region} a standby (about {duration}): `failoverd reprotect {service}`"
+        ))
+    })
 }
 
 /// True if an approval would start the run, because nothing but restraints hold it.

@@ -233,7 +233,8 @@ fn operator_reprotects_while_only_the_application_fails_and_loses_nothing() {
         let (lost_before, reprotects) = (sim.missing_writes(SHOP), sim.runs_of("reprotect"));
         sim.world.is_broken[B] = true;
         sim.run_for(outage_secs);
-        sim.command(Command::Reprotect { service: "shop".into(), region: None, discard: false }).expect("started");
+        // The page names this way before the one that gives up all writes since the failover.
+        sim.follow_advice("replication lag unknown");
         sim.run_for(30);
         sim.approve();
         sim.expect(40, |sim| sim.world.serves(SHOP, A));
