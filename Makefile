@@ -62,7 +62,7 @@ test-daemon: ## The other tests of both tiers
 	@tests/it/slowest.py target/nextest/default/junit.xml
 
 # The tests of each tier, as filters of nextest. A new test on real servers belongs to the long one unless it is named here.
-ROUND_TRIPS := test(/^two_way::(pairs|mysql|patroni|cloudnativepg|sentinel::redis)/) + test(/^manual::/) \
+ROUND_TRIPS := test(/^two_way::(pairs|mysql|patroni::patroni|cloudnativepg|sentinel::redis)/) + test(/^manual::/) \
 	+ test(every_aws_action_completes) + test(kube_contract::) + test(tutorial_fails_over)
 LONG_IN_VIRTUAL_TIME := binary(runbooks) + binary(model) + test(leadership_seeded::) + test(every_example_has_tests)
 FILTER_all := all()

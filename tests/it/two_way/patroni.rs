@@ -6,10 +6,12 @@ use anyhow::{Context, Result, ensure};
 use kernel::model::{Epoch, Role};
 use providers::ProbeKind;
 use providers::sdk::prober::{ProbeClients, ProbeContext, attempt};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use super::BINARY;
 use crate::actions::{ActionUnderTest, WAIT_TIMEOUT, clients, expect_impossible};
+use crate::fleet::eventually;
 use crate::fleet::servers::patroni::Version;
 use crate::fleet::servers::postgres::query;
 use crate::fleet::two_way::campaign;
@@ -48,6 +50,33 @@ fn cluster_table(pair: &PatroniPair, region: usize) -> Value {
     let members = pair.clusters[region].members.iter();
     let api: Vec<String> = members.map(|member| format!("http://{}", member.api_entry.addr())).collect();
     json!({ "api": api, "config_file": pair.ctl_file })
+}
+
+#[tokio::test]
+async fn silent_standby_does_not_hold_up_a_demotion() -> Result<()> {
+    let pair = PatroniPair::start(Version::Four, Boot::EtcdFirst).await?;
+    let ([east, west], clients) = (&pair.clusters, Arc::new(clients()));
+    let primary = east.leader().await?.url();
+    // The shutdown would wait for ever.
+    query(&primary, "ALTER SYSTEM SET wal_sender_timeout = 0").await?;
+    query(&primary, "SELECT pg_reload_conf()").await?;
+    let standby = west.leader().await?.url();
+    let receiver = eventually(WAIT_TIMEOUT, "the stream", async || {
+        let rows = query(&standby, "SELECT pid FROM pg_stat_wal_receiver WHERE status = 'streaming'").await?;
+        let pid = rows.concat().pop().flatten().context("it does not stream")?;
+        Pid::from_raw(pid.parse()?).context("no process")
+    })
+    .await?;
+    kill_process(receiver, Signal::STOP)?;
+    query(&primary, "INSERT INTO writes VALUES (1)").await?;
+
+    let fence = async |demote: bool| {
+        let parameters = json!({ "cluster": cluster_table(&pair, 0), "demote": demote });
+        ActionUnderTest::new("patroni.fence", parameters, &clients).run().await
+    };
+    let demoted = fence(false).await.and(fence(true).await);
+    kill_process(receiver, Signal::CONT)?;
+    demoted.map(drop)
 }
 
 #[tokio::test]

@@ -11,6 +11,7 @@ use crate::patroni::client::config::DynamicConfig;
 use crate::patroni::client::snapshot::{Origin, Snapshot};
 use crate::patroni::settings::PatroniFence;
 use crate::postgres::actions::fence::{FenceState, prove_write_rejected, termination_query};
+use crate::postgres::replication::silent_standbys;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::readiness::database::{Question, ask};
@@ -19,6 +20,7 @@ use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext,
 use kernel::model::{Applied, Finding, Observed, Verified};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const PREPARATION_TIMEOUT: Duration = Duration::from_secs(3);
 const NOT_LOADED: &str = "the leader has not loaded default_transaction_read_only; is it overridden in the member's \
                           own configuration, or by ALTER SYSTEM?";
 
@@ -118,6 +120,18 @@ impl Fence {
         }
     }
 
+    /// Keeps the restart that demotes the leader short. The demotion works without this.
+    async fn prepare_shutdown(&self, context: &ActionContext, snapshot: &Snapshot) {
+        let deadline = call_deadline(context, PREPARATION_TIMEOUT);
+        let preparation = async {
+            let leader = self.client.connect_leader(snapshot, deadline).await?;
+            silent_standbys::disconnect(context, &leader, deadline).await
+        };
+        if let Err(error) = preparation.await {
+            tracing::warn!("a standby that does not answer may delay the demotion: {error}");
+        }
+    }
+
     async fn check_ready(&self, subject: &str, deadline: Instant) -> Result<Vec<Finding>, Failure> {
         let (snapshot, leader) = check_access(&self.client, deadline).await?;
         check_etcd(&self.client, &snapshot, deadline).await?;
@@ -151,6 +165,10 @@ impl TryAction for Fence {
         let snapshot = self.client.read(call_deadline(context, READ_TIMEOUT)).await?;
         let config = self.desired_config(&snapshot);
         let has_primary = !config.is_standby() && snapshot.leader().is_some();
+        // Clients are waiting only in a switchover, which has stopped the writes first. Other fences must not be delayed.
+        if config.is_standby() && !snapshot.config.is_standby() && snapshot.config.is_read_only() {
+            self.prepare_shutdown(context, &snapshot).await;
+        }
         self.client.update(context, &snapshot, config).await?;
         let place = if matches!(snapshot.origin, Origin::Api(_)) { "the dynamic configuration" } else { "etcd" };
         let mut evidence = format!("the fence was written to {place}");

@@ -4,6 +4,7 @@ pub(super) mod aurora;
 pub(crate) mod facts;
 pub(super) mod held;
 pub(crate) mod questions;
+pub(crate) mod silent_standbys;
 pub(super) mod synchronous;
 pub(crate) mod timeline;
 pub(super) mod wal_senders;
