@@ -1,7 +1,7 @@
 //! Describes a conflict for the operator, with a command and a cost for each choice.
 
 use crate::decide::context::Inputs;
-use crate::decide::placement::choices::{describe_stay, primary_command};
+use crate::decide::placement::choices::{describe_stay, primary_command, rival_of_active};
 use crate::decide::placement::control::{other_daemon, unknown_epoch};
 use crate::decide::placement::next_move::Conflict;
 use crate::decide::placement::state::{Database, Traffic};
@@ -81,11 +81,11 @@ fn describe_both_ways(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, reprotect_opti
         text += &format!(". To run in {to}, without the writes that only {from} has: {command}");
     }
     let observed = Observed::new(inputs, now, leg);
+    let to = &leg.pair.to;
+    // Someone in a hurry runs the first command, so that must keep what the clients have written.
+    let has_clients = observed.traffic(from) == Traffic::Here && observed.traffic(to) == Traffic::Elsewhere;
     if check_source(inputs, now, leg).is_ok() && observed.target().answers() {
         let command = format!("`failoverd reprotect {service}{reprotect_option}`");
-        let to = &leg.pair.to;
-        // Someone in a hurry runs the first command, so that must keep what the clients are writing.
-        let has_clients = observed.traffic(from) == Traffic::Here && observed.traffic(to) == Traffic::Elsewhere;
         if has_clients && observed.source() == Database::Writable && reprotect_option.is_empty() {
             return format!(
                 ". Clients go to {from}. To stay in {from}, without the writes that only {to} has: {command}{text}"
@@ -93,6 +93,10 @@ fn describe_both_ways(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, reprotect_opti
         }
         text += &format!(". To stay in {from}, without those that only {to} has: {command}");
     } else if let Some(stay) = describe_stay(inputs, now, service) {
+        let loses_nothing = rival_of_active(inputs, now, &active_legs(inputs.settings, inputs, service)).is_none();
+        if has_clients && loses_nothing {
+            return format!(". {stay}{text}");
+        }
         text += &format!(". {stay}");
     }
     text

@@ -324,3 +324,16 @@ fn third_region_with_stranded_writes_is_no_sign_that_the_new_primary_lost_data()
         assert_eq!(sim.missing_writes(SHOP), 0);
     }
 }
+
+#[test]
+fn page_about_a_forgotten_switchover_first_offers_the_way_that_loses_nothing() {
+    let mut sim = Simulation::new(Setup::default());
+    let backup = sim.records.clone();
+    sim.world.hanging = Some("promote");
+    sim.command(switchover(SHOP, B)).expect("started");
+    sim.expect(10, |sim| !sim.world.is_writable(SHOP, A));
+    sim.restore_state(&backup);
+    sim.world.hanging = None;
+    sim.follow_advice("the state is older than the servers");
+    sim.expect(30, |sim| sim.world.serves(SHOP, A));
+}
