@@ -62,8 +62,10 @@ class Application:
                 region, expires = self.names.resolve(), time.monotonic() + TTL
                 if region != session.region:
                     session = Session(self.database, region)
-            number = next(self.numbers)
+            number, sent = next(self.numbers), self.record.now()
             works = session.region not in self.bad_releases and session.attempt(self.database.write, number)
             if works:
-                self.record.acks.append(Ack(self.record.now(), number, session.region, client))
+                now = self.record.now()
+                queued = now - sent if self.database.queues_writes else 0
+                self.record.acks.append(Ack(now, number, session.region, client, queued))
             time.sleep(WRITE_INTERVAL)

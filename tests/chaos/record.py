@@ -10,6 +10,8 @@ class Ack:
     number: int
     region: str
     client: str
+    # The time for which a double kept the write waiting, as the real service would not have.
+    queued: float = 0
 
 
 @dataclass
@@ -40,5 +42,6 @@ class Record:
 
     def outages(self, start: float, end: float) -> list[tuple[float, float]]:
         """Returns the times in which the client that follows the DNS had no write acknowledged for over a second."""
-        times = [start, *(ack.at for ack in self.acks if ack.client == "caching" and start < ack.at < end), end]
-        return [(times[index], after) for index, after in enumerate(times[1:]) if after - times[index] > 1]
+        acks = [ack for ack in self.acks if ack.client == "caching" and start < ack.at < end]
+        gaps = zip([start, *(ack.at for ack in acks)], [*(ack.at - ack.queued for ack in acks), end], strict=True)
+        return [(down, up) for down, up in gaps if up - down > 1]

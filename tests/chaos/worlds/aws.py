@@ -80,6 +80,8 @@ class Session:
 
 class Rds(Database):
     port = 5432
+    # The double serves one call at a time, so writes wait behind the daemon's API calls. A fault refuses them at once.
+    queues_writes = True
     # These are not scaled, because the daemon's estimates of AWS and the period of CloudWatch are no settings.
     rto, rpo = 600, 600
 

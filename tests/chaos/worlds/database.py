@@ -50,6 +50,7 @@ class Database:
     programs: tuple[str, ...] = ()
     port: int
     has_agent = False
+    queues_writes = False
     rto, rpo = 180 / FACTOR, 30 / FACTOR
 
     def __init__(self, regions: list[str], names: Dns) -> None:
