@@ -38,7 +38,7 @@ pub(crate) fn is_target_exposed(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> b
 
 /// Returns the leg to a region that may have writes which are lost if the service stays in its active region.
 pub(crate) fn rival_of_active<'a>(inputs: Inputs<'_>, now: Now, legs: &[Leg<'a>]) -> Option<Leg<'a>> {
-    legs.iter().copied().find(|leg| {
+    let other_primary = legs.iter().copied().find(|leg| {
         let observed = Observed::new(inputs, now, *leg);
         let is_given_up = leg.pending(inputs.ledger).is_some_and(|pending| pending.is_stale)
             && observed.traffic(&leg.pair.to) != Traffic::Here;
@@ -47,7 +47,21 @@ pub(crate) fn rival_of_active<'a>(inputs: Inputs<'_>, now: Now, legs: &[Leg<'a>]
             Some(run) if run.may_have_promoted() => is_target_exposed(inputs, now, *leg),
             _ => !is_given_up && observed.targets().any(|target| target.role() != Some(Role::Replica)),
         }
-    })
+    });
+    let is_ahead = |leg: &Leg<'_>| {
+        Observed::new(inputs, now, *leg).pairs().any(|(active, standby)| may_lack_log_of(active, standby))
+    };
+    other_primary.or_else(|| legs.iter().copied().find(is_ahead))
+}
+
+/// True if the active server has become a standby, and is not known to have all that the other one has. A disk from
+/// before its promotion has that effect.
+fn may_lack_log_of(active: &Detector, standby: &Detector) -> bool {
+    let (Some(Role::Replica), Some(own), Some(other)) = (active.role(), &active.received, &standby.received) else {
+        return false;
+    };
+    let has_other_history = own.history.is_some() && other.history.is_some() && own.history != other.history;
+    has_other_history || own.proven() < other.proven()
 }
 
 /// What it would take for the active region to be the primary.

@@ -337,3 +337,20 @@ fn page_about_a_forgotten_switchover_first_offers_the_way_that_loses_nothing() {
     sim.follow_advice("the state is older than the servers");
     sim.expect(30, |sim| sim.world.serves(SHOP, A));
 }
+
+#[test]
+fn active_region_that_returns_as_a_standby_is_promoted_freely_only_if_it_has_everything() {
+    for has_old_disk in [true, false] {
+        let mut sim = Simulation::new(Setup::default());
+        sim.run_for(60);
+        if has_old_disk {
+            sim.world.restore_disk(SHOP, A);
+        }
+        let server = sim.world.server_mut(SHOP, A);
+        (server.source, server.is_cut_off) = (Some(B), true);
+        sim.expect(60, |sim| sim.has_notice("To stay in a"));
+        assert_eq!(sim.has_notice("which loses nothing"), !has_old_disk, "{}", sim.trace());
+        let stay = recommended_commands("`failoverd failover shop@a`").remove(0);
+        assert_eq!(sim.command(stay).is_err(), has_old_disk);
+    }
+}
