@@ -84,6 +84,8 @@ pub(crate) struct StoredRoles {
     pub(crate) promoted: HashSet<usize>,
     /// Probes whose targets have not followed the active region since they were primaries.
     pub(crate) stale: HashSet<usize>,
+    /// Probes whose targets were standbys of a former active region, and have not been reprotected since.
+    pub(crate) orphaned: HashSet<usize>,
 }
 
 impl Monitor {
@@ -217,6 +219,14 @@ impl Monitor {
         match self.index_of(probe) {
             Some(index) if is_stale => self.roles.stale.insert(index),
             Some(index) => self.roles.stale.remove(&index),
+            None => false,
+        };
+    }
+
+    pub(crate) fn set_orphaned(&mut self, probe: &ProbeName, is_orphaned: bool) {
+        match self.index_of(probe) {
+            Some(index) if is_orphaned => self.roles.orphaned.insert(index),
+            Some(index) => self.roles.orphaned.remove(&index),
             None => false,
         };
     }

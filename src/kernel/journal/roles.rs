@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::model::response::saved_copy::SavedCopy;
-use crate::model::{Epoch, IncidentId, PlanName, RegionName, RunId, ServiceName, Sizing, WallTime};
+use crate::model::{Epoch, IncidentId, PlanName, RegionName, RegionPair, RunId, ServiceName, Sizing, WallTime};
 
 /// The actor that is recorded for what the daemon does by itself.
 pub(crate) const DAEMON_ACTOR: &str = "failoverd";
@@ -157,6 +157,13 @@ pub(crate) struct PendingRegion {
     pub(crate) fences: u32,
     /// The number of reprotect runs since it returned.
     pub(crate) attempts: u32,
+}
+
+impl PendingRegion {
+    /// True if it may still follow a former active region, and the pair has a plan that would change that.
+    pub(crate) fn is_orphan(&self, pair: &RegionPair) -> bool {
+        self.reason == PendingReason::Orphaned && self.needs_run && pair.reprotect.is_some()
+    }
 }
 
 /// A [`PendingRegion`] in the form that every release reads.

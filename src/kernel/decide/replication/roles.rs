@@ -19,6 +19,9 @@ pub(crate) fn sync_roles(cx: &mut DecideContext<'_>) {
             if pending.is_some_and(|pending| pending.is_stale) {
                 roles.stale.extend(scenario.replication.iter().filter_map(|pair| probe_index(&pair.standby)));
             }
+            if pending.is_some_and(|pending| pending.is_orphan(pair)) {
+                roles.orphaned.extend(scenario.replication.iter().filter_map(|pair| probe_index(&pair.standby)));
+            }
         }
         let active = ledger.active_run_of(&scenario.service).filter(|run| run.scenario == scenario.name);
         let run = ledger.last_failover(&scenario.name).or(active.filter(|run| !run.is_failback()));

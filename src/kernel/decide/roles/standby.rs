@@ -235,10 +235,7 @@ pub(crate) fn standby_state(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Stand
     let observed = Observed::new(inputs, now, leg);
     // Without log positions, a standby of the former active region cannot be told from one of the current.
     let has_database = !leg.scenario.replication.is_empty();
-    let is_unproven = |pending: &PendingRegion| {
-        let is_orphan = pending.reason == PendingReason::Orphaned && pending.needs_run && leg.pair.reprotect.is_some();
-        pending.is_stale || (is_orphan && has_database)
-    };
+    let is_unproven = |pending: &PendingRegion| pending.is_stale || (pending.is_orphan(leg.pair) && has_database);
     match leg.pending(inputs.ledger) {
         _ if leg.active_run(inputs.ledger).is_some_and(RunLedger::is_reprotect) => StandbyState::Reprotecting,
         _ if !has_database && is_away(inputs, now, leg) && !may_be_idle(inputs, now, leg) => StandbyState::Down,

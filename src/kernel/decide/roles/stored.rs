@@ -155,8 +155,11 @@ pub(crate) fn store_roles(cx: &mut DecideContext<'_>, now: Now, service: &Servic
     }
     // The data-loss guard may be evaluated before the monitor's roles are synchronized again.
     for leg in active_legs(cx.settings, cx.inputs(), service) {
-        let is_stale = leg.pending(cx.journal.ledger()).is_some_and(|pending| pending.is_stale);
-        leg.scenario.replication.iter().for_each(|pair| cx.monitor.set_stale(&pair.standby, is_stale));
+        let pending = leg.pending(cx.journal.ledger());
+        for pair in &leg.scenario.replication {
+            cx.monitor.set_stale(&pair.standby, pending.is_some_and(|pending| pending.is_stale));
+            cx.monitor.set_orphaned(&pair.standby, pending.is_some_and(|pending| pending.is_orphan(leg.pair)));
+        }
     }
     true
 }

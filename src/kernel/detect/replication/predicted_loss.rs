@@ -149,6 +149,15 @@ impl Monitor {
             let why = "it has not been a standby of the active region since it was last a primary".to_owned();
             return Err(UnknownLoss::OtherHistory { standby: pair.standby.clone(), why });
         }
+        // Without log positions, only the standby's own lag is known, and that is its lag behind the former primary.
+        let is_unproven_orphan = |index: &usize| {
+            let standby = &self.detectors[*index];
+            self.roles.orphaned.contains(index) && standby.received.is_none() && standby.role() == Some(Role::Replica)
+        };
+        if self.index.get(&pair.standby).is_some_and(is_unproven_orphan) {
+            let why = "it has not been made a standby of the active region since the last move".to_owned();
+            return Err(UnknownLoss::OtherHistory { standby: pair.standby.clone(), why });
+        }
         let writes = self.last_writes(scenario, pair, now);
         if let Some(loss) = self.detached_loss(scenario, pair, writes, now) {
             return loss;

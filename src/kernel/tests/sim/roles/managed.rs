@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use failoverd_kernel::model::*;
 
-use super::cases::{A, B, SHOP};
+use super::cases::{A, B, C, SHOP};
 use super::setup::{Setup, Standby};
 use super::simulation::Simulation;
 use super::world::{Provider, Status};
@@ -190,4 +190,18 @@ fn growth_that_gives_nothing_healthy_can_be_retried() {
     sim.world.refused = None;
     sim.command(failoverd_kernel::Command::StepRetry { run: None, all: false, step: "grow".into() }).expect("retried");
     sim.expect_moved(20);
+}
+
+#[test]
+fn lag_behind_the_former_primary_does_not_justify_a_failover_to_a_third_region() {
+    let setup = Setup { is_managed: true, standby: Standby::Running, regions: 3, ..Setup::default() };
+    let mut sim = Simulation::new(setup);
+    sim.world.hanging = Some("follow");
+    sim.world.is_up[A] = false;
+    sim.expect(120, |sim| sim.world.serves(SHOP, B));
+    sim.reload(|settings| settings.cool_down = HumanDuration::ZERO);
+    sim.run_for(10);
+    sim.world.is_up[B] = false;
+    sim.expect(120, |sim| sim.pages("since the last move") > 0);
+    assert!(!sim.world.is_writable(SHOP, C), "{}", sim.trace());
 }
