@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use super::BINARY;
-use crate::actions::{ActionUnderTest, WAIT_TIMEOUT, clients, expect_impossible};
+use crate::actions::{ActionUnderTest, WAIT_TIMEOUT, clients, expect_accepted, expect_impossible, expect_not_done};
 use crate::fleet::eventually;
 use crate::fleet::servers::patroni::Version;
 use crate::fleet::servers::postgres::query;
@@ -77,6 +77,22 @@ async fn silent_standby_does_not_hold_up_a_demotion() -> Result<()> {
     let demoted = fence(false).await.and(fence(true).await);
     kill_process(receiver, Signal::CONT)?;
     demoted.map(drop)
+}
+
+#[tokio::test]
+async fn promotion_removes_a_fence_that_patroni_has_left_in_its_file() -> Result<()> {
+    let pair = PatroniPair::start(Version::Four, Boot::EtcdFirst).await?;
+    let standby = pair.clusters[1].leader().await?.url();
+    query(&standby, "COPY (SELECT 'default_transaction_read_only = on') TO PROGRAM 'cat >> postgresql.conf'").await?;
+    query(&standby, "SELECT pg_reload_conf()").await?;
+    let parameters = json!({ "cluster": cluster_table(&pair, 1) });
+    let promote = ActionUnderTest::new("patroni.promote", parameters, &Arc::new(clients()));
+    let error = promote.run().await.err().context("the first attempt has not found the setting")?;
+    ensure!(format!("{error:#}").contains("has kept the setting"), "{error:#}");
+    expect_not_done(promote.observe().await)?;
+    expect_accepted(promote.apply().await)?;
+    eventually(WAIT_TIMEOUT, "the reload", async || promote.verify().await).await?;
+    query(&standby, "INSERT INTO writes VALUES (1)").await.map(drop)
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! `patroni.promote`.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
@@ -20,6 +20,15 @@ use crate::sdk::traits::{ActionContext, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
 
 const PAUSED: &str = "the cluster is paused, so Patroni would promote no member; run `patronictl resume`";
+
+/// True if the setting of a fence is in the file that Patroni writes. Patroni leaves it there for good if the fence is
+/// removed from the dynamic configuration while the member is starting.
+const FENCE_IN_FILE_QUERY: &str = "SELECT EXISTS (SELECT FROM pg_settings WHERE name = 'default_transaction_read_only' \
+    AND setting = 'on' AND sourcefile LIKE '%/postgresql.conf')::text";
+/// The time in which a member that was woken loads a change.
+const LOAD_TIME: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const LEFTOVER_FENCE: &str = "its leader has kept the setting of a fence that was lifted";
 
 /// Promotes a standby cluster.
 pub(crate) struct Promote {
@@ -55,6 +64,23 @@ impl Promote {
         }
         config.set_read_only(false);
         Ok(config)
+    }
+
+    /// True if the leader is still read-only after `patience`, although the dynamic configuration has no fence.
+    async fn has_leftover_fence(&self, snapshot: &Snapshot, patience: Duration, deadline: Instant) -> bool {
+        if snapshot.config.is_read_only() {
+            return false;
+        }
+        let give_up = Instant::now() + patience;
+        let deadline = deadline.min(give_up + MEMBER_TIMEOUT);
+        let Ok(session) = self.client.connect_leader(snapshot, deadline).await else { return false };
+        while session.query_value(FENCE_IN_FILE_QUERY, deadline).await.is_ok_and(|value| value == "true") {
+            if Instant::now() >= give_up {
+                return true;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        false
     }
 
     /// True if the leader limits the WAL that a slot holds back. A promotion does not wait for the answer for long.
@@ -94,6 +120,10 @@ impl TryAction for Promote {
             return Ok(Observed::NotDone { evidence: evidence.into(), before: Value::Null });
         }
         Ok(match self.has_primary(&snapshot, deadline).await? {
+            true if self.has_leftover_fence(&snapshot, Duration::ZERO, deadline).await => {
+                context.check_epoch("the cluster", snapshot.config.epoch())?;
+                Observed::NotDone { evidence: LEFTOVER_FENCE.into(), before: Value::Null }
+            }
             true => Observed::Done { evidence: "its leader is a primary".into() },
             false => Observed::InProgress { evidence: "Patroni has not promoted a member yet".into() },
         })
@@ -105,6 +135,13 @@ impl TryAction for Promote {
         let mut config = self.desired_config(&snapshot, deadline).await?;
         if !self.params.slots.is_empty() && self.has_bounded_slots(&snapshot, deadline).await {
             self.params.slots.iter().for_each(|slot| config.add_slot(slot));
+        }
+        // A standby cluster is promoted first. The verification then finds what is left over.
+        if let Some(leader) = snapshot.leader()
+            && !snapshot.config.is_standby()
+            && self.has_leftover_fence(&snapshot, Duration::ZERO, deadline).await
+        {
+            self.client.reload(context, leader).await?;
         }
         let was_resumed = snapshot.config.is_paused() && !config.is_paused();
         self.client.update(context, &snapshot, config).await?;
@@ -125,6 +162,9 @@ impl TryAction for Promote {
             _ if snapshot.config.is_paused() => return Ok(Verified::Lost { reason: PAUSED.into() }),
             _ => return Ok(Verified::NotYet { evidence: "Patroni has not promoted a member yet".into() }),
         };
+        if self.has_leftover_fence(&snapshot, LOAD_TIME, deadline).await {
+            return Ok(Verified::Lost { reason: LEFTOVER_FENCE.into() });
+        }
         let (url, session) = (self.client.connection_string(leader)?, self.client.connect(leader, deadline).await?);
         Ok(match prove_writable(context, ConnectParams { url: &url, ca_file: None }, &session, deadline).await? {
             Verified::Yes { evidence, .. } => Verified::yes(format!("member {} leads: {evidence}", leader.name)),

@@ -162,6 +162,16 @@ impl Client {
         Ok(())
     }
 
+    /// Has a member write PostgreSQL's configuration again, and load it.
+    pub(crate) async fn reload(&self, context: &ActionContext, member: &Member) -> ActionResult<()> {
+        let (body, deadline) = (json!({}), call_deadline(context, WRITE_TIMEOUT));
+        let permit = context.acquire_permit()?;
+        permit.send(self.send(Method::POST, member.api.as_str(), "/reload", Some(&body), deadline)).await?;
+        // It reloads at the start of its next loop.
+        let _best_effort = self.wake(&member.api, call_deadline(context, WAKE_TIMEOUT)).await;
+        Ok(())
+    }
+
     /// Has a member replace its data with a copy of its leader's.
     pub(crate) async fn reinitialize(&self, context: &ActionContext, member: &Member) -> ActionResult<()> {
         let (body, deadline) = (json!({ "force": false }), call_deadline(context, WRITE_TIMEOUT));
