@@ -345,6 +345,8 @@ fn active_region_that_returns_as_a_standby_is_promoted_freely_only_if_it_has_eve
         sim.run_for(60);
         if has_old_disk {
             sim.world.restore_disk(SHOP, A);
+            // A disk from before the promotion has another history, so its lower position shows no loss by itself.
+            sim.world.server_mut(SHOP, A).history += 100;
         }
         let server = sim.world.server_mut(SHOP, A);
         (server.source, server.is_cut_off) = (Some(B), true);
