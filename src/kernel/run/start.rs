@@ -21,7 +21,7 @@ use crate::run::state::activity::Activity;
 use crate::run::state::driver::Driver;
 use crate::run::state::precheck::Precheck;
 use crate::run::steps::call::abandon_calls;
-use crate::run::steps::end::ways_out_of_stop;
+use crate::run::steps::end::describe_stop;
 
 /// A run to be started, with its parameters filled in.
 pub(crate) struct NewRun<'a> {
@@ -146,8 +146,8 @@ fn recover_run(cx: &mut RunContext<'_>, now: Now, run: &RunId) {
     let run = cx.journal.run(&id);
     let stopped = run.step_indexes().find_map(|index| {
         let StepState::Parked { reason } = &run.steps[index].state else { return None };
-        let ways_out = ways_out_of_stop(cx.inputs(), now, run, cx.runs.drivers.last()?, index);
-        Some(format!("it is stopped at step {}: {}{ways_out}", run.plan.steps[index].name, without_output(reason)))
+        let stop = describe_stop(cx.inputs(), now, run, cx.runs.drivers.last()?, index, &without_output(reason));
+        Some(format!("it is stopped at step {}: {stop}", run.plan.steps[index].name))
     });
     // A run that continues needs no operator, and a daemon in a restart loop must not page each time.
     let (kind, importance, subject) = match stopped {

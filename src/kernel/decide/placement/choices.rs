@@ -11,6 +11,7 @@ use crate::decide::policy::effective_mode;
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::stored::{Leg, active_legs};
 use crate::detect::detector::Detector;
+use crate::detect::replication::lineage::may_have_returned_with_less;
 use crate::journal::state::run::RunLedger;
 use crate::model::time_format::{format_allowance, format_span};
 use crate::model::{HoldReason, Mode, Now, RegionName, Role, ServiceName, Truth};
@@ -44,7 +45,10 @@ pub(crate) fn rival_of_active<'a>(inputs: Inputs<'_>, now: Now, legs: &[Leg<'a>]
             && observed.traffic(&leg.pair.to) != Traffic::Here;
         match leg.active_move(inputs.ledger) {
             _ if is_fuller_copy(inputs, *leg) => true,
-            Some(run) if run.may_have_promoted() => is_target_exposed(inputs, now, *leg),
+            Some(run) if run.may_have_promoted() => {
+                is_target_exposed(inputs, now, *leg)
+                    || observed.pairs().any(|(source, target)| may_have_returned_with_less(source, target))
+            }
             _ => !is_given_up && observed.targets().any(|target| target.role() != Some(Role::Replica)),
         }
     });
@@ -169,4 +173,27 @@ pub(crate) fn describe_alternatives(inputs: Inputs<'_>, now: Now, run: &RunLedge
     } else {
         String::new()
     }
+}
+
+/// Adds the alternatives to the text about a stopped run, which names the run's own commands. Someone in a hurry runs
+/// the first command, so the alternatives come first if the move is no longer needed.
+pub(crate) fn with_alternatives(inputs: Inputs<'_>, now: Now, run: &RunLedger, stop: &str) -> String {
+    let alternatives = describe_alternatives(inputs, now, run);
+    match serving_region(inputs, now, run) {
+        Some(region) if !alternatives.is_empty() => {
+            format!("{} serves in {region}{alternatives}. What has stopped the run: {stop}", run.service)
+        }
+        _ => format!("{stop}{alternatives}"),
+    }
+}
+
+/// Returns the region that a run moves away from, if the service works there, and loses nothing by staying.
+fn serving_region<'a>(inputs: Inputs<'a>, now: Now, run: &RunLedger) -> Option<&'a RegionName> {
+    let leg = Leg::named(inputs.settings, inputs, &run.scenario)?;
+    let observed = Observed::new(inputs, now, leg);
+    let serves = observed.source() == Database::Writable
+        && observed.traffic(&leg.pair.from) == Traffic::Here
+        && inputs.monitor.truth(&leg.scenario.when, now.mono) == Truth::False;
+    let loses_nothing = rival_of_active(inputs, now, &active_legs(inputs.settings, inputs, &run.service)).is_none();
+    (serves && loses_nothing).then_some(&leg.pair.from)
 }

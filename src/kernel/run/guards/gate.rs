@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::decide::placement::choices::{describe_alternatives, is_target_exposed};
+use crate::decide::placement::choices::{is_target_exposed, with_alternatives};
 use crate::decide::roles::stored::Leg;
 use crate::event::Effect;
 use crate::journal::state::run::{RunLedger, StepState};
@@ -152,8 +152,8 @@ fn stop_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepI
          abort {run}`): {cost_to_stay}"
     );
     driver.steps[index].state = ActivityState::Idle;
-    let alternatives = describe_alternatives(cx.inputs(), now, cx.journal.run(&run));
-    let subject = format!("run {run} is stopped at step {step} and needs you: {reason}{alternatives}");
+    let choices = with_alternatives(cx.inputs(), now, cx.journal.run(&run), &reason);
+    let subject = format!("run {run} is stopped at step {step} and needs you: {choices}");
     if cx.commit(now, Entry::StepParked { run: run.clone(), step, reason, guard: Some(*stop), recheck: None }) {
         cx.notify_run(now, NoticeKind::RunParked, Importance::Page, &run, subject);
     }

@@ -2,7 +2,7 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::drills::record_drill_verdict;
-use crate::decide::placement::choices::describe_alternatives;
+use crate::decide::placement::choices::with_alternatives;
 use crate::decide::placement::control::record_epoch;
 use crate::decide::roles::stored::is_standby_run;
 use crate::event::Effect;
@@ -16,6 +16,7 @@ use crate::model::{
     Applied, DrillVerdict, Entry, Epoch, Importance, NoticeKind, Now, OnError, Outputs, Phase, RunId, StepEnd, WallTime,
 };
 use crate::notify::context::Emitter;
+use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::state::activity::{Activity, ActivityState};
 use crate::run::state::driver::Driver;
@@ -165,8 +166,8 @@ fn stop_and_page(
         let run = cx.journal.run(&id);
         let reason = without_output(&reason);
         let resume_hint = if recheck.is_some() { "; it continues automatically if that clears" } else { "" };
-        let ways_out = ways_out_of_stop(cx.inputs(), now, run, driver, index);
-        let subject = format!("run {id} is stopped at step {step} and needs you: {reason}{resume_hint}{ways_out}");
+        let stop = describe_stop(cx.inputs(), now, run, driver, index, &format!("{reason}{resume_hint}"));
+        let subject = format!("run {id} is stopped at step {step} and needs you: {stop}");
         // An API that serves reads but throttles changes would otherwise page at every timeout.
         let is_repeat = recheck.is_some() && driver.steps[index].has_resumed;
         let importance = if is_repeat { Importance::Info } else { Importance::Page };
@@ -174,23 +175,24 @@ fn stop_and_page(
     }
 }
 
-/// Returns the commands that end a page about a stopped step. The reason of a guard's stop names its own two.
-pub(crate) fn ways_out_of_stop(
+/// Returns why a step is stopped, with the commands that lead on. The reason of a guard's stop names its own two.
+pub(crate) fn describe_stop(
     inputs: Inputs<'_>,
     now: Now,
     run: &RunLedger,
     driver: &Driver,
     index: StepIndex,
+    reason: &str,
 ) -> String {
-    let (id, step, alternatives) = (&run.id, &run.plan.steps[index].name, describe_alternatives(inputs, now, run));
     if run.guard_stop(index).is_some() {
-        return alternatives;
+        return with_alternatives(inputs, now, run, reason);
     }
+    let (id, step) = (&run.id, &run.plan.steps[index].name);
     let is_final = run.past_no_return() || driver.observed_past_no_return(run);
     let abort = if is_final { String::new() } else { format!(", or `failoverd abort {id}`") };
-    format!(
-        ". Run `failoverd step retry {step} --run {id}`, or `failoverd step skip {step} --run {id}`{abort}{alternatives}"
-    )
+    let commands =
+        format!("`failoverd step retry {step} --run {id}`, or `failoverd step skip {step} --run {id}`{abort}");
+    with_alternatives(inputs, now, run, &format!("{reason}. Run {commands}"))
 }
 
 /// Aborts a run that must not wait for an operator at a failed step: a switchover, which is undone while that is
@@ -213,9 +215,13 @@ pub(crate) fn cancel_instead_of_stop(
 /// Aborts the run because of this step. Only a switchover is undone.
 fn abort_at(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, reason: &str) -> bool {
     let run = cx.journal.run(&driver.run);
-    let (by, compensate) = (run.failure_actor(index, reason), run.is_switchover());
+    let by = run.failure_actor(index, reason);
     driver.steps[index].state = ActivityState::Idle;
-    cx.commit(now, Entry::RunAborting { run: driver.run.clone(), by, compensate })
+    if run.is_switchover() {
+        cx.commit(now, Entry::RunAborting { run: driver.run.clone(), by, compensate: true })
+    } else {
+        abandon(cx, now, &driver.run, by)
+    }
 }
 
 /// Fails a step that timed out on transient errors. If it stops, `phase` is repeated until it succeeds.

@@ -356,3 +356,15 @@ fn active_region_that_returns_as_a_standby_is_promoted_freely_only_if_it_has_eve
         assert_eq!(sim.command(stay).is_err(), has_old_disk);
     }
 }
+
+#[test]
+fn page_about_a_stopped_failover_first_offers_the_region_that_serves() {
+    let mut sim = Simulation::new(Setup::default());
+    (sim.world.partition, sim.world.unfinished) = (Some(Partition::Region(A)), Some("promote"));
+    sim.expect(20, |sim| sim.world.is_writable(SHOP, B));
+    sim.world.partition = None;
+    sim.follow_advice("and needs you");
+    sim.world.unfinished = None;
+    sim.expect_protected(A);
+    assert_eq!(sim.missing_writes(SHOP), 0);
+}
