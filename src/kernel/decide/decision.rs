@@ -10,7 +10,7 @@ use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
 use crate::decide::guards::correlate::explain_choice;
 use crate::decide::guards::evaluate::{all_guards, first_blocking_stage, startup_grace_guard};
 use crate::decide::guards::guard::GuardContext;
-use crate::decide::guards::target::lacks_only_application;
+use crate::decide::guards::target::{StandbyApplication, lacks_only_application, target_guards_with};
 use crate::decide::outlook::predict_outlook;
 use crate::decide::placement::choices::{describe_choices, describe_stay};
 use crate::decide::placement::state::Database;
@@ -101,21 +101,11 @@ fn awaits_response(inputs: Inputs<'_>, index: ScenarioIndex, incident: &Incident
 /// Returns the sentences that end the page about a hold, with the commands that lead out of it.
 fn ways_out(cx: GuardContext<'_>, id: &IncidentId, reason: &HoldReason) -> String {
     let GuardContext { inputs, now, scenario, .. } = cx;
-    let remedy = match reason {
-        HoldReason::StandbyUnhealthy { .. } if lacks_only_application(cx) => {
-            Some(format!("To fail over all the same: `failoverd approve {id}`"))
-        }
-        // A maintenance window is recorded as a pause.
-        HoldReason::Paused { .. } if inputs.ledger.paused.is_none() => None,
-        // A conflict names its own commands, and any other doubt refuses them all.
-        HoldReason::StateInDoubt { .. } => return String::new(),
-        HoldReason::LagUnknown { .. } => match describe_rejoin(inputs, now, &scenario.service) {
-            Some(rejoin) => reason.remedy(id).map(|remedy| format!("{rejoin}. {remedy}")),
-            None => reason.remedy(id),
-        },
-        _ => reason.remedy(id),
-    };
-    let text = match remedy {
+    // A conflict names its own commands, and any other doubt refuses them all.
+    if matches!(reason, HoldReason::StateInDoubt { .. }) {
+        return String::new();
+    }
+    let text = match remedy(cx, id, reason) {
         Some(remedy) => {
             let stay =
                 if inputs.ledger.paused.is_none() { describe_stay(inputs, now, &scenario.service) } else { None };
@@ -131,6 +121,28 @@ fn ways_out(cx: GuardContext<'_>, id: &IncidentId, reason: &HoldReason) -> Strin
         None => String::new(),
     };
     if text.is_empty() { format!(". To see what must change: `failoverd explain {}`", scenario.label()) } else { text }
+}
+
+/// Describes the command that overrules a hold, if there is one.
+fn remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &HoldReason) -> Option<String> {
+    let GuardContext { inputs, now, scenario, .. } = cx;
+    match reason {
+        HoldReason::StandbyUnhealthy { .. } if lacks_only_application(cx) => {
+            let guards = target_guards_with(cx, true, StandbyApplication::Waived);
+            match guards.into_iter().find_map(|guard| guard.hold_reason) {
+                // A plain approval would only lead to the page about this hold.
+                Some(next) => Some(format!("Besides: {next}. {}", remedy(cx, id, &next)?)),
+                None => Some(format!("To fail over all the same: `failoverd approve {id}`")),
+            }
+        }
+        // A maintenance window is recorded as a pause.
+        HoldReason::Paused { .. } if inputs.ledger.paused.is_none() => None,
+        HoldReason::LagUnknown { .. } => match describe_rejoin(inputs, now, &scenario.service) {
+            Some(rejoin) => reason.remedy(id).map(|remedy| format!("{rejoin}. {remedy}")),
+            None => reason.remedy(id),
+        },
+        _ => reason.remedy(id),
+    }
 }
 
 /// Describes the reprotect after which the service can move without loss, if only its application has failed.

@@ -368,3 +368,14 @@ fn page_about_a_stopped_failover_first_offers_the_region_that_serves() {
     sim.expect_protected(A);
     assert_eq!(sim.missing_writes(SHOP), 0);
 }
+
+#[test]
+fn page_about_an_unhealthy_standby_names_the_loss_that_an_approval_must_accept() {
+    let mut sim = Simulation::new(Setup { standby: Standby::Running, ..Setup::default() });
+    (sim.world.is_broken[B], sim.world.server_mut(SHOP, B).is_cut_off) = (true, true);
+    sim.run_for(60);
+    sim.world.is_up[A] = false;
+    sim.follow_advice("nothing healthy to fail over to");
+    sim.world.is_broken[B] = false;
+    sim.expect(20, |sim| sim.world.serves(SHOP, B));
+}
