@@ -13,7 +13,7 @@ pub(crate) fn abandon(cx: &mut RunContext<'_>, now: Now, id: &RunId, by: String)
     let run = cx.journal.run(id);
     let mut entries = Vec::new();
     // Past that point, every release accepts the abort only of a run that a guard has stopped.
-    if run.past_no_return() && run.stops.is_empty() {
+    if run.past_no_return() && run.stops.is_empty() && !run.is_drill() {
         let open = run.steps.iter().zip(&run.plan.steps).rfind(|(step, _)| {
             matches!(step.state, StepState::Pending | StepState::Applied(_) | StepState::Parked { .. })
         });

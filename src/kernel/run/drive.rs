@@ -8,6 +8,7 @@ use crate::journal::state::run::StepState;
 use crate::model::indexes::StepIndex;
 use crate::model::{CallId, CallOutcome, Decision, Entry, Gate, HoldReason, Now, Phase, RunResult};
 use crate::notify::context::Emitter;
+use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::drills::lifecycle::drive_drill;
 use crate::run::finish::end_run;
@@ -82,7 +83,7 @@ fn drive_once(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, barriers: 
     let has_verdict = run.judged.is_some();
     if run.is_complete() && !run.is_drill() {
         if let Some(by) = resize_failure(run) {
-            return cx.commit(now, Entry::RunAborting { run: driver.run.clone(), by, compensate: false });
+            return abandon(cx, now, &driver.run, by);
         }
         // Announce each task to its owner, even if no other step is left.
         let is_unannounced =

@@ -19,9 +19,9 @@ use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{EffectKind, Entry, Health, Mode, MonoTime, Now, ProbeName, SizeChange};
-use crate::notify::context::Emitter;
+use crate::model::{EffectKind, Health, Mode, MonoTime, Now, ProbeName, SizeChange};
 use crate::plan::moves::effect;
+use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::guards::gate::GateResult;
 use crate::run::guards::placement::plan_moves;
@@ -75,7 +75,7 @@ pub(crate) fn pass_evidence_gate(
     if now.mono >= wake || is_refuted {
         let reason = if requested.is_empty() { why } else { "its probes gave no fresh results".to_owned() };
         let by = run.failure_actor(index, &format!("nothing was changed, because {reason}"));
-        nothing_depends_on(cx.commit(now, Entry::RunAborting { run: driver.run.clone(), by, compensate: false }));
+        nothing_depends_on(abandon(cx, now, &driver.run, by));
         return GateResult::Stopped;
     }
     if previous.is_none() {

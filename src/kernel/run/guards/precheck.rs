@@ -15,10 +15,11 @@ use crate::journal::queries::is_paused;
 use crate::journal::state::ledger::Ledger;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{
-    Condition, Entry, ExpectedState, Health, Importance, MonoTime, NoticeKind, Now, ProbeName, RunId, ScenarioName,
-    Subject, Trigger, Truth, Verdict,
+    Condition, ExpectedState, Gate, GuardStop, Health, Importance, MonoTime, NoticeKind, Now, ProbeName, RunId,
+    ScenarioName, StopReason, Subject, Trigger, Truth, Verdict,
 };
 use crate::notify::context::Emitter;
+use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
@@ -103,7 +104,8 @@ pub(crate) fn drive_precheck(cx: &mut RunContext<'_>, now: Now, driver: &mut Dri
     if matches!(driver.precheck, Precheck::Open) {
         return false;
     }
-    if cx.journal.run(&driver.run).has_changes() {
+    let run = cx.journal.run(&driver.run);
+    if run.has_changes() || run.accepted.iter().any(accepts_working_primary) {
         driver.precheck = Precheck::Open;
         return false;
     }
@@ -157,6 +159,11 @@ pub(crate) fn drive_precheck(cx: &mut RunContext<'_>, now: Now, driver: &mut Dri
     }
 }
 
+/// True if an operator who overrules this stop has chosen the promoted target over a primary that takes writes.
+fn accepts_working_primary(stop: &GuardStop) -> bool {
+    stop.reason == StopReason::StrandedWrites && matches!(stop.gate, Gate::AfterPromotion | Gate::BeforeTraffic)
+}
+
 /// A replica may have received a message from the primary since the run started.
 fn replica_veto_reason(inputs: Inputs<'_>, now: Now, run: &RunId) -> Option<String> {
     let scenario = inputs.settings.scenario(&inputs.ledger.runs[run].scenario)?;
@@ -165,11 +172,11 @@ fn replica_veto_reason(inputs: Inputs<'_>, now: Now, run: &RunId) -> Option<Stri
 
 fn fail_precheck(cx: &mut RunContext<'_>, now: Now, driver: &Driver, reason: &str) -> bool {
     let scenario = cx.journal.run(&driver.run).scenario.clone();
-    let entry = Entry::RunAborting { run: driver.run.clone(), by: reason.to_owned(), compensate: false };
-    let index = cx.settings.scenario_index(&scenario).map(ScenarioIndex);
-    if cx.commit(now, entry)
-        && let Some(index) = index
-    {
+    // The run may have found its promotion done by a person, and so be past its point of no return.
+    if !abandon(cx, now, &driver.run, reason.to_owned()) {
+        return false;
+    }
+    if let Some(index) = cx.settings.scenario_index(&scenario).map(ScenarioIndex) {
         let failed = &mut cx.notifier.scenario_mut(index).failed_prechecks;
         *failed = failed.saturating_add(1);
         cx.decider.state_mut(index).met_since = None;

@@ -11,11 +11,9 @@ use crate::decide::sizes::turn::{Turn, due_at, has_returned_since_failure, turn}
 use crate::journal::roles::PendingResize;
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
-use crate::model::{
-    Arguments, Entry, MonoTime, Now, OnError, Plan, RunKind, ScenarioSettings, ServiceName, Trigger, Truth,
-};
-use crate::notify::context::Emitter;
+use crate::model::{Arguments, MonoTime, Now, OnError, Plan, RunKind, ScenarioSettings, ServiceName, Trigger, Truth};
 use crate::plan::edit::remove_steps;
+use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::roles::reprotect::admit_beside;
 use crate::run::start::{NewRun, start_plan};
@@ -44,7 +42,7 @@ fn supervise(cx: &mut RunContext<'_>, now: Now, service: &ServiceName, mut resiz
     if let Some(run) = cx.journal.ledger().active_run_of(&resize.sizing.run_key(service)) {
         if matches!(turn, Turn::Held | Turn::Obsolete) && run.aborting.is_none() {
             let by = RunLedger::superseded_because(&format!("the placement of {service} has changed"));
-            nothing_depends_on(cx.commit(now, Entry::RunAborting { run: run.id.clone(), by, compensate: false }));
+            nothing_depends_on(abandon(cx, now, &run.id.clone(), by));
         }
         return None;
     }

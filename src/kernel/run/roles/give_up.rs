@@ -55,7 +55,7 @@ pub(crate) fn give_up_promoted_target(cx: &mut RunContext<'_>, now: Now, leg: Le
     let by = format!(
         "{from} serves again, still has the traffic, and has more new writes than may be lost; {to} is given up"
     );
-    nothing_depends_on(cx.commit(now, Entry::RunAborting { run: run.id.clone(), by, compensate: false }));
+    nothing_depends_on(abandon(cx, now, &run.id.clone(), by));
 }
 
 /// Ends the leg's move because it cannot finish. It does not count, so the next move starts at once.

@@ -18,6 +18,7 @@ use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{EffectKind, Entry, Now, RunId, StepEnd, Truth, WallTime};
 use crate::notify::context::Emitter;
+use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 
 /// Minimum time that the daemon gets to lift a fence before a failover may take its place.
@@ -56,7 +57,7 @@ pub(crate) fn give_way_to_failover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'
         return wake_at(&mut cx.decide_context(), leg, confirmed);
     }
     if is_futile {
-        return nothing_depends_on(cx.commit(now, Entry::RunAborting { run: id, by, compensate: false }));
+        return nothing_depends_on(abandon(cx, now, &id, by));
     }
     clear_the_way(cx, now, &id, by);
 }
@@ -95,7 +96,7 @@ fn is_futile_reinstatement(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &Run
 pub(crate) fn clear_the_way(cx: &mut RunContext<'_>, now: Now, id: &RunId, by: String) {
     let run = cx.journal.run(id);
     if run.aborting.is_none() && (run.is_reprotect() || run.is_reinstatement()) {
-        return nothing_depends_on(cx.commit(now, Entry::RunAborting { run: id.clone(), by, compensate: false }));
+        return nothing_depends_on(abandon(cx, now, id, by));
     }
     if !run.has_moved_roles {
         return;
@@ -135,6 +136,6 @@ pub(crate) fn give_way_to_drain(cx: &mut RunContext<'_>, now: Now, index: Scenar
         return true;
     }
     let by = RunLedger::superseded_because(&scenario.when.to_string());
-    nothing_depends_on(cx.commit(now, Entry::RunAborting { run: run.id.clone(), by, compensate: false }));
+    nothing_depends_on(abandon(cx, now, &run.id.clone(), by));
     false
 }

@@ -17,9 +17,9 @@ use crate::journal::roles::{DAEMON_ACTOR, PendingReason, PendingRegion};
 use crate::journal::state::run::StepState;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::{
-    Arguments, EffectKind, Entry, Epoch, MonoTime, Now, Plan, RunId, RunKind, ScenarioSettings, Trigger, Truth,
+    Arguments, EffectKind, Epoch, MonoTime, Now, Plan, RunId, RunKind, ScenarioSettings, Trigger, Truth,
 };
-use crate::notify::context::Emitter;
+use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::start::{NewRun, bind_plan, start_plan};
 
@@ -40,7 +40,7 @@ pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, n
     }
     if let Some(run) = overtaken_reprotect(cx.inputs(), leg) {
         let by = "a later fence has raised the epoch, so it starts again".to_owned();
-        return nothing_depends_on(cx.commit(now, Entry::RunAborting { run, by, compensate: false }));
+        return nothing_depends_on(abandon(cx, now, &run, by));
     }
     let fence_at = fence_due(cx.inputs(), now, leg, &pending, next);
     let reprotect_at = reprotect_due(cx.inputs(), now, leg, &pending);
@@ -52,7 +52,7 @@ pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, n
             // The fence would wait for the reprotect's step on the same server, so the reprotect starts over.
             Some(run) if run.aborting.is_none() => {
                 let by = format!("the database in {} has restarted and accepts writes", leg.pair.to);
-                nothing_depends_on(cx.commit(now, Entry::RunAborting { run: run.id.clone(), by, compensate: false }));
+                nothing_depends_on(abandon(cx, now, &run.id.clone(), by));
             }
             Some(_) => {}
             None => start_fence(cx, now, leg, pending),
@@ -60,7 +60,7 @@ pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, n
     } else if is_due(reprotect_at) {
         if let Some(run) = stuck_reprotect(cx.inputs(), now, leg, &pending) {
             let by = format!("{} is made a standby first", leg.pair.to);
-            nothing_depends_on(cx.commit(now, Entry::RunAborting { run, by, compensate: false }));
+            nothing_depends_on(abandon(cx, now, &run, by));
         } else if let Some(plan) = bind_plan(cx.settings, leg.pair.reprotect.as_ref(), &Arguments::new())
             && let Ok(admitted) = admit(cx.inputs(), now, Request::new(Occasion::AutomaticReprotect, leg.scenario))
         {

@@ -12,9 +12,9 @@ use crate::journal::roles::{DAEMON_ACTOR, ServiceRoles, SharedMove};
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Arguments, Entry, Mode, Now, Plan, RunId, RunKind, Trigger};
-use crate::notify::context::Emitter;
+use crate::model::{Arguments, Mode, Now, Plan, RunId, RunKind, Trigger};
 use crate::plan::application::grow_beside_promotion;
+use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::start::{NewRun, bind_plan, start_plan};
 
@@ -25,7 +25,7 @@ pub(crate) fn accompany(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
     if let Some(run) = cx.journal.ledger().active_run_of(leg.service()) {
         if run.is_reprotect() && run.aborting.is_none() {
             let by = format!("run {lead_id} moves the database");
-            nothing_depends_on(cx.commit(now, Entry::RunAborting { run: run.id.clone(), by, compensate: false }));
+            nothing_depends_on(abandon(cx, now, &run.id.clone(), by));
         }
         return;
     }

@@ -358,6 +358,31 @@ fn active_region_that_returns_as_a_standby_is_promoted_freely_only_if_it_has_eve
 }
 
 #[test]
+fn failover_that_finds_its_promotion_done_continues_on_an_operators_word() {
+    let mut sim = Simulation::new(Setup::default());
+    (sim.world.partition, sim.world.hanging) = (Some(Partition::Region(A)), Some("promote"));
+    sim.run_for(20);
+    sim.world.promote(SHOP, B);
+    (sim.world.partition, sim.world.hanging) = (None, None);
+    sim.follow_advice("that the promoted shop-db-b lacks");
+    sim.expect_protected(B);
+}
+
+#[test]
+fn failed_precheck_ends_a_failover_that_has_found_its_promotion_done() {
+    let mut sim = Simulation::new(Setup::default());
+    (sim.world.is_up[A], sim.world.hanging) = (false, Some("grow"));
+    sim.expect(20, |sim| sim.runs_of("failover") == 1);
+    sim.world.promote(SHOP, B);
+    sim.run_for(12);
+    sim.world.hanging = None;
+    sim.world.restart(A);
+    sim.expect(20, |sim| sim.has_notice("aborted: the primary answered the precheck"));
+    sim.expect_protected(A);
+    assert_eq!(sim.missing_writes(SHOP), 0);
+}
+
+#[test]
 fn page_about_a_stopped_failover_first_offers_the_region_that_serves() {
     let mut sim = Simulation::new(Setup::default());
     (sim.world.partition, sim.world.unfinished) = (Some(Partition::Region(A)), Some("promote"));
