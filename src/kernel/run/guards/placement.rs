@@ -49,10 +49,12 @@ fn progress_beside_old_primary(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: 
     // An operator who has moved a healthy service is asked, not overruled.
     let is_operators_choice = matches!(run.trigger, Trigger::Manual { .. }) && run.incident.is_none();
     let is_overtaken = run.stops.iter().any(|(_, stop)| stop.reason == StopReason::StrandedWrites);
+    // Such a run does not move the traffic, so a fence would leave the clients without a primary.
+    let waits_for_operator = run.is_parked() || run.paused.is_some();
     let guards = RunGuards::new(inputs, now, run, promotion, Gate::AfterPromotion);
     if is_overtaken && !is_operators_choice && can_go_back(inputs, now, leg, run) {
         Progress::Overtaken
-    } else if run.is_parked() || guards.is_none_or(|guards| guards.data_loss(CheckContext::Between).is_some()) {
+    } else if waits_for_operator || guards.is_none_or(|guards| guards.data_loss(CheckContext::Between).is_some()) {
         Progress::Undecided
     } else if run.is_planned() || is_operators_choice {
         Progress::PromotedAsPlanned

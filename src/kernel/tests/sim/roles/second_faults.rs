@@ -270,3 +270,15 @@ fn writes_that_only_a_third_region_has_received_count_as_the_loss_of_the_target(
         }
     }
 }
+
+#[test]
+fn old_side_that_serves_again_is_not_fenced_while_its_switchover_is_paused() {
+    let mut sim = Simulation::new(Setup::default());
+    let run = sim.command(switchover(SHOP, B)).expect("started").run.expect("a run");
+    sim.expect(10, |sim| sim.world.is_writable(SHOP, B));
+    sim.command(Command::PauseRun { run }).expect("paused");
+    sim.run_for(2);
+    sim.world.restart(A);
+    assert!(!sim.run_until(30, |sim| !sim.world.serves(SHOP, A)), "{}", sim.trace());
+    assert_eq!(sim.pages("two primaries"), 1);
+}
