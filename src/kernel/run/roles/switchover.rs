@@ -79,6 +79,13 @@ fn check_roles(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, occasion: Occasion) -
     if let Some(conflict) = inputs.ledger.roles.get(leg.service()).and_then(|roles| roles.conflict.clone()) {
         return Err(Obstacle::Roles(conflict));
     }
+    // Its clients would be left behind. A service that was just added or renamed starts in its first region.
+    if let Some(other) = leg.sharing(inputs.settings, inputs).find(|other| !other.is_active(inputs.ledger)) {
+        let (other, from) = (other.service(), &leg.pair.from);
+        let problem =
+            format!("{other} shares its database, but is not known to run in {from}; see `failoverd services`");
+        return Err(Obstacle::Roles(problem));
+    }
     match inputs.ledger.open_incident(&leg.scenario.name) {
         // A schedule leaves an outage to the service's mode and approvers.
         Some(incident) if occasion == Occasion::Switchover && is_application_failure(inputs, now, leg, incident) => {

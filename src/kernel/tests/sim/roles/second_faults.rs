@@ -272,6 +272,19 @@ fn writes_that_only_a_third_region_has_received_count_as_the_loss_of_the_target(
 }
 
 #[test]
+fn switchover_does_not_leave_a_renamed_service_without_its_database() {
+    let mut sim = Simulation::new(Setup { services: 2, shares_database: true, ..Setup::default() });
+    sim.command(switchover(SHOP, B)).expect("started");
+    sim.expect_protected(B);
+    sim.rename_service();
+    let result = sim.command(switchover(1, A));
+    assert!(result.is_err_and(|refusal| refusal.message.contains("shop2 shares its database")));
+    sim.expect_protected(B);
+    sim.command(switchover(1, A)).expect("started");
+    sim.expect(30, |sim| sim.world.serves(SHOP, A) && sim.world.serves(1, A));
+}
+
+#[test]
 fn old_side_that_serves_again_is_not_fenced_while_its_switchover_is_paused() {
     let mut sim = Simulation::new(Setup::default());
     let run = sim.command(switchover(SHOP, B)).expect("started").run.expect("a run");
