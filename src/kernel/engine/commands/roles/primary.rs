@@ -85,9 +85,12 @@ fn was_primary(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
 fn choose_run(inputs: Inputs<'_>, now: Now, legs: &[Leg<'_>]) -> Option<Reinstatement> {
     let has_begun = |leg: &Leg<'_>| {
         let observed = Observed::new(inputs, now, *leg);
-        leg.active_move(inputs.ledger).is_some()
-            || observed.traffic(&leg.pair.to) == Traffic::Here
-            || observed.target().takes_writes()
+        let may_have_traffic = match observed.traffic(&leg.pair.to) {
+            Traffic::Here => true,
+            Traffic::Unobserved => was_primary(inputs, now, *leg),
+            _ => false,
+        };
+        leg.active_move(inputs.ledger).is_some() || may_have_traffic || observed.target().takes_writes()
     };
     match legs.iter().copied().find(has_begun).or_else(|| fencing_move(inputs, now, legs).map(|(leg, _)| leg)) {
         Some(leg) => Reinstatement::back_from(inputs, now, leg),

@@ -404,3 +404,12 @@ fn page_about_an_unhealthy_standby_names_the_loss_that_an_approval_must_accept()
     sim.world.is_broken[B] = false;
     sim.expect(20, |sim| sim.world.serves(SHOP, B));
 }
+
+#[test]
+fn operators_choice_takes_back_traffic_that_no_probe_shows() {
+    let mut sim = Simulation::new(Setup { has_traffic_probes: false, ..Setup::default() });
+    sim.world.move_by_hand(SHOP, B);
+    [A, B].into_iter().for_each(|region| sim.world.restart_held(region));
+    sim.follow_advice("To stay in a");
+    sim.expect(10, |sim| sim.world.serves(SHOP, A));
+}
