@@ -44,19 +44,24 @@ struct Rank {
     position: Option<usize>,
 }
 
+/// True if somebody has promoted the database in the leg's `to`. No other region can be the target then.
+pub(crate) fn is_promoted(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
+    let is_stale = leg.pending(inputs.ledger).is_some_and(|pending| pending.is_stale);
+    !is_stale && Observed::new(inputs, now, leg).target() == Database::Writable
+}
+
 fn rank(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Rank {
     let Leg { scenario, index, .. } = leg;
     let cx = GuardContext { inputs, now, scenario, incident: None };
     let guards = target_guards(cx, inputs.decider.state(index).lacks_quorum);
     let blocking = guards.iter().find(|guard| guard.hold_reason.is_some()).map(|guard| guard.name);
-    let is_stale = leg.pending(inputs.ledger).is_some_and(|pending| pending.is_stale);
     let plan = scenario.plan.as_ref().and_then(|plan| inputs.settings.plan(plan));
     let loss = inputs.monitor.predicted_loss(scenario, now.mono);
     let regions = placement(inputs.settings, leg.service()).map(|placement| &placement.regions);
     let unseen = scenario.replication.iter().filter_map(|pair| unseen::received(inputs.monitor, pair, now.mono));
     Rank {
         fitness: match blocking {
-            _ if !is_stale && Observed::new(inputs, now, leg).target() == Database::Writable => Fitness::Promoted,
+            _ if is_promoted(inputs, now, leg) => Fitness::Promoted,
             None if plan.is_some() => Fitness::Eligible,
             Some(GuardName::DataLoss) => Fitness::LosesData,
             _ => Fitness::Unhealthy,

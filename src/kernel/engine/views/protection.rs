@@ -9,6 +9,7 @@ use crate::decide::roles::observed::Observed;
 use crate::decide::roles::shared::awaited_move;
 use crate::decide::roles::standby::{describe_standby, standby_state};
 use crate::decide::roles::stored::{Leg, active_legs};
+use crate::decide::roles::target::is_promoted;
 use crate::engine::views::region_loss::RegionLoss;
 use crate::journal::state::run::RunLedger;
 use crate::model::sabotage::{Sabotage, is_broken};
@@ -92,6 +93,9 @@ fn target_protection(
     if let Some(conflict) = inputs.ledger.roles.get(leg.service()).and_then(|roles| roles.conflict.as_ref()) {
         protection.mark_unprotected(Reason::RoleConflict, || conflict.clone());
     }
+    if let Some(other) = legs.iter().find(|other| other.index != leg.index && is_promoted(inputs, now, **other)) {
+        protection.mark_unprotected(Reason::NeedsReprotect, || describe_standby(*other, StandbyState::NeedsReprotect));
+    }
     let state = standby_state(inputs, now, leg);
     let reason = match state {
         StandbyState::Ready => None,
@@ -162,7 +166,7 @@ fn weaken(inputs: Inputs<'_>, protection: &mut Protection, scenario: &ScenarioSe
 fn moved_away(inputs: Inputs<'_>, scenario: &ScenarioSettings, view: &ScenarioView) -> Option<Unprotected> {
     let run = inputs.ledger.last_failover(&scenario.name)?;
     let mut standbys = scenario.replication.iter().filter_map(|pair| inputs.monitor.detector(&pair.standby));
-    let is_promoted = standbys.any(|standby| standby.role() == Some(Role::Primary));
+    let has_primary = standbys.any(|standby| standby.role() == Some(Role::Primary));
     let region = target_region(inputs.settings, scenario).map_or("its backup".to_owned(), |name| name.to_string());
     if let Some(delay) = scenario.failback_after {
         let (left, name) = (home_region(inputs.settings, scenario), &scenario.name);
@@ -176,7 +180,7 @@ fn moved_away(inputs: Inputs<'_>, scenario: &ScenarioSettings, view: &ScenarioVi
     }
     let failback_hint = match scenario.failback {
         Some(_) => format!("only `failoverd failback {}` moves it from there", scenario.name),
-        None if view.incident.is_some() || is_promoted => "no plan moves it from there".to_owned(),
+        None if view.incident.is_some() || has_primary => "no plan moves it from there".to_owned(),
         None => return None,
     };
     Some(Unprotected {

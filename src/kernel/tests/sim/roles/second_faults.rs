@@ -285,6 +285,13 @@ fn switchover_does_not_leave_a_renamed_service_without_its_database() {
 }
 
 #[test]
+fn third_region_does_not_protect_beside_a_standby_that_was_promoted_by_hand() {
+    let mut sim = Simulation::new(Setup { regions: 3, ..Setup::default() });
+    sim.world.promote(SHOP, B);
+    sim.expect(2, |sim| sim.reason() == Some(Reason::NeedsReprotect));
+}
+
+#[test]
 fn old_side_that_serves_again_is_not_fenced_while_its_switchover_is_paused() {
     let mut sim = Simulation::new(Setup::default());
     let run = sim.command(switchover(SHOP, B)).expect("started").run.expect("a run");
