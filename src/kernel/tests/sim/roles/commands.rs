@@ -164,7 +164,8 @@ pub fn recommended_commands(message: &str) -> Vec<Command> {
             ["step", "approve", step, "--run", run] => {
                 Command::StepApprove { run: Some(run.into()), step: step.into() }
             }
-            ["runs" | "explain" | "plan", _] => return None,
+            ["resume"] => Command::Resume,
+            ["runs" | "explain" | "plan", _] | ["step", "done", ..] => return None,
             _ => panic!("unknown command in: {message}"),
         })
     };

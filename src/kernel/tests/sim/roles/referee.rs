@@ -147,6 +147,13 @@ impl Referee {
         self.since.clear();
     }
 
+    /// The same for the first service, which is new to the daemon under another name.
+    pub fn record_rename(&mut self) {
+        self.since.retain(|condition, _| {
+            matches!(condition, Condition::TwoPrimaries { service: 1.. } | Condition::TwoUnfenced { service: 1.. })
+        });
+    }
+
     /// A daemon with an older journal no longer knows what it has seen.
     pub fn record_lost_state(&mut self) {
         self.fuller_copies.clear();
@@ -206,8 +213,12 @@ impl Referee {
         let answers = |region: usize| world.is_up[region] && world.reaches(scene.daemon, region);
         for region in 0..scene.setup.regions {
             let standby = world.server(service, region);
-            let is_shorter =
-                |source: usize| answers(source) && world.server(service, source).log.len() < standby.log.len();
+            // Beside any other primary, it may be a former one whose last writes a person has given up.
+            let is_active =
+                |source: usize| scene.engine.status(scene.now).placements[service].active.as_str() == REGIONS[source];
+            let is_shorter = |source: usize| {
+                answers(source) && world.server(service, source).log.len() < standby.log.len() && is_active(source)
+            };
             let is_ahead = answers(region) && standby.source.is_some_and(is_shorter);
             if self.duration(scene.time, Condition::StandbyAhead { service, region }, is_ahead) >= NOTICE_MS {
                 self.fuller_copies.insert((service, region));

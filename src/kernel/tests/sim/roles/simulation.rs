@@ -131,7 +131,7 @@ impl Simulation {
     /// Gives the first service another name, and reloads every member.
     pub fn rename_service(&mut self) {
         self.setup.is_renamed = true;
-        self.referee.restart_clocks();
+        self.referee.record_rename();
         if self.setup.is_cluster {
             let (now, follower) = (self.now(), 1 - self.leader);
             drop(self.engines[follower].handle(now, Event::Reload(Box::new(self.setup.settings(follower)))));

@@ -4,9 +4,9 @@
 //! `SIM_SEED=17 cargo test --package failoverd-kernel --test sim surprises -- --nocapture` runs one seed.
 
 use failoverd_kernel::Command;
-use failoverd_kernel::model::Record;
+use failoverd_kernel::model::{Importance, Record};
 
-use super::commands::{every_command, start_maintenance};
+use super::commands::{every_command, recommended_commands, start_maintenance};
 use super::setup::{REGIONS, Setup, Standby};
 use super::simulation::Simulation;
 use super::world::Partition;
@@ -25,6 +25,10 @@ enum Fault {
     CutOffRegion,
     CutOffRegionAndTrafficApi,
     MoveByHand,
+    /// A person promotes the standby, and leaves the traffic where it is.
+    PromoteByHand,
+    /// A person runs any command of the latest page.
+    FollowPage,
     RestoreState,
     LoseState,
     RestoreDisk,
@@ -37,7 +41,7 @@ enum Fault {
 }
 
 /// The faults of every seed. One that is listed twice is twice as likely.
-const ORDINARY: [Fault; 7] = [
+const ORDINARY: [Fault; 8] = [
     Fault::LoseRegion,
     Fault::LoseRegion,
     Fault::Repair,
@@ -45,15 +49,17 @@ const ORDINARY: [Fault; 7] = [
     Fault::Repair,
     Fault::Switchover,
     Fault::Crash,
+    Fault::FollowPage,
 ];
 
 /// Each seed adds three of these. With all at once, the daemon would soon stand down for good and prove nothing.
-const SURPRISES: [Fault; 13] = [
+const SURPRISES: [Fault; 14] = [
     Fault::RestartHeld,
     Fault::CutOffDaemon,
     Fault::CutOffRegion,
     Fault::CutOffRegionAndTrafficApi,
     Fault::MoveByHand,
+    Fault::PromoteByHand,
     Fault::RestoreState,
     Fault::LoseState,
     Fault::RestoreDisk,
@@ -128,7 +134,7 @@ impl History {
         let serving = sim.world.services[service].traffic;
         let other = (serving + rng.between(1, sim.setup.regions as u64 - 1) as usize) % sim.setup.regions;
         let region = match fault {
-            Fault::Switchover | Fault::MoveByHand | Fault::WritableStandby => other,
+            Fault::Switchover | Fault::MoveByHand | Fault::PromoteByHand | Fault::WritableStandby => other,
             Fault::RestoreDisk => serving,
             _ => *rng.pick(&[serving, serving, other]),
         };
@@ -154,6 +160,20 @@ impl History {
             Fault::MoveByHand if is_standby => {
                 sim.world.move_by_hand(service, region);
                 sim.referee.record_surprise(sim.time);
+            }
+            Fault::PromoteByHand if is_standby => {
+                sim.world.promote(sim.world.database_of(service), region);
+                sim.referee.record_surprise(sim.time);
+            }
+            Fault::FollowPage => {
+                let page = sim.notices.iter().rfind(|notice| notice.importance == Importance::Page);
+                let commands = page.map(|page| recommended_commands(&page.subject)).unwrap_or_default();
+                if commands.is_empty() {
+                    return false;
+                }
+                let command = rng.pick(&commands);
+                let result = sim.command(command.clone());
+                log.push(format!("{} ms: {command:?}: {result:?}", sim.time));
             }
             Fault::RestoreState => sim.restore_state(rng.pick(backups).as_slice()),
             Fault::LoseState => sim.restore_state(&[]),
