@@ -204,6 +204,16 @@ fn promoted_target_is_not_given_up_for_a_primary_that_returns_with_less() {
     let mut sim = old_side_returns_with_other_data(false);
     sim.run_for(90);
     assert!(sim.world.is_writable(0, B) && sim.pages("has lost in its restart") > 0, "{}", sim.trace());
+}
+
+#[test]
+fn staying_with_a_primary_that_returns_with_less_needs_an_accepted_loss() {
+    let mut sim = Simulation::new(Setup::default());
+    // No step follows the promotion, so nobody can have written to the target.
+    (sim.world.is_up[A], sim.world.unfinished) = (false, Some("promote"));
+    sim.expect(20, |sim| sim.world.is_writable(SHOP, B));
+    sim.world.restore_disk(SHOP, A);
+    sim.expect(60, |sim| sim.has_notice("To stay in a"));
     assert!(!sim.has_notice("which loses nothing"), "{}", sim.trace());
     let result = sim.command(Command::Failover { scenario: "shop@a".into(), allow_data_loss: None });
     assert!(result.is_err_and(|refusal| refusal.message.contains("b may have writes")));

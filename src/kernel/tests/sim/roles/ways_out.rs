@@ -389,6 +389,7 @@ fn page_about_a_stopped_failover_first_offers_the_region_that_serves() {
     sim.expect(20, |sim| sim.world.is_writable(SHOP, B));
     sim.world.partition = None;
     sim.follow_advice("and needs you");
+    assert!(sim.has_notice("superseded, because ann has chosen a"), "{}", sim.trace());
     sim.world.unfinished = None;
     sim.expect_protected(A);
     assert_eq!(sim.missing_writes(SHOP), 0);
