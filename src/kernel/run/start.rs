@@ -146,7 +146,7 @@ fn recover_run(cx: &mut RunContext<'_>, now: Now, run: &RunId) {
     let run = cx.journal.run(&id);
     let stopped = run.step_indexes().find_map(|index| {
         let StepState::Parked { reason } = &run.steps[index].state else { return None };
-        let stop = describe_stop(cx.inputs(), now, run, cx.runs.drivers.last()?, index, &without_output(reason));
+        let stop = describe_stop(cx.inputs(), now, run, cx.runs.drivers.last()?, index, without_output(reason));
         Some(format!("it is stopped at step {}: {stop}", run.plan.steps[index].name))
     });
     // A run that continues needs no operator, and a daemon in a restart loop must not page each time.
