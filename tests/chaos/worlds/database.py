@@ -42,7 +42,8 @@ def copy_template(name: str, initialize: Callable[[], object], regions: list[str
             initialize()
             run("mv", data("east"), template)
     for region in regions:
-        run("cp", "-a", "--sparse=always", template, data(region))
+        # With holes in its files, a full disk could tear a page that the server has allocated long ago.
+        run("cp", "-a", "--sparse=never", template, data(region))
 
 
 class Database:
