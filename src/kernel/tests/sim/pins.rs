@@ -51,7 +51,7 @@ fn canonical(value: &Value) -> String {
     format!("[{}]", items.join(","))
 }
 
-fn hex(digest: Sha256) -> String {
+pub fn hex(digest: Sha256) -> String {
     digest.finalize().iter().take(12).map(|byte| format!("{byte:02x}")).collect()
 }
 

@@ -9,6 +9,7 @@ mod commands;
 mod harm;
 mod managed;
 mod pairs;
+mod pins;
 mod protection;
 mod referee;
 mod second_faults;

@@ -70,8 +70,8 @@ const SURPRISES: [Fault; 14] = [
     Fault::Commands,
 ];
 
-struct History {
-    sim: Simulation,
+pub(super) struct History {
+    pub(super) sim: Simulation,
     rng: Rng,
     /// The journal as it was before each fault.
     backups: Vec<Vec<Record>>,
@@ -80,7 +80,7 @@ struct History {
 }
 
 impl History {
-    fn play(seed: u64) -> Self {
+    pub(super) fn play(seed: u64) -> Self {
         let mut rng = Rng::new(seed);
         let services = if rng.chance(300) { 2 } else { 1 };
         let setup = Setup {
