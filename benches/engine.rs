@@ -10,7 +10,7 @@ use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use kernel::model::*;
-use kernel::{Engine, Event};
+use kernel::{Engine, EngineEvent};
 
 const PROBES: u64 = 20;
 const ROUNDS: u64 = 1_800;
@@ -49,7 +49,7 @@ fn settings() -> Settings {
 }
 
 /// Returns every observation of one hour with its delivery time.
-fn hour_of_events() -> Vec<(Now, Event)> {
+fn hour_of_events() -> Vec<(Now, EngineEvent)> {
     let mut events = Vec::with_capacity((PROBES * ROUNDS) as usize);
     for round in 0..ROUNDS {
         for number in 0..PROBES {
@@ -59,39 +59,39 @@ fn hour_of_events() -> Vec<(Now, Event)> {
             let facts = (number == 19).then(|| Box::new(lag));
             let observation = Observation::Up { latency: Duration::from_millis(3), facts, degraded: None };
             let now = Now { mono, wall: WallTime(1_767_571_200_000 + (mono.0 / 1_000_000) as i64) };
-            events.push((now, Event::Observed { probe: format!("probe-{number}").into(), started, observation }));
+            events.push((now, EngineEvent::Observed { probe: format!("probe-{number}").into(), started, observation }));
         }
     }
     events
 }
 
-fn time_engine(events: Vec<(Now, Event)>) -> Duration {
+fn time_engine(events: Vec<(Now, EngineEvent)>) -> Duration {
     let first = events[0].0;
-    let mut engine = Engine::new(settings(), &[], first).expect("an engine");
-    black_box(engine.begin(first, "bench"));
+    let mut engine = Engine::from_records(settings(), &[], first).expect("an engine");
+    black_box(engine.start(first, "bench"));
     let start = Instant::now();
     for (now, event) in events {
         // Like the daemon, wake the engine when it requests it.
         if engine.next_wake().is_some_and(|wake| wake <= now.mono) {
-            black_box(engine.handle(now, Event::Tick));
+            black_box(engine.process(now, EngineEvent::Tick));
         }
-        black_box(engine.handle(now, event));
+        black_box(engine.process(now, event));
     }
     start.elapsed()
 }
 
-fn time_hash_map(events: Vec<(Now, Event)>) -> Duration {
+fn time_hash_map(events: Vec<(Now, EngineEvent)>) -> Duration {
     let mut map: HashMap<ProbeName, MonoTime> = HashMap::new();
     let start = Instant::now();
     for (now, event) in events {
-        if let Event::Observed { probe, .. } = event {
+        if let EngineEvent::Observed { probe, .. } = event {
             black_box(map.insert(probe, now.mono));
         }
     }
     start.elapsed()
 }
 
-fn best_time(work: impl Fn(Vec<(Now, Event)>) -> Duration) -> Duration {
+fn best_time(work: impl Fn(Vec<(Now, EngineEvent)>) -> Duration) -> Duration {
     let events = hour_of_events();
     (0..REPEATS).map(|_| work(events.clone())).min().unwrap_or_default()
 }

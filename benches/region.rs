@@ -11,7 +11,7 @@ use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use kernel::model::*;
-use kernel::{Effect, Engine, Event};
+use kernel::{Engine, EngineEffect, EngineEvent};
 
 const SECOND: u64 = 1_000_000_000;
 /// Events that arrive within this time are evaluated as one batch.
@@ -103,7 +103,7 @@ struct Region {
     now: u64,
     is_down: bool,
     /// The pending events, by arrival time.
-    pending: BTreeMap<(u64, u64), Event>,
+    pending: BTreeMap<(u64, u64), EngineEvent>,
     next_seq: u64,
 }
 
@@ -112,7 +112,7 @@ impl Region {
         Now { mono: MonoTime(self.now), wall: WallTime(1_767_571_200_000 + (self.now / 1_000_000).cast_signed()) }
     }
 
-    fn schedule(&mut self, at: u64, event: Event) {
+    fn schedule(&mut self, at: u64, event: EngineEvent) {
         self.next_seq += 1;
         self.pending.insert((at, self.next_seq), event);
     }
@@ -133,14 +133,14 @@ impl Region {
             false => Observation::up(Duration::from_millis(3)),
         };
         let started_at = MonoTime(started);
-        self.schedule(started + 3_000_000, Event::Observed { probe, started: started_at, observation });
+        self.schedule(started + 3_000_000, EngineEvent::Observed { probe, started: started_at, observation });
     }
 
-    fn dispatch(&mut self, effects: Vec<Effect>) {
+    fn dispatch(&mut self, effects: Vec<EngineEffect>) {
         for effect in effects {
             match effect {
-                Effect::ProbeNow(probe) => self.schedule_probe(probe, self.now),
-                Effect::Call(call) => {
+                EngineEffect::ProbeNow(probe) => self.schedule_probe(probe, self.now),
+                EngineEffect::Call(call) => {
                     let evidence = || "as wanted".to_owned();
                     let outcome = match call.phase {
                         Phase::Observe => {
@@ -151,7 +151,10 @@ impl Region {
                         }
                         Phase::Verify => CallOutcome::Verified(Verified::yes(evidence())),
                     };
-                    self.schedule(self.now + SECOND / 10, Event::Outcome { call: call.call, outcome });
+                    self.schedule(
+                        self.now + SECOND / 10,
+                        EngineEvent::Outcome { call: call.call, outcome, blocker: None },
+                    );
                 }
                 _ => {}
             }
@@ -170,10 +173,13 @@ impl Region {
                 let events = std::mem::replace(&mut self.pending, later).into_values();
                 let now = self.current_time();
                 let start = Instant::now();
-                events.for_each(|event| self.engine.ingest(now, event));
+                events.for_each(|event| self.engine.defer(now, event));
                 let is_due = self.engine.next_wake().is_some_and(|at| at <= now.mono);
-                let effects =
-                    if self.engine.is_pending() || is_due { self.engine.handle(now, Event::Tick) } else { Vec::new() };
+                let effects = if self.engine.is_pending() || is_due {
+                    self.engine.process(now, EngineEvent::Tick)
+                } else {
+                    Vec::new()
+                };
                 engine_time += start.elapsed();
                 self.dispatch(black_box(effects));
             }
@@ -186,9 +192,9 @@ impl Region {
 fn measure(services: usize) -> (Duration, Duration) {
     let settings = settings(services);
     let now = Now { mono: MonoTime(SECOND), wall: WallTime(1_767_571_200_000) };
-    let engine = Engine::new(settings, &[], now).expect("an engine");
+    let engine = Engine::from_records(settings, &[], now).expect("an engine");
     let mut region = Region { engine, now: SECOND, is_down: false, pending: BTreeMap::new(), next_seq: 0 };
-    let effects = region.engine.begin(now, "bench");
+    let effects = region.engine.start(now, "bench");
     region.dispatch(effects);
     region.run_for(5);
     let quiet = region.run_for(QUIET_SECS) / u32::try_from(QUIET_SECS).unwrap_or(1);

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use failoverd::store::SqliteState;
-use kernel::model::{Decision, Entry, HoldReason, HumanDuration, IncidentId, Objectives, Record, Severity, WallTime};
-use providers::sdk::traits::Journal;
+use failoverd::store::journal::JournalStore;
+use kernel::model::{Hold, HumanDuration, IncidentId, JournalEntry, Objectives, PolicyDecision, Severity, WallTime};
 use tokio::net::TcpListener;
 
 use crate::detection::cores::cpu_time;
@@ -142,15 +142,15 @@ fn write_journal(path: &Path, records: u64) -> Result<IncidentId> {
     let start = crate::support::stats::now_micros() / 1_000 - (incidents + 1) * INCIDENT_INTERVAL_MS;
     let (mut batch, mut seq, mut middle) = (Vec::with_capacity(BATCH_SIZE), 0, None);
     let (mut day, mut daily_seq) = (String::new(), 0);
-    let mut append = |at: i64, entry: Entry, is_last: bool| {
+    let mut append = |at: i64, entry: JournalEntry, is_last: bool| {
         seq += 1;
-        batch.push(Record { seq, at: WallTime(at), entry });
+        batch.push(kernel::journal::encoding::new_record(seq, WallTime(at), entry).unwrap());
         if batch.len() >= BATCH_SIZE || is_last {
             journal.append(&std::mem::take(&mut batch))?;
         }
         anyhow::Ok(())
     };
-    append(start, Entry::DaemonStarted { version: env!("CARGO_PKG_VERSION").into() }, false)?;
+    append(start, JournalEntry::DaemonStarted { version: env!("CARGO_PKG_VERSION").into() }, false)?;
     for number in 0..incidents {
         let at = start + number * INCIDENT_INTERVAL_MS;
         let date = WallTime(at).date();
@@ -162,18 +162,18 @@ fn write_journal(path: &Path, records: u64) -> Result<IncidentId> {
         }
         append(at, incident_opened(&incident, at), false)?;
         let decision = match number % 10 {
-            0 => Decision::Alert,
-            _ => Decision::Hold(HoldReason::Flapping { probe: "api".into(), until: WallTime(at + 60_000) }),
+            0 => PolicyDecision::Alert,
+            _ => PolicyDecision::Hold(Hold::Flapping { probe: "api".into(), until: WallTime(at + 60_000) }),
         };
-        append(at, Entry::Decided { incident: incident.clone(), decision, choice: None, outlook: None }, false)?;
+        append(at, JournalEntry::Decided { incident: incident.clone(), decision, choice: None, outlook: None }, false)?;
         let reason = "the condition is no longer met: api is down".into();
-        append(at + 30_000, Entry::IncidentClosed { incident, why: reason }, number + 1 == incidents)?;
+        append(at + 30_000, JournalEntry::IncidentClosed { incident, why: reason }, number + 1 == incidents)?;
     }
     middle.context("it has no incident")
 }
 
-fn incident_opened(incident: &IncidentId, at: i64) -> Entry {
-    Entry::IncidentOpened {
+fn incident_opened(incident: &IncidentId, at: i64) -> JournalEntry {
+    JournalEntry::IncidentOpened {
         incident: incident.clone(),
         scenario: "outage".into(),
         severity: Severity("P1".into()),

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::{
-    CallId, CallOutcome, CauseKind, MonoTime, Notice, Now, Observation, ProbeName, ProbeSettings, Record, Settings,
-    StepCall, WallTime,
+    CallId, CallOutcome, CauseKind, JournalRecord, MonoTime, Notice, Now, Observation, ProbeName, ProbeSettings,
+    Settings, StepCall, WallTime,
 };
 use kernel::plan::MAX_IN_FLIGHT;
-use kernel::{ActionFacts, Answer, Effect, Engine, Event, Refusal};
+use kernel::{ActionFacts, Answer, Engine, EngineEffect, EngineEvent, Refusal};
 
 /// The start of the virtual clock. It is nonzero so that earlier instants can be represented.
 pub(crate) const CLOCK_START: MonoTime = MonoTime(3_600_000_000_000);
@@ -26,7 +26,7 @@ pub(crate) trait Environment {
     fn call(&mut self, call: &StepCall, engine: &Engine, now: Now) -> (CallOutcome, Duration);
 
     /// Receives a journal record.
-    fn record(&mut self, record: Record, engine: &Engine);
+    fn record(&mut self, record: JournalRecord, engine: &Engine);
 
     /// Receives a notice.
     fn notify(&mut self, _notice: Notice, _engine: &Engine) {}
@@ -162,7 +162,7 @@ impl Driver {
     /// Starts the engine.
     pub(crate) fn begin(&mut self, environment: &mut dyn Environment) {
         let now = self.now();
-        let effects = self.engine.begin(now, env!("CARGO_PKG_VERSION"));
+        let effects = self.engine.start(now, env!("CARGO_PKG_VERSION"));
         self.execute(effects, environment);
     }
 
@@ -179,7 +179,7 @@ impl Driver {
             }
             self.now = wake.min(next).max(self.now);
             if wake < next {
-                self.handle(Event::Tick, environment);
+                self.handle(EngineEvent::Tick, environment);
             } else if let Some(((at, _), event)) = self.queue.pop_first() {
                 self.dispatch(at, event, environment);
             }
@@ -187,25 +187,25 @@ impl Driver {
     }
 
     /// Passes an observation, a ballot or an outcome to the engine.
-    pub(crate) fn feed(&mut self, event: Event, environment: &mut dyn Environment) {
+    pub(crate) fn feed(&mut self, event: EngineEvent, environment: &mut dyn Environment) {
         let now = self.now();
         match self.evaluation {
             Evaluation::EachInput => drop(self.handle(event, environment)),
-            Evaluation::Batched => self.engine.ingest(now, event),
+            Evaluation::Batched => self.engine.defer(now, event),
         }
     }
 
     /// Has the engine handle an event at once. Returns the reply if the event is a command.
     pub(crate) fn handle(
         &mut self,
-        event: Event,
+        event: EngineEvent,
         environment: &mut dyn Environment,
     ) -> Option<Result<Answer, Refusal>> {
         let now = self.now();
-        if let Event::Reload(settings) = &event {
+        if let EngineEvent::Reload(settings) = &event {
             self.cancel_attempts(settings);
         }
-        let effects = self.engine.handle(now, event);
+        let effects = self.engine.process(now, event);
         self.execute(effects, environment)
     }
 
@@ -245,9 +245,11 @@ impl Driver {
             QueuedEvent::AttemptFinished { probe, started, observation } => {
                 self.schedules[probe].in_flight -= 1;
                 let probe = self.schedules[probe].name.clone();
-                self.feed(Event::Observed { probe, started, observation }, environment);
+                self.feed(EngineEvent::Observed { probe, started, observation }, environment);
             }
-            QueuedEvent::CallCompleted(call, outcome) => self.feed(Event::Outcome { call, outcome }, environment),
+            QueuedEvent::CallCompleted(call, outcome) => {
+                self.feed(EngineEvent::Outcome { call, outcome, blocker: None }, environment)
+            }
         }
     }
 
@@ -264,30 +266,36 @@ impl Driver {
         }
     }
 
-    fn execute(&mut self, effects: Vec<Effect>, environment: &mut dyn Environment) -> Option<Result<Answer, Refusal>> {
+    fn execute(
+        &mut self,
+        effects: Vec<EngineEffect>,
+        environment: &mut dyn Environment,
+    ) -> Option<Result<Answer, Refusal>> {
         let mut reply = None;
         for effect in effects {
+            #[deny(clippy::wildcard_enum_match_arm, reason = "a new effect must be executed")]
             match effect {
-                Effect::Journal(records) => {
+                EngineEffect::Journal(records) => {
                     records.into_iter().for_each(|record| environment.record(record, &self.engine));
                 }
-                Effect::Call(call) => {
+                EngineEffect::Call(call) => {
                     let (outcome, elapsed) = environment.call(&call, &self.engine, self.now());
                     self.push(self.now + elapsed, QueuedEvent::CallCompleted(call.call, outcome));
                 }
-                Effect::Pace { probe, fast } => {
+                EngineEffect::Pace { probe, fast } => {
                     let Some(&probe) = self.by_name.get(&probe) else { continue };
                     self.schedules[probe].set_pace(fast, self.now);
                     self.push(self.schedules[probe].due, QueuedEvent::AttemptDue(probe));
                 }
-                Effect::ProbeNow(probe) => {
+                EngineEffect::ProbeNow(probe) => {
                     let Some(&probe) = self.by_name.get(&probe) else { continue };
                     // An attempt that starts at the same instant as the previous one would be a duplicate.
                     self.push(self.now + Duration::from_millis(1), QueuedEvent::ProbeNow(probe));
                 }
-                Effect::Notify(notice) => environment.notify(notice, &self.engine),
-                Effect::Reply(answer) => reply = Some(answer),
-                Effect::Cancel(_) | Effect::HandOver { .. } => {}
+                EngineEffect::Notify(notice) => environment.notify(notice, &self.engine),
+                EngineEffect::Reply(answer) => reply = Some(answer),
+                EngineEffect::Cancel(_) | EngineEffect::HandOver { .. } => {}
+                _ => {}
             }
         }
         reply

@@ -12,6 +12,7 @@ pub mod core;
 mod methods;
 pub mod model;
 pub mod notify;
+pub(crate) mod records;
 pub mod services;
 pub mod settings;
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use kernel::Event;
+use kernel::EngineEvent;
 use kernel::model::{MonoTime, Now, WallTime};
 
 /// Initial value of the engine's monotonic clock, so that it can represent times before startup, such as the start of
@@ -42,14 +42,14 @@ impl Clock {
     }
 
     /// Returns the event for the engine if the wall clock has jumped since the last call.
-    pub(crate) fn detect_jump(&mut self) -> Option<Event> {
+    pub(crate) fn detect_jump(&mut self) -> Option<EngineEvent> {
         let offset = self.wall_offset();
         let by =
             Duration::from_millis(u64::try_from((offset - self.wall_offset_ms).unsigned_abs()).unwrap_or(u64::MAX));
         self.wall_offset_ms = offset;
         (by > JUMP_THRESHOLD).then(|| {
             tracing::warn!(?by, "the wall clock jumped");
-            Event::Stalled { by }
+            EngineEvent::Stalled { by }
         })
     }
 

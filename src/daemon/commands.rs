@@ -9,7 +9,7 @@ use crate::readiness::PlannedRun;
 use crate::store::etcd::Reply;
 use kernel::model::access::Role;
 use kernel::report::event::EventContext;
-use kernel::{Command, Event};
+use kernel::{Command, EngineEvent};
 use providers::sdk::traits::JournalError;
 
 /// Passes operators' commands to the local engine, or to the leader if this daemon is a follower.
@@ -62,7 +62,7 @@ impl<'a> Commands<'a> {
 
     fn on_command(&mut self, by: String, role: Role, command: Command, reply: ReplySender) -> Result<(), JournalError> {
         let result = match self.member {
-            None => self.driver.request(Event::Command { by, role, command })?,
+            None => self.driver.request(EngineEvent::Command { by, role, command })?,
             Some(member) if matches!(command, Command::LeadWithoutCluster) && !self.driver.is_elected() => {
                 return member.lead_standalone(self.driver, by, role, reply);
             }
@@ -87,7 +87,7 @@ impl<'a> Commands<'a> {
         let follower = if self.driver.is_follower() { self.member } else { None };
         match follower {
             Some(member) => member.forward_denial(self.driver, &by, what),
-            None => self.driver.feed(Event::Refused { by, what })?,
+            None => self.driver.feed(EngineEvent::Refused { by, what })?,
         }
         Ok(())
     }
@@ -114,7 +114,7 @@ impl<'a> Commands<'a> {
         let forwarded = self.member.and_then(|member| member.forward_to_leader(self.driver, &by, role, &command));
         if let Some(forwarded) = forwarded {
             tokio::spawn(async move { log_signal_reply(signal, name, &forwarded.await, &metrics) });
-        } else if let Some(reply) = self.driver.request(Event::Command { by, role, command })? {
+        } else if let Some(reply) = self.driver.request(EngineEvent::Command { by, role, command })? {
             log_signal_reply(signal, name, &reply, &metrics);
         }
         Ok(())

@@ -19,20 +19,23 @@ use super::voting::ever_up::EverUp;
 use super::voting::vote_publisher::VotePublisher;
 use crate::metrics::Metrics;
 use crate::store::etcd::Reply;
+use crate::store::journal::JournalStore;
 use kernel::engine::summaries::Summaries;
 use kernel::journal::state::ledger::Ledger;
-use kernel::model::{Alert, AlertCause, AlertKey, CallOutcome, Importance, Notice, NoticeKind, Now, Record, VantageId};
+use kernel::model::{
+    Alert, AlertCause, AlertKey, CallOutcome, Importance, JournalRecord, Notice, NoticeKind, Now, VantageId,
+};
 use kernel::report::view::{ConfigView, StatusView};
-use kernel::{Command, Effect, Engine, Event, Membership, StepDownReason};
+use kernel::{Command, Engine, EngineEffect, EngineEvent, Membership, StepDownReason};
 use providers::scheduler::{RunnerEvent, RunnerHandle};
-use providers::sdk::traits::{AddressedNotice, Journal, JournalError};
+use providers::sdk::traits::{AddressedNotice, JournalError};
 
 /// Above this many scenarios, the commands for the services of a region share their evaluations.
 const MAX_SCENARIOS_UNQUEUED: usize = 500;
 
 /// The adapters that execute the engine's effects and record its activity.
 pub(crate) struct Adapters {
-    pub(crate) journal: Box<dyn Journal>,
+    pub(crate) journal: Box<dyn JournalStore>,
     pub(crate) executor: Executor,
     pub(crate) notices: NoticeDispatcher,
     pub(crate) alerts: OpenAlerts,
@@ -74,7 +77,7 @@ impl EngineDriver {
         };
         driver.restore_alerts();
         driver.adapters.recording.begin(now, &driver.engine);
-        let effects = driver.engine.begin(now, env!("CARGO_PKG_VERSION"));
+        let effects = driver.engine.start(now, env!("CARGO_PKG_VERSION"));
         driver.adapters.recording.record_effects(&effects);
         driver.execute_effects(effects)?;
         driver.adapters.recording.commit(now, &driver.engine);
@@ -97,7 +100,7 @@ impl EngineDriver {
         &self.engine.settings().name
     }
 
-    pub(crate) fn journal(&mut self) -> &mut dyn Journal {
+    pub(crate) fn journal(&mut self) -> &mut dyn JournalStore {
         self.adapters.journal.as_mut()
     }
 
@@ -145,7 +148,7 @@ impl EngineDriver {
         self.requested_transfer.take()
     }
 
-    /// Returns the time at which the engine needs an [`Event::Tick`].
+    /// Returns the time at which the engine needs an [`EngineEvent::Tick`].
     pub(crate) fn next_tick(&self) -> Option<Instant> {
         let timer = self.engine.next_wake().map(|at| self.clock.instant(at));
         self.pacing.next_evaluation(timer, self.engine.is_pending())
@@ -180,7 +183,7 @@ impl EngineDriver {
     /// Handles the outcome of a call. With `has_more`, it is evaluated together with the outcomes that follow.
     pub(crate) fn on_call_result(
         &mut self,
-        CallResult { call, outcome }: CallResult,
+        CallResult { call, outcome, blocker }: CallResult,
         has_more: bool,
         is_shutting_down: bool,
     ) -> Result<(), JournalError> {
@@ -189,7 +192,7 @@ impl EngineDriver {
         }
         // During shutdown the daemon exits once no call is in flight, so nothing may be left for a later write.
         let can_wait = has_more || (!is_shutting_down && self.pacing.is_batching(Instant::now()));
-        self.enqueue_or_feed(self.now(), Event::Outcome { call, outcome }, can_wait)
+        self.enqueue_or_feed(self.now(), EngineEvent::Outcome { call, outcome, blocker }, can_wait)
     }
 
     /// Does the periodic work: checks the clock, refreshes the status and flushes the recorders.
@@ -202,7 +205,7 @@ impl EngineDriver {
         }
         if self.engine.is_pending() {
             // A new recording segment may start below, which requires that no input is pending.
-            self.feed(Event::Tick)?;
+            self.feed(EngineEvent::Tick)?;
         }
         let now = self.now();
         self.adapters.executor.reconcile_jobs(self.engine.ledger());
@@ -212,32 +215,32 @@ impl EngineDriver {
     }
 
     /// Queues the event in the engine if it can wait for the next evaluation, and otherwise feeds it.
-    fn enqueue_or_feed(&mut self, now: Now, event: Event, can_wait: bool) -> Result<(), JournalError> {
+    fn enqueue_or_feed(&mut self, now: Now, event: EngineEvent, can_wait: bool) -> Result<(), JournalError> {
         if !can_wait {
             return self.feed(event);
         }
         let scope = VoteLog::scope_of(&event);
         self.adapters.votes.iter_mut().for_each(|votes| votes.note_event(&event));
         self.adapters.recording.record_queued(now, &event, &self.engine);
-        self.engine.ingest(now, event);
+        self.engine.defer(now, event);
         self.vote_log.log_changes(scope, &self.engine, now);
         Ok(())
     }
 
     /// Feeds an event to the engine and executes the resulting effects.
-    pub(crate) fn feed(&mut self, event: Event) -> Result<(), JournalError> {
+    pub(crate) fn feed(&mut self, event: EngineEvent) -> Result<(), JournalError> {
         self.request(event).map(drop)
     }
 
     /// Like [`Self::feed`], and returns the engine's reply to a command.
-    pub(crate) fn request(&mut self, event: Event) -> Result<Option<Reply>, JournalError> {
+    pub(crate) fn request(&mut self, event: EngineEvent) -> Result<Option<Reply>, JournalError> {
         let event = self.queue_if_busy(event);
-        let is_queued = matches!(event, Event::QueuedCommand { .. });
+        let is_queued = matches!(event, EngineEvent::QueuedCommand { .. });
         let (now, scope) = (self.now(), VoteLog::scope_of(&event));
         self.adapters.votes.iter_mut().for_each(|votes| votes.note_event(&event));
         self.adapters.recording.record_input(now, &event, &self.engine);
         let started = Instant::now();
-        let effects = self.engine.handle(now, event);
+        let effects = self.engine.process(now, event);
         if !is_queued {
             self.pacing.record_evaluation(started, Instant::now());
         }
@@ -252,13 +255,13 @@ impl EngineDriver {
     }
 
     /// `--region` sends one command for each service. An evaluation after each would visit all the others.
-    fn queue_if_busy(&self, event: Event) -> Event {
+    fn queue_if_busy(&self, event: EngineEvent) -> EngineEvent {
         let is_busy = || {
             self.engine.settings().scenarios.len() > MAX_SCENARIOS_UNQUEUED && self.pacing.is_batching(Instant::now())
         };
         match event {
-            Event::Command { by, role, command } if is_per_service(&command) && is_busy() => {
-                Event::QueuedCommand { by, role, command }
+            EngineEvent::Command { by, role, command } if is_per_service(&command) && is_busy() => {
+                EngineEvent::QueuedCommand { by, role, command }
             }
             event => event,
         }
@@ -268,13 +271,13 @@ impl EngineDriver {
     /// made.
     pub(crate) fn reset_as_follower(&mut self, reason: &StepDownReason) -> Result<(), JournalError> {
         let records = self.adapters.journal.replay()?;
-        let ledger = Ledger::replay(&records).map_err(|error| JournalError::Corrupt {
+        let ledger = Ledger::from_records(&records).map_err(|error| JournalError::Corrupt {
             path: "this member's copy of the journal".to_owned(),
             seq: error.seq,
             reason: error.to_string(),
         })?;
         let now = self.now();
-        let effects = self.engine.step_down(now, ledger, reason);
+        let effects = self.engine.resign(now, ledger, reason);
         self.adapters.recording.restart_segment(now, &self.engine);
         self.execute_effects(effects).map(drop)
     }
@@ -283,25 +286,28 @@ impl EngineDriver {
     /// into one write, whether for one verdict or for the runs of a thousand services. Read-only effects (a probe, an
     /// observation) do not wait for the disk. A notice is stored with its record, so that a crash loses both or neither
     /// and the notice needs no extra write.
-    fn execute_effects(&mut self, effects: Vec<Effect>) -> Result<Option<Reply>, JournalError> {
+    fn execute_effects(&mut self, effects: Vec<EngineEffect>) -> Result<Option<Reply>, JournalError> {
         let (mut records, mut notices, mut mutations, mut reply) = (Vec::new(), Vec::new(), Vec::new(), None);
-        let is_significant = effects.iter().any(|effect| !matches!(effect, Effect::Pace { .. } | Effect::ProbeNow(_)));
+        let is_significant =
+            effects.iter().any(|effect| !matches!(effect, EngineEffect::Pace { .. } | EngineEffect::ProbeNow(_)));
         for effect in effects {
+            #[deny(clippy::wildcard_enum_match_arm, reason = "a new effect must be executed")]
             match effect {
-                Effect::Journal(more) => records.extend(more),
-                Effect::Notify(notice) => {
+                EngineEffect::Journal(more) => records.extend(more),
+                EngineEffect::Notify(notice) => {
                     let (settings, ledger) = (self.engine.settings(), self.engine.ledger());
                     for notice in self.summaries.filter(settings, ledger, self.clock.now(), notice) {
                         self.address(notice, &mut notices);
                     }
                 }
-                Effect::ProbeNow(probe) => self.adapters.runner.probe_now(&probe),
-                Effect::Call(call) if is_mutating(call.phase) => mutations.push(*call),
-                Effect::Call(call) => self.adapters.executor.start(*call),
-                Effect::Cancel(call) => self.adapters.executor.cancel(call),
-                Effect::Pace { probe, fast } => probes::set_pace(&self.adapters.runner, &probe, fast),
-                Effect::HandOver { to, why: reason } => self.requested_transfer = Some((to, reason)),
-                Effect::Reply(answer) => reply = Some(answer),
+                EngineEffect::ProbeNow(probe) => self.adapters.runner.probe_now(&probe),
+                EngineEffect::Call(call) if is_mutating(call.phase) => mutations.push(*call),
+                EngineEffect::Call(call) => self.adapters.executor.start(*call),
+                EngineEffect::Cancel(call) => self.adapters.executor.cancel(call),
+                EngineEffect::Pace { probe, fast } => probes::set_pace(&self.adapters.runner, &probe, fast),
+                EngineEffect::HandOver { to, why: reason } => self.requested_transfer = Some((to, reason)),
+                EngineEffect::Reply(answer) => reply = Some(answer),
+                _ => {}
             }
         }
         self.commit(&records, &notices)?;
@@ -316,7 +322,7 @@ impl EngineDriver {
     }
 
     /// Writes records and notices in one transaction.
-    fn commit(&mut self, records: &[Record], notices: &[AddressedNotice]) -> Result<(), JournalError> {
+    fn commit(&mut self, records: &[JournalRecord], notices: &[AddressedNotice]) -> Result<(), JournalError> {
         if records.is_empty() && notices.is_empty() {
             return Ok(());
         }

@@ -28,12 +28,12 @@ use crate::api::health::Heartbeat;
 use crate::config::Loaded;
 use crate::daemon::readiness::standby_reminder::StandbyReminder;
 use crate::readiness::ReadinessConfig;
-use crate::store::etcd::StoreEvent;
+use crate::store::etcd::ClusterEvent;
 use crate::vantage::poll::PollResult;
 use kernel::model::{AlertCause, Notice};
 use kernel::report::protection::Announcer;
 use kernel::report::view::FileEdit;
-use kernel::{Event, Refusal};
+use kernel::{EngineEvent, Refusal};
 use providers::scheduler::RunnerEvent;
 use providers::sdk::traits::JournalError;
 
@@ -46,7 +46,7 @@ const NOTICE_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct Inputs {
     pub(crate) call_results: mpsc::UnboundedReceiver<CallResult>,
     pub(crate) signals: Signals,
-    pub(crate) store_events: mpsc::Receiver<StoreEvent>,
+    pub(crate) store_events: mpsc::Receiver<ClusterEvent>,
     pub(crate) votes: mpsc::Receiver<PollResult>,
     pub(crate) vote_requests: mpsc::Receiver<VoteRequest>,
     pub(crate) requests: mpsc::Receiver<Request>,
@@ -83,7 +83,7 @@ enum LoopEvent {
     Heartbeat,
     Tick,
     Publish,
-    Store(StoreEvent),
+    Store(ClusterEvent),
     Votes(PollResult),
     VoteRequest(VoteRequest),
     Request(Request),
@@ -175,7 +175,7 @@ impl EventLoop {
             LoopEvent::Renewal(reply) => drop(reply.send(self.voting.renew_certificates(driver.engine().settings()))),
             // Every member checks readiness, but only the leader notifies.
             LoopEvent::Readiness(notice) => driver.send_as_leader(notice)?,
-            LoopEvent::Tick => driver.feed(Event::Tick)?,
+            LoopEvent::Tick => driver.feed(EngineEvent::Tick)?,
             LoopEvent::Publish => driver.publish_status(),
             LoopEvent::Heartbeat => self.on_heartbeat()?,
             LoopEvent::Edited(edits) => {
@@ -314,7 +314,7 @@ impl EventLoop {
         self.driver.systemd().stopping("ending");
         self.driver.systemd().extend_timeout(self.shutdown_grace);
         self.shutdown_deadline = Some(Instant::now() + self.shutdown_grace);
-        self.driver.feed(Event::Ending)
+        self.driver.feed(EngineEvent::Ending)
     }
 
     /// Shuts the parts down after [`Self::run`] has ended with `result`. `stop` cancels the background tasks.

@@ -11,7 +11,8 @@ use tokio::task::AbortHandle;
 
 use crate::store::crash;
 use kernel::journal::state::ledger::Ledger;
-use kernel::model::{Applied, CallId, CallOutcome, Observed, Phase, StepCall, Verified};
+use kernel::model::{Applied, Blocker, CallId, CallOutcome, Observed, Phase, StepCall, Verified};
+use providers::sdk::action::blocker::{take_blocker, with_blockers};
 use providers::sdk::action::progress::with_progress;
 use providers::sdk::clients::{Clients, with_urgency};
 use providers::sdk::traits::{ActionContext, AnyAction, Authority};
@@ -30,6 +31,7 @@ const JOB_CLEANUP_INTERVAL: Duration = Duration::from_secs(3600);
 pub(crate) struct CallResult {
     pub(crate) call: CallId,
     pub(crate) outcome: CallOutcome,
+    pub(crate) blocker: Option<Blocker>,
 }
 
 /// Executes calls, each on its own task.
@@ -67,20 +69,24 @@ impl Executor {
         let (clients, authority) = (Arc::clone(&self.clients), Arc::clone(&self.authority));
         tracing::debug!(run = %call.run, step = %call.step, ?phase, attempt = call.attempt, "call");
         let results = self.results.clone();
-        let progress = move |evidence| {
-            let _disconnected = results.send(CallResult { call: id, outcome: CallOutcome::Progress { evidence } });
+        let progress = move |evidence, blocker| {
+            let outcome = CallOutcome::Progress { evidence };
+            let _disconnected = results.send(CallResult { call: id, outcome, blocker });
         };
-        let task = tokio::spawn(with_urgency(call.urgency, execute(call, clients, authority, progress)));
+        let task = tokio::spawn(with_urgency(
+            call.urgency,
+            with_blockers(async move { (execute(call, clients, authority, progress).await, take_blocker()) }),
+        ));
         let abort = task.abort_handle();
         self.running.insert(id, RunningCall { phase, is_local_work, abort });
         let results = self.results.clone();
         tokio::spawn(async move {
-            let outcome = match task.await {
-                Ok(outcome) => outcome,
+            let (outcome, blocker) = match task.await {
+                Ok(result) => result,
                 // Either the engine cancelled the call and ignores this outcome, or the action panicked.
-                Err(error) => unknown_outcome(phase, &format!("the call itself failed: {error}")),
+                Err(error) => (unknown_outcome(phase, &format!("the call itself failed: {error}")), None),
             };
-            let _disconnected = results.send(CallResult { call: id, outcome });
+            let _disconnected = results.send(CallResult { call: id, outcome, blocker });
         });
     }
 
@@ -137,7 +143,7 @@ async fn execute(
     call: StepCall,
     clients: Arc<Clients>,
     authority: Arc<dyn Authority>,
-    progress: impl Fn(String) + Send + 'static,
+    progress: impl Fn(String, Option<Blocker>) + Send + 'static,
 ) -> CallOutcome {
     let action = match providers::registry::build(&call.spec, &clients) {
         Ok(action) => action,
@@ -162,7 +168,10 @@ async fn execute(
     let outcome = match call.phase {
         Phase::Verify => CallOutcome::Verified(verify(action.as_ref(), &context, call.estimate, progress).await),
         phase => {
-            let attempt = with_progress(progress, call_once(action.as_ref(), &context, &call));
+            let attempt = with_progress(
+                move |evidence| progress(evidence, take_blocker()),
+                call_once(action.as_ref(), &context, &call),
+            );
             match tokio::time::timeout_at(deadline.into(), attempt).await {
                 Ok(outcome) => outcome,
                 Err(_) => {
@@ -195,10 +204,10 @@ async fn verify(
     action: &dyn AnyAction,
     context: &ActionContext,
     estimate: Duration,
-    progress: impl Fn(String),
+    progress: impl Fn(String, Option<Blocker>),
 ) -> Verified {
     let mut last_evidence = "nothing was observed yet".to_owned();
-    let mut has_evidence = false;
+    let (mut has_evidence, mut blocker) = (false, None);
     let started = Instant::now();
     let (mut reported, mut report_at) = (String::new(), started + PROGRESS_INTERVAL / 2);
     // Poll quickly at first: most changes show immediately, and every wait prolongs the outage.
@@ -208,13 +217,15 @@ async fn verify(
             // A check that the deadline cut short must not replace the target's own reason.
             Ok(Verified::NotYet { evidence })
                 if has_evidence && evidence.ends_with("in time") && context.remaining() < LAST_CHECK_MARGIN => {}
-            Ok(Verified::NotYet { evidence }) => (last_evidence, has_evidence) = (evidence, true),
+            Ok(Verified::NotYet { evidence }) => {
+                (last_evidence, has_evidence, blocker) = (evidence, true, take_blocker())
+            }
             Ok(verified) => return verified,
             Err(_) => return Verified::NotYet { evidence: last_evidence },
         }
         if Instant::now() >= report_at && reported != last_evidence {
             (reported, report_at) = (last_evidence.clone(), Instant::now() + PROGRESS_INTERVAL);
-            progress(last_evidence.clone());
+            progress(last_evidence.clone(), blocker);
         }
         let wake = Instant::now() + wait;
         if wake >= context.deadline {
@@ -329,7 +340,7 @@ mod tests {
             ActionContext { run: None, step: "step".into(), epoch: Epoch(1), attempt: 1, deadline, authority };
         let reports = std::sync::Mutex::new(Vec::new());
         let action = SlowAction { polls: AtomicU32::new(50), paced: true };
-        verify(&action, &context, SECOND, |evidence| reports.lock().unwrap().push(evidence)).await;
+        verify(&action, &context, SECOND, |evidence, _| reports.lock().unwrap().push(evidence)).await;
         assert_eq!(reports.into_inner().unwrap(), ["not yet"]);
     }
 
@@ -344,7 +355,8 @@ mod tests {
                 deadline: Instant::now() + timeout,
                 authority: Arc::new(PermitAll),
             };
-            verify(&SlowAction { polls: AtomicU32::new(0), paced }, &context, Duration::from_millis(500), drop).await
+            verify(&SlowAction { polls: AtomicU32::new(0), paced }, &context, Duration::from_millis(500), |_, _| {})
+                .await
         };
         // Waits that double up to an hour would allow only a dozen polls.
         let paced_result = run_verify(true, 30 * SECOND).await;

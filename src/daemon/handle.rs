@@ -14,14 +14,14 @@ use super::reload::reply::ReloadSender;
 use crate::api::health::STUCK_AFTER;
 use crate::api::{Heartbeat, Reloaded};
 use crate::readiness::PlannedRun;
-use crate::store::read_range;
+use crate::store::read_span;
 use kernel::event::permissions::rule_for;
 use kernel::model::access::Role;
 use kernel::model::response::saved_copy::SavedCopy;
 use kernel::model::token::Token;
-use kernel::model::{Entry, EventName, IncidentId, PlanName, RunId, WallTime};
+use kernel::model::{EventName, IncidentId, JournalEntry, PlanName, RunId, WallTime};
 use kernel::report::event::EventContext;
-use kernel::report::incident::{ChainedRecord, Report};
+use kernel::report::incident::{ChainLink, Report};
 use kernel::report::incident_context::IncidentContext;
 use kernel::report::matrix::EvidenceView;
 use kernel::report::scorecard::Scorecard;
@@ -158,10 +158,10 @@ fn no_such_incident(id: &IncidentId) -> Refusal {
 fn read_chained(
     path: &Path,
     range: RangeInclusive<u64>,
-    filter: impl Fn(&Entry) -> bool,
-) -> Result<Vec<ChainedRecord>, JournalError> {
-    let records = read_range(path, range, filter)?;
-    Ok(records.into_iter().map(|(record, checksum)| ChainedRecord { record, checksum }).collect())
+    filter: impl Fn(&JournalEntry) -> bool,
+) -> Result<Vec<ChainLink>, JournalError> {
+    let records = read_span(path, range, filter)?;
+    Ok(records.into_iter().map(|(record, checksum)| ChainLink::new(record, checksum)).collect())
 }
 
 #[async_trait]
@@ -216,8 +216,8 @@ impl crate::api::Handle for DaemonHandle {
     async fn report(&self, id: &IncidentId) -> Result<Report, Refusal> {
         let context = self.report_context(id, |reply| Request::ReportContext(id.clone(), reply)).await?;
         let report = self.read_journal(move |path| {
-            let journal = read_chained(path, context.records(), |entry| context.is_relevant(entry))?;
-            Ok(Report::new(&context, &journal))
+            let journal = read_chained(path, context.records(), |entry| context.needs(entry))?;
+            Ok(Report::from_context(&context, &journal))
         });
         report.await?.ok_or_else(|| no_such_incident(id))
     }
@@ -226,7 +226,7 @@ impl crate::api::Handle for DaemonHandle {
         let context = self.report_context(id, |reply| Request::EventContext(id.clone(), page, reply)).await?;
         let Some(range) = context.records() else { return Ok(Vec::new()) };
         self.read_journal(move |path| {
-            Ok(context.reports(read_chained(path, range, |entry| context.is_relevant(entry))?))
+            Ok(context.build_reports(read_chained(path, range, |entry| context.needs(entry))?))
         })
         .await
     }

@@ -13,7 +13,7 @@ use super::open_files;
 use crate::config::load::Loaded;
 use crate::config::raw::StateAddress;
 use crate::metrics::Metrics;
-use kernel::Event;
+use kernel::EngineEvent;
 use kernel::model::{AwsRole, Mode, ProbeName, Settings, TargetHash};
 use providers::scheduler::{Pace, ProbeRunner, ProbeSpec, RunnerEvent, RunnerHandle};
 use providers::sdk::clients::{AlertOnly, Clients};
@@ -147,18 +147,18 @@ pub(crate) fn spawn(runner: ProbeRunner) -> Result<(), StartError> {
     runner.spawn_on_thread().map(drop).map_err(StartError::system("cannot start the thread of the probes"))
 }
 
-/// Executes [`kernel::Effect::Pace`].
+/// Executes [`kernel::EngineEffect::Pace`].
 pub(crate) fn set_pace(runner: &RunnerHandle, probe: &ProbeName, is_fast: bool) {
     runner.set_pace(probe, if is_fast { Pace::Fast } else { Pace::Normal });
 }
 
 /// Counts a runner's event in the metrics and converts it to the engine's event.
-pub(crate) fn to_engine_event(event: RunnerEvent, clock: &Clock, metrics: &Metrics) -> Event {
+pub(crate) fn to_engine_event(event: RunnerEvent, clock: &Clock, metrics: &Metrics) -> EngineEvent {
     match event {
         RunnerEvent::Report(report) => {
             let elapsed = report.finished.saturating_duration_since(report.started);
             metrics.probe_attempt(&report.probe, &report.observation, elapsed);
-            Event::Observed {
+            EngineEvent::Observed {
                 probe: report.probe,
                 started: clock.mono(report.started),
                 observation: report.observation,
@@ -166,7 +166,7 @@ pub(crate) fn to_engine_event(event: RunnerEvent, clock: &Clock, metrics: &Metri
         }
         RunnerEvent::Stalled { lasted } => {
             metrics.loop_stalled();
-            Event::Stalled { by: lasted }
+            EngineEvent::Stalled { by: lasted }
         }
     }
 }

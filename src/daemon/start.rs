@@ -270,12 +270,12 @@ async fn set_up(
 fn read_journal(locked: LockedStore, systemd: Systemd) -> Result<(SqliteState, Replayed, Systemd), StartError> {
     let spawn_error = StartError::system("cannot start the thread that replays the journal");
     let mut replay = Replay::start(locked.archived_ledger()?).map_err(spawn_error)?;
-    let state = locked.read(|record| {
+    let state = locked.verify(|record| {
         if record.seq.is_multiple_of(PROGRESS_EVERY_RECORDS) {
             systemd.extend_timeout(STARTUP_EXTENSION);
             systemd.status(&format!("reading the journal: {} records", record.seq));
         }
-        replay.push(record);
+        replay.enqueue(record);
     });
     let replayed = replay.finish();
     Ok((state?, replayed, systemd))

@@ -29,7 +29,7 @@ use crate::config::raw::Vantages;
 use crate::metrics::Metrics;
 use kernel::model::{Mode, Settings, VantageId};
 use kernel::report::view::{FileEdit, StatusView};
-use kernel::{Effect, Engine, Event};
+use kernel::{Engine, EngineEffect, EngineEvent};
 use providers::scheduler::RunnerEvent;
 
 /// Interval at which the status behind `/metrics` is rebuilt.
@@ -93,7 +93,7 @@ async fn run_witness(loaded: &Loaded, load_options: LoadOptions, name: &VantageI
     let stop = CancellationToken::new();
     let clock = Clock::new();
     let metrics = Metrics::new().map_err(StartError::configuration)?;
-    let engine = Engine::new(settings, &[], clock.now())
+    let engine = Engine::from_records(settings, &[], clock.now())
         .map_err(|source| StartError::Replay { path: "nothing".into(), source })?;
     let (probes, probe_runner, mut reports) = ProbeSet::new(loaded, Arc::new(loaded.file.clients()), &stop)?;
     let vantages = Vantages::from_file(&loaded.file);
@@ -158,7 +158,7 @@ impl Witness {
                 },
                 Some(_) = async { edits.as_mut()?.recv().await } => self.reload().await,
                 _ = timer.tick() => self.on_heartbeat(),
-                () = sleep_until(wake) => self.feed(Event::Tick),
+                () = sleep_until(wake) => self.feed(EngineEvent::Tick),
                 // Send errors are ignored, because the requester may be gone.
                 Some(reply) = vote_requests.recv() => drop(reply.send(self.engine.own_votes(self.clock.now()))),
                 Some(reply) = renewal_requests.recv() => drop(reply.send(self.renew_certificate())),
@@ -190,22 +190,18 @@ impl Witness {
         }
     }
 
-    fn feed(&mut self, event: Event) {
+    fn feed(&mut self, event: EngineEvent) {
         let (now, scope) = (self.clock.now(), VoteLog::scope_of(&event));
         self.vote_publisher.note_event(&event);
-        let effects = self.engine.handle(now, event);
+        let effects = self.engine.process(now, event);
         self.vote_log.log_changes(scope, &self.engine, now);
         for effect in effects {
             match effect {
-                Effect::Pace { probe, fast } => probes::set_pace(self.probes.runner(), &probe, fast),
-                Effect::ProbeNow(probe) => self.probes.runner().probe_now(&probe),
-                Effect::Notify(notice) => tracing::warn!("{}", notice.subject),
+                EngineEffect::Pace { probe, fast } => probes::set_pace(self.probes.runner(), &probe, fast),
+                EngineEffect::ProbeNow(probe) => self.probes.runner().probe_now(&probe),
+                EngineEffect::Notify(notice) => tracing::warn!("{}", notice.subject),
                 // Without scenarios and plans there is nothing to journal, call or reply to.
-                Effect::Journal(_)
-                | Effect::Call(_)
-                | Effect::Cancel(_)
-                | Effect::Reply(_)
-                | Effect::HandOver { .. } => {}
+                _ => {}
             }
         }
         self.vote_publisher.publish(now, &self.engine);
@@ -229,7 +225,7 @@ impl Witness {
             tracing::error!("votes are still served with the previous certificate: {error}");
         }
         self.metrics.config_reload(renewal.is_ok());
-        self.feed(Event::Reload(Box::new(settings)));
+        self.feed(EngineEvent::Reload(Box::new(settings)));
         let caveat = if renewal.is_ok() { "" } else { ", except for the certificate: the previous one stays in use" };
         tracing::info!("configuration reloaded{caveat}; a new address takes effect at the next start");
         Ok(())

@@ -21,12 +21,14 @@ use crate::console;
 use crate::metrics::Metrics;
 use crate::sync::lock;
 use kernel::engine::recording::codec;
-use kernel::model::{Ballot, BallotRequest, IncidentId, MonoTime, Now, ProbeName, Record, RunId, Settings, WallTime};
-use kernel::report::incident::{ChainedRecord, Report};
+use kernel::model::{
+    Ballot, BallotRequest, IncidentId, JournalRecord, MonoTime, Now, ProbeName, RunId, Settings, WallTime,
+};
+use kernel::report::incident::{ChainLink, Report};
 use kernel::report::matrix::EvidenceView;
 use kernel::report::scorecard::Scorecard;
 use kernel::report::view::{IncidentView, Page, ReadinessRequested, ReadinessView, RunView, StatusView};
-use kernel::{Answer, BallotValidator, Command, Effect, Engine, Event, Refusal};
+use kernel::{Answer, BallotValidator, Command, Engine, EngineEffect, EngineEvent, Refusal};
 use providers::fuzz::input::lossy_text;
 
 /// The start time of every input.
@@ -48,9 +50,9 @@ pub(crate) fn settings() -> &'static Settings {
 
 /// Returns a started engine, or `None` if it rejects the settings.
 pub(crate) fn started_engine(settings: Settings) -> Option<Engine> {
-    let mut engine = Engine::new(settings, &[], NOW).ok()?;
-    let _effects = engine.begin(NOW, "fuzz");
-    let _effects = engine.handle(later(1), Event::Tick);
+    let mut engine = Engine::from_records(settings, &[], NOW).ok()?;
+    let _effects = engine.start(NOW, "fuzz");
+    let _effects = engine.process(later(1), EngineEvent::Tick);
     build_views(&engine, later(1));
     Some(engine)
 }
@@ -113,9 +115,10 @@ impl Handle for EngineHandle {
         role: kernel::model::access::Role,
         command: Command,
     ) -> Result<Answer, Refusal> {
-        let effects = self.with_engine(|engine| engine.handle(self.now, Event::Command { by: offset, role, command }));
+        let effects =
+            self.with_engine(|engine| engine.process(self.now, EngineEvent::Command { by: offset, role, command }));
         let reply = effects.into_iter().find_map(|effect| match effect {
-            Effect::Reply(reply) => Some(reply),
+            EngineEffect::Reply(reply) => Some(reply),
             _ => None,
         });
         assert!(reply.is_some(), "a command without an answer");
@@ -131,7 +134,7 @@ impl Handle for EngineHandle {
         watch::channel(Arc::new(self.with_engine(|engine| engine.status(self.now)))).1
     }
     fn audit_refused(&self, offset: String, what: String) {
-        self.with_engine(|engine| engine.handle(self.now, Event::Refused { by: offset, what }));
+        self.with_engine(|engine| engine.process(self.now, EngineEvent::Refused { by: offset, what }));
     }
 }
 
@@ -219,10 +222,10 @@ pub(crate) fn witness(data: &[u8]) {
             vote.target = probe.target.clone();
         }
     }
-    let Ok(counted) = validator.validate(later(1).mono, &ballot, settings()) else { return };
-    assert!(validator.validate(later(2).mono, &ballot, settings()).is_err(), "one ballot counts twice");
+    let Ok(counted) = validator.count(later(1).mono, &ballot, settings()) else { return };
+    assert!(validator.count(later(2).mono, &ballot, settings()).is_err(), "one ballot counts twice");
     let Some(mut engine) = started_engine(settings().clone()) else { return };
-    let _effects = engine.handle(later(2), counted.event);
+    let _effects = engine.process(later(2), counted.event);
     build_views(&engine, later(3));
 }
 
@@ -234,18 +237,24 @@ fn lines(data: &[u8]) -> impl Iterator<Item = &[u8]> {
 /// rest.
 pub(crate) fn journal(data: &[u8]) {
     crate::store::fuzz::verify_rows(data);
-    let parsed = lines(data).filter_map(|line| serde_json::from_slice::<Record>(line).ok());
-    let records: Vec<Record> = (1..).zip(parsed).map(|(seq, record)| Record { seq, ..record }).collect();
+    let parsed = lines(data).filter_map(|line| serde_json::from_slice::<JournalRecord>(line).ok());
+    let records: Vec<JournalRecord> = (1..)
+        .zip(parsed)
+        .map(|(seq, mut record)| {
+            record.seq = seq;
+            record
+        })
+        .collect();
     let linked = crate::store::fuzz::with_checksums(&records).into_iter();
-    let linked: Vec<ChainedRecord> = linked.map(|(record, checksum)| ChainedRecord { record, checksum }).collect();
-    for id in kernel::report::incident::incidents(&linked) {
-        let _report = Report::from_journal(&linked, &id);
+    let linked: Vec<ChainLink> = linked.map(|(record, checksum)| ChainLink::new(record, checksum)).collect();
+    for id in kernel::report::incident::incident_ids(&linked) {
+        let _report = Report::from_links(&linked, &id);
     }
-    let Ok(mut engine) = Engine::new(settings().clone(), &records, NOW) else { return };
+    let Ok(mut engine) = Engine::from_records(settings().clone(), &records, NOW) else { return };
     build_views(&engine, NOW);
-    let _effects = engine.begin(NOW, "fuzz");
-    let _effects = engine.handle(later(1), Event::Tick);
-    let _effects = engine.handle(later(100_000), Event::Tick);
+    let _effects = engine.start(NOW, "fuzz");
+    let _effects = engine.process(later(1), EngineEvent::Tick);
+    let _effects = engine.process(later(100_000), EngineEvent::Tick);
     build_views(&engine, later(100_000));
 }
 
@@ -255,14 +264,16 @@ pub(crate) fn events(data: &[u8]) {
     let Some(mut engine) = started_engine(settings().clone()) else { return };
     for (index, line) in (1u64..).zip(lines(data)) {
         let now = later(index * 1000);
-        let Ok(event) = serde_json::from_slice::<Event>(line) else { continue };
+        let Ok(event) = serde_json::from_slice::<EngineEvent>(line) else { continue };
         let event = match event {
-            Event::Observed { probe, observation, .. } => Event::Observed { probe, started: now.mono, observation },
+            EngineEvent::Observed { probe, observation, .. } => {
+                EngineEvent::Observed { probe, started: now.mono, observation }
+            }
             // Witness votes pass through the ballot validator first, and a reload through configuration validation.
-            Event::PeerVote { .. } | Event::Ballot { .. } | Event::Reload(_) => continue,
+            EngineEvent::PeerVote { .. } | EngineEvent::Ballot { .. } | EngineEvent::Reload(_) => continue,
             event => event,
         };
-        for effect in engine.handle(now, event) {
+        for effect in engine.process(now, event) {
             // Effects are recorded, so their JSON must be readable.
             let json = serde_json::to_string(&effect).unwrap_or_default();
             assert!(serde_json::from_str::<Value>(&json).is_ok(), "an effect without JSON: {effect:?}");
@@ -274,7 +285,7 @@ pub(crate) fn events(data: &[u8]) {
 /// Parses the input as recording frames, as a segment file and as a checkpoint.
 pub(crate) fn recording(data: &[u8]) {
     let probe_name = |index: usize| settings().probes.get(index).map(|probe| -> ProbeName { probe.name.clone() });
-    let _frames = codec::read(NOW, data, probe_name);
+    let _frames = codec::read_frames(NOW, data, probe_name);
     let _blocks = crate::store::fuzz::parse_segment(data);
     if let Ok(checkpoint) = serde_json::from_slice::<kernel::Checkpoint>(data) {
         let _json = serde_json::to_string(&checkpoint);

@@ -6,7 +6,7 @@ use super::registry::Metrics;
 use super::values::{gauge_value, unix_seconds};
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::{
-    DrillTarget, DrillVerdict, Entry, HumanDuration, IncidentId, Observation, PlanName, ProbeName, RunResult,
+    DrillTarget, DrillVerdict, HumanDuration, IncidentId, JournalEntry, Observation, PlanName, ProbeName, RunResult,
     ScenarioName, WallTime,
 };
 use kernel::plan::RegionOutlook;
@@ -111,20 +111,20 @@ impl Metrics {
     }
 
     /// Updates the escalation, journal and data loss metrics from a journal entry.
-    pub fn record_entry(&self, entry: &Entry, ledger: &Ledger) {
+    pub fn observe_entry(&self, entry: &JournalEntry, ledger: &Ledger) {
         let events = &self.0.events;
         events.journal_records.set(gauge_value(ledger.seq));
         let severity = |incident: &IncidentId| {
             ledger.incidents.get(incident).map(|incident| incident.severity.0.clone()).unwrap_or_default()
         };
         match entry {
-            Entry::Escalated { incident, .. } => {
+            JournalEntry::Escalated { incident, .. } => {
                 events.escalations_total.with_label_values(&[&severity(incident)]).inc()
             }
-            Entry::Unanswered { incident, .. } => {
+            JournalEntry::Unanswered { incident, .. } => {
                 events.responses_missed_total.with_label_values(&[&severity(incident)]).inc()
             }
-            Entry::StatusUpdated { incident, late, missed, told: None, .. } => {
+            JournalEntry::StatusUpdated { incident, late, missed, .. } => {
                 let severity = severity(incident);
                 let result = if *late > LATENESS_TOLERANCE { "late" } else { "on_time" };
                 events.status_updates_total.with_label_values(&[severity.as_str(), result]).inc();
@@ -133,7 +133,7 @@ impl Metrics {
                     .with_label_values(&[severity.as_str(), "missed"])
                     .inc_by(u64::from(*missed));
             }
-            Entry::LossMeasured { underpredicted: true, .. } => events.loss_underpredicted_total.inc(),
+            JournalEntry::LossMeasured { underpredicted: true, .. } => events.loss_underpredicted_total.inc(),
             _ => {}
         }
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kernel::model::*;
-use kernel::report::incident::{ChainedRecord, Report};
+use kernel::report::incident::{ChainLink, Report};
 
 const T0: i64 = 1_795_143_600_000;
 
@@ -61,7 +61,7 @@ fn vote(probe: &str, vantage: &str, health: Health, cause: &str) -> VoteEvidence
     }
 }
 
-fn entries(cause: &str) -> Vec<(i64, Entry)> {
+fn entries(cause: &str) -> Vec<(i64, JournalEntry)> {
     let incident = IncidentId::from("INC-20261120-001");
     let run = RunId::from("RUN-20261120-001");
     let plan = plan();
@@ -74,9 +74,10 @@ fn entries(cause: &str) -> Vec<(i64, Entry)> {
             vote("standby", "daemon", Health::Up, ""),
         ]
     };
-    let decided = |decision, outlook| Entry::Decided { incident: incident.clone(), decision, choice: None, outlook };
+    let decided =
+        |decision, outlook| JournalEntry::Decided { incident: incident.clone(), decision, choice: None, outlook };
     let outlook = Outlook { total: HumanDuration::secs(85), loss: Some(HumanDuration::millis(1200)) };
-    let intent = |step: &str, attempt| Entry::StepIntent {
+    let intent = |step: &str, attempt| JournalEntry::StepIntent {
         run: run.clone(),
         step: step.into(),
         attempt,
@@ -84,21 +85,25 @@ fn entries(cause: &str) -> Vec<(i64, Entry)> {
         promotes: None,
         before: serde_json::Value::Null,
     };
-    let applied =
-        |step: &str, attempt, outcome| Entry::StepApplied { run: run.clone(), step: step.into(), attempt, outcome };
+    let applied = |step: &str, attempt, outcome| JournalEntry::StepApplied {
+        run: run.clone(),
+        step: step.into(),
+        attempt,
+        outcome,
+    };
     let accepted = |evidence: &str| Applied::Accepted { evidence: evidence.into() };
-    let ended = |step: &str, evidence: &str, took| Entry::StepEnded {
+    let ended = |step: &str, evidence: &str, took| JournalEntry::StepEnded {
         run: run.clone(),
         step: step.into(),
         end: StepEnd::Done { evidence: evidence.into(), already: false, outputs: Outputs::new() },
         took: Duration::from_millis(took),
     };
-    let hold = HoldReason::Confirming { until: WallTime(T0 + 16_000) };
+    let hold = Hold::Confirming { until: WallTime(T0 + 16_000) };
     vec![
-        (-3_600_000, Entry::DaemonStarted { version: "0.1.0".into() }),
+        (-3_600_000, JournalEntry::DaemonStarted { version: "0.1.0".into() }),
         (
             6_000,
-            Entry::IncidentOpened {
+            JournalEntry::IncidentOpened {
                 incident: incident.clone(),
                 scenario: "regional-outage".into(),
                 severity: Severity("SEV-1".into()),
@@ -123,22 +128,22 @@ fn entries(cause: &str) -> Vec<(i64, Entry)> {
                 declared: None,
             },
         ),
-        (6_000, decided(Decision::Hold(hold), None)),
-        (16_000, decided(Decision::AskApproval { until: WallTime(T0 + 600_000) }, Some(outlook))),
+        (6_000, decided(PolicyDecision::Hold(hold), None)),
+        (16_000, decided(PolicyDecision::AskApproval { until: WallTime(T0 + 600_000) }, Some(outlook))),
         (
             16_000,
-            Entry::ApprovalAsked {
+            JournalEntry::ApprovalAsked {
                 incident: incident.clone(),
                 plan_hash: hash.clone(),
                 epoch: Epoch(1),
                 until: WallTime(T0 + 600_000),
-                without_quorum: None,
+                reason: None,
             },
         ),
-        (31_000, Entry::IncidentAcknowledged { incident: incident.clone(), by: "ana (uid 1001)".into() }),
+        (31_000, JournalEntry::IncidentAcknowledged { incident: incident.clone(), by: "ana (uid 1001)".into() }),
         (
             31_000,
-            Entry::Command {
+            JournalEntry::Command {
                 by: "ana (uid 1001)".into(),
                 command: "{\"command\":\"ack\"}".into(),
                 result: "acknowledged".into(),
@@ -146,7 +151,7 @@ fn entries(cause: &str) -> Vec<(i64, Entry)> {
         ),
         (
             48_000,
-            Entry::ApprovalAnswered {
+            JournalEntry::ApprovalAnswered {
                 incident: incident.clone(),
                 by: "ana (uid 1001)".into(),
                 approved: true,
@@ -160,16 +165,16 @@ fn entries(cause: &str) -> Vec<(i64, Entry)> {
                 }),
             },
         ),
-        (48_000, decided(Decision::Act, None)),
+        (48_000, decided(PolicyDecision::Act, None)),
         (
             48_000,
-            Entry::RunStarted {
+            JournalEntry::RunStarted {
                 run: run.clone(),
                 incident: Some(incident.clone()),
                 scenario: "regional-outage".into(),
                 service: "shop".into(),
                 epoch: Epoch(1),
-                trigger: Trigger::Approved { by: "ana (uid 1001)".into(), allow_data_loss: None, without_quorum: None },
+                purpose: Purpose::Approved { by: "ana (uid 1001)".into(), allow_data_loss: None, without_quorum: None },
                 votes: votes(),
                 outage_start: WallTime(T0),
                 rto: HumanDuration::secs(900),
@@ -195,20 +200,20 @@ fn entries(cause: &str) -> Vec<(i64, Entry)> {
         (110_500, intent("switch-dns", 1)),
         (111_000, applied("switch-dns", 1, accepted("PENDING"))),
         (119_000, ended("switch-dns", "INSYNC, resolves to 192.0.2.20", 8_500)),
-        (119_000, Entry::RunEnded { run, result: RunResult::Done }),
-        (130_000, Entry::IncidentClosed { incident, why: "the condition is no longer met: api is down".into() }),
+        (119_000, JournalEntry::RunEnded { run, result: RunResult::Done }),
+        (130_000, JournalEntry::IncidentClosed { incident, why: "the condition is no longer met: api is down".into() }),
     ]
 }
 
 /// Returns the report for the sample journal. `cause` is the cause of the down votes.
 pub(super) fn report(cause: &str) -> Report {
-    let record = |(index, (at, entry)): (usize, (i64, Entry))| {
+    let record = |(index, (at, entry)): (usize, (i64, JournalEntry))| {
         let seq = index as u64 + 1;
-        ChainedRecord {
-            record: Record { seq, at: WallTime(T0 + at), entry },
-            checksum: format!("{:064x}", seq * 0x1234_5678_9abc),
-        }
+        ChainLink::new(
+            kernel::journal::encoding::new_record(seq, WallTime(T0 + at), entry).unwrap(),
+            format!("{:064x}", seq * 0x1234_5678_9abc),
+        )
     };
-    let journal: Vec<ChainedRecord> = entries(cause).into_iter().enumerate().map(record).collect();
-    Report::from_journal(&journal, &"INC-20261120-001".into()).expect("it follows").expect("it is there")
+    let journal: Vec<ChainLink> = entries(cause).into_iter().enumerate().map(record).collect();
+    Report::from_links(&journal, &"INC-20261120-001".into()).expect("it follows").expect("it is there")
 }

@@ -22,5 +22,5 @@ fn time_split_and_objectives_match_journal() {
 
 #[test]
 fn unknown_incident_has_no_report() {
-    assert_eq!(Report::from_journal(&[], &"INC-20261120-002".into()), Ok(None));
+    assert_eq!(Report::from_links(&[], &"INC-20261120-002".into()), Ok(None));
 }

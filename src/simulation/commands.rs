@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::script::{Order, Response, Scope, StepRef, StepVerb};
 use kernel::journal::state::incident::Incident;
-use kernel::model::{Decision, EventName, HoldReason, IncidentId, RunId};
+use kernel::model::{EventName, Hold, IncidentId, PolicyDecision, RunId};
 use kernel::{Command, Engine};
 
 /// Returns the commands for an order. It is empty if no incident is in the state that the order needs.
@@ -72,16 +72,16 @@ fn respond(response: Response, scope: &Scope, engine: &Engine) -> Vec<Command> {
 
 /// True if an approval would let the incident's plan run, now or when its turn comes.
 fn awaits_approval(incident: &Incident, accepts_loss: bool) -> bool {
-    match &incident.decision {
-        Some(Decision::AskApproval { .. }) => true,
-        Some(Decision::Hold(HoldReason::LagAboveRpo { .. } | HoldReason::LagUnknown { .. })) => accepts_loss,
-        Some(Decision::Hold(reason)) => matches!(
+    match &incident.policy_decision {
+        Some(PolicyDecision::AskApproval { .. }) => true,
+        Some(PolicyDecision::Hold(Hold::LagAboveRpo { .. } | Hold::LagUnknown { .. })) => accepts_loss,
+        Some(PolicyDecision::Hold(reason)) => matches!(
             reason,
-            HoldReason::NoAnswer
-                | HoldReason::Denied { .. }
-                | HoldReason::NoQuorum { .. }
-                | HoldReason::AfterService { .. }
-                | HoldReason::TooManyAtOnce { .. }
+            Hold::NoAnswer
+                | Hold::Denied { .. }
+                | Hold::NoQuorum { .. }
+                | Hold::AfterService { .. }
+                | Hold::TooManyAtOnce { .. }
         ),
         _ => false,
     }

@@ -7,7 +7,7 @@ use super::player::Player;
 use super::script::{Expectation, MoveKind};
 use kernel::journal::state::run::RunLedger;
 use kernel::model::time_format::format_span;
-use kernel::model::{EffectKind, RegionName, ServiceName, Trigger};
+use kernel::model::{EffectKind, Purpose, RegionName, ServiceName};
 use kernel::plan::{left_region, target_region};
 
 /// Returns the runs of this kind that have begun to move the service, to `to` if that is given.
@@ -25,7 +25,7 @@ pub(super) fn moves<'p>(
         let is_of_kind = match kind {
             MoveKind::Switchover => is_switchover,
             // A switchover in an outage counts as a failover.
-            MoveKind::Failover if is_switchover => !matches!(run.trigger, Trigger::Switchover { .. }),
+            MoveKind::Failover if is_switchover => !matches!(run.purpose, Purpose::Switchover { .. }),
             MoveKind::Failover => scenario.plan.as_ref() == Some(&run.plan.name) && !run.is_drill(),
         };
         let mut effects = run.plan.steps.iter().filter_map(|step| step.work.action()).map(|spec| spec.effect);

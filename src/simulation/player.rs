@@ -13,7 +13,7 @@ use kernel::model::access::Role;
 use kernel::model::{MonoTime, Now, ProbeName, Readiness, Settings, WallTime};
 use kernel::report::protection::Announcer;
 use kernel::report::view::{PlanReadinessView, StatusView};
-use kernel::{ActionFacts, Engine, Event};
+use kernel::{ActionFacts, Engine, EngineEvent};
 
 /// The wall time at which a test starts by default: Wednesday, 2026-01-07 at 12:00 UTC.
 pub(super) const DEFAULT_START: WallTime = WallTime(1_767_787_200_000);
@@ -233,7 +233,7 @@ impl<'a> Player<'a> {
         let commands = commands_for(order, self.driver.engine());
         let mut refusal = Some("no open incident waits for that".to_owned());
         for command in commands {
-            let event = Event::Command { by: by.to_owned(), role: Role::Approver, command };
+            let event = EngineEvent::Command { by: by.to_owned(), role: Role::Approver, command };
             refusal = match self.driver.handle(event, &mut self.world) {
                 Some(Err(reason)) => refusal.map(|_| reason.message),
                 _ => None,

@@ -6,8 +6,8 @@ use std::time::Duration;
 use kernel::Engine;
 use kernel::model::time_format::format_span;
 use kernel::model::{
-    Decision, Entry, HoldReason, Importance, IncidentId, Notice, PlanName, Record, RunId, RunResult, ScenarioName,
-    ServiceName, StepEnd, StepName, WallTime,
+    Hold, Importance, IncidentId, JournalEntry, JournalRecord, Notice, PlanName, PolicyDecision, RunId, RunResult,
+    ScenarioName, ServiceName, StepEnd, StepName, WallTime,
 };
 
 /// The kind of an entry of the trace.
@@ -73,9 +73,9 @@ impl Trace {
     }
 
     /// Adds a record, if it is of interest. Returns the new entry.
-    pub(super) fn record(&mut self, record: &Record, engine: &Engine) -> Option<&TraceEntry> {
+    pub(super) fn record(&mut self, record: &JournalRecord, engine: &Engine) -> Option<&TraceEntry> {
         let entry = describe_incident(&record.entry, engine).or_else(|| describe_run(&record.entry, engine))?;
-        if let Entry::RunStarted { run, service, .. } = &record.entry {
+        if let JournalEntry::RunStarted { run, service, .. } = &record.entry {
             self.runs.entry(service.clone()).or_default().push(run.clone());
         }
         self.entries.push(TraceEntry { at: record.at.since(self.origin), ..entry });
@@ -105,7 +105,7 @@ impl Trace {
 }
 
 /// Returns `is blocked by CODE: REASON`.
-pub(super) fn describe_block(reason: &HoldReason) -> String {
+pub(super) fn describe_block(reason: &Hold) -> String {
     let (code, text) = (reason.code(), reason.to_string());
     format!("is blocked by {code}: {}", text.strip_prefix(&format!("{code}: ")).unwrap_or(&text))
 }
@@ -114,22 +114,22 @@ fn service_of(scenario: &ScenarioName, engine: &Engine) -> Option<ServiceName> {
     engine.settings().scenario(scenario).map(|scenario| scenario.service.clone())
 }
 
-fn describe_incident(entry: &Entry, engine: &Engine) -> Option<TraceEntry> {
+fn describe_incident(entry: &JournalEntry, engine: &Engine) -> Option<TraceEntry> {
     let mut labels = Vec::new();
     let (incident, kind, text): (&IncidentId, Kind, String) = match entry {
-        Entry::IncidentOpened { incident, .. } => (incident, Kind::Triggered, "triggers".into()),
-        Entry::IncidentClosed { incident, .. } => (incident, Kind::Cleared, "is over".into()),
-        Entry::ApprovalAsked { incident, .. } => (incident, Kind::ApprovalRequested, "requests approval".into()),
-        Entry::Decided { incident, decision: Decision::Alert, .. } => {
+        JournalEntry::IncidentOpened { incident, .. } => (incident, Kind::Triggered, "triggers".into()),
+        JournalEntry::IncidentClosed { incident, .. } => (incident, Kind::Cleared, "is over".into()),
+        JournalEntry::ApprovalAsked { incident, .. } => (incident, Kind::ApprovalRequested, "requests approval".into()),
+        JournalEntry::Decided { incident, decision: PolicyDecision::Alert, .. } => {
             (incident, Kind::WouldAct, "would act, but the mode is alert-only".into())
         }
-        Entry::Decided { incident, decision: Decision::Hold(reason), .. } => {
+        JournalEntry::Decided { incident, decision: PolicyDecision::Hold(reason), .. } => {
             labels = vec![reason.code().to_owned(), reason.name().to_owned()];
             let text = match reason {
-                HoldReason::Confirming { .. } | HoldReason::RunActive { .. } | HoldReason::AlreadyRun { .. } => {
+                Hold::Confirming { .. } | Hold::RunActive { .. } | Hold::AlreadyRun { .. } => {
                     return None;
                 }
-                HoldReason::NoPlan => "only alerts: it has no plan".to_owned(),
+                Hold::NoPlan => "only alerts: it has no plan".to_owned(),
                 reason => describe_block(reason),
             };
             (incident, Kind::Blocked, text)
@@ -147,19 +147,25 @@ fn describe_incident(entry: &Entry, engine: &Engine) -> Option<TraceEntry> {
     })
 }
 
-fn describe_run(entry: &Entry, engine: &Engine) -> Option<TraceEntry> {
+fn describe_run(entry: &JournalEntry, engine: &Engine) -> Option<TraceEntry> {
     let mut duration = Duration::ZERO;
     let (id, step, kind, text): (&RunId, Option<&StepName>, Kind, String) = match entry {
-        Entry::RunStarted { run, trigger, .. } => (run, None, Kind::RunStarted, format!("starts ({trigger})")),
-        Entry::RunAborting { run, by, .. } => (run, None, Kind::RunAborting, format!("is being aborted: {by}")),
-        Entry::RunEnded { run, result: RunResult::Done } => (run, None, Kind::RunFinished, "finishes".into()),
-        Entry::RunEnded { run, result: RunResult::Aborted } => (run, None, Kind::RunAborted, "is aborted".into()),
-        Entry::StepIntent { run, step, attempt, .. } => {
+        JournalEntry::RunStarted { run, purpose, .. } => (run, None, Kind::RunStarted, format!("starts ({purpose})")),
+        JournalEntry::RunAborting { run, cause, .. } => {
+            (run, None, Kind::RunAborting, format!("is being aborted: {cause}"))
+        }
+        JournalEntry::RunEnded { run, result: RunResult::Done } => (run, None, Kind::RunFinished, "finishes".into()),
+        JournalEntry::RunEnded { run, result: RunResult::Aborted } => {
+            (run, None, Kind::RunAborted, "is aborted".into())
+        }
+        JournalEntry::StepIntent { run, step, attempt, .. } => {
             let text = if *attempt > 1 { format!("starts attempt {attempt}") } else { "starts".to_owned() };
             (run, Some(step), Kind::StepStarted, text)
         }
-        Entry::StepParked { run, step, reason, .. } => (run, Some(step), Kind::StepStopped, format!("stops: {reason}")),
-        Entry::StepEnded { run, step, end, took } => {
+        JournalEntry::StepParked { run, step, reason, .. } => {
+            (run, Some(step), Kind::StepStopped, format!("stops: {reason}"))
+        }
+        JournalEntry::StepEnded { run, step, end, took } => {
             duration = *took;
             let (kind, text) = match end {
                 StepEnd::Done { .. } => (Kind::StepDone, format!("finishes after {}", format_span(*took))),

@@ -12,7 +12,7 @@ use kernel::journal::state::incident::Incident;
 use kernel::journal::state::run::{RunLedger, StepState};
 use kernel::model::time_format::format_span;
 use kernel::model::{
-    Decision, EffectKind, Health, HoldReason, PlanName, RunId, ServiceName, StepEnd, StepName, Trigger, WallTime,
+    EffectKind, Health, Hold, PlanName, PolicyDecision, Purpose, RunId, ServiceName, StepEnd, StepName, WallTime,
 };
 use kernel::plan::resolver_time;
 use kernel::report::protection::Protection;
@@ -215,15 +215,15 @@ pub(super) fn unhandled_incidents<'p>(player: &'p Player<'_>) -> BTreeMap<&'p Se
     for incident in engine.ledger().open_incidents() {
         let has_run = incident.run.as_ref().is_some_and(|run| engine.ledger().runs[run].counts());
         let is_covered = matches!(
-            incident.decision,
-            Some(Decision::Hold(HoldReason::ExplainedBy { .. } | HoldReason::AlreadyRun { .. }))
+            incident.policy_decision,
+            Some(PolicyDecision::Hold(Hold::ExplainedBy { .. } | Hold::AlreadyRun { .. }))
         );
         let Some(scenario) = engine.settings().scenario(&incident.scenario) else { continue };
         if has_run || is_covered {
             continue;
         }
         let known = unhandled.entry(&scenario.service).or_insert(incident);
-        if known.decision == Some(Decision::Hold(HoldReason::NoPlan)) {
+        if known.policy_decision == Some(PolicyDecision::Hold(Hold::NoPlan)) {
             *known = incident;
         }
     }
@@ -241,8 +241,12 @@ pub(super) fn recovery(
     let (ledger, trace) = (player.engine().ledger(), player.trace());
     let runs = trace.runs.get(service).into_iter().flatten().map(|id| &ledger.runs[id]);
     let is_recovery = |run: &&RunLedger| {
-        let is_for_outage = run.incident.is_some() && !matches!(run.trigger, Trigger::Failback { .. });
-        (is_for_outage || matches!(run.trigger, Trigger::Manual { .. }))
+        let is_for_outage = run.incident.is_some() && !matches!(run.purpose, Purpose::Failback { .. });
+        (is_for_outage
+            || matches!(
+                run.purpose,
+                Purpose::Manual { .. } | Purpose::Reinstate { .. } | Purpose::LiftFence | Purpose::Scheduled
+            ))
             && (run.counts() || run.ended.is_none())
             && expectation.covers(run.outage_start.since(trace.origin))
     };
@@ -264,12 +268,12 @@ pub(super) fn recovery(
         (None, Some(recovered)) => return recovered,
         (Some(open), Some(recovered)) if !is_later_outage(open, service, player) => return recovered,
         (None, None) => "no plan runs for it".to_owned(),
-        (Some(Incident { scenario, decision, .. }), _) => match decision {
-            Some(Decision::Hold(HoldReason::NoPlan)) => format!("scenario {scenario} only alerts: it has no plan"),
-            Some(Decision::Hold(reason)) => format!("scenario {scenario} {}", describe_block(reason)),
-            Some(Decision::Alert) => format!("scenario {scenario} is in mode alert-only"),
-            Some(Decision::AskApproval { .. }) => format!("scenario {scenario} waits for approval"),
-            Some(Decision::Act) | None => format!("scenario {scenario} has not started its plan"),
+        (Some(Incident { scenario, policy_decision, .. }), _) => match policy_decision {
+            Some(PolicyDecision::Hold(Hold::NoPlan)) => format!("scenario {scenario} only alerts: it has no plan"),
+            Some(PolicyDecision::Hold(reason)) => format!("scenario {scenario} {}", describe_block(reason)),
+            Some(PolicyDecision::Alert) => format!("scenario {scenario} is in mode alert-only"),
+            Some(PolicyDecision::AskApproval { .. }) => format!("scenario {scenario} waits for approval"),
+            _ => format!("scenario {scenario} has not started its plan"),
         },
     };
     Recovery::Missing(format!("{service} is not back: {reason}"))
@@ -300,7 +304,7 @@ fn failed_move(run: &RunLedger) -> Option<&StepName> {
 
 fn describe_unfinished(run: &RunLedger) -> String {
     let (plan, steps) = (&run.plan.name, || run.plan.steps.iter().zip(&run.steps));
-    if run.aborting.is_some() {
+    if run.abort.is_some() {
         return format!("plan {plan} is aborted");
     }
     let stopped = steps().find_map(|(step, ledger)| match &ledger.state {

@@ -19,7 +19,7 @@ use super::chain::{self, Row, Tail};
 use super::schema::{self, to_sql_int};
 use kernel::journal::state::grants::Grants;
 use kernel::journal::state::ledger::Ledger;
-use kernel::model::{Epoch, Record, WallTime};
+use kernel::model::{Epoch, JournalRecord, WallTime};
 use providers::sdk::traits::JournalError;
 
 /// Maximum number of records per archive file, small enough to read quickly.
@@ -178,7 +178,7 @@ pub(super) fn walk(
     connection: &Connection,
     path: &str,
     range: &RangeInclusive<u64>,
-    visit: &mut impl FnMut(Record, &Row),
+    visit: &mut impl FnMut(JournalRecord, &Row),
 ) -> Result<Tail, JournalError> {
     let mut tail = Tail::default();
     for segment in list_segments(connection, path)? {
@@ -187,7 +187,7 @@ pub(super) fn walk(
             continue;
         }
         let (file, file_path) = open_segment(&segment, path)?;
-        let mut visit_in_range = |record: Record, row: &Row| {
+        let mut visit_in_range = |record: JournalRecord, row: &Row| {
             if range.contains(&record.seq) {
                 visit(record, row);
             }
@@ -227,7 +227,7 @@ fn read_file(
     file: impl Read,
     name: &str,
     mut tail: Tail,
-    visit: &mut impl FnMut(Record, &Row),
+    visit: &mut impl FnMut(JournalRecord, &Row),
 ) -> Result<Tail, JournalError> {
     let corrupt = |seq: u64, reason: String| JournalError::Corrupt { path: name.to_owned(), seq, reason };
     let mut lines = BufReader::new(MultiGzDecoder::new(BufReader::new(file)));
@@ -314,8 +314,8 @@ fn write_segment(
     let (mut write_result, mut illegal) = (Ok(()), None);
     let tail = chain::scan_rows(connection, display_path, base.tail.clone(), end, |record, row| {
         base.at = Some(record.at);
-        base.grants.apply(&record.entry);
-        illegal = illegal.take().or_else(|| base.ledger.apply(&record).err());
+        base.grants.track(&record.entry);
+        illegal = illegal.take().or_else(|| base.ledger.apply_record(&record).err());
         if write_result.is_ok() {
             write_result = writeln!(file, "{}\t{}\t{}\t{}", row.seq, row.at, row.checksum, row.entry);
         }

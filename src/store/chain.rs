@@ -8,7 +8,8 @@ use rusqlite::Connection;
 use sha2::{Digest, Sha256};
 
 use super::schema::{self, to_sql_int};
-use kernel::model::{Entry, Epoch, Record, WallTime};
+use kernel::journal::encoding::{parse_record, stored_json};
+use kernel::model::{Epoch, JournalEntry, JournalRecord, WallTime};
 use providers::sdk::hex;
 use providers::sdk::traits::JournalError;
 
@@ -68,16 +69,16 @@ impl Tail {
     }
 
     /// Encodes `record` as the next row. Returns the row and the new tail.
-    pub(super) fn append(&self, record: &Record) -> Result<(Row, Self), RowError> {
+    pub(super) fn append(&self, record: &JournalRecord) -> Result<(Row, Self), RowError> {
         let expected = self.next_seq();
         if record.seq != expected {
             return Err(RowError::OutOfOrder { expected });
         }
         let highest = self.highest_epoch_after(&record.entry)?;
         let seq = i64::try_from(record.seq).map_err(|_| RowError::SeqTooLarge)?;
-        let entry = serde_json::to_string(&record.entry).map_err(RowError::Serialize)?;
+        let entry = stored_json(record).map_err(RowError::Serialize)?.into_owned();
         // A row that cannot be replayed would prevent the daemon from ever starting again.
-        serde_json::from_slice::<Entry>(entry.as_bytes()).map_err(RowError::RoundTrip)?;
+        parse_record(record.seq, record.at, &entry).map_err(RowError::RoundTrip)?;
         let checksum = compute_checksum(&self.checksum, seq, record.at.0, &entry);
         let tail = Self { seq: record.seq, checksum: checksum.clone(), highest_epoch: highest };
         Ok((Row { seq, at: record.at.0, entry, checksum }, tail))
@@ -85,10 +86,12 @@ impl Tail {
 
     /// Returns the highest epoch after `entry`. An epoch granted twice would make two runs indistinguishable, so that
     /// is an error.
-    fn highest_epoch_after(&self, entry: &Entry) -> Result<Epoch, RowError> {
+    fn highest_epoch_after(&self, entry: &JournalEntry) -> Result<Epoch, RowError> {
         match entry {
-            Entry::RunStarted { epoch, .. } | Entry::RunTakenUp { epoch, .. } => self.grant_epochs(*epoch, 0),
-            Entry::LeaderChanged { epoch: Some(epoch), more, .. } => self.grant_epochs(*epoch, *more),
+            JournalEntry::RunStarted { epoch, .. } | JournalEntry::RunTakenUp { epoch, .. } => {
+                self.grant_epochs(*epoch, 0)
+            }
+            JournalEntry::LeaderChanged { epoch: Some(epoch), more, .. } => self.grant_epochs(*epoch, *more),
             _ => Ok(self.highest_epoch),
         }
     }
@@ -115,7 +118,7 @@ pub(super) fn scan_rows(
     path: &str,
     mut tail: Tail,
     last: u64,
-    mut visit: impl FnMut(Record, &Row),
+    mut visit: impl FnMut(JournalRecord, &Row),
 ) -> Result<Tail, JournalError> {
     let next_row_error = |tail: &Tail, error: &rusqlite::Error| read_error(path, tail.next_seq(), error);
     let mut statement = connection
@@ -146,7 +149,7 @@ fn read_row(row: &rusqlite::Row<'_>) -> rusqlite::Result<Row> {
 }
 
 /// Checks that `row` is the record after `tail`. Returns the record and the new tail.
-pub(super) fn verify_row(tail: &Tail, row: &Row) -> Result<(Record, Tail), RowError> {
+pub(super) fn verify_row(tail: &Tail, row: &Row) -> Result<(JournalRecord, Tail), RowError> {
     let seq = tail.next_seq();
     if u64::try_from(row.seq) != Ok(seq) {
         return Err(RowError::Missing { found: row.seq });
@@ -155,7 +158,7 @@ pub(super) fn verify_row(tail: &Tail, row: &Row) -> Result<(Record, Tail), RowEr
         return Err(RowError::ChecksumMismatch);
     }
     // The checksum matches, so the row is intact. Most likely a newer version wrote it.
-    let entry: Entry = serde_json::from_slice(row.entry.as_bytes()).map_err(RowError::UnknownEntry)?;
-    let highest_epoch = tail.highest_epoch_after(&entry)?;
-    Ok((Record { seq, at: WallTime(row.at), entry }, Tail { seq, checksum: row.checksum.clone(), highest_epoch }))
+    let record = parse_record(seq, WallTime(row.at), &row.entry).map_err(RowError::UnknownEntry)?;
+    let highest_epoch = tail.highest_epoch_after(&record.entry)?;
+    Ok((record, Tail { seq, checksum: row.checksum.clone(), highest_epoch }))
 }

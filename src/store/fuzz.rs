@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::chain::{Row, Tail, compute_checksum, verify_row};
 use super::inputs::{Blocks, InputsError, parse_blocks};
-use kernel::model::Record;
+use kernel::model::JournalRecord;
 
 /// Verifies rows given one per line as `{"at": …, "entry": …, "checksum": …}`. A `null` checksum is replaced by the
 /// correct one.
@@ -27,7 +27,7 @@ pub(crate) fn verify_rows(data: &[u8]) {
 }
 
 /// Pairs records with their checksums, stopping at the first record that cannot be chained.
-pub(crate) fn with_checksums(records: &[Record]) -> Vec<(Record, String)> {
+pub(crate) fn with_checksums(records: &[JournalRecord]) -> Vec<(JournalRecord, String)> {
     let mut tail = Tail::default();
     let mut chained = Vec::new();
     for record in records {

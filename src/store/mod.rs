@@ -18,6 +18,7 @@ pub mod etcd;
 pub(crate) mod fuzz;
 mod history;
 mod inputs;
+pub mod journal;
 mod lock;
 mod outbox;
 mod read;
@@ -35,8 +36,10 @@ pub use history::{HistoryError, HistoryFile, history_path, read_history};
 pub use inputs::{Blocks, InputsError, InputsWriter, Segment, inputs_path, read_segments};
 pub use outbox::SqliteOutbox;
 pub use read::{
-    Audit, audit, audit_against, read_checksums, read_ledger, read_newest, read_range, read_records,
-    read_with_checksums,
+    Audit, audit, audit_against, read_chain, read_checksums, read_journal, read_last, read_ledger, read_span,
 };
 pub use replay::{Replay, Replayed};
 pub use sqlite::{LockedStore, SqliteAuthority, SqliteJournal, SqliteState};
+
+#[doc(hidden)]
+pub use crate::compat::records::reading::*;

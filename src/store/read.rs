@@ -12,14 +12,14 @@ use super::chain::{self, Row, Tail};
 use super::replay::Replay;
 use super::schema::{self, to_sql_int};
 use kernel::journal::state::ledger::Ledger;
-use kernel::model::{Entry, Record};
+use kernel::model::{JournalEntry, JournalRecord};
 use providers::sdk::traits::JournalError;
 
 /// Reads all records without taking the lock.
 ///
 /// # Errors
 /// Returns [`JournalError`], as [`SqliteState::open`](super::SqliteState::open) does.
-pub fn read_records(path: &Path) -> Result<Vec<Record>, JournalError> {
+pub fn read_journal(path: &Path) -> Result<Vec<JournalRecord>, JournalError> {
     let mut records = Vec::new();
     read_each(path, |record, _| records.push(record))?;
     Ok(records)
@@ -28,8 +28,8 @@ pub fn read_records(path: &Path) -> Result<Vec<Record>, JournalError> {
 /// Reads the newest `limit` records in order, or all records if `limit` is `None`.
 ///
 /// # Errors
-/// Same as `read_records`.
-pub fn read_newest(path: &Path, limit: Option<usize>) -> Result<Vec<Record>, JournalError> {
+/// Same as `read_journal`.
+pub fn read_last(path: &Path, limit: Option<usize>) -> Result<Vec<JournalRecord>, JournalError> {
     let mut newest = VecDeque::new();
     read_each(path, |record, _| {
         newest.push_back(record);
@@ -43,18 +43,18 @@ pub fn read_newest(path: &Path, limit: Option<usize>) -> Result<Vec<Record>, Jou
 /// Reads the checksums of all records in order.
 ///
 /// # Errors
-/// Same as `read_records`.
+/// Same as `read_journal`.
 pub fn read_checksums(path: &Path) -> Result<Vec<String>, JournalError> {
     let mut checksums = Vec::new();
     read_each(path, |_, checksum| checksums.push(checksum.to_owned()))?;
     Ok(checksums)
 }
 
-/// Like [`read_records`], but pairs each record with its checksum.
+/// Like [`read_journal`], but pairs each record with its checksum.
 ///
 /// # Errors
-/// Same as `read_records`.
-pub fn read_with_checksums(path: &Path) -> Result<Vec<(Record, String)>, JournalError> {
+/// Same as `read_journal`.
+pub fn read_chain(path: &Path) -> Result<Vec<(JournalRecord, String)>, JournalError> {
     let mut records = Vec::new();
     read_each(path, |record, checksum| records.push((record, checksum.to_owned())))?;
     Ok(records)
@@ -63,7 +63,7 @@ pub fn read_with_checksums(path: &Path) -> Result<Vec<(Record, String)>, Journal
 /// Replays the journal into a ledger without retaining the records.
 ///
 /// # Errors
-/// Same as `read_records`, and [`JournalError::Corrupt`] for a record that is illegal in its position.
+/// Same as `read_journal`, and [`JournalError::Corrupt`] for a record that is illegal in its position.
 pub fn read_ledger(path: &Path) -> Result<Ledger, JournalError> {
     let spawn_error =
         |error: std::io::Error| schema::open_error(path, format!("there is no thread to replay it: {error}"));
@@ -71,7 +71,8 @@ pub fn read_ledger(path: &Path) -> Result<Ledger, JournalError> {
     let (connection, display_path) = (schema::open_read_only(path)?, path.display().to_string());
     let snapshot = archive::read_snapshot(&connection, &display_path)?;
     let mut replay = Replay::start((snapshot.ledger, snapshot.at)).map_err(spawn_error)?;
-    let result = chain::scan_rows(&connection, &display_path, snapshot.tail, u64::MAX, |record, _| replay.push(record));
+    let result =
+        chain::scan_rows(&connection, &display_path, snapshot.tail, u64::MAX, |record, _| replay.enqueue(record));
     let replayed = replay.finish();
     result?;
     match replayed.illegal {
@@ -84,12 +85,12 @@ pub fn read_ledger(path: &Path) -> Result<Ledger, JournalError> {
 /// the range.
 ///
 /// # Errors
-/// Same as `read_records`.
-pub fn read_range(
+/// Same as `read_journal`.
+pub fn read_span(
     path: &Path,
     range: RangeInclusive<u64>,
-    filter: impl Fn(&Entry) -> bool,
-) -> Result<Vec<(Record, String)>, JournalError> {
+    filter: impl Fn(&JournalEntry) -> bool,
+) -> Result<Vec<(JournalRecord, String)>, JournalError> {
     let path = schema::resolve_path(path)?;
     let connection = schema::open_read_only(&path)?;
     let mut records = Vec::new();
@@ -124,7 +125,7 @@ pub fn audit(path: &Path) -> Result<Audit, JournalError> {
     let tail = walk(&connection, &display_path, |record, _| {
         if record.seq <= snapshot.tail.seq {
             // An illegal record is not applied, which the comparison below detects.
-            let _illegal = replayed.apply(&record);
+            let _illegal = replayed.apply_record(&record);
         }
     })?;
     if without_wording(replayed) != without_wording(snapshot.ledger) {
@@ -165,7 +166,7 @@ pub fn audit_against(path: &Path, seq: u64, checksum: &str) -> Result<Audit, Jou
 }
 
 /// Calls `visit` with each verified record and its checksum.
-fn read_each(path: &Path, visit: impl FnMut(Record, &str)) -> Result<Tail, JournalError> {
+fn read_each(path: &Path, visit: impl FnMut(JournalRecord, &str)) -> Result<Tail, JournalError> {
     let path = schema::resolve_path(path)?;
     let connection = schema::open_read_only(&path)?;
     walk(&connection, &path.display().to_string(), visit)
@@ -180,7 +181,7 @@ fn corrupt(path: &Path, seq: u64, reason: &str) -> JournalError {
 pub(super) fn walk(
     connection: &Connection,
     path: &str,
-    mut visit: impl FnMut(Record, &str),
+    mut visit: impl FnMut(JournalRecord, &str),
 ) -> Result<Tail, JournalError> {
     let tail = archive::walk(connection, path, &(0..=u64::MAX), &mut |record, row| visit(record, &row.checksum))?;
     chain::scan_rows(connection, path, tail, u64::MAX, |record, row| visit(record, &row.checksum))
@@ -191,7 +192,7 @@ fn walk_range(
     connection: &Connection,
     path: &str,
     range: RangeInclusive<u64>,
-    mut visit: impl FnMut(Record, &str),
+    mut visit: impl FnMut(JournalRecord, &str),
 ) -> Result<(), JournalError> {
     walk_rows(connection, path, range, |record, row| visit(record, &row.checksum))
 }
@@ -201,7 +202,7 @@ pub(super) fn walk_rows(
     connection: &Connection,
     path: &str,
     range: RangeInclusive<u64>,
-    mut visit: impl FnMut(Record, &Row),
+    mut visit: impl FnMut(JournalRecord, &Row),
 ) -> Result<(), JournalError> {
     let (mut tail, _) = archive::read_tail(connection, path)?;
     if *range.start() <= tail.seq {

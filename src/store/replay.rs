@@ -5,7 +5,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{Builder, JoinHandle};
 
 use kernel::journal::state::ledger::{IllegalRecord, Ledger};
-use kernel::model::{Record, WallTime};
+use kernel::model::{JournalRecord, WallTime};
 
 /// Number of records sent to the replay thread at a time.
 const BATCH_SIZE: usize = 1_024;
@@ -25,8 +25,8 @@ pub struct Replayed {
 
 /// A replay in progress on a background thread.
 pub struct Replay {
-    batch: Vec<Record>,
-    sender: SyncSender<Vec<Record>>,
+    batch: Vec<JournalRecord>,
+    sender: SyncSender<Vec<JournalRecord>>,
     thread: JoinHandle<Replayed>,
 }
 
@@ -43,7 +43,7 @@ impl Replay {
     }
 
     /// Queues the next record.
-    pub fn push(&mut self, record: Record) {
+    pub fn enqueue(&mut self, record: JournalRecord) {
         self.batch.push(record);
         if self.batch.len() == BATCH_SIZE {
             self.flush();
@@ -63,10 +63,10 @@ impl Replay {
     }
 }
 
-fn apply(mut replayed: Replayed, records: &Receiver<Vec<Record>>) -> Replayed {
+fn apply(mut replayed: Replayed, records: &Receiver<Vec<JournalRecord>>) -> Replayed {
     for record in records.iter().flatten() {
         if replayed.illegal.is_none() {
-            replayed.illegal = replayed.ledger.apply(&record).err();
+            replayed.illegal = replayed.ledger.apply_record(&record).err();
             replayed.last = Some(record.at);
         }
     }

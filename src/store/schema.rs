@@ -17,7 +17,7 @@ const APPLICATION_ID: i32 = 0x6661_696c;
 /// Schema version of a newly created database.
 const INITIAL_VERSION: i64 = 1;
 /// Schema version set by the first record that an older release cannot read
-/// ([`kernel::journal::state::grants::Grants::needs_second_format`]).
+/// ([`kernel::journal::state::grants::Grants::needs_concurrent_runs`]).
 pub(super) const VERSION_CONCURRENT_RUNS: i64 = 2;
 /// Schema version of a database whose oldest records are archived.
 pub(super) const VERSION_ARCHIVE: i64 = 3;

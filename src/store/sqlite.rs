@@ -14,11 +14,12 @@ use super::lock::{FileIdentity, Lock};
 use super::outbox::{self, SqliteOutbox};
 use super::shared::{Shared, Store};
 use super::{read, schema};
+use crate::store::journal::JournalStore;
 use crate::sync::lock;
-use kernel::journal::state::grants::needs_third_format;
+use kernel::journal::encoding::required_format;
 use kernel::journal::state::ledger::Ledger;
-use kernel::model::{Epoch, Record, WallTime};
-use providers::sdk::traits::{AddressedNotice, Authority, Denied, Journal, JournalError, Outbox};
+use kernel::model::{Epoch, JournalFormat, JournalRecord, WallTime};
+use providers::sdk::traits::{AddressedNotice, Authority, Denied, JournalError, Outbox};
 
 /// A SQLite store that this process owns.
 pub struct SqliteState {
@@ -52,7 +53,7 @@ impl LockedStore {
         Ok(Self { lock, connection, path })
     }
 
-    /// Returns the ledger of the archived records and the time of the last of them. [`LockedStore::read`] continues
+    /// Returns the ledger of the archived records and the time of the last of them. [`LockedStore::verify`] continues
     /// from there.
     ///
     /// # Errors
@@ -66,12 +67,12 @@ impl LockedStore {
     ///
     /// # Errors
     /// Returns [`JournalError::Corrupt`] if a record was altered.
-    pub fn read(self, mut visit: impl FnMut(Record)) -> Result<SqliteState, JournalError> {
+    pub fn verify(self, mut visit: impl FnMut(JournalRecord)) -> Result<SqliteState, JournalError> {
         let Self { lock, connection, path } = self;
         let display_path = path.display().to_string();
         let (tail, mut grants) = archive::read_tail(&connection, &display_path)?;
         let tail = chain::scan_rows(&connection, &display_path, tail, u64::MAX, |record, _| {
-            grants.apply(&record.entry);
+            grants.track(&record.entry);
             visit(record);
         })?;
         let identify =
@@ -90,9 +91,9 @@ impl SqliteState {
     /// Locks and verifies the database at `path` in one step.
     ///
     /// # Errors
-    /// Same as [`LockedStore::new`] and [`LockedStore::read`].
+    /// Same as [`LockedStore::new`] and [`LockedStore::verify`].
     pub fn open(path: &Path) -> Result<Self, JournalError> {
-        LockedStore::new(path)?.read(drop)
+        LockedStore::new(path)?.verify(drop)
     }
 
     /// Returns the previous owner if it did not shut down cleanly (crash, power failure, `kill -9`).
@@ -153,7 +154,12 @@ impl SqliteJournal {
 }
 
 impl Shared {
-    fn append(&self, store: &mut Store, records: &[Record], notices: &[AddressedNotice]) -> Result<(), JournalError> {
+    fn append(
+        &self,
+        store: &mut Store,
+        records: &[JournalRecord],
+        notices: &[AddressedNotice],
+    ) -> Result<(), JournalError> {
         store.appends += 1;
         let append_number = store.appends;
         let notices = self.serialize_notices(notices)?;
@@ -176,13 +182,13 @@ impl Shared {
         let mut grants = lock(&self.grants).clone();
         let mut needs_new_schema = false;
         for record in records {
-            needs_new_schema |= grants.needs_second_format(&record.entry);
-            grants.apply(&record.entry);
+            needs_new_schema |= grants.needs_concurrent_runs(&record.entry);
+            grants.track(&record.entry);
         }
         if needs_new_schema {
             schema::raise_version(&transaction, schema::VERSION_CONCURRENT_RUNS).map_err(to_error)?;
         }
-        if records.iter().any(|record| needs_third_format(&record.entry)) {
+        if records.iter().any(|record| required_format(record) == JournalFormat::SkippedEpochs) {
             schema::raise_version(&transaction, schema::VERSION_SKIPPED_EPOCHS).map_err(to_error)?;
         }
         outbox::insert(&transaction, &notices).map_err(to_error)?;
@@ -195,7 +201,7 @@ impl Shared {
         Ok(())
     }
 
-    fn encode_rows(&self, tail: &Tail, records: &[Record]) -> Result<(Vec<Row>, Tail), JournalError> {
+    fn encode_rows(&self, tail: &Tail, records: &[JournalRecord]) -> Result<(Vec<Row>, Tail), JournalError> {
         let mut tail = tail.clone();
         let mut rows = Vec::with_capacity(records.len());
         for record in records {
@@ -233,7 +239,7 @@ impl Shared {
     }
 }
 
-impl Journal for SqliteJournal {
+impl JournalStore for SqliteJournal {
     fn sound(&self) -> Result<(), JournalError> {
         self.shared.in_doubt().map_or(Ok(()), |reason| Err(self.shared.write_error(reason)))
     }
@@ -243,7 +249,7 @@ impl Journal for SqliteJournal {
         (store.tail.seq > 0).then(|| (store.tail.seq, store.tail.checksum.clone()))
     }
 
-    fn append(&mut self, records: &[Record]) -> Result<(), JournalError> {
+    fn append(&mut self, records: &[JournalRecord]) -> Result<(), JournalError> {
         if records.is_empty() {
             return Ok(());
         }
@@ -253,7 +259,7 @@ impl Journal for SqliteJournal {
     /// Uses one transaction, because the outbox is in the same database.
     fn append_and_tell(
         &mut self,
-        records: &[Record],
+        records: &[JournalRecord],
         notices: &[AddressedNotice],
         _outbox: &Mutex<dyn Outbox>,
     ) -> Result<(), JournalError> {
@@ -263,7 +269,7 @@ impl Journal for SqliteJournal {
         self.shared.write(|store| self.shared.append(store, records, notices))
     }
 
-    fn replay(&mut self) -> Result<Vec<Record>, JournalError> {
+    fn replay(&mut self) -> Result<Vec<JournalRecord>, JournalError> {
         self.shared.read(|store| {
             let mut records = Vec::new();
             let tail = read::walk(&store.connection, &self.shared.display_path, |record, _| records.push(record))?;

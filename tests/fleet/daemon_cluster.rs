@@ -6,9 +6,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use failoverd::api::client::Client;
-use failoverd::store::read_records;
-use kernel::model::Health;
-use kernel::model::Record;
+use failoverd::store::read_journal;
+use kernel::model::{Health, JournalRecord};
 use kernel::report::view::{MembershipView, StatusView};
 
 use super::inject::netns::NamespacedNetwork;
@@ -368,18 +367,19 @@ impl DaemonCluster {
     }
 
     /// Returns the records in a member's local database.
-    pub fn records(&self, index: usize) -> Result<Vec<Record>> {
-        Ok(read_records(&self.local_db(index))?)
+    pub fn records(&self, index: usize) -> Result<Vec<JournalRecord>> {
+        Ok(read_journal(&self.local_db(index))?)
     }
 
     /// Checks that every copy of the journal is a prefix of the longest one, and that the longest covers the journal in
     /// etcd. Returns the longest copy.
-    pub async fn check_journals_agree(&self) -> Result<Vec<Record>> {
+    pub async fn check_journals_agree(&self) -> Result<Vec<JournalRecord>> {
         let tail = self.etcd.value("/shop/tail").await?;
         let seq: usize = tail.split(' ').next().unwrap_or_default().parse().context("where the journal ends")?;
         let indices: Vec<usize> = (0..3).filter(|index| self.local_db(*index).exists()).collect();
         let copies = eventually(WAIT_TIMEOUT, "the copies of the journal to be whole", async || {
-            let copies: Vec<Vec<Record>> = indices.iter().map(|index| self.records(*index)).collect::<Result<_>>()?;
+            let copies: Vec<Vec<JournalRecord>> =
+                indices.iter().map(|index| self.records(*index)).collect::<Result<_>>()?;
             let longest = copies.iter().map(Vec::len).max().unwrap_or(0);
             ensure!(longest >= seq, "the longest has {longest} of {seq}");
             Ok(copies)

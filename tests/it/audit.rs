@@ -5,8 +5,8 @@ use std::process::{Command, Output};
 
 use anyhow::{Context, Result};
 use failoverd::store::SqliteState;
-use kernel::model::{Entry, Record, WallTime};
-use providers::sdk::traits::Journal;
+use failoverd::store::journal::JournalStore;
+use kernel::model::{JournalEntry, WallTime};
 
 struct Harness {
     dir: tempfile::TempDir,
@@ -35,8 +35,9 @@ impl Harness {
         let (mut journal, _outbox, _authority) = SqliteState::open(&self.state_path())?.split();
         journal.replay()?;
         for seq in 1..=records {
-            let entry = Entry::Command { by: author.into(), command: "pause".into(), result: "done".into() };
-            journal.append(&[Record { seq, at: WallTime(1_785_381_164_000), entry }])?;
+            let entry = JournalEntry::Command { by: author.into(), command: "pause".into(), result: "done".into() };
+            journal
+                .append(&[kernel::journal::encoding::new_record(seq, WallTime(1_785_381_164_000), entry).unwrap()])?;
         }
         Ok(())
     }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use failoverd::api::client::Client;
-use failoverd::store::{SqliteState, read_records};
-use kernel::model::{Entry, Health, ReplicationEvidence};
+use failoverd::store::{SqliteState, read_journal};
+use kernel::model::{Health, JournalEntry, ReplicationEvidence};
 use kernel::report::view::{GuardView, RunView, ScenarioView, StatusView, StepStateView, StepView};
 use providers::sdk::traits::Outbox;
 use rustix::process::Signal;
@@ -133,11 +133,11 @@ impl DaemonFixture {
     /// must accept their loss.
     pub fn resumes_automatically(&self) -> Result<bool> {
         let went_down = |evidence: &ReplicationEvidence| evidence.down_since.is_some();
-        Ok(read_records(&self.state_path())?.iter().any(|record| match &record.entry {
-            Entry::IncidentOpened { replication, .. } | Entry::ReplicationSeen { replication, .. } => {
+        Ok(read_journal(&self.state_path())?.iter().any(|record| match &record.entry {
+            JournalEntry::IncidentOpened { replication, .. } | JournalEntry::ReplicationSeen { replication, .. } => {
                 replication.iter().any(went_down)
             }
-            Entry::RunStarted { .. } => true,
+            JournalEntry::RunStarted { .. } => true,
             _ => false,
         }))
     }

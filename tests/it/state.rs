@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
-use failoverd::store::{SqliteState, audit, read_records};
-use kernel::model::{Entry, Epoch, Record, StepName, WallTime};
-use providers::sdk::traits::{Authority, Journal, JournalError};
+use failoverd::store::journal::JournalStore;
+use failoverd::store::{SqliteState, audit, read_journal};
+use kernel::model::{Epoch, JournalEntry, JournalRecord, StepName, WallTime};
+use providers::sdk::traits::{Authority, JournalError};
 
 /// Environment variable: the path of the state that the child appends to.
 const STATE_ENV: &str = "FAILOVERD_TEST_STATE";
@@ -48,15 +49,15 @@ fn child() {
 }
 
 /// Returns a test record: odd sequence numbers are intents, even ones their outcomes.
-fn record(seq: u64, size: usize) -> Record {
+fn record(seq: u64, size: usize) -> JournalRecord {
     let padding = "x".repeat(size);
     let (run, step) = ("RUN-20260101-001".into(), StepName::from("promote"));
     let entry = if seq % 2 == 1 {
-        Entry::StepIntent { run, step, attempt: 1, epoch: Epoch(1), promotes: None, before: padding.into() }
+        JournalEntry::StepIntent { run, step, attempt: 1, epoch: Epoch(1), promotes: None, before: padding.into() }
     } else {
-        Entry::StepUnparked { run, step, by: padding, accepted: false }
+        JournalEntry::StepUnparked { run, step, by: padding, accepted: false }
     };
-    Record { seq, at: WallTime(i64::try_from(seq).unwrap()), entry }
+    kernel::journal::encoding::new_record(seq, WallTime(i64::try_from(seq).unwrap()), entry).unwrap()
 }
 
 struct ChildWriter {
@@ -139,7 +140,7 @@ fn acknowledged_records_survive_sigkill() {
         writer.child.wait().unwrap();
 
         // Read-only access, with a WAL that was not checkpointed.
-        let records = read_records(&state).unwrap();
+        let records = read_journal(&state).unwrap();
         assert!(records.len() as u64 >= durable, "{} < {durable}", records.len());
         assert!(records.iter().all(|stored| *stored == record(stored.seq, 10)));
         let reopened = SqliteState::open(&state).unwrap();
@@ -170,7 +171,7 @@ fn crash_points_fire_at_the_named_record() {
         writer.last_durable();
         let status = writer.child.wait().unwrap();
         assert_eq!(std::os::unix::process::ExitStatusExt::signal(&status), Some(9), "{crash_point}: {status}");
-        assert_eq!(read_records(&state).unwrap().len(), expected_records, "{crash_point}");
+        assert_eq!(read_journal(&state).unwrap().len(), expected_records, "{crash_point}");
     }
 }
 
@@ -212,7 +213,7 @@ fn failed_fsync_is_never_retried() {
     assert!(permit.contains("in doubt"), "{permit}");
     drop(writer);
     // A new process verifies the existing records and continues.
-    let records = read_records(&state).unwrap();
+    let records = read_journal(&state).unwrap();
     let (mut journal, ..) = SqliteState::open(&state).unwrap().split();
     journal.append(&[record(records.len() as u64 + 1, 10)]).unwrap();
 }
@@ -248,7 +249,7 @@ fn full_disk_stops_writer_without_data_loss() {
     assert!(writer.next_line_after("again").unwrap().contains("any more"));
     assert!(writer.next_line_after("permit").unwrap().contains("in doubt"));
     writer.child.wait().unwrap();
-    let records = read_records(&saved_dir.join("state.db")).unwrap();
+    let records = read_journal(&saved_dir.join("state.db")).unwrap();
     assert!(durable > 10 && records.len() as u64 >= durable, "{durable} of {}", records.len());
 }
 

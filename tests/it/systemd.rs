@@ -8,8 +8,8 @@ use failoverd::config::raw::Log;
 use failoverd::daemon::systemd::Systemd;
 use failoverd::daemon::telemetry::logging;
 use failoverd::store::SqliteState;
-use kernel::model::{Entry, Record, WallTime};
-use providers::sdk::traits::Journal;
+use failoverd::store::journal::JournalStore;
+use kernel::model::{JournalEntry, WallTime};
 
 /// The maximum accepted exposure score, in tenths (0 is best, 100 worst). The remaining exposure is essential: the
 /// network, Unix sockets, and callers that keep their identity. `operations::security::sandbox` tests that all of these work in
@@ -109,8 +109,8 @@ fn child() {
     tracing::info!(left_behind = ?state.unclean_holder(), "the state is ours");
     let (mut journal, ..) = state.split();
     let seq = journal.replay().unwrap().len() as u64 + 1;
-    let entry = Entry::DaemonStarted { version: "test".into() };
-    journal.append(&[Record { seq, at: WallTime(1), entry }]).unwrap();
+    let entry = JournalEntry::DaemonStarted { version: "test".into() };
+    journal.append(&[kernel::journal::encoding::new_record(seq, WallTime(1), entry).unwrap()]).unwrap();
     let socket = Path::new(&runtime_dir).join("failoverd.sock");
     let _ = std::fs::remove_file(&socket);
     let _listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();

@@ -8,7 +8,7 @@ use kernel::journal::state::run::StepState;
 use kernel::model::access::Role as Rights;
 use kernel::model::*;
 use kernel::plan::with_target_scenarios;
-use kernel::{Answer, Command, Effect, Engine, Event, Refusal};
+use kernel::{Answer, Command, Engine, EngineEffect, EngineEvent, Refusal};
 use providers::ProbeKind;
 use providers::registry::actions::find_kind;
 use serde_json::json;
@@ -97,7 +97,7 @@ impl Simulation {
             handled_seq: 0,
             scheduled_commands: BTreeMap::new(),
         };
-        let effects = sim.engine.begin(now, "test");
+        let effects = sim.engine.start(now, "test");
         sim.dispatch(effects);
         // Start with a healthy daemon that has been running for a while.
         sim.run_for(Duration::from_secs(120));
@@ -131,9 +131,9 @@ impl Simulation {
 
     pub fn command(&mut self, command: Command) -> Result<Answer, Refusal> {
         let effects =
-            self.engine.handle(self.now, Event::Command { by: "ann".into(), role: Rights::Approver, command });
+            self.engine.process(self.now, EngineEvent::Command { by: "ann".into(), role: Rights::Approver, command });
         let reply = effects.iter().find_map(|effect| match effect {
-            Effect::Reply(reply) => Some(reply.clone()),
+            EngineEffect::Reply(reply) => Some(reply.clone()),
             _ => None,
         });
         self.dispatch(effects);
@@ -170,7 +170,7 @@ impl Simulation {
         self.now = Now { mono: next, wall: self.now.wall + elapsed };
         while let Some(index) = self.outcomes.iter().position(|(at, ..)| *at <= next) {
             let (_, call, outcome) = self.outcomes.remove(index);
-            self.send_event(Event::Outcome { call, outcome });
+            self.send_event(EngineEvent::Outcome { call, outcome, blocker: None });
         }
         let due: Vec<ProbeName> =
             self.next_attempts.iter().filter(|(_, at)| **at <= next).map(|(name, _)| name.clone()).collect();
@@ -186,7 +186,7 @@ impl Simulation {
             }
         }
         if self.engine.next_wake().is_some_and(|wake| wake <= self.now.mono) {
-            self.send_event(Event::Tick);
+            self.send_event(EngineEvent::Tick);
         }
         // New requests and completed steps both appear in the journal, so check only when it has grown.
         let seq = self.engine.ledger().seq;
@@ -222,11 +222,11 @@ impl Simulation {
             }
             self.next_attempts.insert(probe.name.clone(), self.now.mono + Duration::from_millis(1));
         }
-        self.send_event(Event::Reload(Box::new(settings)));
+        self.send_event(EngineEvent::Reload(Box::new(settings)));
     }
 
-    fn send_event(&mut self, event: Event) {
-        let effects = self.engine.handle(self.now, event);
+    fn send_event(&mut self, event: EngineEvent) {
+        let effects = self.engine.process(self.now, event);
         self.dispatch(effects);
     }
 
@@ -252,7 +252,7 @@ impl Simulation {
             let facts = facts.map(|facts| Box::new(Facts { read_only, ..facts }));
             Observation::Up { latency: Duration::from_millis(5), facts, degraded: None }
         };
-        self.send_event(Event::Observed { probe: name.clone(), started: self.now.mono, observation });
+        self.send_event(EngineEvent::Observed { probe: name.clone(), started: self.now.mono, observation });
     }
 
     /// True if the probe watches a database in a region in which its service does not start.
@@ -272,20 +272,24 @@ impl Simulation {
         })
     }
 
-    fn dispatch(&mut self, effects: Vec<Effect>) {
+    fn dispatch(&mut self, effects: Vec<EngineEffect>) {
         for effect in effects {
             match effect {
-                Effect::Notify(notice) => self.notices.push(notice),
-                Effect::ProbeNow(probe) => {
+                EngineEffect::Notify(notice) => self.notices.push(notice),
+                EngineEffect::ProbeNow(probe) => {
                     // An attempt with the same start time as the last one would count as a duplicate.
                     self.next_attempts.insert(probe, self.now.mono + Duration::from_millis(1));
                 }
-                Effect::Call(call) => {
+                EngineEffect::Call(call) => {
                     let (latency, outcome) = self.perform_call(&call);
                     self.outcomes.push((self.now.mono + latency, call.call, outcome));
                 }
-                Effect::Cancel(call) => self.outcomes.retain(|(_, pending, _)| *pending != call),
-                Effect::Journal(_) | Effect::Pace { .. } | Effect::Reply(_) | Effect::HandOver { .. } => {}
+                EngineEffect::Cancel(call) => self.outcomes.retain(|(_, pending, _)| *pending != call),
+                EngineEffect::Journal(_)
+                | EngineEffect::Pace { .. }
+                | EngineEffect::Reply(_)
+                | EngineEffect::HandOver { .. } => {}
+                other => unreachable!("the simulation cannot execute {other:?}"),
             }
         }
     }
@@ -312,9 +316,12 @@ impl Simulation {
                 let scenario = self.engine.ledger().runs.get(&call.run).map(|run| run.scenario.clone());
                 let scenario = scenario.and_then(|name| self.engine.settings().scenario(&name).cloned());
                 // These runs fence the region that has returned, which is the standby of their direction.
-                let trigger = self.engine.ledger().runs.get(&call.run).map(|run| &run.trigger);
+                let trigger = self.engine.ledger().runs.get(&call.run).map(|run| &run.purpose);
                 let is_for_standby = scenario.as_ref().is_some_and(|scenario| scenario.regions.is_some())
-                    && matches!(trigger, Some(Trigger::Reprotect { .. } | Trigger::TwoPrimaries { .. }));
+                    && matches!(
+                        trigger,
+                        Some(Purpose::Reprotect { .. } | Purpose::Resize | Purpose::TwoPrimaries { .. })
+                    );
                 let pairs = scenario.into_iter().flat_map(|scenario| scenario.replication);
                 match call.spec.effect {
                     EffectKind::Promote => self.promoted.extend(pairs.map(|pair| pair.standby)),

@@ -11,8 +11,8 @@ use super::driver::{CLOCK_START, Driver, Environment, Evaluation, MIN_INTERVAL, 
 use super::history::{History, Point, Series};
 use kernel::Engine;
 use kernel::model::{
-    CallOutcome, Cause, CauseKind, Entry, Health, IncidentId, Now, Observation, Observed, Phase, ProbeSettings, Record,
-    RunId, ScenarioName, Settings, StepCall, Verified, WallTime,
+    CallOutcome, Cause, CauseKind, Health, IncidentId, JournalEntry, JournalRecord, Now, Observation, Observed, Phase,
+    ProbeSettings, RunId, ScenarioName, Settings, StepCall, Verified, WallTime,
 };
 
 pub mod settings;
@@ -199,7 +199,7 @@ impl Environment for Replay<'_> {
         (immediate_success(call), Duration::ZERO)
     }
 
-    fn record(&mut self, record: Record, _engine: &Engine) {
+    fn record(&mut self, record: JournalRecord, _engine: &Engine) {
         self.recorder.record(record);
     }
 
@@ -229,36 +229,36 @@ struct Recorder {
 }
 
 impl Recorder {
-    fn record(&mut self, record: Record) {
+    fn record(&mut self, record: JournalRecord) {
         let at = record.at;
         match record.entry {
-            Entry::IncidentOpened { incident, scenario, .. } => {
+            JournalEntry::IncidentOpened { incident, scenario, .. } => {
                 self.incidents.insert(incident, self.result.incidents.len());
                 self.result.incidents.push(SimulatedIncident { scenario, at, closed: None, held: None });
             }
-            Entry::IncidentClosed { incident, .. } => {
+            JournalEntry::IncidentClosed { incident, .. } => {
                 if let Some(index) = self.incidents.remove(&incident) {
                     self.result.incidents[index].closed = Some(at);
                 }
             }
-            Entry::Decided { incident, decision, .. } => {
+            JournalEntry::Decided { incident, decision, .. } => {
                 if let Some(index) = self.incidents.get(&incident) {
                     self.result.incidents[*index].held = match decision {
-                        kernel::model::Decision::Hold(reason) => Some(format!("{}: {reason}", reason.name())),
+                        kernel::model::PolicyDecision::Hold(reason) => Some(format!("{}: {reason}", reason.name())),
                         _ => None,
                     };
                 }
             }
-            Entry::RunStarted { run, scenario, outage_start, .. } => {
+            JournalEntry::RunStarted { run, scenario, outage_start, .. } => {
                 self.runs.insert(run, self.result.trips.len());
                 self.result.trips.push(Failover { scenario, outage_start, decided: at, acted: None });
             }
-            Entry::StepIntent { run, .. } => {
+            JournalEntry::StepIntent { run, .. } => {
                 if let Some(index) = self.runs.get(&run) {
                     self.result.trips[*index].acted.get_or_insert(at);
                 }
             }
-            Entry::RunEnded { run, .. } => {
+            JournalEntry::RunEnded { run, .. } => {
                 self.runs.remove(&run);
             }
             _ => {}

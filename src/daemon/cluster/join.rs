@@ -14,20 +14,21 @@ use crate::daemon::error::StartError;
 use crate::daemon::voting::ballot_server::{BallotListener, VoteRequest};
 use crate::daemon::voting::vote_publisher::VotePublisher;
 use crate::store::crash::journal_schema;
-use crate::store::etcd::{EtcdSettings, EtcdTls, JOURNAL_SCHEMA, MemberInfo, StoreEvent};
+use crate::store::etcd::{ClusterEvent, EtcdSettings, EtcdTls, JOURNAL_SCHEMA, MemberInfo};
+use crate::store::journal::JournalStore;
 use crate::store::{SqliteAuthority, SqliteJournal, etcd};
 use crate::vantage::member::router;
-use providers::sdk::traits::{Authority, Journal};
+use providers::sdk::traits::Authority;
 
 /// Capacity of the queue of store events.
 const EVENT_QUEUE_CAPACITY: usize = 64;
 
 /// The components that differ between a cluster member and a single daemon, whose channels are closed.
 pub(crate) struct Backend {
-    pub(crate) journal: Box<dyn Journal>,
+    pub(crate) journal: Box<dyn JournalStore>,
     pub(crate) authority: Arc<dyn Authority>,
     pub(crate) member: Option<ClusterMember>,
-    pub(crate) store_events: mpsc::Receiver<StoreEvent>,
+    pub(crate) store_events: mpsc::Receiver<ClusterEvent>,
     /// `None` unless there are other members.
     pub(crate) ballots: Option<(BallotListener, VotePublisher)>,
     pub(crate) vote_requests: mpsc::Receiver<VoteRequest>,
@@ -47,7 +48,7 @@ pub(crate) async fn open_backend(
         return Ok(Backend { journal, authority, member: None, store_events, ballots, vote_requests });
     };
     let (journal, authority, cluster) =
-        etcd::start(&settings, local_member_info(loaded), (journal, authority), event_tx)
+        etcd::join(&settings, local_member_info(loaded), (journal, authority), event_tx)
             .map_err(StartError::system("cannot join the other members"))?;
     let name = &loaded.settings.name;
     if let Some(table) = loaded.file.members.get(name.as_str())

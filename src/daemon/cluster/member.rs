@@ -15,13 +15,13 @@ use crate::api::auth::peer::Gate;
 use crate::daemon::driver::EngineDriver;
 use crate::daemon::handle::ReplySender;
 use crate::daemon::voting::witness_poller::WitnessPoller;
-use crate::store::etcd::{Cluster, ForwardedPayload, ForwardedRequest, PeerState, Reply, StoreEvent};
+use crate::store::etcd::{Cluster, ClusterEvent, ForwardedPayload, ForwardedRequest, PeerState, Reply};
 use crate::vantage::wire;
 use kernel::journal::cluster::adopt::next_term;
 use kernel::model::access::{Role, display_name, token_name};
 use kernel::model::token::Token;
 use kernel::model::{AlertCause, AlertKey, Settings, Term, VantageId};
-use kernel::{Command, Event, Membership, Refusal, StepDownReason};
+use kernel::{Command, EngineEvent, Membership, Refusal, StepDownReason};
 use providers::sdk::traits::JournalError;
 
 /// This daemon as a member of a cluster.
@@ -71,46 +71,46 @@ impl ClusterMember {
     pub(crate) fn on_store_event(
         &mut self,
         driver: &mut EngineDriver,
-        event: StoreEvent,
+        event: ClusterEvent,
         gate: &Gate,
         poller: &WitnessPoller,
     ) -> Result<(), JournalError> {
         match event {
-            StoreEvent::Records(records, max_age) => {
+            ClusterEvent::Records(records, max_age) => {
                 driver.journal().replicate(&records)?;
                 standalone::note_replicated(&self.cluster, driver, &records);
                 // In standalone mode the records stay in the replica until the member rejoins.
                 if !driver.is_standalone() {
-                    driver.feed(Event::Replicated { records, within: max_age })?;
+                    driver.feed(EngineEvent::Replicated { records, within: max_age })?;
                 }
                 driver.publish_tokens();
                 Ok(())
             }
-            StoreEvent::Elected(term) => self.on_elected(driver, term),
-            StoreEvent::Lost { term, why: reason } if driver.is_elected() && self.elected_term == term => {
+            ClusterEvent::Elected(term) => self.on_elected(driver, term),
+            ClusterEvent::Lost { term, why: reason } if driver.is_elected() && self.elected_term == term => {
                 self.step_down(driver, &StepDownReason::Lost { why: reason })
             }
-            StoreEvent::Lost { .. } => Ok(()),
-            StoreEvent::Leader(leader) => {
+            ClusterEvent::Lost { .. } => Ok(()),
+            ClusterEvent::Leader(leader) => {
                 tracing::info!(leader = leader.as_ref().map_or("nobody", VantageId::as_str), "leader changed");
-                driver.feed(Event::Follows { leader })
+                driver.feed(EngineEvent::Follows { leader })
             }
-            StoreEvent::Members(live_members) => {
+            ClusterEvent::Members(live_members) => {
                 let previous = self.roster.borrow().common_schema();
                 self.roster.send_modify(|roster| roster.set_live_members(live_members));
                 let format = self.roster.borrow().common_schema().filter(|format| Some(*format) != previous);
-                format.map_or(Ok(()), |format| driver.feed(Event::JournalReadable { format }))
+                format.map_or(Ok(()), |format| driver.feed(EngineEvent::JournalReadable { format }))
             }
-            StoreEvent::PutBack { first, last } => driver.page(format!(
+            ClusterEvent::PutBack { first, last } => driver.page(format!(
                 "the state store had been set back to an older copy: {} restored records {first} to {last} of the \
                  journal from its own copy; check whether somebody restored etcd",
                 driver.name()
             )),
-            StoreEvent::Reached(store_error) => self.on_store_status(driver, store_error),
-            StoreEvent::Asked(ForwardedRequest { by, errand: ForwardedPayload::Refused(what), .. }) => {
-                driver.feed(Event::Refused { by, what })
+            ClusterEvent::Reached(store_error) => self.on_store_status(driver, store_error),
+            ClusterEvent::Asked(ForwardedRequest { by, errand: ForwardedPayload::Refused(what), .. }) => {
+                driver.feed(EngineEvent::Refused { by, what })
             }
-            StoreEvent::Asked(ForwardedRequest {
+            ClusterEvent::Asked(ForwardedRequest {
                 id,
                 by,
                 identity,
@@ -146,7 +146,7 @@ impl ClusterMember {
         {
             driver.raise(AlertCause::Store, format!("{} still cannot use the state store: {reason}", driver.name()))?;
         }
-        driver.feed(Event::StoreReached { trouble: error })
+        driver.feed(EngineEvent::StoreReached { trouble: error })
     }
 
     fn on_elected(&mut self, driver: &mut EngineDriver, term: Term) -> Result<(), JournalError> {
@@ -169,7 +169,7 @@ impl ClusterMember {
         // A restored store reuses revisions, but the journal accepts each term only once.
         let term = term.max(next_term(driver.engine().ledger()));
         tracing::warn!(%term, "this member leads");
-        driver.feed(Event::Leads { term })
+        driver.feed(EngineEvent::Leads { term })
     }
 
     /// Prepares a newly elected member to lead. It first merges its standalone records into etcd, and pauses if others
@@ -279,10 +279,10 @@ impl ClusterMember {
             && let Some(reason) = self.ineligibility_reason(driver, poller, successor)
         {
             let message = format!("{reason}: {} keeps the lead", driver.name());
-            driver.feed(Event::Refused { by, what: format!("hand_over: {reason}") })?;
+            driver.feed(EngineEvent::Refused { by, what: format!("hand_over: {reason}") })?;
             return Ok(Some(Err(Refusal { code: "not_now".to_owned(), message })));
         }
-        driver.request(Event::Command { by, role, command })
+        driver.request(EngineEvent::Command { by, role, command })
     }
 
     fn ineligibility_reason(

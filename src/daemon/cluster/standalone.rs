@@ -5,18 +5,18 @@ use std::time::Duration;
 use crate::daemon::driver::EngineDriver;
 use crate::daemon::handle::ReplySender;
 use crate::store::etcd::{Cluster, PeerState, Reply};
-use kernel::journal::cluster::adopt::{Conflict, adopt, pause_record};
+use kernel::journal::cluster::adopt::{Conflict, merge, standalone_pause};
 use kernel::model::access::Role;
-use kernel::model::{AlertCause, Entry, Record, RunId};
-use kernel::{Answer, Command, Event, Refusal};
+use kernel::model::{AlertCause, JournalEntry, JournalRecord, RunId};
+use kernel::{Answer, Command, EngineEvent, Refusal};
 use providers::sdk::traits::JournalError;
 
 /// Maximum wait for the other members to learn that this one leads in standalone mode.
 const PEER_ACK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Reports to the other members that these records are now in the local replica.
-pub(super) fn note_replicated(cluster: &Cluster, driver: &mut EngineDriver, new_records: &[Record]) {
-    cluster.peers().record_replicated(driver.journal().newest().map_or(0, |(seq, _)| seq), new_records);
+pub(super) fn note_replicated(cluster: &Cluster, driver: &mut EngineDriver, new_records: &[JournalRecord]) {
+    cluster.peers().on_replicated(driver.journal().newest().map_or(0, |(seq, _)| seq), new_records);
 }
 
 /// Handles [`Command::LeadWithoutCluster`] on a member that is not elected. The caller may have disconnected.
@@ -30,7 +30,7 @@ pub(super) fn lead(
     let peer_state = cluster.peers();
     let result = match peer_objection(&peer_state) {
         Some(refusal) => Some(Err(refusal)),
-        None => driver.request(Event::Command { by: by.clone(), role, command: Command::LeadWithoutCluster })?,
+        None => driver.request(EngineEvent::Command { by: by.clone(), role, command: Command::LeadWithoutCluster })?,
     };
     let answer = match result {
         Some(Ok(answer)) => answer,
@@ -59,26 +59,30 @@ pub(super) fn lead(
 fn enter(cluster: &Cluster, driver: &mut EngineDriver, by: String) -> Result<Option<RunId>, JournalError> {
     let journal = driver.journal().replay()?;
     let records = rebase(cluster, driver, &journal)?;
-    cluster.standalone_journal().enter(&journal);
+    cluster.standalone_journal().begin(&journal);
     let earlier_run = records.iter().rev().find_map(|record| match &record.entry {
-        Entry::RunStarted { run, .. } => Some(run.clone()),
+        JournalEntry::RunStarted { run, .. } => Some(run.clone()),
         _ => None,
     });
-    driver.feed(Event::Replicated { records, within: None })?;
-    driver.feed(Event::LeadsApart { by })?;
+    driver.feed(EngineEvent::Replicated { records, within: None })?;
+    driver.feed(EngineEvent::LeadsApart { by })?;
     Ok(earlier_run)
 }
 
 /// Rebases the standalone records onto the cluster's journal. They are stored in that form, so that they are
 /// recognized if only some of them reach etcd.
-fn rebase(cluster: &Cluster, driver: &mut EngineDriver, journal: &[Record]) -> Result<Vec<Record>, JournalError> {
+fn rebase(
+    cluster: &Cluster,
+    driver: &mut EngineDriver,
+    journal: &[JournalRecord],
+) -> Result<Vec<JournalRecord>, JournalError> {
     let (ledger, at) = (driver.engine().ledger(), driver.now().wall);
     let mut standalone = cluster.standalone_journal();
-    let (records, saved_path) = match adopt(ledger.clone(), journal, standalone.records()) {
+    let (records, saved_path) = match merge(ledger.clone(), journal, standalone.unmerged()) {
         Ok(records) => (records, None),
-        Err(Conflict) => (vec![pause_record(ledger.seq, at)], Some(standalone.save_copy(at)?)),
+        Err(Conflict) => (vec![standalone_pause(ledger.seq, at)], Some(standalone.save_copy(at)?)),
     };
-    standalone.replace(records.clone())?;
+    standalone.set_unmerged(records.clone())?;
     drop(standalone);
     if let Some(saved_path) = saved_path {
         let (name, saved_path) = (driver.name(), saved_path.display());
@@ -98,7 +102,7 @@ pub(super) fn merge_records(cluster: &Cluster, driver: &mut EngineDriver) -> Res
     if !append_before_leading(cluster, driver, records)? {
         return Ok(false);
     }
-    cluster.standalone_journal().replace(Vec::new())?;
+    cluster.standalone_journal().set_unmerged(Vec::new())?;
     tracing::warn!("the cluster has the records that were written without it");
     Ok(true)
 }
@@ -111,7 +115,7 @@ pub(super) fn pause_if_unaccounted(cluster: &Cluster, driver: &mut EngineDriver)
         "paused: {unaccounted} led without the cluster, and what it did is not known. Start it, or check by hand what was \
          failed over; then `failoverd resume`"
     ))?;
-    let pause = pause_record(driver.engine().ledger().seq, driver.now().wall);
+    let pause = standalone_pause(driver.engine().ledger().seq, driver.now().wall);
     append_before_leading(cluster, driver, vec![pause])
 }
 
@@ -119,14 +123,14 @@ pub(super) fn pause_if_unaccounted(cluster: &Cluster, driver: &mut EngineDriver)
 fn append_before_leading(
     cluster: &Cluster,
     driver: &mut EngineDriver,
-    mut records: Vec<Record>,
+    mut records: Vec<JournalRecord>,
 ) -> Result<bool, JournalError> {
     let result = tokio::task::block_in_place(|| driver.journal().append(&records));
     driver.journal().sound()?;
     let last_seq = driver.journal().newest().map_or(0, |(seq, _)| seq);
     records.retain(|record| record.seq <= last_seq);
     note_replicated(cluster, driver, &records);
-    driver.feed(Event::Replicated { records, within: None })?;
+    driver.feed(EngineEvent::Replicated { records, within: None })?;
     driver.publish_tokens();
     Ok(result.inspect_err(|error| tracing::error!("{error}")).is_ok())
 }

@@ -24,7 +24,7 @@ use crate::daemon::tasks::capacity;
 use crate::daemon::tasks::receiver_addresses;
 use crate::daemon::tasks::row_counts::RowCounter;
 use crate::metrics::Metrics;
-use kernel::Event;
+use kernel::EngineEvent;
 use kernel::model::{Mode, Settings};
 use kernel::plan::{outlooks, with_target_scenarios};
 use providers::health_switch::client::Switches;
@@ -131,7 +131,7 @@ impl Reloader {
         if let Err(error) = self.probes.reconfigure(loaded) {
             tracing::error!("the probes stay as they were: {error}");
         }
-        driver.feed(Event::Reload(Box::new(self.engine_settings(loaded))))?;
+        driver.feed(EngineEvent::Reload(Box::new(self.engine_settings(loaded))))?;
         driver.notices().rank_severities(driver.engine().settings());
         loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         self.warm_clients(driver);
@@ -144,7 +144,7 @@ impl Reloader {
         if let Err(error) = self.probes.reconfigure(loaded) {
             tracing::error!("the probes stay as they were: {error}");
         }
-        driver.feed(Event::Reload(Box::new(self.engine_settings(loaded))))?;
+        driver.feed(EngineEvent::Reload(Box::new(self.engine_settings(loaded))))?;
         self.warm_clients(driver);
         Ok(())
     }

@@ -2,23 +2,23 @@
 
 use crate::metrics::Metrics;
 use kernel::journal::state::ledger::Ledger;
-use kernel::model::{Entry, Record, StepEnd};
+use kernel::model::{JournalEntry, JournalRecord, StepEnd};
 
 /// Counts and logs a record that was just written.
-pub(crate) fn observe(metrics: &Metrics, ledger: &Ledger, record: &Record) {
+pub(crate) fn observe(metrics: &Metrics, ledger: &Ledger, record: &JournalRecord) {
     match &record.entry {
-        Entry::RunEnded { run, result } => {
+        JournalEntry::RunEnded { run, result } => {
             if let Some(run) = ledger.runs.get(run).filter(|run| !run.is_drill()) {
                 metrics.run_ended(&run.scenario, *result);
             }
         }
-        Entry::DrillJudged { run, verdict, .. } => {
+        JournalEntry::DrillJudged { run, verdict, .. } => {
             let run = ledger.runs.get(run);
             if let Some((run, terms)) = run.and_then(|run| Some((run, run.drill()?))) {
                 metrics.record_drill(&run.plan.name, &terms.target, verdict, record.at);
             }
         }
-        Entry::StepEnded { run, step, end, took } => {
+        JournalEntry::StepEnded { run, step, end, took } => {
             let run = ledger.runs.get(run);
             let kind = run.and_then(|run| run.plan.step(step)).map(|step| step.work.kind());
             let result = match end {
@@ -33,6 +33,6 @@ pub(crate) fn observe(metrics: &Metrics, ledger: &Ledger, record: &Record) {
         }
         _ => {}
     }
-    metrics.record_entry(&record.entry, ledger);
+    metrics.observe_entry(&record.entry, ledger);
     tracing::debug!(seq = record.seq, entry = ?record.entry, "journal");
 }

@@ -11,7 +11,7 @@ use crate::metrics::Metrics;
 use crate::store::{InputsError, InputsWriter};
 use kernel::engine::recording::codec::Writer;
 use kernel::model::Now;
-use kernel::{Checkpoint, Effect, Engine, Event};
+use kernel::{Checkpoint, Engine, EngineEffect, EngineEvent};
 
 /// Maximum duration of a segment, which bounds how much must be replayed to reach a decision.
 const MAX_SEGMENT_DURATION: Duration = Duration::from_secs(300);
@@ -75,37 +75,38 @@ impl InputRecorder {
     }
 
     /// Records an input. Call before the engine handles it.
-    pub(crate) fn record_input(&mut self, now: Now, event: &Event, engine: &Engine) {
+    pub(crate) fn record_input(&mut self, now: Now, event: &EngineEvent, engine: &Engine) {
         if !self.writer.is_running() {
             return;
         }
         match &mut self.encoder {
             Some(encoder) => {
                 self.buffered_inputs += 1;
-                self.is_reloaded |= matches!(event, Event::Reload(_));
-                encoder.input(now, event, |probe| engine.probe_index(probe));
+                self.is_reloaded |= matches!(event, EngineEvent::Reload(_));
+                encoder.write_event(now, event, |probe| engine.probe_index(probe));
             }
             None => self.count_lost(1),
         }
     }
 
     /// Records an input that the engine queues for the next evaluation. Call before queueing it.
-    pub(crate) fn record_queued(&mut self, now: Now, event: &Event, engine: &Engine) {
+    pub(crate) fn record_queued(&mut self, now: Now, event: &EngineEvent, engine: &Engine) {
         match &mut self.encoder {
             _ if !self.writer.is_running() => {}
             Some(encoder) => {
                 self.buffered_inputs += 1;
-                encoder.ingested_input(now, event, |probe| engine.probe_index(probe));
+                encoder.write_deferred_event(now, event, |probe| engine.probe_index(probe));
             }
             None => self.count_lost(1),
         }
     }
 
     /// Records the effects of an evaluation.
-    pub(crate) fn record_effects(&mut self, effects: &[Effect]) {
+    pub(crate) fn record_effects(&mut self, effects: &[EngineEffect]) {
         let Some(encoder) = &mut self.encoder else { return };
-        encoder.output(effects);
-        self.needs_flush |= effects.iter().any(|effect| !matches!(effect, Effect::Pace { .. } | Effect::ProbeNow(_)));
+        encoder.write_effects(effects);
+        self.needs_flush |=
+            effects.iter().any(|effect| !matches!(effect, EngineEffect::Pace { .. } | EngineEffect::ProbeNow(_)));
     }
 
     /// Flushes if due. Call after the effects are executed, so that the recording never contains what the journal

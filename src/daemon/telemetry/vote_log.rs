@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use crate::daemon::clock::since_epoch;
 use kernel::model::{Now, ProbeName};
-use kernel::{Engine, Event, ProbeStatus};
+use kernel::{Engine, EngineEvent, ProbeStatus};
 
 /// The log target by which operators enable these lines.
 const TARGET: &str = "failoverd::daemon::sight_log";
@@ -25,13 +25,13 @@ pub(crate) enum ChangeScope {
 
 impl VoteLog {
     /// Returns the probes to check after the engine handles this event, or none if debug logging is off.
-    pub(crate) fn scope_of(event: &Event) -> ChangeScope {
+    pub(crate) fn scope_of(event: &EngineEvent) -> ChangeScope {
         if !tracing::enabled!(target: TARGET, tracing::Level::DEBUG) {
             return ChangeScope::Nothing;
         }
         match event {
-            Event::Observed { probe, .. } => ChangeScope::One(probe.clone()),
-            Event::Ballot { .. } | Event::Stalled { .. } => ChangeScope::All,
+            EngineEvent::Observed { probe, .. } => ChangeScope::One(probe.clone()),
+            EngineEvent::Ballot { .. } | EngineEvent::Stalled { .. } => ChangeScope::All,
             _ => ChangeScope::Nothing,
         }
     }

@@ -8,7 +8,7 @@ use crate::config::load::Loaded;
 use crate::config::raw::Vantages;
 use crate::daemon::clock::Clock;
 use crate::vantage::poll::PollResult;
-use kernel::Event;
+use kernel::EngineEvent;
 use kernel::model::{Settings, VantageId};
 
 /// The client and the server of the vote exchange, which share one set of certificates.
@@ -28,7 +28,12 @@ impl VoteExchange {
     }
 
     /// Validates a poll result. Returns an event if the ballot counts.
-    pub(crate) fn on_poll_result(&mut self, result: PollResult, clock: &Clock, settings: &Settings) -> Option<Event> {
+    pub(crate) fn on_poll_result(
+        &mut self,
+        result: PollResult,
+        clock: &Clock,
+        settings: &Settings,
+    ) -> Option<EngineEvent> {
         self.poller.on_poll_result(result, clock, settings)
     }
 

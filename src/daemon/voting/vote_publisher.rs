@@ -3,7 +3,7 @@
 use tokio::sync::watch;
 
 use kernel::model::{BallotVote, Health, Now, Settings};
-use kernel::{Engine, Event};
+use kernel::{Engine, EngineEvent};
 
 /// Detects changes of this vantage's votes and publishes them.
 pub(crate) struct VotePublisher {
@@ -25,7 +25,7 @@ impl VotePublisher {
 
     /// Notes an event that the engine is about to receive. Most cannot change a vote, and scanning ten thousand votes
     /// for each of two thousand observations a second would take all the time.
-    pub(crate) fn note_event(&mut self, event: &Event) {
+    pub(crate) fn note_event(&mut self, event: &EngineEvent) {
         self.is_dirty |= !(self.all_healthy && is_healthy_observation(event));
     }
 
@@ -44,8 +44,8 @@ impl VotePublisher {
     }
 }
 
-fn is_healthy_observation(event: &Event) -> bool {
-    let Event::Observed { observation, .. } = event else { return false };
+fn is_healthy_observation(event: &EngineEvent) -> bool {
+    let EngineEvent::Observed { observation, .. } = event else { return false };
     observation.health() == Health::Up && observation.cause().is_none()
 }
 

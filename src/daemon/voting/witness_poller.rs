@@ -20,7 +20,7 @@ use crate::vantage::member;
 use crate::vantage::poll;
 use crate::vantage::poll::{BallotError, PollResult};
 use kernel::model::{Settings, VantageId};
-use kernel::{BallotValidator, Event};
+use kernel::{BallotValidator, EngineEvent};
 
 /// Upper bound on how long a request waits for a change. The lower bound is [`MIN_POLL_WAIT`].
 const MAX_POLL_WAIT: Duration = Duration::from_secs(1);
@@ -161,7 +161,7 @@ impl WitnessPoller {
         poll_result: PollResult,
         clock: &Clock,
         settings: &Settings,
-    ) -> Option<Event> {
+    ) -> Option<EngineEvent> {
         let metrics = &self.metrics;
         let name = poll_result.witness.as_str();
         let (validator, error) = self.validators.get_mut(&poll_result.witness)?;
@@ -171,7 +171,7 @@ impl WitnessPoller {
         }
         let validated = poll_result
             .answer
-            .and_then(|ballot| validator.validate(clock.now().mono, &ballot, settings).map_err(BallotError::Refused));
+            .and_then(|ballot| validator.count(clock.now().mono, &ballot, settings).map_err(BallotError::Refused));
         let previous = std::mem::replace(error, validated.as_ref().err().cloned());
         let event = match validated {
             Ok(counted) => {

@@ -16,12 +16,12 @@ use crate::metrics::Metrics;
 use crate::report::page;
 use kernel::model::access::Role;
 use kernel::model::{
-    Applied, Audience, CallOutcome, Cause, CauseKind, Notice, NoticeKind, Observation, Observed, Phase, Record,
+    Applied, Audience, CallOutcome, Cause, CauseKind, JournalRecord, Notice, NoticeKind, Observation, Observed, Phase,
     Settings, Verified,
 };
-use kernel::report::incident::{ChainedRecord, Report};
+use kernel::report::incident::{ChainLink, Report};
 use kernel::report::view::{NoticeState, NoticeView, Page};
-use kernel::{Command, Effect, Engine, Event};
+use kernel::{Command, Engine, EngineEffect, EngineEvent};
 use providers::notify::Templates;
 use providers::notify::receivers::email::Email;
 use providers::notify::receivers::slack::Slack;
@@ -108,7 +108,7 @@ struct Outage {
     engine: Engine,
     text: String,
     elapsed_ms: u64,
-    records: Vec<Record>,
+    records: Vec<JournalRecord>,
     notices: Vec<Notice>,
     /// The parameters of the calls that were applied.
     sent: Vec<Value>,
@@ -116,16 +116,16 @@ struct Outage {
 }
 
 impl Outage {
-    fn feed(&mut self, event: Event) {
+    fn feed(&mut self, event: EngineEvent) {
         let mut events = VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
             self.elapsed_ms += 10;
-            for effect in self.engine.handle(later(self.elapsed_ms), event) {
+            for effect in self.engine.process(later(self.elapsed_ms), event) {
                 match effect {
-                    Effect::Journal(records) => self.records.extend(records),
-                    Effect::Notify(notice) => self.notices.push(notice),
-                    Effect::Reply(reply) => assert!(reply.is_ok(), "{reply:?}: {:?}", self.records.last()),
-                    Effect::Call(call) => {
+                    EngineEffect::Journal(records) => self.records.extend(records),
+                    EngineEffect::Notify(notice) => self.notices.push(notice),
+                    EngineEffect::Reply(reply) => assert!(reply.is_ok(), "{reply:?}: {:?}", self.records.last()),
+                    EngineEffect::Call(call) => {
                         let evidence = self.text.clone();
                         let outcome = match call.phase {
                             Phase::Observe => {
@@ -144,7 +144,7 @@ impl Outage {
                                 CallOutcome::Verified(Verified::Yes { evidence, outputs })
                             }
                         };
-                        events.push_back(Event::Outcome { call: call.call, outcome });
+                        events.push_back(EngineEvent::Outcome { call: call.call, outcome, blocker: None });
                     }
                     _ => {}
                 }
@@ -154,7 +154,7 @@ impl Outage {
 
     fn command(&mut self, command: Value) {
         let command: Command = serde_json::from_value(command).expect("a command");
-        self.feed(Event::Command { by: "ann (uid 7)".into(), role: Role::Approver, command });
+        self.feed(EngineEvent::Command { by: "ann (uid 7)".into(), role: Role::Approver, command });
     }
 
     fn observe(&mut self, is_up: bool) {
@@ -163,18 +163,18 @@ impl Outage {
             true => Observation::up(Duration::from_millis(1)),
             false => Observation::Down { cause, facts: None },
         };
-        self.feed(Event::Observed { probe: "api".into(), started: later(self.elapsed_ms).mono, observation });
+        self.feed(EngineEvent::Observed { probe: "api".into(), started: later(self.elapsed_ms).mono, observation });
     }
 
     /// Plays the outage up to the approval request.
     fn until_approval_request(settings: &Settings, text: &str) -> Self {
-        let engine = Engine::new(settings.clone(), &[], NOW).expect("a good configuration");
+        let engine = Engine::from_records(settings.clone(), &[], NOW).expect("a good configuration");
         let (records, notices, sent) = (Vec::new(), Vec::new(), Vec::new());
         let mut outage =
             Self { engine, text: text.to_owned(), elapsed_ms: 0, records, notices, sent, has_refused: false };
-        let effects = outage.engine.begin(NOW, "test");
+        let effects = outage.engine.start(NOW, "test");
         outage.records.extend(effects.into_iter().flat_map(|effect| match effect {
-            Effect::Journal(records) => records,
+            EngineEffect::Journal(records) => records,
             _ => Vec::new(),
         }));
         outage.observe(true);
@@ -187,7 +187,7 @@ impl Outage {
         for _ in 0..10 {
             self.elapsed_ms += 1000;
             self.observe(false);
-            self.feed(Event::Tick);
+            self.feed(EngineEvent::Tick);
         }
     }
 
@@ -272,9 +272,9 @@ fn undelivered(notice: &Notice, reason: &str) -> NoticeView {
 
 fn check_reports(outage: &Outage) {
     let linked = crate::store::fuzz::with_checksums(&outage.records).into_iter();
-    let linked: Vec<ChainedRecord> = linked.map(|(record, checksum)| ChainedRecord { record, checksum }).collect();
+    let linked: Vec<ChainLink> = linked.map(|(record, checksum)| ChainLink::new(record, checksum)).collect();
     let incident = outage.engine.incidents()[0].id.clone();
-    let report = Report::from_journal(&linked, &incident).expect("a journal that can be read").expect("there is one");
+    let report = Report::from_links(&linked, &incident).expect("a journal that can be read").expect("there is one");
     assert_safe_markdown("report", &page::markdown(&report).expect("a good template"));
     assert_safe_html("report", &page::html(&report).expect("a good template"));
 }

@@ -1,16 +1,18 @@
 //! Public paths and names of earlier releases, so that programs written against them keep compiling. Do not use them in
 //! new code. The modules here mirror the former layout; a module that still exists re-exports its mirror.
 
-#![allow(missing_docs, clippy::all, reason = "each item is documented and linted under its present name")]
+#![allow(missing_docs, deprecated, clippy::all, reason = "each item is documented and linted under its present name")]
 
 pub(crate) mod journal;
 mod methods;
 pub(crate) mod model;
+pub(crate) mod records;
 mod renamed;
 
 pub use crate::detect::voting::ballot::{BallotRejection as Refused, BallotValidator as Juror};
 pub use crate::engine::Engine as Brain;
 pub use crate::event::ReceivedVote as PeerVoteOf;
+pub use crate::journal::legacy::events::{Effect, Event};
 pub use crate::model::membership::StepDownReason as Resigned;
 pub mod brain {
     pub use crate::engine::Engine as Brain;
@@ -33,6 +35,7 @@ pub(crate) mod detect {
 }
 pub(crate) mod event {
     pub use crate::event::ReceivedVote as PeerVoteOf;
+    pub use crate::journal::legacy::events::{Effect, Event};
     pub mod rights {
         pub use crate::event::permissions::{RULES, Rule, rule_for as rule_of};
     }
@@ -55,9 +58,8 @@ pub(crate) mod plan {
 }
 pub(crate) mod report {
     pub(crate) mod incident {
-        pub use crate::report::incident::{
-            ChainedRecord as Linked, DecisionReport as Decided, ObjectiveResult as Measured,
-        };
+        pub use crate::compat::records::{ChainedRecord, ChainedRecord as Linked, incidents};
+        pub use crate::report::incident::{DecisionReport as Decided, ObjectiveResult as Measured};
     }
     pub mod known {
         pub use crate::report::incident_context::IncidentContext as Known;

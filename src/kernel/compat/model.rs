@@ -1,5 +1,7 @@
 //! Former paths below `model`.
 
+pub use crate::journal::legacy::entry::{Entry, Record};
+pub use crate::journal::legacy::trigger::Trigger;
 pub use crate::model::detection::condition::ExpectedState as Is;
 pub use crate::model::detection::facts::Measurement as Figure;
 pub use crate::model::execution::parameter::{Arguments as Given, InvalidValue as WrongValue};
@@ -69,6 +71,15 @@ pub mod readiness {
         Aspect, Dependency, DependencyKind, DependencyLocation as Place, Drift, Finding, PlanReadiness, Readiness,
         StepCheck as Looked, StepReadiness,
     };
+}
+pub(crate) mod record {
+    pub use crate::journal::legacy::entry::{Entry, Record};
+    pub use crate::model::{RunResult, StepEnd};
+}
+pub(crate) mod response {
+    pub mod trigger {
+        pub use crate::journal::legacy::trigger::Trigger;
+    }
 }
 pub mod reference {
     pub use crate::model::execution::parameter::{

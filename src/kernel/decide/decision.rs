@@ -25,19 +25,19 @@ use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::time_format::format_span;
 use crate::model::{
-    Condition, Decision, Entry, HoldReason, HumanDuration, Importance, IncidentId, Mode, MonoTime, NoticeKind, Now,
-    OnNoAnswer, ScenarioSettings, ServiceName, Trigger,
+    Condition, Hold, HumanDuration, Importance, IncidentId, JournalEntry, Mode, MonoTime, NoticeKind, Now, OnNoAnswer,
+    PolicyDecision, Purpose, ScenarioSettings, ServiceName,
 };
 use crate::notify::context::Emitter;
 
 /// A decision about an incident that is recorded in the journal.
 pub(crate) struct RecordedDecision {
     pub(crate) incident: IncidentId,
-    decision: Decision,
+    decision: PolicyDecision,
 }
 
 impl RecordedDecision {
-    pub(crate) fn decision(&self) -> &Decision {
+    pub(crate) fn decision(&self) -> &PolicyDecision {
         &self.decision
     }
 }
@@ -49,15 +49,15 @@ pub(crate) fn decide(
     index: ScenarioIndex,
     scenario: &ScenarioSettings,
     incident: &Incident,
-) -> (Decision, Option<MonoTime>) {
+) -> (PolicyDecision, Option<MonoTime>) {
     let guards = first_blocking_stage(GuardContext { inputs, now, scenario, incident: Some(incident) }, index);
     let wake = guards.iter().filter_map(|guard| guard.until).min();
     if let Some(reason) = guards.into_iter().find_map(|guard| guard.hold_reason) {
-        return (Decision::Hold(reason), wake);
+        return (PolicyDecision::Hold(reason), wake);
     }
     let mode = effective_mode(inputs.settings, inputs.ledger, scenario);
     if mode == Mode::AlertOnly {
-        return (Decision::Alert, wake);
+        return (PolicyDecision::Alert, wake);
     }
     // S4: without a quorum, only an approval starts a run.
     let lacks_quorum = inputs.decider.scenarios[index].lacks_quorum;
@@ -70,25 +70,25 @@ pub(crate) fn decide(
     }
     let remaining = time_to_decide(inputs, now, scenario, incident);
     if !remaining.is_zero() {
-        return (Decision::AskApproval { until: now.wall + remaining }, Some(now.mono + remaining));
+        return (PolicyDecision::AskApproval { until: now.wall + remaining }, Some(now.mono + remaining));
     }
     match (scenario.on_no_answer, doubt) {
         _ if lacks_quorum => (
-            Decision::Hold(HoldReason::NoQuorum { why: inputs.monitor.describe_no_quorum(&scenario.when, now.mono) }),
+            PolicyDecision::Hold(Hold::NoQuorum { why: inputs.monitor.describe_no_quorum(&scenario.when, now.mono) }),
             wake,
         ),
         (OnNoAnswer::Failover, None) => (act(inputs, now, scenario), wake),
-        (OnNoAnswer::Failover, Some(condition)) => (Decision::Hold(HoldReason::StandbyUnhealthy { condition }), wake),
-        (OnNoAnswer::Hold, _) => (Decision::Hold(HoldReason::NoAnswer), wake),
+        (OnNoAnswer::Failover, Some(condition)) => (PolicyDecision::Hold(Hold::StandbyUnhealthy { condition }), wake),
+        (OnNoAnswer::Hold, _) => (PolicyDecision::Hold(Hold::NoAnswer), wake),
     }
 }
 
 /// Returns the decision to act, unless the run would not be admitted.
-fn act(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> Decision {
+fn act(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> PolicyDecision {
     match admit(inputs, now, Request::new(Occasion::Outage, scenario)) {
-        Ok(_) => Decision::Act,
-        Err(NotAdmitted::Hold(reason)) => Decision::Hold(reason),
-        Err(NotAdmitted::AlertOnly | NotAdmitted::NotAuto) => Decision::Alert,
+        Ok(_) => PolicyDecision::Act,
+        Err(NotAdmitted::Hold(reason)) => PolicyDecision::Hold(reason),
+        Err(NotAdmitted::AlertOnly | NotAdmitted::NotAuto) => PolicyDecision::Alert,
     }
 }
 
@@ -99,10 +99,10 @@ fn awaits_response(inputs: Inputs<'_>, index: ScenarioIndex, incident: &Incident
 }
 
 /// Returns the sentences that end the page about a hold, with the commands that lead out of it.
-fn ways_out(cx: GuardContext<'_>, id: &IncidentId, reason: &HoldReason) -> String {
+fn ways_out(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> String {
     let GuardContext { inputs, now, scenario, .. } = cx;
     // A conflict names its own commands, and any other doubt refuses them all.
-    if matches!(reason, HoldReason::StateInDoubt { .. }) {
+    if matches!(reason, Hold::StateInDoubt { .. }) {
         return String::new();
     }
     let text = match remedy(cx, id, reason) {
@@ -124,10 +124,10 @@ fn ways_out(cx: GuardContext<'_>, id: &IncidentId, reason: &HoldReason) -> Strin
 }
 
 /// Describes the command that overrules a hold, if there is one.
-fn remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &HoldReason) -> Option<String> {
+fn remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> Option<String> {
     let GuardContext { inputs, now, scenario, .. } = cx;
     match reason {
-        HoldReason::StandbyUnhealthy { .. } if lacks_only_application(cx) => {
+        Hold::StandbyUnhealthy { .. } if lacks_only_application(cx) => {
             let guards = target_guards_with(cx, true, StandbyApplication::Waived);
             match guards.into_iter().find_map(|guard| guard.hold_reason) {
                 // A plain approval would only lead to the page about this hold.
@@ -135,9 +135,7 @@ fn remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &HoldReason) -> Option<
                 None => Some(format!("To fail over all the same: `failoverd approve {id}`")),
             }
         }
-        // A maintenance window is recorded as a pause.
-        HoldReason::Paused { .. } if inputs.ledger.paused.is_none() => None,
-        HoldReason::LagUnknown { .. } => match describe_rejoin(inputs, now, &scenario.service) {
+        Hold::LagUnknown { .. } => match describe_rejoin(inputs, now, &scenario.service) {
             Some(rejoin) => reason.remedy(id).map(|remedy| format!("{rejoin}. {remedy}")),
             None => reason.remedy(id),
         },
@@ -180,27 +178,27 @@ pub(crate) fn decide_and_record(
 ) -> Option<RecordedDecision> {
     let incident = &cx.journal.ledger().incidents[&id];
     let (decision, wake) = decide(cx.inputs(), now, index, scenario, incident);
-    let is_new = incident.decision.as_ref().map(decision_key) != Some(decision_key(&decision));
-    let acts = !matches!(decision, Decision::Hold(_));
+    let is_new = incident.policy_decision.as_ref().map(decision_key) != Some(decision_key(&decision));
+    let acts = !matches!(decision, PolicyDecision::Hold(_));
     let choice = (is_new && acts).then(|| explain_choice(cx.inputs(), now, index, incident)).flatten();
     let outlook = (is_new && acts).then(|| predict_outlook(cx.inputs(), now, scenario, &id));
     let state = &mut cx.decider.scenarios[index];
     state.wake = state.wake.into_iter().chain(wake).min();
-    let entry = Entry::Decided { incident: id.clone(), decision: decision.clone(), choice, outlook };
+    let entry = JournalEntry::Decided { incident: id.clone(), decision: decision.clone(), choice, outlook };
     let is_recorded = !is_new || cx.commit(now, entry);
     is_recorded.then_some(RecordedDecision { incident: id, decision })
 }
 
-/// Notifies operators of a decision, or requests approval. Returns the run's trigger if the decision is to act.
+/// Notifies operators of a decision, or requests approval. Returns the run's purpose if the decision is to act.
 pub(crate) fn announce(
     cx: &mut DecideContext<'_>,
     now: Now,
     index: ScenarioIndex,
     scenario: &ScenarioSettings,
     RecordedDecision { incident: id, decision }: &RecordedDecision,
-) -> Option<Trigger> {
+) -> Option<Purpose> {
     match decision {
-        Decision::Hold(reason) => {
+        PolicyDecision::Hold(reason) => {
             let (inputs, incident) = (cx.inputs(), &cx.journal.ledger().incidents[id]);
             if let Some(end) = reason.restraint_end()
                 && is_only_restrained(GuardContext { inputs, now, scenario, incident: Some(incident) }, index)
@@ -228,13 +226,13 @@ pub(crate) fn announce(
                 notify_once(cx, now, index, id, reason.name(), NoticeKind::Holding, subject);
             }
         }
-        Decision::Alert => {
+        PolicyDecision::Alert => {
             let subject = || format!("{} {}: alert-only, it would act now", scenario.severity, scenario.label());
             notify_once(cx, now, index, id, "alert", NoticeKind::WouldAct, subject);
         }
-        Decision::AskApproval { until } => request_approval(cx, now, index, scenario, id, *until),
-        Decision::Act => {
-            return Some(run_trigger(cx.inputs(), now, index, scenario, &cx.journal.ledger().incidents[id]));
+        PolicyDecision::AskApproval { until } => request_approval(cx, now, index, scenario, id, *until),
+        PolicyDecision::Act => {
+            return Some(run_purpose(cx.inputs(), now, index, scenario, &cx.journal.ledger().incidents[id]));
         }
     }
     None
@@ -247,15 +245,15 @@ fn needs_operator(
     index: ScenarioIndex,
     scenario: &ScenarioSettings,
     id: &IncidentId,
-    reason: &HoldReason,
+    reason: &Hold,
 ) -> bool {
     match reason {
-        HoldReason::Tilt { .. } => false,
-        HoldReason::Inconclusive { .. } => {
+        Hold::Tilt { .. } => false,
+        Hold::Inconclusive { .. } => {
             inputs.notifier.scenario(index).is_unevaluable
                 && startup_grace_guard(inputs.monitor, now).hold_reason.is_none()
         }
-        HoldReason::Paused { .. } | HoldReason::StateInDoubt { .. } => {
+        Hold::Paused { .. } | Hold::Maintenance { .. } | Hold::StateInDoubt { .. } => {
             !inputs.ledger.runs_of(id).any(|run| run.counts() && run.ended.is_some())
         }
         _ => {
@@ -272,26 +270,26 @@ fn needs_operator(
 pub(crate) fn restore_notified_reasons(cx: &mut DecideContext<'_>) {
     for incident in cx.journal.ledger().open_incidents() {
         let Some(index) = cx.decider.scenario_index(&incident.scenario) else { continue };
-        let held = match &incident.decision {
+        let held = match &incident.policy_decision {
             // This one is recorded long before it is notified.
-            Some(Decision::Hold(HoldReason::Inconclusive { .. })) => None,
-            Some(Decision::Hold(reason)) => Some(reason.name()),
+            Some(PolicyDecision::Hold(Hold::Inconclusive { .. })) => None,
+            Some(PolicyDecision::Hold(reason)) => Some(reason.name()),
             _ => None,
         };
-        let would_act = incident.would_act.as_ref().map(|_| decision_key(&Decision::Alert));
+        let would_act = incident.would_act.as_ref().map(|_| decision_key(&PolicyDecision::Alert));
         cx.notifier.scenario_mut(index).reasons.extend(held.into_iter().chain(would_act).map(Cow::Borrowed));
     }
 }
 
-fn run_trigger(
+fn run_purpose(
     inputs: Inputs<'_>,
     now: Now,
     index: ScenarioIndex,
     scenario: &ScenarioSettings,
     incident: &Incident,
-) -> Trigger {
+) -> Purpose {
     match current_authorization(inputs, now, scenario, incident) {
-        Some(authorization) => Trigger::Approved {
+        Some(authorization) => Purpose::Approved {
             by: authorization.by,
             allow_data_loss: authorization.allow_data_loss.map(HumanDuration::get),
             without_quorum: no_quorum_reason(inputs.monitor, inputs.decider, now, index, scenario),
@@ -300,9 +298,9 @@ fn run_trigger(
             || awaits_response(inputs, index, incident))
             && scenario.on_no_answer == OnNoAnswer::Failover =>
         {
-            Trigger::NoAnswer
+            Purpose::NoAnswer
         }
-        _ => Trigger::Automatic,
+        _ => Purpose::Automatic,
     }
 }
 
@@ -324,11 +322,11 @@ fn notify_once(
 }
 
 /// Returns the key that distinguishes a new decision. A changed deadline does not make a decision new.
-fn decision_key(decision: &Decision) -> &'static str {
+fn decision_key(decision: &PolicyDecision) -> &'static str {
     match decision {
-        Decision::Hold(reason) => reason.name(),
-        Decision::Alert => "alert",
-        Decision::AskApproval { .. } => "ask_approval",
-        Decision::Act => "act",
+        PolicyDecision::Hold(reason) => reason.name(),
+        PolicyDecision::Alert => "alert",
+        PolicyDecision::AskApproval { .. } => "ask_approval",
+        PolicyDecision::Act => "act",
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::decide::context::DecideContext;
 use crate::journal::writer::nothing_depends_on;
-use crate::model::{DrillVerdict, Entry, HumanDuration, Now, RunId};
+use crate::model::{DrillVerdict, HumanDuration, JournalEntry, Now, RunId};
 use crate::notify::context::Emitter;
 
 /// Records the verdict once the rehearsed part of a drill has finished. Returns true if a record was committed.
@@ -12,7 +12,7 @@ pub(crate) fn record_drill_verdict(cx: &mut DecideContext<'_>, now: Now, id: &Ru
         return false;
     };
     let took = run.recovered_at().map(|at| HumanDuration(at.since(run.started)));
-    cx.commit(now, Entry::DrillJudged { run: id.clone(), verdict, took })
+    cx.commit(now, JournalEntry::DrillJudged { run: id.clone(), verdict, took })
 }
 
 /// Aborts the active drill because a scenario's condition is met. The drill cleans up while the outage is being

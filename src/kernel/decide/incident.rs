@@ -12,14 +12,13 @@ use crate::decide::replication::evidence::record_replication;
 use crate::decide::replication::loss::record_loss;
 use crate::decide::replication::two_primaries::notify_two_primaries;
 use crate::decide::roles::all_active::is_reopened;
-use crate::journal::changes::StateChange;
-use crate::journal::events::Change;
 use crate::journal::queries::{has_active_run, shares_event};
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{
-    Entry, Importance, IncidentId, NoticeKind, Now, ProbeName, Reach, RunResult, ScenarioSettings, Truth,
+    EventChange, Importance, IncidentId, JournalEntry, NoticeKind, Now, ProbeName, Reach, RunResult, ScenarioSettings,
+    Truth,
 };
 use crate::notify::context::Emitter;
 use crate::notify::duties::assign_duties;
@@ -95,7 +94,7 @@ fn open_incident(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, sce
     let id = cx.journal.ledger().next_incident(now.wall);
     join_event(cx.decider, cx.journal.ledger(), now, &id, &scenario.severity, &mut objectives);
     let extent_note = extent.as_ref().map(|extent| format!("; {extent}")).unwrap_or_default();
-    let entry = Entry::IncidentOpened {
+    let entry = JournalEntry::IncidentOpened {
         incident: id.clone(),
         scenario: scenario.name.clone(),
         severity: scenario.severity.clone(),
@@ -151,13 +150,16 @@ fn record_in_event(cx: &mut DecideContext<'_>, now: Now, id: &IncidentId) {
     let incident = &ledger.incidents[id];
     let event = ledger.events.get(incident.event_id());
     let is_second = event.is_none_or(|event| event.newest.is_none()) && shares_event(ledger, incident);
-    let change = Change::Opened { incident: id.clone() };
-    let opened =
-        is_second.then(|| StateChange::of_event(incident.event_id(), change).to_entry(cx.settings.name.as_str()));
+    let change = EventChange::Opened { incident: id.clone() };
+    let opened = is_second.then(|| JournalEntry::EventChanged {
+        by: cx.settings.name.to_string(),
+        event: incident.event_id().clone(),
+        change,
+    });
     let is_alert_acknowledged = ledger.incidents[incident.alert_id()].acknowledged_by.is_some();
     let attended = event.filter(|event| event.responses.is_empty() && is_alert_acknowledged);
     let acknowledged_by = attended.and_then(|event| event.acknowledged_by.clone());
-    let acknowledged = acknowledged_by.map(|by| Entry::IncidentAcknowledged { incident: id.clone(), by });
+    let acknowledged = acknowledged_by.map(|by| JournalEntry::IncidentAcknowledged { incident: id.clone(), by });
     for entry in opened.into_iter().chain(acknowledged) {
         if !cx.commit(now, entry) {
             return;
@@ -174,7 +176,7 @@ pub(crate) fn close_orphans(cx: &mut DecideContext<'_>, now: Now) {
             continue;
         }
         let reason = "its scenario is no longer in the configuration".to_owned();
-        if cx.commit(now, Entry::IncidentClosed { incident: id.clone(), why: reason.clone() }) {
+        if cx.commit(now, JournalEntry::IncidentClosed { incident: id.clone(), why: reason.clone() }) {
             let incident = cx.journal.ledger().incidents.get(&id).cloned();
             cx.notify(now, NoticeKind::IncidentClosed, Importance::Info, incident.as_ref(), format!("{id}: {reason}"));
             close_public(&mut cx.notify_context(), now, &id);
@@ -218,7 +220,7 @@ fn close_with_reason(
         return;
     }
     let incident = incident.clone();
-    if cx.commit(now, Entry::IncidentClosed { incident: incident.id.clone(), why: reason }) {
+    if cx.commit(now, JournalEntry::IncidentClosed { incident: incident.id.clone(), why: reason }) {
         cx.notifier.scenario_mut(index).reasons.clear();
         cx.notifier.set_brief(index, false);
         let subject = match scenario.declared_direction() {
@@ -246,6 +248,7 @@ fn record_extent(cx: &mut DecideContext<'_>, now: Now, scenario: &ScenarioSettin
         Some(recorded) => extent.merge(recorded),
         None => extent,
     };
-    let entry = Entry::ExtentSeen { incident: incident.id.clone(), extent: cx.monitor.with_unclear(extent, now.mono) };
+    let entry =
+        JournalEntry::ExtentSeen { incident: incident.id.clone(), extent: cx.monitor.with_unclear(extent, now.mono) };
     nothing_depends_on(cx.commit(now, entry));
 }

@@ -21,7 +21,7 @@ pub(crate) fn serving_since<'a>(ledger: &'a Ledger, watcher: &ScenarioSettings) 
     let has_moved = |run: &&RunLedger| {
         let is_routed = run.steps_with(EffectKind::Route).any(|index| run.may_have_changed(index));
         let is_drain = run.promotions().any(|index| !run.steps[index].is_finished());
-        let is_away = run.scenario == *watched && !run.is_failback() && run.aborting.is_none();
+        let is_away = run.scenario == *watched && !run.is_failback() && run.abort.is_none();
         is_away && ((is_routed && !is_drain) || (run.is_recovered() && run.moves()))
     };
     ledger.last_failover(watched).or_else(|| ledger.active_run_of(&watcher.service).filter(has_moved))

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::detect::monitor::Monitor;
 use crate::model::{
-    Condition, ExpectedState, Health, HoldReason, Inconclusive, MonoTime, Now, ProbeName, ScenarioSettings, Subject,
-    Truth, Verdict, VoteEvidence,
+    Condition, ExpectedState, Health, Hold, Inconclusive, MonoTime, Now, ProbeName, ScenarioSettings, Subject, Truth,
+    Verdict, VoteEvidence,
 };
 
 impl Monitor {
@@ -123,8 +123,8 @@ impl Monitor {
         (without != Truth::True).then_some((probe, latest_until))
     }
 
-    pub(crate) fn flap_hold(&self, now: Now, scenario: &ScenarioSettings) -> Option<(HoldReason, MonoTime)> {
+    pub(crate) fn flap_hold(&self, now: Now, scenario: &ScenarioSettings) -> Option<(Hold, MonoTime)> {
         let (probe, until) = self.flapping_probe(now.mono, scenario)?;
-        Some((HoldReason::Flapping { probe, until: now.wall_of(until) }, until))
+        Some((Hold::Flapping { probe, until: now.wall_of(until) }, until))
     }
 }

@@ -4,7 +4,7 @@ use crate::detect::detector::Change;
 use crate::detect::monitor::Monitor;
 use crate::detect::voting::quorum::PeerVote;
 use crate::detect::window::Sample;
-use crate::event::{Effect, ReceivedVote};
+use crate::event::{EngineEffect, ReceivedVote};
 use crate::model::{Cause, CauseKind, FailureDomain, Health, MonoTime, Now, Observation, ProbeName, VantageId};
 
 impl Monitor {
@@ -153,22 +153,22 @@ impl Monitor {
     }
 
     /// A window probe cannot be attempted or sped up, so requests for it go to its sources instead.
-    pub(crate) fn redirect_window_effects(&mut self, effects: Vec<Effect>) -> Vec<Effect> {
+    pub(crate) fn redirect_window_effects(&mut self, effects: Vec<EngineEffect>) -> Vec<EngineEffect> {
         if self.windows.is_empty() {
             return effects;
         }
         let mut expanded = Vec::with_capacity(effects.len());
         for effect in effects {
             let name = match &effect {
-                Effect::ProbeNow(probe) | Effect::Pace { probe, .. } => Some(probe),
+                EngineEffect::ProbeNow(probe) | EngineEffect::Pace { probe, .. } => Some(probe),
                 _ => None,
             };
             let window_index = name.and_then(|name| self.index.get(name)).copied();
             match window_index.and_then(|window_index| self.detectors[window_index].window.as_mut()) {
                 None => expanded.push(effect),
-                Some(window) if matches!(effect, Effect::ProbeNow(_)) => {
+                Some(window) if matches!(effect, EngineEffect::ProbeNow(_)) => {
                     window.request_evaluation();
-                    expanded.extend(window.sources().iter().cloned().map(Effect::ProbeNow));
+                    expanded.extend(window.sources().iter().cloned().map(EngineEffect::ProbeNow));
                 }
                 Some(_) => {}
             }

@@ -18,7 +18,7 @@ use crate::engine::commands::failback::{fail_back_when_due, fence_returned};
 use crate::engine::dependencies::Scope;
 use crate::engine::probe_down::{report_down_probes, track_down_probes};
 use crate::model::indexes::ScenarioIndex;
-use crate::model::{Decision, HoldReason, Now, ScenarioSettings, Truth};
+use crate::model::{Hold, Now, PolicyDecision, ScenarioSettings, Truth};
 use crate::notify::context::Emitter;
 use crate::notify::due::send_due_notifications;
 use crate::notify::tasks::remind_of_tasks;
@@ -212,7 +212,7 @@ impl Engine {
 /// replication, every observation may matter.
 fn is_settled(scenario: &ScenarioSettings, truth: Truth, decided: Option<&RecordedDecision>) -> bool {
     let has_run = |decided: &RecordedDecision| {
-        matches!(decided.decision(), Decision::Hold(HoldReason::RunActive { .. } | HoldReason::AlreadyRun { .. }))
+        matches!(decided.decision(), PolicyDecision::Hold(Hold::RunActive { .. } | Hold::AlreadyRun { .. }))
     };
     let is_waiting = match truth {
         Truth::False => decided.is_none(),

@@ -35,12 +35,11 @@ use crate::engine::cluster::visibility::Visibility;
 use crate::engine::dependencies::{Dependencies, Scope};
 use crate::event::buffer::Effects;
 use crate::event::permissions::Caller;
-use crate::event::{Command, Effect, Event};
-use crate::journal::changes::audit_entry;
-use crate::journal::cluster::status::{DaemonStatus, JournalFormat};
+use crate::event::{Command, EngineEffect, EngineEvent};
+use crate::journal::cluster::status::DaemonStatus;
 use crate::journal::state::ledger::{IllegalRecord, Ledger};
 use crate::journal::writer::{Journal, nothing_depends_on};
-use crate::model::{Entry, MonoTime, Now, Record, Settings, WallTime};
+use crate::model::{JournalEntry, JournalFormat, JournalRecord, MonoTime, Now, Settings, WallTime};
 use crate::notify::context::{Emitter, NotifyContext};
 use crate::notify::notifier::Notifier;
 use crate::plan::SharedDatabases;
@@ -81,8 +80,8 @@ impl Engine {
     ///
     /// # Errors
     /// Returns [`IllegalRecord`] for the first record that is invalid after those before it.
-    pub fn new(settings: Settings, records: &[Record], now: Now) -> Result<Self, IllegalRecord> {
-        Ok(Self::from_ledger(settings, Ledger::replay(records)?, records.last().map(|record| record.at), now))
+    pub fn from_records(settings: Settings, records: &[JournalRecord], now: Now) -> Result<Self, IllegalRecord> {
+        Ok(Self::from_ledger(settings, Ledger::from_records(records)?, records.last().map(|record| record.at), now))
     }
 
     /// Creates an engine from a replayed ledger. `last` is the time of the journal's last record.
@@ -130,12 +129,12 @@ impl Engine {
 
     /// Returns the first effects of a process: records its start and resumes the runs that a crash left.
     #[must_use]
-    pub fn begin(&mut self, now: Now, version: &str) -> Vec<Effect> {
+    pub fn start(&mut self, now: Now, version: &str) -> Vec<EngineEffect> {
         if self.status.is_follower() {
             self.evaluate_as_follower(now);
             return self.take_effects();
         }
-        nothing_depends_on(self.commit(now, Entry::DaemonStarted { version: version.to_owned() }));
+        nothing_depends_on(self.commit(now, JournalEntry::DaemonStarted { version: version.to_owned() }));
         restore_notified_reasons(&mut self.decide_context());
         reset_edited_roles(&mut self.decide_context(), now);
         recover_runs(&mut self.run_context(), now, "the daemon exited during the call");
@@ -146,7 +145,7 @@ impl Engine {
 
     /// Applies an observation, a vote or a call outcome, and defers the evaluation to the next event. A thousand probes
     /// that fail at once are thus evaluated once.
-    pub fn ingest(&mut self, now: Now, event: Event) {
+    pub fn defer(&mut self, now: Now, event: EngineEvent) {
         let needs_evaluation = self.apply_event(now, event);
         self.is_pending |= needs_evaluation || !self.effects.is_empty();
     }
@@ -158,9 +157,9 @@ impl Engine {
 
     /// Handles an event and returns the effects to execute, in order.
     #[must_use]
-    pub fn handle(&mut self, now: Now, event: Event) -> Vec<Effect> {
-        if matches!(event, Event::QueuedCommand { .. }) {
-            self.ingest(now, event);
+    pub fn process(&mut self, now: Now, event: EngineEvent) -> Vec<EngineEffect> {
+        if matches!(event, EngineEvent::QueuedCommand { .. }) {
+            self.defer(now, event);
         } else if self.apply_event(now, event) | std::mem::take(&mut self.is_pending) {
             self.reconcile(now);
         }
@@ -168,16 +167,16 @@ impl Engine {
     }
 
     /// Applies an event. Returns true if an evaluation is needed.
-    fn apply_event(&mut self, now: Now, event: Event) -> bool {
+    fn apply_event(&mut self, now: Now, event: EngineEvent) -> bool {
         let sets_dirty_itself = matches!(
             event,
-            Event::Observed { .. }
-                | Event::PeerVote { .. }
-                | Event::Ballot { .. }
-                | Event::Tick
-                | Event::Outcome { .. }
+            EngineEvent::Observed { .. }
+                | EngineEvent::PeerVote { .. }
+                | EngineEvent::Ballot { .. }
+                | EngineEvent::Tick
+                | EngineEvent::Outcome { .. }
         );
-        let is_queued = matches!(event, Event::QueuedCommand { .. });
+        let is_queued = matches!(event, EngineEvent::QueuedCommand { .. });
         if !sets_dirty_itself {
             self.dirty = Scope::All;
         }
@@ -190,86 +189,88 @@ impl Engine {
         }
         self.monitor.invalidate_extents();
         match event {
-            Event::Observed { probe, started, observation } => self.on_observation(now, &probe, started, observation),
-            Event::PeerVote { vantage, domain, probe, health, seen, first_bad, degraded, cause } => {
+            EngineEvent::Observed { probe, started, observation } => {
+                self.on_observation(now, &probe, started, observation)
+            }
+            EngineEvent::PeerVote { vantage, domain, probe, health, seen, first_bad, degraded, cause } => {
                 // A fast clock on the peer must not produce a vote that never expires.
                 let seen = seen.min(now.mono);
                 self.on_peer_vote(&probe, PeerVote { vantage, domain, health, seen, first_bad, degraded, cause })
             }
-            Event::Ballot { vantage, domain, votes } => self.on_ballot(now, vantage, &domain, votes),
-            Event::Tick => {
+            EngineEvent::Ballot { vantage, domain, votes } => self.on_ballot(now, vantage, &domain, votes),
+            EngineEvent::Tick => {
                 self.mark_affected(self.wake.is_some_and(|wake| wake <= now.mono));
                 true
             }
-            Event::Outcome { call, outcome } => {
-                on_outcome(&mut self.run_context(), now, call, outcome);
+            EngineEvent::Outcome { call, outcome, blocker } => {
+                on_outcome(&mut self.run_context(), now, call, outcome, blocker);
                 true
             }
-            Event::Command { by, role, command: Command::LeadWithoutCluster } if self.status.is_follower() => {
+            EngineEvent::Command { by, role, command: Command::LeadWithoutCluster } if self.status.is_follower() => {
                 let reply = authorize_standalone(&mut self.run_context(), now, Caller { by: &by, role });
-                self.effects.push(Effect::Reply(reply));
+                self.effects.push(EngineEffect::Reply(reply));
                 false
             }
-            Event::LeadsApart { by } => {
+            EngineEvent::LeadsApart { by } => {
                 self.lead_standalone(now, by);
                 true
             }
-            Event::Command { .. } | Event::QueuedCommand { .. } if self.status.is_follower() => {
+            EngineEvent::Command { .. } | EngineEvent::QueuedCommand { .. } if self.status.is_follower() => {
                 let refusal = not_leading(&self.settings, &self.status);
-                self.effects.push(Effect::Reply(Err(refusal)));
+                self.effects.push(EngineEffect::Reply(Err(refusal)));
                 false
             }
-            Event::Command { by, role, command } => {
+            EngineEvent::Command { by, role, command } => {
                 let reply = self.handle_command(now, Caller { by: &by, role }, command);
                 self.reconcile(now);
-                self.effects.push(Effect::Reply(reply));
+                self.effects.push(EngineEffect::Reply(reply));
                 false
             }
-            Event::QueuedCommand { by, role, command } => {
+            EngineEvent::QueuedCommand { by, role, command } => {
                 let reply = self.handle_queued_command(now, Caller { by: &by, role }, command);
-                self.effects.push(Effect::Reply(reply));
+                self.effects.push(EngineEffect::Reply(reply));
                 true
             }
-            Event::Stalled { by } => {
+            EngineEvent::Stalled { by } => {
                 self.tilt(now, by);
                 true
             }
-            Event::Reload(settings) => {
+            EngineEvent::Reload(settings) => {
                 self.reload(*settings);
                 reset_edited_roles(&mut self.decide_context(), now);
                 true
             }
-            Event::Refused { by, what } => {
+            EngineEvent::Refused { by, what } => {
                 let result = "refused: not permitted".to_owned();
-                nothing_depends_on(self.commit(now, audit_entry(by, what, result)));
+                nothing_depends_on(self.commit(now, JournalEntry::Command { by, command: what, result }));
                 false
             }
-            Event::Ending => {
+            EngineEvent::Ending => {
                 self.status.begin_shutdown();
                 true
             }
-            Event::Leads { term } => {
+            EngineEvent::Leads { term } => {
                 self.become_leader(now, term);
                 reset_edited_roles(&mut self.decide_context(), now);
                 true
             }
-            Event::Follows { leader } => {
+            EngineEvent::Follows { leader } => {
                 self.status.set_leader(leader);
                 false
             }
-            Event::Replicated { records, within } => {
+            EngineEvent::Replicated { records, within } => {
                 replicate(&mut self.run_context(), now, &records, within);
                 true
             }
-            Event::StoreReached { trouble: error } => {
+            EngineEvent::StoreReached { trouble: error } => {
                 on_store_status(&mut self.run_context(), now, error);
                 false
             }
-            Event::JournalReadable { format } => {
+            EngineEvent::JournalReadable { format } => {
                 self.status.set_readable_format(JournalFormat::readable_by(format));
                 true
             }
-            Event::StateInDoubt { what } => {
+            EngineEvent::StateInDoubt { what } => {
                 self.status.set_doubt(&mut self.effects, now, what);
                 true
             }
@@ -288,7 +289,7 @@ impl Engine {
         self.scenario_evaluations
     }
 
-    /// Returns the latest time at which [`Event::Tick`] is needed.
+    /// Returns the latest time at which [`EngineEvent::Tick`] is needed.
     pub fn next_wake(&self) -> Option<MonoTime> {
         self.wake
     }

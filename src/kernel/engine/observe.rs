@@ -7,7 +7,7 @@ use crate::detect::voting::quorum::PeerVote;
 use crate::detect::window::Sample;
 use crate::engine::Engine;
 use crate::engine::hanging_commits::track_hanging_commits;
-use crate::event::{Effect, ReceivedVote};
+use crate::event::{EngineEffect, ReceivedVote};
 use crate::model::{
     FailureDomain, Health, HumanDuration, Importance, MonoTime, NoticeKind, Now, Observation, ProbeName, VantageId,
 };
@@ -50,7 +50,7 @@ impl Engine {
             let probe = &self.settings.probes[index].name;
             if is_in_doubt && health == Health::Down && !self.settings.anchors.contains(probe) {
                 // This daemon may be isolated. Fresh anchor results must arrive before the verdict.
-                let anchors = self.settings.anchors.iter().cloned().map(Effect::ProbeNow);
+                let anchors = self.settings.anchors.iter().cloned().map(EngineEffect::ProbeNow);
                 self.effects.extend(anchors);
             }
         }
@@ -113,12 +113,13 @@ impl Engine {
     }
 
     /// Drains the effect queue.
-    pub(crate) fn take_effects(&mut self) -> Vec<Effect> {
+    pub(crate) fn take_effects(&mut self) -> Vec<EngineEffect> {
         let mut effects = self.effects.take();
         if effects.len() > 1 {
             // Runs that start together request the same anchors.
             let mut requested = HashSet::new();
-            effects.retain(|effect| !matches!(effect, Effect::ProbeNow(probe) if !requested.insert(probe.clone())));
+            effects
+                .retain(|effect| !matches!(effect, EngineEffect::ProbeNow(probe) if !requested.insert(probe.clone())));
         }
         self.monitor.redirect_window_effects(effects)
     }

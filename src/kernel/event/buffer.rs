@@ -1,26 +1,26 @@
 //! The queue of effects that handling an event produces.
 
-use crate::event::Effect;
-use crate::model::{Notice, Record};
+use crate::event::EngineEffect;
+use crate::model::{JournalRecord, Notice};
 
 /// The pending effects, in the order in which the caller must execute them.
 #[derive(Debug, Default)]
-pub(crate) struct Effects(Vec<Effect>);
+pub(crate) struct Effects(Vec<EngineEffect>);
 
 impl Effects {
-    pub(crate) fn push(&mut self, effect: Effect) {
+    pub(crate) fn push(&mut self, effect: EngineEffect) {
         self.0.push(effect);
     }
 
     pub(crate) fn notify(&mut self, notice: Notice) {
-        self.push(Effect::Notify(notice));
+        self.push(EngineEffect::Notify(notice));
     }
 
     /// Queues a record for the journal. Consecutive records share one fsync.
-    pub(crate) fn append_record(&mut self, record: Record) {
+    pub(crate) fn append_record(&mut self, record: JournalRecord) {
         match self.0.last_mut() {
-            Some(Effect::Journal(records)) => records.push(record),
-            _ => self.push(Effect::Journal(vec![record])),
+            Some(EngineEffect::Journal(records)) => records.push(record),
+            _ => self.push(EngineEffect::Journal(vec![record])),
         }
     }
 
@@ -32,13 +32,13 @@ impl Effects {
         self.0.clear();
     }
 
-    pub(crate) fn take(&mut self) -> Vec<Effect> {
+    pub(crate) fn take(&mut self) -> Vec<EngineEffect> {
         std::mem::take(&mut self.0)
     }
 }
 
-impl Extend<Effect> for Effects {
-    fn extend<I: IntoIterator<Item = Effect>>(&mut self, effects: I) {
+impl Extend<EngineEffect> for Effects {
+    fn extend<I: IntoIterator<Item = EngineEffect>>(&mut self, effects: I) {
         self.0.extend(effects);
     }
 }

@@ -3,16 +3,17 @@
 use serde::{Deserialize, Serialize};
 
 use super::reply::{Answer, Refusal};
-use crate::model::{CallId, Notice, ProbeName, Record, StepCall, StepDownReason, VantageId};
+use crate::model::{CallId, JournalRecord, Notice, ProbeName, StepCall, StepDownReason, VantageId};
 
 /// Work for the engine's caller, to be done in order. An external change or a notification must not start until the
-/// preceding effects are done; [`Effect::Journal`] is done when the records are on disk (S2). Read-only effects may
+/// preceding effects are done; [`EngineEffect::Journal`] is done when the records are on disk (S2). Read-only effects may
 /// start earlier.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Effect {
+#[non_exhaustive]
+pub enum EngineEffect {
     /// Make these records durable. If that fails, stop acting and exit.
-    Journal(Vec<Record>),
+    Journal(Vec<JournalRecord>),
     /// Execute a phase of a step and report its outcome.
     Call(Box<StepCall>),
     /// The outcome of a call is no longer needed. Never sent for an `Apply`.

@@ -7,14 +7,15 @@ use serde::{Deserialize, Serialize};
 use super::command::Command;
 use crate::model::access::Role;
 use crate::model::{
-    CallId, CallOutcome, Cause, FailureDomain, Health, MonoTime, Observation, ProbeName, Record, Settings, Term,
-    VantageId,
+    Blocker, CallId, CallOutcome, Cause, FailureDomain, Health, JournalRecord, MonoTime, Observation, ProbeName,
+    Settings, Term, VantageId,
 };
 
 /// An input to the engine.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Event {
+#[non_exhaustive]
+pub enum EngineEvent {
     /// A local probe finished an attempt.
     Observed {
         /// The probe.
@@ -61,8 +62,11 @@ pub enum Event {
         call: CallId,
         /// The call's outcome.
         outcome: CallOutcome,
+        /// What the call has found in its way.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        blocker: Option<Blocker>,
     },
-    /// An operator issued a command. The reply is among the effects of the same `handle` call.
+    /// An operator issued a command. The reply is among the effects of the same `process` call.
     Command {
         /// The operator.
         by: String,
@@ -73,7 +77,7 @@ pub enum Event {
         command: Command,
     },
     /// One of a series of commands, such as one for each service of a region. It is recorded and answered like
-    /// [`Event::Command`], but its consequences wait for the next evaluation, so that the series shares a few of them.
+    /// [`EngineEvent::Command`], but its consequences wait for the next evaluation, so that the series shares a few of them.
     QueuedCommand {
         /// The operator.
         by: String,
@@ -106,7 +110,7 @@ pub enum Event {
         term: Term,
     },
     /// Cluster only: another member leads, or no leader is known. A leader ignores this event; leadership ends with
-    /// [`crate::Engine::step_down`].
+    /// [`crate::Engine::resign`].
     Follows {
         /// The leader, if known.
         leader: Option<VantageId>,
@@ -114,7 +118,7 @@ pub enum Event {
     /// Records that the leader wrote.
     Replicated {
         /// The records in order, starting with the next expected one.
-        records: Vec<Record>,
+        records: Vec<JournalRecord>,
         /// An upper bound on the records' age that does not depend on wall clocks; `None` if unknown.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         within: Option<Duration>,

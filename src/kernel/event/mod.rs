@@ -8,8 +8,8 @@ pub mod permissions;
 mod reply;
 
 pub use command::Command;
-pub use effect::Effect;
-pub use input::{Event, ReceivedVote};
+pub use effect::EngineEffect;
+pub use input::{EngineEvent, ReceivedVote};
 pub use reply::{Answer, Refusal};
 pub(crate) use reply::{RefusalCode, refuse};
 

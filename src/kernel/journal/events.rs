@@ -6,40 +6,13 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::model::{IncidentId, RunId, ServiceName, Severity, WallTime};
+use crate::model::{EventChange, IncidentId, RunId, ServiceName, Severity, WallTime};
 
 /// The failover of an event is in progress until none of its runs has been active for this long.
 pub(crate) const MAX_IDLE: Duration = Duration::from_secs(600);
 
 /// Maximum number of responses retained for one event.
 const MAX_RESPONSES: usize = 100;
-
-/// A change of an event.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct EventChange {
-    /// The event's first incident.
-    pub(crate) event: IncidentId,
-    pub(crate) change: Change,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Change {
-    /// A second service went down.
-    Opened {
-        incident: IncidentId,
-    },
-    /// The event's approval request was sent to the receivers of this incident.
-    Asked {
-        incident: IncidentId,
-        severity: Severity,
-    },
-    Acknowledged,
-    Answered {
-        approved: bool,
-        services: usize,
-    },
-}
 
 /// An approval or a denial of a regional event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -82,15 +55,15 @@ pub(crate) struct EventLedger {
 
 impl EventLedger {
     /// Applies the change in record `seq`. `running` holds the event's active runs, which may predate its first change.
-    pub(crate) fn apply(&mut self, seq: u64, at: WallTime, by: &str, change: Change, running: Vec<RunId>) {
+    pub(crate) fn apply(&mut self, seq: u64, at: WallTime, by: &str, change: EventChange, running: Vec<RunId>) {
         running.into_iter().for_each(|run| self.start_run(at, run));
         match change {
-            Change::Opened { incident } => self.newest = Some(incident),
-            Change::Asked { incident, severity } => {
+            EventChange::Opened { incident } => self.newest = Some(incident),
+            EventChange::Asked { incident, severity } => {
                 self.announcements.insert(severity, Announcement { at, seq, incident });
             }
-            Change::Acknowledged => self.acknowledged_by = Some(by.to_owned()),
-            Change::Answered { approved, services } => {
+            EventChange::Acknowledged => self.acknowledged_by = Some(by.to_owned()),
+            EventChange::Answered { approved, services } => {
                 if self.responses.len() >= MAX_RESPONSES {
                     self.responses.remove(0);
                 }

@@ -4,14 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{MAX_MAINTENANCE, MaintenanceScope, MaintenanceWindow, PlannedMaintenance, WallTime};
 
-/// A change of the windows.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum MaintenanceChange {
-    Started(MaintenanceWindow),
-    Ended(MaintenanceScope),
-}
-
 /// The durable part of maintenance.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MaintenanceLog {
@@ -32,21 +24,26 @@ impl MaintenanceLog {
         self.revision
     }
 
-    pub(crate) fn apply(&mut self, at: WallTime, change: MaintenanceChange) {
+    /// Starts a window. It replaces one of the same scope.
+    pub(crate) fn start(&mut self, at: WallTime, window: MaintenanceWindow) {
+        self.begin_change(at);
+        self.started.retain(|other| other.scope != window.scope);
+        self.started.push(window);
+    }
+
+    /// Ends the windows within a scope.
+    pub(crate) fn end(&mut self, at: WallTime, scope: MaintenanceScope) {
+        self.begin_change(at);
+        self.started.retain(|window| !window.scope.is_within(&scope));
+        self.ended.retain(|(other, _)| *other != scope);
+        self.ended.push((scope, at));
+    }
+
+    /// Counts a change, and forgets what has expired.
+    fn begin_change(&mut self, at: WallTime) {
         self.revision += 1;
         self.started.retain(|window| at < window.end);
         self.ended.retain(|(_, ended)| at.since(*ended) < MAX_MAINTENANCE.get());
-        match change {
-            MaintenanceChange::Started(window) => {
-                self.started.retain(|other| other.scope != window.scope);
-                self.started.push(window);
-            }
-            MaintenanceChange::Ended(scope) => {
-                self.started.retain(|window| !window.scope.is_within(&scope));
-                self.ended.retain(|(other, _)| *other != scope);
-                self.ended.push((scope, at));
-            }
-        }
     }
 
     /// Returns the windows that are open at `now`.

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::journal::state::error::RecordError;
 use crate::model::access::display_name;
-use crate::model::{Duty, DutyFrom, DutyName, Entry, HumanDuration, Stage, WallTime};
+use crate::model::{Duty, DutyFrom, DutyName, HumanDuration, JournalEntry, Stage, WallTime};
 
 /// The notifications sent for an incident, and the operators' responses and actions.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -53,43 +53,43 @@ impl NotificationState {
     ///
     /// # Errors
     /// Fails, without changing anything, if the record is invalid in the current state.
-    pub(crate) fn apply(&mut self, at: WallTime, entry: &Entry) -> Result<Option<String>, RecordError> {
+    pub(crate) fn apply(&mut self, at: WallTime, entry: &JournalEntry) -> Result<Option<String>, RecordError> {
         Ok(Some(match entry {
-            Entry::IncidentAcknowledged { by, .. } | Entry::ApprovalAnswered { by, .. } => {
+            JournalEntry::IncidentAcknowledged { by, .. } | JournalEntry::ApprovalAnswered { by, .. } => {
                 self.answered.get_or_insert_with(|| (at, display_name(by).to_owned()));
                 return Ok(None);
             }
-            Entry::Escalated { after, to, .. } => {
+            JournalEntry::Escalated { after, to, .. } => {
                 if self.rungs.contains(after) {
                     return Err(RecordError::AlreadyEscalated(*after));
                 }
                 self.rungs.push(*after);
                 format!("escalated to {to}")
             }
-            Entry::Unanswered { within, .. } => {
+            JournalEntry::Unanswered { within, .. } => {
                 self.unanswered = true;
                 format!("not acknowledged within {within}")
             }
-            Entry::StatusUpdated { told: Some(stage), .. } => {
+            JournalEntry::CustomersNotified { stage, .. } => {
                 self.public = Some((at, *stage));
                 format!("customers notified: {}", stage.name())
             }
-            Entry::StatusUpdated { after, .. } => {
+            JournalEntry::StatusUpdated { after, .. } => {
                 self.updates += 1;
                 self.updated = *after;
                 format!("status update {}", self.updates)
             }
-            Entry::DutiesTaken { duties, .. } => {
+            JournalEntry::DutiesTaken { duties, .. } => {
                 let open = |duty: &Duty| DutyLedger { duty: duty.clone(), reminded: None, done: None };
                 self.duties = duties.iter().map(open).collect();
                 let names: Vec<&str> = duties.iter().map(|duty| duty.name.as_str()).collect();
                 format!("follow-ups: {}", names.join(", "))
             }
-            Entry::DutyReminded { duty, .. } => {
+            JournalEntry::DutyReminded { duty, .. } => {
                 self.open_duty(duty)?.reminded = Some(at);
                 format!("follow-up {duty}: reminder sent")
             }
-            Entry::DutyDone { duty, by, note, .. } => {
+            JournalEntry::DutyDone { duty, by, note, .. } => {
                 self.open_duty(duty)?.done = Some((at, by.clone()));
                 let note = note.as_ref().map(|note| format!(": {note}")).unwrap_or_default();
                 format!("follow-up {duty} done by {by}{note}")
@@ -105,6 +105,9 @@ impl NotificationState {
 }
 
 /// True if this entry is allowed after its incident has closed.
-pub(crate) fn is_allowed_after_close(entry: &Entry) -> bool {
-    matches!(entry, Entry::DutyReminded { .. } | Entry::DutyDone { .. } | Entry::IncidentGraded { .. })
+pub(crate) fn is_allowed_after_close(entry: &JournalEntry) -> bool {
+    matches!(
+        entry,
+        JournalEntry::DutyReminded { .. } | JournalEntry::DutyDone { .. } | JournalEntry::IncidentGraded { .. }
+    )
 }

@@ -7,7 +7,7 @@ use crate::journal::lookup::Group;
 use crate::journal::state::incident::{ApprovalRequest, Incident};
 use crate::journal::state::ledger::Ledger;
 use crate::journal::times::MonotonicTimes;
-use crate::model::{Decision, EventName, HoldReason, IncidentId, Now, RunId, Settings};
+use crate::model::{EventName, Hold, IncidentId, Now, PolicyDecision, RunId, Settings};
 
 /// Returns the age of an open incident, unaffected by wall-clock jumps.
 pub(crate) fn incident_age(times: &MonotonicTimes, now: Now, incident: &Incident) -> Duration {
@@ -35,7 +35,7 @@ pub(crate) fn is_paused(ledger: &Ledger, run: &RunId) -> bool {
 
 /// True if another scenario's incident explains this one, and is handled in its place.
 pub(crate) fn is_explained(incident: &Incident) -> bool {
-    matches!(incident.decision, Some(Decision::Hold(HoldReason::ExplainedBy { .. })))
+    matches!(incident.policy_decision, Some(PolicyDecision::Hold(Hold::ExplainedBy { .. })))
 }
 
 /// True if the incident's event has an open incident of another service.

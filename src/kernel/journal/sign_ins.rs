@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::WallTime;
 use crate::model::access::{Credential, is_same_person, user_name};
-use crate::model::token::{Token, TokenChange};
 
 /// Maximum number of names retained for each user of an identity provider.
 const MAX_NAMES: usize = 16;
@@ -40,19 +39,10 @@ impl SignIns {
         }
     }
 
-    /// Applies a change to the sign-ins or to `tokens`.
-    pub(crate) fn apply(&mut self, tokens: &mut BTreeMap<String, Token>, at: WallTime, change: TokenChange) {
-        match change {
-            TokenChange::Created(token) => {
-                tokens.retain(|_, existing| at < existing.expires);
-                tokens.insert(token.name.clone(), token);
-            }
-            TokenChange::Revoked(name) => drop(tokens.remove(&name)),
-            TokenChange::SignedOut { session, until } => {
-                self.signed_out.retain(|_, until| at <= *until);
-                self.signed_out.insert(session, until);
-            }
-        }
+    /// Ends a session that would have expired at `until`.
+    pub(crate) fn sign_out(&mut self, at: WallTime, session: String, until: WallTime) {
+        self.signed_out.retain(|_, until| at <= *until);
+        self.signed_out.insert(session, until);
     }
 
     /// Returns true if both identities may belong to one person, also under a name that this person had earlier.

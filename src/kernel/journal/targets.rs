@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::journal::state::run::RunLedger;
-use crate::model::{Assignment, Assignments, Entry, Plan, PlanName, RoleServer, RunId, Step, StepEnd, TargetRole};
+use crate::model::{
+    Assignment, Assignments, JournalEntry, Plan, PlanName, RoleServer, RunId, Step, StepEnd, TargetRole,
+};
 use crate::plan::moves::gates;
 
 /// A role that a run has given to a server.
@@ -38,11 +40,13 @@ impl TargetRoles {
     }
 
     /// Follows a record that has been applied to its run.
-    pub(crate) fn apply(&mut self, run: &RunLedger, entry: &Entry) {
-        if !matches!(entry, Entry::StepEnded { .. } | Entry::RunEnded { .. }) || assigned(&run.plan).next().is_none() {
+    pub(crate) fn apply(&mut self, run: &RunLedger, entry: &JournalEntry) {
+        if !matches!(entry, JournalEntry::StepEnded { .. } | JournalEntry::RunEnded { .. })
+            || assigned(&run.plan).next().is_none()
+        {
             return;
         }
-        if let Entry::StepEnded { step, end: StepEnd::Done { .. }, .. } = entry {
+        if let JournalEntry::StepEnded { step, end: StepEnd::Done { .. }, .. } = entry {
             for assign in run.plan.step(step).into_iter().flat_map(|step| &step.terms.roles.assigns) {
                 let Some(server) = run.resolved_assignment(assign) else { continue };
                 let settled = self.0.remove(&assign.role).and_then(|earlier| earlier.settled);

@@ -14,7 +14,7 @@ use crate::journal::failover_window::{FailoverGroup, FailoverWindow};
 use crate::journal::state::index::MAX_RECENT_RUNS;
 use crate::journal::state::ledger::Ledger;
 use crate::model::access::user_name;
-use crate::model::{Entry, IncidentId, MonoTime, Now, RunId, ServiceName, StepName, WallTime, Work};
+use crate::model::{IncidentId, JournalEntry, MonoTime, Now, RunId, ServiceName, StepName, WallTime, Work};
 
 /// An event's age at a monotonic instant.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -146,9 +146,9 @@ impl MonotonicTimes {
     }
 
     /// Updates the marks for a record that this process has just applied to the ledger.
-    pub(crate) fn record(&mut self, now: Now, entry: &Entry, ledger: &Ledger) {
+    pub(crate) fn record(&mut self, now: Now, entry: &JournalEntry, ledger: &Ledger) {
         match entry {
-            Entry::RunStarted { run, .. } => {
+            JournalEntry::RunStarted { run, .. } => {
                 let mark = Mark::new(now, now.wall);
                 self.record_start(run, mark);
                 self.record_waits(now.mono, run, ledger);
@@ -157,22 +157,22 @@ impl MonotonicTimes {
                 }
             }
             // The run may no longer count as a failover.
-            Entry::RunAborting { .. } => *self.failovers.get_mut() = None,
-            Entry::StepEnded { run, .. } => self.record_waits(now.mono, run, ledger),
-            Entry::RunEnded { run, .. } => {
+            JournalEntry::RunAborting { .. } => *self.failovers.get_mut() = None,
+            JournalEntry::StepEnded { run, .. } => self.record_waits(now.mono, run, ledger),
+            JournalEntry::RunEnded { run, .. } => {
                 self.waits.remove(run);
                 if let Some(ended) = ledger.runs.get(run) {
                     self.record_end(&ended.service, run, ended.is_failover(), Mark::new(now, now.wall));
                 }
             }
-            Entry::IncidentOpened { incident, outage_start, .. } => {
+            JournalEntry::IncidentOpened { incident, outage_start, .. } => {
                 self.outages.insert(incident.clone(), Mark::new(now, *outage_start));
             }
-            Entry::ApprovalAnswered { incident, by, .. } => {
+            JournalEntry::ApprovalAnswered { incident, by, .. } => {
                 let by_approver = self.responses.entry(incident.clone()).or_default();
                 by_approver.insert(user_name(by).to_owned(), Mark::new(now, now.wall));
             }
-            Entry::IncidentClosed { incident, .. } => {
+            JournalEntry::IncidentClosed { incident, .. } => {
                 self.outages.remove(incident);
                 self.responses.remove(incident);
             }

@@ -3,11 +3,13 @@
 use crate::event::buffer::Effects;
 use crate::event::{Refusal, RefusalCode, refuse};
 use crate::journal::cluster::status::DaemonStatus;
+use crate::journal::encoding::new_record;
+use crate::journal::legacy;
 use crate::journal::state::ledger::{IllegalRecord, Ledger};
 use crate::journal::state::run::RunLedger;
 use crate::journal::times::MonotonicTimes;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Entry, Now, Record, RunId};
+use crate::model::{JournalEntry, JournalRecord, Now, RunId};
 
 /// The origin of the records that are being committed. It decides what an illegal record leads to.
 #[derive(Debug)]
@@ -69,7 +71,13 @@ impl Journal {
     /// Applies an entry to the ledger and queues it for the store. Returns `false` if the entry is illegal: whatever
     /// depends on the record must not happen. See [`Origin`] for how that is reported.
     #[must_use]
-    pub(crate) fn commit(&mut self, status: &mut DaemonStatus, effects: &mut Effects, now: Now, entry: Entry) -> bool {
+    pub(crate) fn commit(
+        &mut self,
+        status: &mut DaemonStatus,
+        effects: &mut Effects,
+        now: Now,
+        entry: JournalEntry,
+    ) -> bool {
         if status.is_follower() {
             // Only the leader writes. The caller did not check for leadership first.
             return false;
@@ -90,7 +98,7 @@ impl Journal {
         status: &mut DaemonStatus,
         effects: &mut Effects,
         now: Now,
-        entry: Entry,
+        entry: JournalEntry,
     ) -> Result<(), Refusal> {
         if status.is_follower() {
             return Err(refuse(RefusalCode::NotLeading, "this member is not the leader"));
@@ -104,16 +112,19 @@ impl Journal {
         }
     }
 
-    fn append(&mut self, effects: &mut Effects, now: Now, entry: Entry) -> Result<(), IllegalRecord> {
-        let record = Record { seq: self.ledger.seq + 1, at: now.wall, entry };
-        self.apply(now, &record)?;
-        effects.append_record(record);
+    fn append(&mut self, effects: &mut Effects, now: Now, entry: JournalEntry) -> Result<(), IllegalRecord> {
+        for entry in legacy::abort::entries_before(&self.ledger, &entry).into_iter().chain([entry]) {
+            let seq = self.ledger.seq + 1;
+            let record = new_record(seq, now.wall, entry).map_err(|error| IllegalRecord::unreadable(seq, &error))?;
+            self.apply(now, &record)?;
+            effects.append_record(record);
+        }
         Ok(())
     }
 
     /// Applies a record without queueing it. `now` is the current time on the clock of the record's writer.
-    pub(crate) fn apply(&mut self, now: Now, record: &Record) -> Result<(), IllegalRecord> {
-        self.ledger.apply(record)?;
+    pub(crate) fn apply(&mut self, now: Now, record: &JournalRecord) -> Result<(), IllegalRecord> {
+        self.ledger.apply_record(record)?;
         self.times.record(now, &record.entry, &self.ledger);
         Ok(())
     }

@@ -98,6 +98,11 @@ pub fn is_program(identity: &str) -> bool {
     Credential::of(identity).is_program
 }
 
+/// Returns true if the identity is that of a signal, whose sender is not known: `signal SIGUSR1`.
+pub(crate) fn is_signal(identity: &str) -> bool {
+    identity.starts_with("signal ")
+}
+
 /// Returns the name of the token in an identity: `ci` for `ann (token ci, uid 1000)`.
 pub fn token_name(identity: &str) -> Option<&str> {
     identity.split_once(" (")?.1.strip_prefix("token ")?.split([',', ')']).next()

@@ -218,12 +218,6 @@ impl Epoch {
     pub fn next(self) -> Self {
         Self(self.0 + 1)
     }
-
-    /// Returns the epoch for which a target refused a call. Every provider words that refusal alike.
-    pub(crate) fn from_refusal(reason: &str) -> Option<Self> {
-        let (number, _) = reason.split_once("fenced by epoch ")?.1.split_once(':')?;
-        number.parse().ok().map(Self)
-    }
 }
 
 impl fmt::Display for Epoch {

@@ -5,13 +5,16 @@
 
 pub mod access;
 pub mod detection;
+mod entry;
 pub mod execution;
 #[cfg(test)]
 pub(crate) mod fixtures;
 pub mod ids;
 pub(crate) mod indexes;
+mod journal_format;
 pub mod membership;
 pub mod record;
+mod released_view;
 pub mod response;
 pub mod sabotage;
 pub(crate) mod serde_helpers;
@@ -31,6 +34,7 @@ pub use detection::health::{Cause, CauseKind, Health, Meaning, Observation};
 pub use detection::sample_run::SampleRun;
 pub use detection::vote::{Inconclusive, ReplicationEvidence, Verdict, Vote, VoteEvidence};
 pub use detection::window::{BurnRate, LatencyLimit, WindowSettings};
+pub use entry::JournalEntry;
 pub use execution::drill::{DrillSettings, DrillTerms, DrillVerdict, Drills};
 pub use execution::guard::{Gate, GuardStop, StopReason};
 pub use execution::parameter::{Arguments, BindError, InvalidValue, Parameter, ParameterKind};
@@ -40,18 +44,24 @@ pub use execution::readiness::{
     StepReadiness,
 };
 pub use execution::reference::Reference;
+pub use execution::result::{RunResult, StepEnd};
 pub use execution::schedule::{BlackoutWindow, Schedule};
 pub use execution::sizing::{SizeChange, Sizing};
-pub use execution::step::{Applied, CallOutcome, Observed, Outputs, Phase, StepCall, Urgency, Verified};
+pub use execution::step::{Applied, Blocker, CallOutcome, Observed, Outputs, Phase, StepCall, Urgency, Verified};
 pub use execution::target::{Assignment, Assignments, RoleServer, StepRoles};
 pub use execution::terms::{DrillPart, RunKind, StepEndKind, StepGuard, Terms};
 pub use execution::touch::{ResourceKind, Touch, UNRESOLVED};
 pub use ids::*;
+#[doc(hidden)]
+pub use journal_format::JournalFormat;
 pub use membership::{Membership, StepDownReason};
-pub use record::{Entry, Record, RunResult, StepEnd};
+pub use record::JournalRecord;
+pub use response::abort::{Abort, AbortCause};
 pub use response::alert::{Alert, AlertCause, AlertKey, AlertLabels, AlertStatus};
 pub use response::declaration::Declaration;
+pub use response::event_change::EventChange;
 pub use response::grade::Grade;
+pub use response::hold::{Hold, PolicyDecision, RequestReason};
 pub use response::hold_reason::HoldReason;
 pub use response::loss::{Divergence, PredictedLoss, Writes};
 pub use response::maintenance::{
@@ -60,10 +70,11 @@ pub use response::maintenance::{
 pub use response::notice::{ApprovalScope, Audience, Importance, Notice, NoticeKind, Situation, Stage};
 pub use response::objectives::{Objectives, Outlook};
 pub use response::policy::{Decision, LossShown, Mode, OnNoAnswer, OnSilentWitnesses, Severity};
+pub use response::purpose::{Purpose, Requester};
 pub use response::roles::{Placement, RegionPair, SwitchoverSchedule};
+pub use response::service_roles::{PendingResize, ServiceRoles};
 pub use response::severity::{Duty, DutyFrom, EscalateUntil, EscalationLevel, SeveritySettings};
 pub use response::slo::{ServiceSettings, Slo, SloError, SloTarget};
-pub use response::trigger::Trigger;
 pub use settings::{
     FlapDamping, LocalFailover, ProbeSettings, ReplicationPair, ScenarioSettings, Settings, WitnessSettings,
 };

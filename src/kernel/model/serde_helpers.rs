@@ -1,5 +1,21 @@
 //! Serde adapters and predicates.
 
+use std::fmt::Display;
+
+use serde::ser::Error;
+use serde::{Serialize, Serializer};
+use serde_json::Value;
+
+/// Serializes a requester or a cause together with its text in the key `by`, where people and programs look for it.
+pub(crate) fn with_text_in_by<S: Serializer>(
+    value: &(impl Serialize + Display),
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    let mut json = serde_json::to_value(value).map_err(S::Error::custom)?;
+    json["by"] = Value::String(value.to_string());
+    json.serialize(serializer)
+}
+
 /// For `skip_serializing_if` on a number.
 pub(crate) fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
     *number == T::default()

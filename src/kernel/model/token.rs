@@ -57,12 +57,3 @@ impl Token {
         tokens.get(token_name(identity)?).filter(|token| token.hash.starts_with(hash_prefix))
     }
 }
-
-/// A change to the set of tokens or sessions.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum TokenChange {
-    Created(Token),
-    Revoked(String),
-    SignedOut { session: String, until: WallTime },
-}

@@ -9,8 +9,8 @@ use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::time_format::format_deadline;
 use crate::model::{
-    Alert, AlertCause, AlertKey, ApprovalScope, Decision, Importance, IncidentId, Notice, NoticeKind, Now, RouteName,
-    RunResult, Settings, Work,
+    Alert, AlertCause, AlertKey, ApprovalScope, Importance, IncidentId, Notice, NoticeKind, Now, PolicyDecision,
+    RouteName, RunResult, Settings, Work,
 };
 use crate::notify::duties::open_duties;
 use crate::notify::escalation::is_escalating;
@@ -62,7 +62,7 @@ pub(crate) fn add_journal_alerts(inputs: NotifyInputs<'_>, now: Now, open: &mut 
 
 fn add_run_alerts(run: &RunLedger, open: &mut BTreeSet<AlertKey>) {
     open.insert(AlertKey::new(AlertCause::Run, &run.id));
-    if run.aborting.is_none() && !run.is_recovered() {
+    if run.abort.is_none() && !run.is_recovered() {
         open.insert(AlertKey::new(AlertCause::Overdue, &run.id));
     }
     for index in run.step_indexes().filter(|index| !run.steps[*index].is_finished()) {
@@ -88,7 +88,7 @@ fn needs_approval(settings: &Settings, ledger: &Ledger, incident: &Incident) -> 
     let is_unanswered = is_asked && incident.answered.is_none();
     let required = settings.scenario(&incident.scenario).map_or(1, |scenario| scenario.approvals as usize);
     let is_partial = incident.run.is_none() && (1..required).contains(&incident.approvals.len());
-    (is_unanswered || is_partial || matches!(incident.decision, Some(Decision::AskApproval { .. })))
+    (is_unanswered || is_partial || matches!(incident.policy_decision, Some(PolicyDecision::AskApproval { .. })))
         && !has_active_run(ledger, incident)
 }
 

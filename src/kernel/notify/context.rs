@@ -6,7 +6,7 @@ use crate::journal::cluster::status::DaemonStatus;
 use crate::journal::state::incident::Incident;
 use crate::journal::writer::Journal;
 use crate::model::{
-    Alert, AlertCause, Entry, Importance, Notice, NoticeKind, Now, RunId, ScenarioName, Settings, Severity,
+    Alert, AlertCause, Importance, JournalEntry, Notice, NoticeKind, Now, RunId, ScenarioName, Settings, Severity,
 };
 use crate::notify::inputs::NotifyInputs;
 use crate::notify::notices::{build_notice, build_run_notice};
@@ -38,13 +38,13 @@ pub(crate) trait Emitter {
 
     /// Commits an entry. If this returns `false`, whatever depends on the record must not happen.
     #[must_use]
-    fn commit(&mut self, now: Now, entry: Entry) -> bool {
+    fn commit(&mut self, now: Now, entry: JournalEntry) -> bool {
         let cx = self.notify_context();
         cx.journal.commit(cx.status, cx.effects, now, entry)
     }
 
     /// Commits an entry of a command. An illegal entry changes nothing, and refuses the command.
-    fn commit_or_refuse(&mut self, now: Now, entry: Entry) -> Result<(), Refusal> {
+    fn commit_or_refuse(&mut self, now: Now, entry: JournalEntry) -> Result<(), Refusal> {
         let cx = self.notify_context();
         cx.journal.commit_or_refuse(cx.status, cx.effects, now, entry)
     }

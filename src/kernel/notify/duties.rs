@@ -11,7 +11,7 @@ use crate::journal::state::ledger::Ledger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::time_format::format_dated;
 use crate::model::{
-    Alert, AlertKey, DutyFrom, Entry, Importance, IncidentId, MonoTime, NoticeKind, Now, Severity, WallTime,
+    Alert, AlertKey, DutyFrom, Importance, IncidentId, JournalEntry, MonoTime, NoticeKind, Now, Severity, WallTime,
 };
 use crate::notify::context::{Emitter, NotifyContext};
 use crate::report::view::DutyView;
@@ -23,7 +23,7 @@ const OVERDUE_REMINDER_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 pub(crate) fn assign_duties(cx: &mut NotifyContext<'_>, now: Now, severity: &Severity, id: &IncidentId) {
     let duties = cx.settings.severity(severity).map(|severity| severity.duties.clone());
     if let Some(duties) = duties.filter(|duties| !duties.is_empty()) {
-        nothing_depends_on(cx.commit(now, Entry::DutiesTaken { incident: id.clone(), duties }));
+        nothing_depends_on(cx.commit(now, JournalEntry::DutiesTaken { incident: id.clone(), duties }));
     }
 }
 
@@ -63,7 +63,7 @@ pub(crate) fn remind_of_duties(cx: &mut NotifyContext<'_>, now: Now) {
     }
     for (incident, duty, at) in due {
         let id = incident.id.clone();
-        if !cx.commit(now, Entry::DutyReminded { incident: id.clone(), duty: duty.name.clone() }) {
+        if !cx.commit(now, JournalEntry::DutyReminded { incident: id.clone(), duty: duty.name.clone() }) {
             return;
         }
         let overdue = at <= now.wall;

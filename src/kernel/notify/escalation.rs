@@ -13,8 +13,8 @@ use crate::journal::state::incident::{ApprovalRequest, Incident};
 use crate::journal::state::ledger::Ledger;
 use crate::model::time_format::{format_clock, format_deadline, format_span};
 use crate::model::{
-    ApprovalScope, Entry, EscalateUntil, EscalationLevel, HumanDuration, Importance, IncidentId, MonoTime, Notice,
-    NoticeKind, Now, RouteName, ScenarioName, Settings, Stage,
+    ApprovalScope, EscalateUntil, EscalationLevel, HumanDuration, Importance, IncidentId, JournalEntry, MonoTime,
+    Notice, NoticeKind, Now, RouteName, ScenarioName, Settings, Stage,
 };
 use crate::notify::context::{Emitter, NotifyContext};
 use crate::notify::inputs::NotifyInputs;
@@ -47,7 +47,7 @@ pub(crate) fn escalate(cx: &mut NotifyContext<'_>, now: Now, id: &IncidentId, fl
             continue;
         }
         let to = level.label();
-        if !cx.commit(now, Entry::Escalated { incident: id.clone(), after: level.after, to: to.clone() }) {
+        if !cx.commit(now, JournalEntry::Escalated { incident: id.clone(), after: level.after, to: to.clone() }) {
             return;
         }
         // The opening notice has already reached the levels without a delay.
@@ -63,7 +63,7 @@ pub(crate) fn escalate(cx: &mut NotifyContext<'_>, now: Now, id: &IncidentId, fl
         notify_receivers(cx, now, NoticeKind::Escalated, Importance::Page, id, Some(level.routes.clone()), subject);
     }
     if let Some(within) = unanswered {
-        if !cx.commit(now, Entry::Unanswered { incident: id.clone(), within }) {
+        if !cx.commit(now, JournalEntry::Unanswered { incident: id.clone(), within }) {
             return;
         }
         let subject = format!(
@@ -100,12 +100,11 @@ pub(crate) fn send_status_update(cx: &mut NotifyContext<'_>, now: Now, id: &Inci
     }
     let late = age.saturating_sub(due);
     let missed = u32::try_from(late.as_nanos() / interval.get().as_nanos()).unwrap_or(u32::MAX);
-    let entry = Entry::StatusUpdated {
+    let entry = JournalEntry::StatusUpdated {
         incident: id.clone(),
         after: HumanDuration(age),
         late: HumanDuration(late),
         missed,
-        told: None,
     };
     if !cx.commit(now, entry) {
         return;

@@ -71,7 +71,7 @@ fn is_repeated(inputs: NotifyInputs<'_>, kind: NoticeKind, incident: &Incident) 
     let Some(run) = inputs.ledger.newest_run_of(incident) else { return false };
     let failed_prechecks = inputs.notifier.scenario(index).failed_prechecks;
     match kind {
-        NoticeKind::RunStarted => failed_prechecks > 0 && !run.trigger.is_manual() && !run.has_changes(),
+        NoticeKind::RunStarted => failed_prechecks > 0 && !run.purpose.is_manual() && !run.has_changes(),
         NoticeKind::RunEnded => failed_prechecks > 1 && !run.counts(),
         _ => false,
     }

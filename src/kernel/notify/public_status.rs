@@ -9,7 +9,7 @@ use crate::journal::queries::incident_age;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
 use crate::model::{
-    Decision, Entry, HoldReason, HumanDuration, Importance, IncidentId, MonoTime, Notice, NoticeKind, Now,
+    Hold, HumanDuration, Importance, IncidentId, JournalEntry, MonoTime, Notice, NoticeKind, Now, PolicyDecision,
     ScenarioName, ServiceName, Settings, Situation, Stage, WallTime,
 };
 use crate::notify::context::{Emitter, NotifyContext};
@@ -54,14 +54,8 @@ pub(crate) fn publish_due_updates(cx: &mut NotifyContext<'_>, now: Now, flapping
     for PendingUpdate { representative, outage, stage, .. } in
         pending_updates(cx.inputs(), now, flapping).filter(|next| next.due_in.is_zero())
     {
-        let (after, published) = (cx.journal.ledger().incidents[&representative].told.updated, Some(stage));
-        let entry = Entry::StatusUpdated {
-            incident: representative.clone(),
-            after,
-            late: HumanDuration::ZERO,
-            missed: 0,
-            told: published,
-        };
+        let last_update = cx.journal.ledger().incidents[&representative].told.updated;
+        let entry = JournalEntry::CustomersNotified { incident: representative.clone(), stage, last_update };
         if !cx.commit(now, entry) {
             return;
         }
@@ -179,7 +173,7 @@ fn pending_update(
 /// incidents, are not.
 fn is_public(settings: &Settings, incident: &Incident) -> bool {
     let is_private = incident.declared.as_ref().is_some_and(|declared| !declared.public);
-    let is_covered = matches!(incident.decision, Some(Decision::Hold(HoldReason::ExplainedBy { .. })));
+    let is_covered = matches!(incident.policy_decision, Some(PolicyDecision::Hold(Hold::ExplainedBy { .. })));
     let receivers = severity_settings(settings, incident).and_then(|severity| severity.routes.as_ref());
     let reaches =
         receivers.is_none_or(|receivers| receivers.iter().any(|route| settings.public_routes.contains(route)));

@@ -9,7 +9,7 @@ use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::text::without_output;
 use crate::model::time_format::{format_clock, format_dated};
-use crate::model::{Decision, EventName, Now, RegionName, RunResult, Settings, Situation, Stage};
+use crate::model::{EventName, Now, PolicyDecision, RegionName, RunResult, Settings, Situation, Stage};
 use crate::notify::inputs::NotifyInputs;
 use crate::notify::notifier::Notifier;
 use crate::notify::receivers::severity_settings;
@@ -98,14 +98,14 @@ fn describe_response(now: Now, incident: &Incident, run: Option<&RunLedger>) -> 
             }
         };
     }
-    match &incident.decision {
+    match &incident.policy_decision {
         _ if incident.closed.is_some() => "nothing more".to_owned(),
-        Some(Decision::Hold(reason)) => format!("nothing yet: {reason}"),
-        Some(Decision::Alert) => "nothing automatic (alert-only)".to_owned(),
-        Some(Decision::AskApproval { until }) => {
+        Some(PolicyDecision::Hold(reason)) => format!("nothing yet: {reason}"),
+        Some(PolicyDecision::Alert) => "nothing automatic (alert-only)".to_owned(),
+        Some(PolicyDecision::AskApproval { until }) => {
             format!("waiting for approval until {until}", until = format_dated(*until))
         }
-        Some(Decision::Act) => "failing over".to_owned(),
+        Some(PolicyDecision::Act) => "failing over".to_owned(),
         None if incident.declared.is_some() => "operators are working on it".to_owned(),
         None => "under investigation".to_owned(),
     }

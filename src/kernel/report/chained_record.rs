@@ -2,13 +2,21 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::Record;
+use crate::model::JournalRecord;
 
 /// A record with its checksum in the chain.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ChainedRecord {
+#[non_exhaustive]
+pub struct ChainLink {
     /// The record.
-    pub record: Record,
+    pub record: JournalRecord,
     /// The checksum of this record and all before it, in hexadecimal.
     pub checksum: String,
+}
+
+impl ChainLink {
+    /// Pairs a record with its checksum.
+    pub fn new(record: JournalRecord, checksum: String) -> Self {
+        Self { record, checksum }
+    }
 }

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use crate::journal::state::incident::Incident;
 use crate::journal::state::run::{RunLedger, StepLedger, StepState};
 use crate::model::text::without_output;
-use crate::model::{Entry, Health, StepEnd, StepName, VoteEvidence, WallTime};
-use crate::report::chained_record::ChainedRecord;
+use crate::model::{Health, JournalEntry, StepEnd, StepName, VoteEvidence, WallTime};
+use crate::report::chained_record::ChainLink;
 
 /// Maximum number of lanes, to keep the chart readable.
 const MAX_LANES: usize = 60;
@@ -90,12 +90,7 @@ pub struct Mark {
     pub name: String,
 }
 
-pub(crate) fn build_chart(
-    incident: &Incident,
-    runs: &[&RunLedger],
-    records: &[&ChainedRecord],
-    until: WallTime,
-) -> Chart {
+pub(crate) fn build_chart(incident: &Incident, runs: &[&RunLedger], records: &[&ChainLink], until: WallTime) -> Chart {
     let end = incident.closed.unwrap_or(until).max(until);
     let mut lanes = vote_lanes(incident, records, end);
     for run in runs {
@@ -117,12 +112,12 @@ pub(crate) fn build_chart(
 }
 
 /// Builds the vote lanes. A vote lasts from its record to the next record with a different vote.
-fn vote_lanes(incident: &Incident, records: &[&ChainedRecord], end: WallTime) -> Vec<Lane> {
+fn vote_lanes(incident: &Incident, records: &[&ChainLink], end: WallTime) -> Vec<Lane> {
     let mut lanes: Vec<Lane> = Vec::new();
     for record in records.iter().map(|linked| &linked.record) {
         let (votes, since) = match &record.entry {
-            Entry::IncidentOpened { votes, .. } => (votes, incident.outage_start),
-            Entry::RunStarted { votes, .. } => (votes, record.at),
+            JournalEntry::IncidentOpened { votes, .. } => (votes, incident.outage_start),
+            JournalEntry::RunStarted { votes, .. } => (votes, record.at),
             _ => continue,
         };
         for vote in votes {
@@ -159,32 +154,32 @@ fn step_lane(
     run: &RunLedger,
     step: &StepName,
     ledger: &StepLedger,
-    records: &[&ChainedRecord],
+    records: &[&ChainLink],
     end: WallTime,
 ) -> Option<Lane> {
     let mut spans: Vec<Span> = Vec::new();
     let mut open: Option<(WallTime, Tone, String)> = None;
     for record in records.iter().map(|linked| &linked.record) {
         let (record_step, tone, label) = match &record.entry {
-            Entry::StepIntent { run: id, step: record_step, attempt, .. } if *id == run.id => {
+            JournalEntry::StepIntent { run: id, step: record_step, attempt, .. } if *id == run.id => {
                 (record_step, Some(Tone::Busy), format!("{record_step}: attempt {attempt}"))
             }
-            Entry::StepParked { run: id, step: record_step, reason, .. } if *id == run.id => {
+            JournalEntry::StepParked { run: id, step: record_step, reason, .. } if *id == run.id => {
                 (record_step, Some(Tone::Parked), format!("{record_step}: stopped: {}", without_output(reason)))
             }
-            Entry::StepUnparked { run: id, step: record_step, by, .. } if *id == run.id => {
+            JournalEntry::StepUnparked { run: id, step: record_step, by, .. } if *id == run.id => {
                 (record_step, Some(Tone::Busy), format!("{record_step}: retried by {by}"))
             }
-            Entry::CompensationIntent { run: id, step: record_step, .. } if *id == run.id => {
+            JournalEntry::CompensationIntent { run: id, step: record_step, .. } if *id == run.id => {
                 (record_step, Some(Tone::Failed), format!("{record_step}: being undone"))
             }
-            Entry::StepEnded { run: id, step: record_step, end: result, took } if *id == run.id => {
+            JournalEntry::StepEnded { run: id, step: record_step, end: result, took } if *id == run.id => {
                 if *record_step == *step && open.is_none() {
                     open = Some((record.at.minus(*took), Tone::Busy, record_step.to_string()));
                 }
                 (record_step, None, describe_step_end(record_step, result))
             }
-            Entry::CompensationEnded { run: id, step: record_step, .. } if *id == run.id => {
+            JournalEntry::CompensationEnded { run: id, step: record_step, .. } if *id == run.id => {
                 (record_step, None, format!("{record_step}: undone"))
             }
             _ => continue,

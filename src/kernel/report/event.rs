@@ -7,8 +7,8 @@ use std::ops::RangeInclusive;
 use serde::Deserialize;
 
 use crate::journal::state::ledger::Ledger;
-use crate::model::{Entry, IncidentId, PlanName, RunId, ScenarioName};
-use crate::report::incident::{ChainedRecord, Report};
+use crate::model::{IncidentId, JournalEntry, PlanName, RunId, ScenarioName};
+use crate::report::incident::{ChainLink, Report};
 use crate::report::incident_context::{IncidentContext, is_daemon_entry};
 use crate::report::scope::{incident_of, run_of};
 use crate::report::view::Page;
@@ -42,8 +42,8 @@ struct CommandKeys {
 }
 
 impl Subject {
-    fn of(entry: &Entry) -> Option<Self> {
-        let Entry::Command { command, .. } = entry else { return None };
+    fn of(entry: &JournalEntry) -> Option<Self> {
+        let JournalEntry::Command { command, .. } = entry else { return None };
         let CommandKeys { incident, run, scenario, plan } = serde_json::from_str(command).ok()?;
         incident.map(Self::Incident).or(run.map(Self::Run)).or(scenario.map(Self::Scenario)).or(plan.map(Self::Plan))
     }
@@ -84,17 +84,17 @@ impl EventContext {
     }
 
     /// Returns true if a report needs this record.
-    pub fn is_relevant(&self, entry: &Entry) -> bool {
+    pub fn needs(&self, entry: &JournalEntry) -> bool {
         is_daemon_entry(entry) || self.owner(entry).is_some()
     }
 
-    fn owner(&self, entry: &Entry) -> Option<usize> {
+    fn owner(&self, entry: &JournalEntry) -> Option<usize> {
         let by_incident = incident_of(entry).and_then(|id| self.by_incident.get(id));
         by_incident.or_else(|| self.by_run.get(run_of(entry)?)).copied()
     }
 
     /// Builds the reports. A command for one service of the event appears only in the report of that service.
-    pub fn reports(&self, journal: Vec<ChainedRecord>) -> Vec<Report> {
+    pub fn build_reports(&self, journal: Vec<ChainLink>) -> Vec<Report> {
         let mut journals = vec![Vec::new(); self.parts.len()];
         for chained in journal {
             let entry = &chained.record.entry;
@@ -110,6 +110,6 @@ impl EventContext {
                 positions.into_iter().filter(|position| self.parts[*position].records().contains(&chained.record.seq));
             covering.for_each(|position| journals[position].push(chained.clone()));
         }
-        self.parts.iter().zip(journals).filter_map(|(part, journal)| Report::new(part, &journal)).collect()
+        self.parts.iter().zip(journals).filter_map(|(part, journal)| Report::from_context(part, &journal)).collect()
     }
 }

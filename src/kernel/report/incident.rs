@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::journal::encoding::kind_and_details;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::{IllegalRecord, Ledger};
 use crate::journal::state::run::{RunLedger, StepState};
@@ -10,16 +11,16 @@ use crate::model::access::display_name;
 use crate::model::text::{output_lines, without_output};
 use crate::model::time_format::{format_dated, truncate_to_millis};
 use crate::model::{
-    Applied, Divergence, EffectKind, Entry, Epoch, HumanDuration, IncidentId, LossShown, Objectives, Outlook, PlanHash,
-    PlanName, Record, RunId, RunResult, ScenarioName, ServiceName, Severity, StepEnd, StepName, VoteEvidence, WallTime,
-    Work,
+    Applied, Divergence, EffectKind, Epoch, HumanDuration, IncidentId, JournalEntry, JournalRecord, LossShown,
+    Objectives, Outlook, PlanHash, PlanName, RequestReason, RunId, RunResult, ScenarioName, ServiceName, Severity,
+    StepEnd, StepName, VoteEvidence, WallTime, Work,
 };
 use crate::report::chart::build_chart;
 use crate::report::incident_context::{IncidentContext, is_daemon_entry};
 use crate::report::retrospective::retrospective;
 use crate::report::view::SplitView;
 
-pub use crate::report::chained_record::ChainedRecord;
+pub use crate::report::chained_record::ChainLink;
 pub use crate::report::chart::{Chart, Lane, LaneKind, Mark, Span, Tone};
 pub use crate::report::scope::IncidentScope;
 
@@ -206,18 +207,18 @@ impl Report {
     ///
     /// # Errors
     /// Returns [`IllegalRecord`] if the journal does not replay.
-    pub fn from_journal(journal: &[ChainedRecord], id: &IncidentId) -> Result<Option<Self>, IllegalRecord> {
-        let ledger = Ledger::replay(journal.iter().map(|chained| &chained.record))?;
-        Ok(IncidentContext::from_ledger(&ledger, id).and_then(|context| Self::new(&context, journal)))
+    pub fn from_links(journal: &[ChainLink], id: &IncidentId) -> Result<Option<Self>, IllegalRecord> {
+        let ledger = Ledger::from_records(journal.iter().map(|chained| &chained.record))?;
+        Ok(IncidentContext::from_ledger(&ledger, id).and_then(|context| Self::from_context(&context, journal)))
     }
 
-    /// Builds the report from the ledger's state and the records selected by [`IncidentContext::is_relevant`]. Returns
+    /// Builds the report from the ledger's state and the records selected by [`IncidentContext::needs`]. Returns
     /// `None` if no record belongs to the incident.
-    pub fn new(context: &IncidentContext, journal: &[ChainedRecord]) -> Option<Self> {
+    pub fn from_context(context: &IncidentContext, journal: &[ChainLink]) -> Option<Self> {
         let (incident, id) = (&context.incident, &context.incident.id);
         let runs: Vec<&RunLedger> = context.runs.iter().collect();
-        let scope = IncidentScope::from_journal(journal, id)?;
-        let records: Vec<&ChainedRecord> = records_of(journal, &scope);
+        let scope = IncidentScope::from_links(journal, id)?;
+        let records: Vec<&ChainLink> = records_of(journal, &scope);
         // Records written days later are in the report, but must not stretch the chart.
         let during = records.iter().filter(|chained| scope.covers(chained.record.seq));
         let until = during.map(|chained| chained.record.at).max().unwrap_or(incident.opened);
@@ -255,21 +256,21 @@ impl Report {
 }
 
 /// Returns the records of an incident and its runs, plus the operator actions and restarts during that time.
-fn records_of<'a>(journal: &'a [ChainedRecord], scope: &IncidentScope) -> Vec<&'a ChainedRecord> {
+fn records_of<'a>(journal: &'a [ChainLink], scope: &IncidentScope) -> Vec<&'a ChainLink> {
     let is_concurrent =
-        |chained: &ChainedRecord| scope.covers(chained.record.seq) && is_daemon_entry(&chained.record.entry);
-    journal.iter().filter(|chained| scope.owns(&chained.record.entry) || is_concurrent(chained)).collect()
+        |chained: &ChainLink| scope.covers(chained.record.seq) && is_daemon_entry(&chained.record.entry);
+    journal.iter().filter(|chained| scope.includes(&chained.record.entry) || is_concurrent(chained)).collect()
 }
 
-fn opening_votes(entry: &Entry) -> Option<Vec<VoteEvidence>> {
+fn opening_votes(entry: &JournalEntry) -> Option<Vec<VoteEvidence>> {
     match entry {
-        Entry::IncidentOpened { votes, .. } => Some(votes.clone()),
+        JournalEntry::IncidentOpened { votes, .. } => Some(votes.clone()),
         _ => None,
     }
 }
 
-fn decision_report(record: &Record) -> Option<DecisionReport> {
-    let Entry::Decided { decision, choice, outlook, .. } = &record.entry else { return None };
+fn decision_report(record: &JournalRecord) -> Option<DecisionReport> {
+    let JournalEntry::Decided { decision, choice, outlook, .. } = &record.entry else { return None };
     Some(DecisionReport {
         at: record.at,
         decision: decision.to_string(),
@@ -284,10 +285,10 @@ fn objective_results(
     runs: &[&RunLedger],
     objectives: Option<&Objectives>,
     recovered: Option<WallTime>,
-    records: &[&ChainedRecord],
+    records: &[&ChainLink],
 ) -> Vec<ObjectiveResult> {
     let outlook = records.iter().rev().find_map(|chained| match &chained.record.entry {
-        Entry::Decided { outlook, .. } => outlook.clone(),
+        JournalEntry::Decided { outlook, .. } => outlook.clone(),
         _ => None,
     });
     let target = objectives.map(|objectives| objectives.rto).or_else(|| runs.last().map(|run| run.rto));
@@ -348,17 +349,18 @@ fn rpo_result(predicted: Option<HumanDuration>, target: Option<HumanDuration>, r
     ObjectiveResult { name: "RPO".into(), target, predicted, actual, met, note }
 }
 
-fn approvals(records: &[&ChainedRecord]) -> Vec<Approval> {
+fn approvals(records: &[&ChainLink]) -> Vec<Approval> {
     let mut outlook: Option<Outlook> = None;
     let mut entries = Vec::new();
     for record in records.iter().map(|chained| &chained.record) {
         match &record.entry {
-            Entry::Decided { outlook: Some(new), .. } => outlook = Some(new.clone()),
-            Entry::ApprovalAsked { plan_hash, epoch, until, without_quorum, .. } => {
+            JournalEntry::Decided { outlook: Some(new), .. } => outlook = Some(new.clone()),
+            JournalEntry::ApprovalAsked { plan_hash, epoch, until, reason, .. } => {
                 let mut details = describe_outlook(outlook.as_ref());
-                if let Some(reason) = without_quorum {
-                    let is_limit = reason.starts_with(crate::journal::state::incident::OVERRULING);
-                    details.push(if is_limit { reason.clone() } else { format!("there is no quorum: {reason}") });
+                match reason {
+                    Some(RequestReason::NoQuorum(why)) => details.push(format!("there is no quorum: {why}")),
+                    Some(restraint @ RequestReason::Restraint(_)) => details.push(restraint.to_string()),
+                    None => {}
                 }
                 entries.push(Approval {
                     at: record.at,
@@ -370,7 +372,7 @@ fn approvals(records: &[&ChainedRecord]) -> Vec<Approval> {
                     record: record.seq,
                 });
             }
-            Entry::ApprovalAnswered { by, approved, plan_hash, epoch, allow_data_loss, loss_shown, .. } => {
+            JournalEntry::ApprovalAnswered { by, approved, plan_hash, epoch, allow_data_loss, loss_shown, .. } => {
                 let mut details = describe_outlook(outlook.as_ref());
                 if *loss_shown == LossShown::Unknown {
                     details.push("that the data loss was unknown".into());
@@ -399,7 +401,7 @@ fn describe_outlook(outlook: Option<&Outlook>) -> Vec<String> {
     std::iter::once(total).chain(loss).collect()
 }
 
-fn run_report(run: &RunLedger, records: &[&ChainedRecord]) -> RunReport {
+fn run_report(run: &RunLedger, records: &[&ChainLink]) -> RunReport {
     let step = |(definition, ledger): (&crate::model::Step, &crate::journal::state::run::StepLedger)| {
         let (state, detail) = describe_step_state(&ledger.state);
         let (kind, target) = match &definition.work {
@@ -407,7 +409,7 @@ fn run_report(run: &RunLedger, records: &[&ChainedRecord]) -> RunReport {
             other => (other.kind().to_string(), String::new()),
         };
         let began = records.iter().map(|chained| &chained.record).find(|record| {
-            matches!(&record.entry, Entry::StepIntent { run: of, step, .. } if *of == run.id && *step == definition.name)
+            matches!(&record.entry, JournalEntry::StepIntent { run: of, step, .. } if *of == run.id && *step == definition.name)
         });
         let took = ledger.took.map(truncate_to_millis);
         let has_ended = ledger.is_finished() || matches!(ledger.state, StepState::Undone(_));
@@ -432,11 +434,11 @@ fn run_report(run: &RunLedger, records: &[&ChainedRecord]) -> RunReport {
         plan: run.plan.name.clone(),
         plan_hash: run.plan_hash.clone(),
         epoch: run.epoch,
-        trigger: run.trigger.to_string(),
+        trigger: run.purpose.to_string(),
         started: run.started,
         ended: run.ended.map(|(_, at)| at),
         result: run.ended.map(|(result, _)| result),
-        aborted_by: run.aborting.as_ref().map(|(by, _)| by.clone()),
+        aborted_by: run.abort_cause().map(ToString::to_string),
         steps: run.plan.steps.iter().zip(&run.steps).map(step).collect(),
     }
 }
@@ -460,9 +462,9 @@ fn describe_step_state(state: &StepState) -> (&'static str, String) {
     }
 }
 
-fn audit_lines(records: &[&ChainedRecord]) -> Vec<AuditLine> {
-    let line = |chained: &&ChainedRecord| {
-        let (kind, text) = chained.record.entry.kind_and_details();
+fn audit_lines(records: &[&ChainLink]) -> Vec<AuditLine> {
+    let line = |chained: &&ChainLink| {
+        let (kind, text) = kind_and_details(&chained.record);
         let mut short: String = text.chars().take(MAX_AUDIT_TEXT_CHARS).collect();
         if short.len() < text.len() {
             short.push('…');
@@ -523,9 +525,9 @@ fn summary(report: &Report) -> Vec<String> {
 }
 
 /// Returns the incidents of a journal, oldest first.
-pub fn incidents(journal: &[ChainedRecord]) -> Vec<IncidentId> {
+pub fn incident_ids(journal: &[ChainLink]) -> Vec<IncidentId> {
     let opened = journal.iter().filter_map(|chained| match &chained.record.entry {
-        Entry::IncidentOpened { incident, .. } => Some(incident.clone()),
+        JournalEntry::IncidentOpened { incident, .. } => Some(incident.clone()),
         _ => None,
     });
     opened.collect()

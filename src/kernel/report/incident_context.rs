@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::RunLedger;
-use crate::model::{Entry, IncidentId, WallTime};
+use crate::model::{IncidentId, JournalEntry, WallTime};
 use crate::report::scope::{incident_of, run_of};
 use crate::report::slo;
 
@@ -45,7 +45,7 @@ impl IncidentContext {
     }
 
     /// Returns true if the report needs this record.
-    pub fn is_relevant(&self, entry: &Entry) -> bool {
+    pub fn needs(&self, entry: &JournalEntry) -> bool {
         is_daemon_entry(entry)
             || incident_of(entry) == Some(&self.incident.id)
             || run_of(entry).is_some_and(|id| self.runs.iter().any(|run| run.id == *id))
@@ -53,14 +53,14 @@ impl IncidentContext {
 }
 
 /// Returns true for actions of operators and daemons, which belong to every incident open at the time.
-pub(crate) fn is_daemon_entry(entry: &Entry) -> bool {
+pub(crate) fn is_daemon_entry(entry: &JournalEntry) -> bool {
     matches!(
         entry,
-        Entry::Command { .. }
-            | Entry::ModeSet { .. }
-            | Entry::Paused { .. }
-            | Entry::Resumed { .. }
-            | Entry::DaemonStarted { .. }
-            | Entry::LeaderChanged { .. }
-    )
+        JournalEntry::Command { .. }
+            | JournalEntry::ModeSet { .. }
+            | JournalEntry::Paused { .. }
+            | JournalEntry::Resumed { .. }
+            | JournalEntry::DaemonStarted { .. }
+            | JournalEntry::LeaderChanged { .. }
+    ) || entry.is_state_change()
 }

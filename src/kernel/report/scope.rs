@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::{Entry, IncidentId, RunId};
-use crate::report::chained_record::ChainedRecord;
+use crate::model::{IncidentId, JournalEntry, RunId};
+use crate::report::chained_record::ChainLink;
 
 /// The records of an incident.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,16 +22,16 @@ pub struct IncidentScope {
 
 impl IncidentScope {
     /// Returns the scope of an incident, or `None` if the journal has no record of it.
-    pub fn from_journal(journal: &[ChainedRecord], id: &IncidentId) -> Option<Self> {
-        let incident_run = |chained: &ChainedRecord| match &chained.record.entry {
-            Entry::RunStarted { run, incident: Some(owner), .. } if owner == id => Some(run.clone()),
+    pub fn from_links(journal: &[ChainLink], id: &IncidentId) -> Option<Self> {
+        let incident_run = |chained: &ChainLink| match &chained.record.entry {
+            JournalEntry::RunStarted { run, incident: Some(owner), .. } if owner == id => Some(run.clone()),
             _ => None,
         };
         let runs = journal.iter().filter_map(incident_run).collect();
         let mut scope = Self { incident: id.clone(), runs, first: 0, last: 0 };
-        let records: Vec<&ChainedRecord> = journal.iter().filter(|chained| scope.owns(&chained.record.entry)).collect();
-        let ends = |chained: &&ChainedRecord| {
-            matches!(chained.record.entry, Entry::IncidentClosed { .. } | Entry::RunEnded { .. })
+        let records: Vec<&ChainLink> = journal.iter().filter(|chained| scope.includes(&chained.record.entry)).collect();
+        let ends = |chained: &&ChainLink| {
+            matches!(chained.record.entry, JournalEntry::IncidentClosed { .. } | JournalEntry::RunEnded { .. })
         };
         let mut ended = records.iter().copied().filter(ends);
         let has_ended = ended.clone().count() == scope.runs.len() + 1;
@@ -39,8 +39,10 @@ impl IncidentScope {
         (scope.first, scope.last) = (records.first()?.record.seq, last.record.seq);
         // A command is recorded after its effects, with the same timestamp.
         let next = journal.iter().find(|chained| chained.record.seq == scope.last + 1);
-        let is_trailing_command = |chained: &ChainedRecord| {
-            chained.record.at == last.record.at && matches!(chained.record.entry, Entry::Command { .. })
+        let is_trailing_command = |chained: &ChainLink| {
+            let entry = &chained.record.entry;
+            chained.record.at == last.record.at
+                && (matches!(entry, JournalEntry::Command { .. }) || entry.is_state_change())
         };
         if next.is_some_and(is_trailing_command) {
             scope.last += 1;
@@ -49,7 +51,7 @@ impl IncidentScope {
     }
 
     /// Returns true if the record belongs to the incident or one of its runs.
-    pub fn owns(&self, entry: &Entry) -> bool {
+    pub fn includes(&self, entry: &JournalEntry) -> bool {
         incident_of(entry) == Some(&self.incident) || run_of(entry).is_some_and(|run| self.runs.contains(run))
     }
 
@@ -60,41 +62,42 @@ impl IncidentScope {
 }
 
 /// Returns the incident that a record belongs to.
-pub(crate) fn incident_of(entry: &Entry) -> Option<&IncidentId> {
+pub(crate) fn incident_of(entry: &JournalEntry) -> Option<&IncidentId> {
     match entry {
-        Entry::IncidentOpened { incident, .. }
-        | Entry::ExtentSeen { incident, .. }
-        | Entry::ReplicationSeen { incident, .. }
-        | Entry::IncidentAcknowledged { incident, .. }
-        | Entry::Decided { incident, .. }
-        | Entry::ApprovalAsked { incident, .. }
-        | Entry::ApprovalAnswered { incident, .. }
-        | Entry::Escalated { incident, .. }
-        | Entry::Unanswered { incident, .. }
-        | Entry::StatusUpdated { incident, .. }
-        | Entry::DutiesTaken { incident, .. }
-        | Entry::DutyReminded { incident, .. }
-        | Entry::DutyDone { incident, .. }
-        | Entry::IncidentClosed { incident, .. } => Some(incident),
-        Entry::RunStarted { incident, .. } => incident.as_ref(),
+        JournalEntry::IncidentOpened { incident, .. }
+        | JournalEntry::ExtentSeen { incident, .. }
+        | JournalEntry::ReplicationSeen { incident, .. }
+        | JournalEntry::IncidentAcknowledged { incident, .. }
+        | JournalEntry::Decided { incident, .. }
+        | JournalEntry::ApprovalAsked { incident, .. }
+        | JournalEntry::ApprovalAnswered { incident, .. }
+        | JournalEntry::Escalated { incident, .. }
+        | JournalEntry::Unanswered { incident, .. }
+        | JournalEntry::StatusUpdated { incident, .. }
+        | JournalEntry::CustomersNotified { incident, .. }
+        | JournalEntry::DutiesTaken { incident, .. }
+        | JournalEntry::DutyReminded { incident, .. }
+        | JournalEntry::DutyDone { incident, .. }
+        | JournalEntry::IncidentClosed { incident, .. } => Some(incident),
+        JournalEntry::RunStarted { incident, .. } => incident.as_ref(),
         _ => None,
     }
 }
 
 /// Returns the run that a record belongs to.
-pub(crate) fn run_of(entry: &Entry) -> Option<&RunId> {
+pub(crate) fn run_of(entry: &JournalEntry) -> Option<&RunId> {
     match entry {
-        Entry::RunStarted { run, .. }
-        | Entry::RunAborting { run, .. }
-        | Entry::LossMeasured { run, .. }
-        | Entry::StepIntent { run, .. }
-        | Entry::StepApplied { run, .. }
-        | Entry::StepParked { run, .. }
-        | Entry::StepUnparked { run, .. }
-        | Entry::StepEnded { run, .. }
-        | Entry::CompensationIntent { run, .. }
-        | Entry::CompensationEnded { run, .. }
-        | Entry::RunEnded { run, .. } => Some(run),
+        JournalEntry::RunStarted { run, .. }
+        | JournalEntry::RunAborting { run, .. }
+        | JournalEntry::LossMeasured { run, .. }
+        | JournalEntry::StepIntent { run, .. }
+        | JournalEntry::StepApplied { run, .. }
+        | JournalEntry::StepParked { run, .. }
+        | JournalEntry::StepUnparked { run, .. }
+        | JournalEntry::StepEnded { run, .. }
+        | JournalEntry::CompensationIntent { run, .. }
+        | JournalEntry::CompensationEnded { run, .. }
+        | JournalEntry::RunEnded { run, .. } => Some(run),
         _ => None,
     }
 }
@@ -102,19 +105,24 @@ pub(crate) fn run_of(entry: &Entry) -> Option<&RunId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{HumanDuration, Record, RunKind, RunResult, Severity, Trigger, WallTime};
+    use crate::model::{HumanDuration, Purpose, RunKind, RunResult, Severity, WallTime};
 
     /// Builds a journal in which every `per_instant` records share a timestamp.
-    fn journal(entries: Vec<Entry>, per_instant: i64) -> Vec<ChainedRecord> {
-        let chained = |(number, entry): (usize, Entry)| ChainedRecord {
-            record: Record { seq: number as u64 + 1, at: WallTime(number as i64 / per_instant), entry },
+    fn journal(entries: Vec<JournalEntry>, per_instant: i64) -> Vec<ChainLink> {
+        let chained = |(number, entry): (usize, JournalEntry)| ChainLink {
+            record: crate::journal::encoding::new_record(
+                number as u64 + 1,
+                WallTime(number as i64 / per_instant),
+                entry,
+            )
+            .unwrap(),
             checksum: String::new(),
         };
         entries.into_iter().enumerate().map(chained).collect()
     }
 
-    fn opened(id: &str) -> Entry {
-        Entry::IncidentOpened {
+    fn opened(id: &str) -> JournalEntry {
+        JournalEntry::IncidentOpened {
             incident: id.into(),
             scenario: "outage".into(),
             severity: Severity("P0".into()),
@@ -127,7 +135,7 @@ mod tests {
         }
     }
 
-    fn run(id: &str, incident: &str) -> Entry {
+    fn run(id: &str, incident: &str) -> JournalEntry {
         let plan = crate::model::Plan {
             name: "p".into(),
             steps: vec![],
@@ -135,13 +143,13 @@ mod tests {
             parameters: vec![],
             rto: None,
         };
-        Entry::RunStarted {
+        JournalEntry::RunStarted {
             run: id.into(),
             incident: Some(incident.into()),
             scenario: "outage".into(),
             service: "shop".into(),
             epoch: crate::model::Epoch(1),
-            trigger: Trigger::Automatic,
+            purpose: Purpose::Automatic,
             votes: vec![],
             outage_start: WallTime(0),
             rto: HumanDuration::ZERO,
@@ -156,26 +164,30 @@ mod tests {
 
     #[test]
     fn late_records_are_owned_but_outside_range() {
-        let command = || Entry::Command { by: "ann".into(), command: "{}".into(), result: "done".into() };
-        let done =
-            |duty: &str| Entry::DutyDone { incident: "INC-1".into(), duty: duty.into(), by: "ann".into(), note: None };
+        let command = || JournalEntry::Command { by: "ann".into(), command: "{}".into(), result: "done".into() };
+        let done = |duty: &str| JournalEntry::DutyDone {
+            incident: "INC-1".into(),
+            duty: duty.into(),
+            by: "ann".into(),
+            note: None,
+        };
         let mut entries = vec![command(), opened("INC-1"), run("RUN-1", "INC-1")];
-        let first = IncidentScope::from_journal(&journal(entries.clone(), 1), &"INC-1".into()).expect("it is there");
+        let first = IncidentScope::from_links(&journal(entries.clone(), 1), &"INC-1".into()).expect("it is there");
         assert_eq!((first.first, first.last), (2, 3), "it goes on");
-        entries.push(Entry::RunEnded { run: "RUN-1".into(), result: RunResult::Done });
-        entries.push(Entry::IncidentClosed { incident: "INC-1".into(), why: "over".into() });
+        entries.push(JournalEntry::RunEnded { run: "RUN-1".into(), result: RunResult::Done });
+        entries.push(JournalEntry::IncidentClosed { incident: "INC-1".into(), why: "over".into() });
         entries.extend([command(), opened("INC-2"), command(), done("post-mortem"), command()]);
-        let later = IncidentScope::from_journal(&journal(entries.clone(), 1), &"INC-1".into()).expect("it is there");
+        let later = IncidentScope::from_links(&journal(entries.clone(), 1), &"INC-1".into()).expect("it is there");
         assert_eq!(later.last, 5, "a command that came later has nothing to do with it");
         let journal = journal(entries, 6);
-        let scope = IncidentScope::from_journal(&journal, &"INC-1".into()).expect("it is there");
+        let scope = IncidentScope::from_links(&journal, &"INC-1".into()).expect("it is there");
         assert_eq!((scope.first, scope.last), (2, 6), "with the command behind it");
         let records: Vec<u64> = journal
             .iter()
-            .filter(|chained| scope.owns(&chained.record.entry))
+            .filter(|chained| scope.includes(&chained.record.entry))
             .map(|chained| chained.record.seq)
             .collect();
         assert_eq!(records, [2, 3, 4, 5, 9]);
-        assert_eq!(IncidentScope::from_journal(&journal, &"INC-9".into()), None);
+        assert_eq!(IncidentScope::from_links(&journal, &"INC-9".into()), None);
     }
 }

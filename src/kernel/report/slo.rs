@@ -145,7 +145,7 @@ pub fn budget_usage(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Entry, IncidentId, Objectives, Record, Severity};
+    use crate::model::{IncidentId, JournalEntry, JournalRecord, Objectives, Severity};
 
     const HOUR: i64 = 3_600_000;
     const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -155,7 +155,7 @@ mod tests {
         let mut entries = Vec::new();
         for (number, (service, from, to)) in outages.iter().enumerate() {
             let incident = IncidentId::new(format!("INC-{number}"));
-            let opened = Entry::IncidentOpened {
+            let opened = JournalEntry::IncidentOpened {
                 incident: incident.clone(),
                 scenario: format!("scenario-{number}").into(),
                 severity: Severity("P0".into()),
@@ -176,15 +176,13 @@ mod tests {
                 declared: None,
             };
             entries.push((*from, opened));
-            entries.extend(to.map(|to| (to, Entry::IncidentClosed { incident, why: "over".into() })));
+            entries.extend(to.map(|to| (to, JournalEntry::IncidentClosed { incident, why: "over".into() })));
         }
-        let record = |(index, (at, entry)): (usize, (i64, Entry))| Record {
-            seq: index as u64 + 1,
-            at: WallTime(at * HOUR),
-            entry,
+        let record = |(index, (at, entry)): (usize, (i64, JournalEntry))| {
+            crate::journal::encoding::new_record(index as u64 + 1, WallTime(at * HOUR), entry).unwrap()
         };
-        let records: Vec<Record> = entries.into_iter().enumerate().map(record).collect();
-        Ledger::replay(&records).expect("it follows")
+        let records: Vec<JournalRecord> = entries.into_iter().enumerate().map(record).collect();
+        Ledger::from_records(&records).expect("it follows")
     }
 
     fn usage_for(outages: &[(&str, i64, Option<i64>)], objective: f64) -> BudgetUsage {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use crate::journal::evidence::{Budget, budgets};
-use crate::model::{Entry, Importance, NoticeKind, Now, ScenarioSettings};
+use crate::model::{Importance, JournalEntry, NoticeKind, Now, ScenarioSettings};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 
@@ -41,8 +41,12 @@ pub(crate) fn check_budgets(cx: &mut RunContext<'_>, now: Now) {
         if fits != was_over_rto {
             continue;
         }
-        let entry =
-            Entry::BudgetChanged { scenario: updated.scenario.clone(), fits, budget: updated.total, rto: updated.rto };
+        let entry = JournalEntry::BudgetChanged {
+            scenario: updated.scenario.clone(),
+            fits,
+            budget: updated.total,
+            rto: updated.rto,
+        };
         if cx.commit(now, entry) {
             notify_budget(cx, now, &updated, fits);
         }

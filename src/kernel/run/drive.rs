@@ -6,7 +6,7 @@
 use crate::decide::roles::stored::is_standby_run;
 use crate::journal::state::run::StepState;
 use crate::model::indexes::StepIndex;
-use crate::model::{CallId, CallOutcome, Decision, Entry, Gate, HoldReason, Now, Phase, RunResult};
+use crate::model::{Blocker, CallId, CallOutcome, Gate, Hold, JournalEntry, Now, Phase, PolicyDecision, RunResult};
 use crate::notify::context::Emitter;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
@@ -75,15 +75,15 @@ fn drive_once(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, barriers: 
         return true;
     }
     let run = cx.journal.run(&driver.run);
-    if run.aborting.is_some() {
+    if run.abort.is_some() {
         return drive_abort(cx, now, driver);
     }
     activate_target(cx, now, &driver.run);
     let run = cx.journal.run(&driver.run);
     let has_verdict = run.judged.is_some();
     if run.is_complete() && !run.is_drill() {
-        if let Some(by) = resize_failure(run) {
-            return abandon(cx, now, &driver.run, by);
+        if let Some(cause) = resize_failure(run) {
+            return abandon(cx, now, &driver.run, cause);
         }
         // Announce each task to its owner, even if no other step is left.
         let is_unannounced =
@@ -106,7 +106,7 @@ fn drive_once(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, barriers: 
         // That step may have started an abort. Do not drive the others: their records would be illegal and put the
         // state in doubt.
         let run = cx.journal.run(&driver.run);
-        if run.aborting.is_some() || run.judged.is_some() != has_verdict {
+        if run.abort.is_some() || run.judged.is_some() != has_verdict {
             return true;
         }
     }
@@ -162,7 +162,7 @@ fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: Ste
         ActivityState::Ready { before } if driver.precheck.is_open() => {
             let (before, gate) = (before.clone(), driver.gates.get(index.0).copied().flatten());
             let result = match gate {
-                _ if is_standby_run(cx.inputs(), run) || run.trigger.is_lifting_fence() => {
+                _ if is_standby_run(cx.inputs(), run) || run.is_lifting_fence() => {
                     pass_evidence_gate(cx, now, driver, index)
                 }
                 Some(gate) => pass_gate(cx, now, driver, index, gate),
@@ -206,14 +206,20 @@ fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: Ste
 }
 
 /// Handles the outcome of a call. A late outcome that no step waits for is dropped.
-pub(crate) fn on_outcome(cx: &mut RunContext<'_>, now: Now, call: CallId, outcome: CallOutcome) {
+pub(crate) fn on_outcome(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    call: CallId,
+    outcome: CallOutcome,
+    blocker: Option<Blocker>,
+) {
     let awaits_call =
         |activity: &Activity| matches!(&activity.state, ActivityState::Calling { call: out, .. } if *out == call);
     let Some(position) = cx.runs.index.update(cx.journal.ledger(), &cx.runs.drivers).of_call(call) else { return };
     let mut drivers = std::mem::take(&mut cx.runs.drivers);
     let driver = &mut drivers[position];
     match driver.steps.iter().position(awaits_call) {
-        Some(index) => on_step_outcome(cx, now, driver, StepIndex(index), outcome),
+        Some(index) => on_step_outcome(cx, now, driver, StepIndex(index), outcome, blocker),
         None if driver.undo.awaits_call(call) => on_undo_outcome(cx, now, driver, outcome),
         None => {}
     }
@@ -233,14 +239,14 @@ pub(crate) fn resume_drill(cx: &mut RunContext<'_>, now: Now) {
         return;
     }
     let Some(id) = cx.journal.ledger().waiting_drill().map(|run| run.id.clone()) else { return };
-    let is_settled = |decision: &Option<Decision>| {
-        matches!(decision, Some(Decision::Alert | Decision::Hold(HoldReason::AlreadyRun { .. } | HoldReason::NoPlan)))
+    let is_settled = |decision: &Option<PolicyDecision>| {
+        matches!(decision, Some(PolicyDecision::Alert | PolicyDecision::Hold(Hold::AlreadyRun { .. } | Hold::NoPlan)))
     };
-    if cx.journal.ledger().open_incidents().any(|incident| !is_settled(&incident.decision)) {
+    if cx.journal.ledger().open_incidents().any(|incident| !is_settled(&incident.policy_decision)) {
         return;
     }
     let epoch = cx.journal.ledger().epoch.next();
-    if !cx.commit(now, Entry::RunTakenUp { run: id.clone(), epoch }) {
+    if !cx.commit(now, JournalEntry::RunTakenUp { run: id.clone(), epoch }) {
         return;
     }
     abandon_calls(cx, now, &id, "the drill was suspended during the call");

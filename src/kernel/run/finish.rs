@@ -4,7 +4,7 @@ use crate::decide::new_side::new_side_incident;
 use crate::decide::placement::choices::describe_alternatives;
 use crate::decide::sizes::pending::resize_after_run;
 use crate::journal::state::run::{RunLedger, StepState};
-use crate::model::{Applied, EffectKind, Entry, Importance, NoticeKind, Now, RunResult};
+use crate::model::{Applied, EffectKind, Importance, JournalEntry, NoticeKind, Now, RunResult};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::resize::outcome::record_resize;
@@ -13,21 +13,21 @@ use crate::run::state::driver::Driver;
 use crate::run::steps::end::describe_time;
 
 pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result: RunResult) {
-    let is_resize = cx.journal.run(&driver.run).trigger.is_resize();
+    let is_resize = cx.journal.run(&driver.run).is_resize();
     if is_resize {
         record_resize(cx, now, &driver.run);
     } else {
         record_results(cx, now, &driver.run, result);
     }
-    if !cx.commit(now, Entry::RunEnded { run: driver.run.clone(), result }) || is_resize {
+    if !cx.commit(now, JournalEntry::RunEnded { run: driver.run.clone(), result }) || is_resize {
         return;
     }
     resize_after_run(&mut cx.decide_context(), now, &driver.run, result);
     let Some(run) = cx.journal.ledger().runs.get(&driver.run) else { return };
     let recovered = run.recovered_at().unwrap_or(now.wall);
     let subject = match result {
-        _ if run.trigger.is_scheduled() => {
-            let ending = run.aborting.as_ref().map_or_else(|| "done".to_owned(), |(by, _)| format!("aborted: {by}"));
+        _ if run.is_scheduled() => {
+            let ending = run.abort_cause().map_or_else(|| "done".to_owned(), |cause| format!("aborted: {cause}"));
             format!("scheduled run {} of {} {ending}", run.id, run.plan.name)
         }
         RunResult::Done => {
@@ -39,12 +39,12 @@ pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result
             format!("run {} done{}{place}{caveat}", run.id, describe_time(run, recovered))
         }
         RunResult::Aborted => {
-            let by = run.aborting.as_ref().map_or("", |(by, _)| by.as_str());
+            let cause = run.abort_cause().map(ToString::to_string).unwrap_or_default();
             let alternatives = describe_alternatives(cx.inputs(), now, run);
-            format!("run {} aborted: {by}{}{alternatives}", run.id, format_not_undone(run))
+            format!("run {} aborted: {cause}{}{alternatives}", run.id, format_not_undone(run))
         }
     };
-    let is_routine = result == RunResult::Done && (run.trigger.is_automatic_failback() || run.trigger.is_scheduled());
+    let is_routine = result == RunResult::Done && (run.purpose.is_automatic_failback() || run.is_scheduled());
     let importance = if is_routine { Importance::Info } else { Importance::Page };
     let (importance, subject) = describe_end(cx.inputs(), run, result).unwrap_or((importance, subject));
     let id = run.id.clone();

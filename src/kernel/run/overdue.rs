@@ -7,7 +7,7 @@ use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
 use crate::model::time_format::format_span;
-use crate::model::{Importance, MonoTime, NoticeKind, Now, Trigger, Verified, Work};
+use crate::model::{Importance, MonoTime, NoticeKind, Now, Purpose, Work};
 use crate::notify::context::Emitter;
 use crate::plan::critical_path;
 use crate::run::context::RunContext;
@@ -25,16 +25,16 @@ const MAX_STALL: Duration = Duration::from_secs(30);
 pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) {
     driver.overdue.wake = None;
     let Some(run) = cx.journal.ledger().runs.get(&driver.run) else { return };
-    if run.trigger.is_background() {
+    if run.purpose.is_background() {
         // It pages when it fails.
         return;
     }
     if run.is_reprotect() {
         return check_progress(cx, now, driver);
     }
-    let is_recovery = !matches!(run.trigger, Trigger::Drill { .. } | Trigger::TwoPrimaries { .. });
+    let is_recovery = !matches!(run.purpose, Purpose::Drill { .. } | Purpose::TwoPrimaries { .. });
     let is_outage = !run.is_planned() || run.has_begun_move();
-    if !is_recovery || !is_outage || run.ended.is_some() || run.aborting.is_some() || run.is_recovered() {
+    if !is_recovery || !is_outage || run.ended.is_some() || run.abort.is_some() || run.is_recovered() {
         return;
     }
     // A planned move has no RTO: any overrun after its fence is unplanned downtime.
@@ -79,15 +79,14 @@ pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driv
 /// Pages once for a reprotect that makes no progress. Its steps may take a day, so their timeouts come too late.
 fn check_progress(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) {
     let run = cx.journal.run(&driver.run);
-    if driver.overdue.has_warned || run.ended.is_some() || run.aborting.is_some() || cx.is_suspended(&run.id) {
+    if driver.overdue.has_warned || run.ended.is_some() || run.abort.is_some() || cx.is_suspended(&run.id) {
         return;
     }
     let due_at = |index: StepIndex| {
         let (step, activity) = (&run.plan.steps[index], &driver.steps[index]);
         let is_running = step.work.action().is_some()
             && matches!(run.steps[index].state, StepState::Pending | StepState::Intended | StepState::Applied(_));
-        let is_stalled = activity.last_error.as_deref().is_some_and(Verified::is_stalled);
-        let patience = if is_stalled { MAX_STALL } else { step.estimate.get().max(MAX_SILENCE) };
+        let patience = if activity.is_stalled() { MAX_STALL } else { step.estimate.get().max(MAX_SILENCE) };
         let silent_since = activity.progressed.or(activity.started)?;
         is_running.then(|| (silent_since + patience, index))
     };

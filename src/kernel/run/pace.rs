@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use crate::detect::detector::Pace;
-use crate::event::Effect;
+use crate::event::EngineEffect;
 use crate::model::ProbeName;
 use crate::run::context::RunContext;
 use crate::run::state::driver_index::awaited_probes;
@@ -32,6 +32,6 @@ fn apply_pace(cx: &mut RunContext<'_>, index: usize, fast: bool) {
     let pace = if fast { Pace::Fast } else { Pace::Normal };
     if cx.monitor.set_pace(index, pace) {
         let probe = cx.monitor.detector_at(index).settings.name.clone();
-        cx.effects.push(Effect::Pace { probe, fast });
+        cx.effects.push(EngineEffect::Pace { probe, fast });
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::journal::state::ledger::Ledger;
-use crate::model::{Arguments, Now, PlanName, RunId, RunKind, ScenarioSettings, Trigger, WallTime};
+use crate::model::{Arguments, Now, PlanName, Purpose, RunId, RunKind, ScenarioSettings, WallTime};
 use crate::run::context::RunContext;
 use crate::run::drills::start::synthetic_scenario;
 use crate::run::start::{NewRun, bind_plan, start_plan};
@@ -50,6 +50,6 @@ fn start(cx: &mut RunContext<'_>, now: Now, name: &PlanName, due: WallTime) -> O
         cx,
         now,
         admitted,
-        NewRun { scenario, incident: None, trigger: Trigger::scheduled(), plan, kind: RunKind::Graceful },
+        NewRun { scenario, incident: None, purpose: Purpose::Scheduled, plan, kind: RunKind::Graceful },
     )
 }

@@ -10,7 +10,8 @@ use crate::journal::state::incident::Incident;
 use crate::journal::state::run::StepState;
 use crate::model::text::without_output;
 use crate::model::{
-    Arguments, Entry, Importance, NoticeKind, Now, Plan, PlanName, RunId, RunKind, ScenarioSettings, Settings, Trigger,
+    Arguments, Importance, JournalEntry, NoticeKind, Now, Plan, PlanName, Purpose, RunId, RunKind, ScenarioSettings,
+    Settings,
 };
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -27,7 +28,7 @@ use crate::run::steps::end::describe_stop;
 pub(crate) struct NewRun<'a> {
     pub(crate) scenario: &'a ScenarioSettings,
     pub(crate) incident: Option<&'a Incident>,
-    pub(crate) trigger: Trigger,
+    pub(crate) purpose: Purpose,
     pub(crate) plan: Plan,
     pub(crate) kind: RunKind,
 }
@@ -38,15 +39,15 @@ pub(crate) fn start_run(
     now: Now,
     scenario: &ScenarioSettings,
     incident: Option<&Incident>,
-    trigger: Trigger,
+    purpose: Purpose,
 ) -> Option<RunId> {
     let admitted = admit(cx.inputs(), now, Request::new(Occasion::Outage, scenario)).ok()?;
     if let Some(plan) = lossless_plan(cx.inputs(), now, cx.decider.scenario_index(&scenario.name)?) {
-        return start_plan(cx, now, admitted, NewRun { scenario, incident, trigger, plan, kind: RunKind::Graceful });
+        return start_plan(cx, now, admitted, NewRun { scenario, incident, purpose, plan, kind: RunKind::Graceful });
     }
     // `check` allows a scenario to name only plans whose parameters have defaults.
     let plan = bind_plan(cx.settings, scenario.plan.as_ref(), &Arguments::new())?;
-    start_plan(cx, now, admitted, NewRun { scenario, incident, trigger, plan, kind: RunKind::Ungraceful })
+    start_plan(cx, now, admitted, NewRun { scenario, incident, purpose, plan, kind: RunKind::Ungraceful })
 }
 
 pub(crate) fn bind_plan(settings: &Settings, name: Option<&PlanName>, arguments: &Arguments) -> Option<Plan> {
@@ -55,7 +56,7 @@ pub(crate) fn bind_plan(settings: &Settings, name: Option<&PlanName>, arguments:
 
 /// Starts a run.
 pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, new: NewRun<'_>) -> Option<RunId> {
-    let NewRun { scenario, incident, trigger, plan, kind } = new;
+    let NewRun { scenario, incident, purpose, plan, kind } = new;
     let mut plan = size_for_load(cx.inputs(), now, scenario, &plan).unwrap_or(plan);
     if admitted.leads() {
         open_healthy_regions(cx.inputs(), now, scenario, &mut plan);
@@ -71,18 +72,18 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
     let predicted = cx.monitor.predicted_loss(scenario, now.mono).ok().flatten().map(|(loss, _)| loss);
     let predicted_writes = cx.monitor.predicted_writes(scenario, now.mono);
     let run = cx.journal.ledger().next_run(now.wall);
-    let needs_precheck = !trigger.is_manual();
-    let is_drill = matches!(trigger, Trigger::Drill { .. });
+    let needs_precheck = !purpose.is_manual();
+    let is_drill = matches!(purpose, Purpose::Drill { .. });
     if !is_drill {
         preempt_drill(cx, now, &format!("a run of {} starts", scenario.name));
     }
-    let entry = Entry::RunStarted {
+    let entry = JournalEntry::RunStarted {
         run: run.clone(),
         incident: incident.map(|incident| incident.id.clone()),
         scenario: scenario.name.clone(),
         service: scenario.service.clone(),
         epoch: cx.journal.ledger().epoch.next(),
-        trigger: trigger.clone(),
+        purpose: purpose.clone(),
         votes: cx.monitor.evidence(&scenario.when, now),
         outage_start,
         rto: scenario.rto,
@@ -103,20 +104,20 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
         enlist_services(cx, now, leg, &run);
     }
     if is_drill {
-        let subject = format!("run {run} started, {trigger}");
+        let subject = format!("run {run} started, {purpose}");
         cx.notify_run(now, NoticeKind::Drill, Importance::Info, &run, subject);
         return Some(run);
     }
-    if trigger.is_background() {
+    if purpose.is_background() {
         return Some(run);
     }
     let started = cx.journal.run(&run);
     let note =
         if started.is_outage_switchover() { "; the database works, so it is switched over without loss" } else { "" };
-    let subject = format!("{} {}: run {run} started, {trigger}{note}", scenario.severity, scenario.label());
+    let subject = format!("{} {}: run {run} started, {purpose}{note}", scenario.severity, scenario.label());
     let is_routine = started.is_planned_switchover()
-        || trigger.is_automatic_failback()
-        || trigger.is_lifting_fence()
+        || purpose.is_automatic_failback()
+        || started.is_lifting_fence()
         || is_standby_run(cx.inputs(), started)
         || lead_of(cx.journal.ledger(), started).is_some();
     cx.notify_run(
@@ -140,7 +141,7 @@ pub(crate) fn recover_runs(cx: &mut RunContext<'_>, now: Now, reason: &str) {
 
 fn recover_run(cx: &mut RunContext<'_>, now: Now, run: &RunId) {
     let run = cx.journal.run(run);
-    let needs_precheck = !run.has_changes() && !run.trigger.is_manual();
+    let needs_precheck = !run.has_changes() && !run.purpose.is_manual();
     let id = run.id.clone();
     add_driver(cx, now, &id, needs_precheck);
     let run = cx.journal.run(&id);

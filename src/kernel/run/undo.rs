@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::event::Effect;
+use crate::event::EngineEffect;
 use crate::journal::queries::is_paused;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
-use crate::model::{Applied, CallOutcome, Entry, Now, Observed, Phase, RunId, RunResult, StepCall, StepEnd};
+use crate::model::{Applied, CallOutcome, JournalEntry, Now, Observed, Phase, RunId, RunResult, StepCall, StepEnd};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::drills::lifecycle::finish_drill_compensation;
@@ -36,7 +36,7 @@ pub(crate) fn drive_abort(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver
         return drive_undo(cx, now, driver);
     }
     let run = cx.journal.run(&driver.run);
-    let compensate = run.aborting.as_ref().is_some_and(|(_, compensate)| *compensate);
+    let compensate = run.is_undoing();
     match compensate.then(|| next_to_undo(run, &cx.runs.relied_on)).flatten() {
         Some(index) => {
             let in_doubt = !is_in_effect(&run.steps[index].state);
@@ -67,7 +67,7 @@ fn drive_undo(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> bool {
     }
     if let Some((call, phase)) = undoing.call {
         if phase == Phase::Observe {
-            cx.effects.push(Effect::Cancel(call));
+            cx.effects.push(EngineEffect::Cancel(call));
         }
         on_undo_outcome(
             cx,
@@ -92,7 +92,7 @@ fn drive_undo(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> bool {
     let estimate = step.estimate.get();
     let effect =
         StepCall { call, run, step: step.name, attempt, epoch, phase, spec, before, timeout, estimate, urgency };
-    cx.effects.push(Effect::Call(Box::new(effect)));
+    cx.effects.push(EngineEffect::Call(Box::new(effect)));
     let (call, tries, until) = (Some((call, phase)), undoing.tries + 1, now.mono + timeout + CALL_GRACE);
     driver.undo.current = Some(UndoAttempt { call, tries, until, ..undoing });
     false
@@ -103,7 +103,7 @@ fn record_undo_intent(cx: &mut RunContext<'_>, now: Now, driver: &Driver, index:
     let run = cx.journal.run(&driver.run);
     let (step, epoch) = (run.plan.steps[index].name.clone(), run.epoch);
     run.steps[index].state == StepState::Undoing
-        || cx.commit(now, Entry::CompensationIntent { run: driver.run.clone(), step, epoch })
+        || cx.commit(now, JournalEntry::CompensationIntent { run: driver.run.clone(), step, epoch })
 }
 
 /// Handles the outcome of a compensation, or of the observation before it.
@@ -140,7 +140,7 @@ pub(crate) fn on_undo_outcome(cx: &mut RunContext<'_>, now: Now, driver: &mut Dr
     }
     if record_undo_intent(cx, now, driver, undoing.index) {
         let step = cx.journal.run(&driver.run).plan.steps[undoing.index].name.clone();
-        nothing_depends_on(cx.commit(now, Entry::CompensationEnded { run: driver.run.clone(), step, outcome }));
+        nothing_depends_on(cx.commit(now, JournalEntry::CompensationEnded { run: driver.run.clone(), step, outcome }));
     }
 }
 

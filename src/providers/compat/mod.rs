@@ -1,12 +1,13 @@
 //! Public paths and names of earlier releases, so that programs written against them keep compiling. Do not use them in
 //! new code.
 
-#![allow(missing_docs, clippy::all, reason = "each item is documented and linted under its present name")]
+#![allow(missing_docs, deprecated, clippy::all, reason = "each item is documented and linted under its present name")]
 
 pub mod aws;
 pub mod clients;
 pub mod halt;
 pub mod health_switch;
+pub(crate) mod journal;
 mod kubernetes;
 pub mod layers;
 mod methods;

@@ -11,7 +11,7 @@ use crate::health_switch::client::{DEFAULT_DIRECTORY, Setting, SwitchError, is_v
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, run_blocking};
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::net::http::send;
-use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction, fenced_message};
+use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
 use kernel::model::{Applied, Observed, Verified};
 
 /// Sets a switch, unless a newer epoch has set it.
@@ -54,8 +54,8 @@ impl SetSwitch {
         let permit = context.acquire_permit()?;
         Ok(match store(permit, directory, name, setting, deadline).await? {
             Ok(()) => Applied::Accepted { evidence: self.describe(Some(on)) },
-            Err(SwitchError::Fenced { theirs, ours }) => {
-                Applied::Refused { reason: fenced_message(&self.params.name, theirs, ours), again: false }
+            Err(SwitchError::Fenced { theirs, .. }) => {
+                Applied::Refused { reason: context.refuse_as_overtaken(&self.params.name, theirs), again: false }
             }
             Err(error @ SwitchError::Corrupt { .. }) => Applied::Refused { reason: error.to_string(), again: false },
             // The error may have occurred after the new file was moved into place.

@@ -17,7 +17,7 @@ use super::quote::quote_literal;
 use crate::postgres::client::Session;
 use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::failure::WriteFailure;
-use crate::sdk::traits::{ActionContext, ActionError, ActionResult, fenced_message};
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
 
 /// Selects the highest recorded epoch, or 0 if there is none.
 pub(super) const NEWEST_EPOCH_QUERY: &str = "SELECT coalesce(max(substring(name from '^failoverd\\.epoch_([0-9]{1,18})$')::bigint), 0) AS newest \
@@ -114,7 +114,7 @@ impl EpochGuard {
         let permit = context.acquire_permit()?;
         let result = session.execute_value(permit, &sql, deadline).await?;
         match result.strip_prefix(OVERTAKEN_PREFIX).and_then(|newest| newest.parse().ok()) {
-            Some(newest) => Err(ActionError::Fenced(fenced_message("the server", newest, context.epoch.0))),
+            Some(newest) => Err(ActionError::Fenced(context.refuse_as_overtaken("the server", newest))),
             None => Ok(result),
         }
     }

@@ -10,7 +10,7 @@ use crate::simulation::script::{
 };
 use kernel::journal::state::run::{RunLedger, StepState};
 use kernel::model::{
-    Condition, Decision, EffectKind, Health, HoldReason, Plan, ProbeName, ScenarioSettings, Settings, Step, Work,
+    Condition, EffectKind, Health, Hold, Plan, PolicyDecision, ProbeName, ScenarioSettings, Settings, Step, Work,
 };
 use kernel::plan::{ancestors, correlation_budgets, detection_budget};
 
@@ -148,7 +148,10 @@ fn follows_move(player: &Player<'_>, run: &RunLedger, index: usize, probe: &Prob
 fn respond(player: &mut Player<'_>) {
     let ledger = player.engine().ledger();
     let is_asking = ledger.open_incidents().any(|incident| {
-        matches!(incident.decision, Some(Decision::AskApproval { .. } | Decision::Hold(HoldReason::NoQuorum { .. })))
+        matches!(
+            incident.policy_decision,
+            Some(PolicyDecision::AskApproval { .. } | PolicyDecision::Hold(Hold::NoQuorum { .. }))
+        )
     });
     let approval = Order::Incidents { response: Response::Approve { allow_data_loss: None }, scope: Scope::All };
     let mut orders: Vec<Order> = is_asking.then_some(approval).into_iter().collect();

@@ -4,7 +4,7 @@ use super::databases::{Databases, ServerId};
 use crate::simulation::model::server_address;
 use kernel::journal::state::run::RunLedger;
 use kernel::model::{
-    ActionSpec, EffectKind, Epoch, Outputs, ProbeName, RegionName, ScenarioSettings, ServiceName, StepName, Trigger,
+    ActionSpec, EffectKind, Epoch, Outputs, ProbeName, Purpose, RegionName, ScenarioSettings, ServiceName, StepName,
 };
 use providers::registry::{possible_actions, touches};
 
@@ -43,13 +43,13 @@ impl StepImpact {
         databases: &Databases,
     ) -> Self {
         let outputs = sample_outputs(spec);
-        if run.is_drill() || run.trigger.is_resize() {
+        if run.is_drill() || run.purpose == Purpose::Resize {
             return Self { outputs, ..Self::default() };
         }
         let addresses: Vec<_> = touches(spec, &[]).iter().filter_map(server_address).collect();
         let mut servers: Vec<ServerId> = addresses.iter().filter_map(|address| databases.at(address)).collect();
         let is_direct = !servers.is_empty();
-        let (kind, is_reprotect) = (spec.kind.as_str(), matches!(run.trigger, Trigger::Reprotect { .. }));
+        let (kind, is_reprotect) = (spec.kind.as_str(), matches!(run.purpose, Purpose::Reprotect { .. }));
         let is_rejoin = kind.contains(".follow") || kind.contains(".rejoin");
         let change: Option<fn(ServerId) -> Change> = match spec.effect {
             EffectKind::Promote if spec.in_place => None,
@@ -87,7 +87,10 @@ pub(super) fn traffic_move(run: &RunLedger, scenario: &ScenarioSettings) -> Opti
 }
 
 fn is_move(run: &RunLedger) -> bool {
-    !matches!(run.trigger, Trigger::Reprotect { .. } | Trigger::TwoPrimaries { .. } | Trigger::Drill { .. })
+    !matches!(
+        run.purpose,
+        Purpose::Reprotect { .. } | Purpose::Resize | Purpose::TwoPrimaries { .. } | Purpose::Drill { .. }
+    )
 }
 
 /// Returns the servers of the scenario's replication pairs that a step without a known address acts on.
@@ -111,7 +114,7 @@ fn servers_by_direction(
         let standby = databases.behind(&pair.standby)?;
         let primary = pair.primary.as_ref().and_then(|primary| databases.behind(primary));
         let serving = databases.serving(standby);
-        let is_failback = matches!(run.trigger, Trigger::Failback { .. });
+        let is_failback = matches!(run.purpose, Purpose::Failback { .. });
         match effect {
             EffectKind::Promote if is_failback => primary,
             EffectKind::Promote => Some(standby),

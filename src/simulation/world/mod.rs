@@ -21,11 +21,11 @@ use super::script::{Action, DAEMON, ScriptEvent, TargetState, When};
 use super::trace::{Kind, Trace};
 use crate::backtest::driver::Environment;
 use kernel::model::{
-    CallOutcome, EffectKind, Entry, MonoTime, Notice, Now, Observation, ProbeName, Record, RegionName, RunResult,
-    Settings, StepCall, VantageId, WallTime,
+    CallOutcome, EffectKind, JournalEntry, JournalRecord, MonoTime, Notice, Now, Observation, ProbeName, RegionName,
+    RunResult, Settings, StepCall, VantageId, WallTime,
 };
 use kernel::plan::layout::is_in;
-use kernel::{Engine, Event};
+use kernel::{Engine, EngineEvent};
 
 /// Maximum number of entries in a trace. A simulation ends there, so that its memory is bounded.
 pub(super) const MAX_TRACE_ENTRIES: usize = 1_000_000;
@@ -117,7 +117,7 @@ impl<'a> World<'a> {
     }
 
     /// Follows the roles of targets. Returns the event that gives the engine the new servers.
-    pub(super) fn follow_roles(&mut self, engine: &Engine, now: Now) -> Option<Event> {
+    pub(super) fn follow_roles(&mut self, engine: &Engine, now: Now) -> Option<EngineEvent> {
         let model = self.model;
         let source = model.role_source.as_deref()?;
         if !std::mem::take(&mut self.are_roles_due) {
@@ -127,11 +127,11 @@ impl<'a> World<'a> {
         self.databases.advance(now.mono);
         let stored = source.roles.stored_in(engine.ledger());
         let settings = self.roles.follow(source, stored, engine.settings(), &mut self.targets, &mut self.databases)?;
-        Some(Event::Reload(Box::new(settings)))
+        Some(EngineEvent::Reload(Box::new(settings)))
     }
 
     /// Returns the ballots that reach the daemon.
-    pub(super) fn ballots(&mut self, now: Now) -> Vec<Event> {
+    pub(super) fn ballots(&mut self, now: Now) -> Vec<EngineEvent> {
         let is_connected = !self.is_isolated;
         let voters = self.vantages.iter_mut().filter(|vantage| vantage.is_up && is_connected);
         voters.map(|vantage| vantage.ballot(now)).collect()
@@ -209,10 +209,13 @@ impl Environment for World<'_> {
         self.steps.answer(call, &run.plan.name, is_reachable, now.mono)
     }
 
-    fn record(&mut self, record: Record, engine: &Engine) {
-        let may_move = matches!(record.entry, Entry::StepEnded { .. } | Entry::RunEnded { .. } | Entry::Command { .. });
+    fn record(&mut self, record: JournalRecord, engine: &Engine) {
+        let may_move = matches!(
+            record.entry,
+            JournalEntry::StepEnded { .. } | JournalEntry::RunEnded { .. } | JournalEntry::Command { .. }
+        ) || record.entry.is_state_change();
         self.are_roles_due |= may_move && self.model.role_source.is_some();
-        if let Entry::RunEnded { run, result: RunResult::Done } = &record.entry {
+        if let JournalEntry::RunEnded { run, result: RunResult::Done } = &record.entry {
             // A plan without a routing step moves the traffic in some other way.
             let run = &engine.ledger().runs[run];
             let mut effects = run.plan.steps.iter().filter_map(|step| step.work.action()).map(|spec| spec.effect);

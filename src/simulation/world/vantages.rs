@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::{BallotVote, Drills, Now, Observation, ProbeName, Settings, WitnessSettings};
-use kernel::{Engine, Event, ReceivedVote};
+use kernel::{Engine, EngineEvent, ReceivedVote};
 
 /// A witness, or another member.
 #[derive(Debug)]
@@ -40,14 +40,14 @@ impl Vantage {
     }
 
     pub(super) fn observe(&mut self, probe: ProbeName, observation: Observation, now: Now) {
-        self.engine.ingest(now, Event::Observed { probe, started: now.mono, observation });
+        self.engine.defer(now, EngineEvent::Observed { probe, started: now.mono, observation });
     }
 
     /// Returns the vantage's current votes.
-    pub(super) fn ballot(&mut self, now: Now) -> Event {
+    pub(super) fn ballot(&mut self, now: Now) -> EngineEvent {
         if self.engine.is_pending() {
             // The vantage probes together with the daemon, so its own requests for a faster pace are dropped.
-            drop(self.engine.handle(now, Event::Tick));
+            drop(self.engine.process(now, EngineEvent::Tick));
         }
         let ago = |millis: u64| now.mono.minus(Duration::from_millis(millis));
         let receive = |vote: BallotVote| ReceivedVote {
@@ -58,7 +58,7 @@ impl Vantage {
             degraded: vote.degraded,
             cause: vote.cause,
         };
-        Event::Ballot {
+        EngineEvent::Ballot {
             vantage: self.identity.name.clone(),
             domain: self.identity.domain.clone(),
             votes: self.engine.own_votes(now).into_iter().map(receive).collect(),

@@ -17,7 +17,9 @@ use super::replication::{ReplicationError, parse_tail_seq};
 use super::shared::{ResignRequest, Shared, now};
 use super::snapshot::{ClusterSnapshot, fetch_snapshot};
 use super::trim::Trimmer;
-use super::{EtcdSettings, MemberInfo, PeerState, StandaloneJournal, StoreEvent, peer_state, requests, restore_marker};
+use super::{
+    ClusterEvent, EtcdSettings, MemberInfo, PeerState, StandaloneJournal, peer_state, requests, restore_marker,
+};
 use crate::store::{SqliteAuthority, SqliteJournal};
 use crate::sync::lock;
 use kernel::journal::cluster::campaign::{UnverifiedJournal, may_campaign, verify_journal};
@@ -31,11 +33,11 @@ use kernel::model::{MonoTime, Term, VantageId};
 ///
 /// # Errors
 /// Returns an error if the thread cannot be spawned or a file next to the replica cannot be read.
-pub fn start(
+pub fn join(
     settings: &EtcdSettings,
     local_member: MemberInfo,
     (journal, authority): (SqliteJournal, SqliteAuthority),
-    events: mpsc::Sender<StoreEvent>,
+    events: mpsc::Sender<ClusterEvent>,
 ) -> std::io::Result<(EtcdJournal, EtcdAuthority, Cluster)> {
     let awaited_path = crate::store::schema::with_suffix(&journal.shared.path, ".awaited");
     let peers = Peers::new(
@@ -79,7 +81,7 @@ struct Elector {
     shared: Arc<Shared>,
     /// This member's replica of the journal.
     replica: SqliteJournal,
-    events: mpsc::Sender<StoreEvent>,
+    events: mpsc::Sender<ClusterEvent>,
     /// This member's lease ID, and the time just before its latest renewal was sent.
     lease: Option<(i64, MonoTime)>,
     /// The term last reported to the daemon.
@@ -156,7 +158,7 @@ impl std::fmt::Display for ElectionError {
 }
 
 impl Elector {
-    fn new(shared: Arc<Shared>, replica: SqliteJournal, events: mpsc::Sender<StoreEvent>) -> Self {
+    fn new(shared: Arc<Shared>, replica: SqliteJournal, events: mpsc::Sender<ClusterEvent>) -> Self {
         Self {
             shared,
             replica,
@@ -215,7 +217,7 @@ impl Elector {
             None => {
                 self.last_success = now();
                 if self.reported_error.take().is_some() {
-                    self.emit(StoreEvent::Reached(None)).await;
+                    self.emit(ClusterEvent::Reached(None)).await;
                 }
             }
             Some(reason) => {
@@ -253,13 +255,13 @@ impl Elector {
                 }
                 if !should_wait && !is_reported {
                     self.reported_error = Some(message.clone());
-                    self.emit(StoreEvent::Reached(Some(message))).await;
+                    self.emit(ClusterEvent::Reached(Some(message))).await;
                 }
             }
         }
     }
 
-    async fn emit(&self, event: StoreEvent) {
+    async fn emit(&self, event: ClusterEvent) {
         // The receiver is gone during shutdown.
         drop(self.events.send(event).await);
     }
@@ -328,7 +330,7 @@ impl Elector {
                 lock(&self.shared.lease).on_acquired(term, renewed_at);
                 self.reported_term = Some(term);
                 self.report_leader(Some(self.shared.local_member.name.clone())).await;
-                self.emit(StoreEvent::Elected(term)).await;
+                self.emit(ClusterEvent::Elected(term)).await;
             }
             Some(leader) => {
                 let name = VantageId::from(&*String::from_utf8_lossy(&leader.value));
@@ -356,7 +358,7 @@ impl Elector {
         let leaderless = now().since(self.last_unsettled);
         let copies = Copies { members: &shared.members, said: &replica_lengths, leaderless, ttl: shared.ttl };
         if let Some((first, last)) = restore_missing_records(&shared, &self.replica, snapshot, copies).await? {
-            self.emit(StoreEvent::PutBack { first, last }).await;
+            self.emit(ClusterEvent::PutBack { first, last }).await;
         } else {
             let end_seq = self.catch_up(snapshot).await?;
             self.report_leader(None).await;
@@ -443,7 +445,7 @@ impl Elector {
     async fn step_down(&mut self, reason: &str) {
         lock(&self.shared.lease).on_lost();
         if let Some(term) = self.reported_term.take() {
-            self.emit(StoreEvent::Lost { term, why: reason.to_owned() }).await;
+            self.emit(ClusterEvent::Lost { term, why: reason.to_owned() }).await;
         }
     }
 
@@ -483,7 +485,7 @@ impl Elector {
             }
             tail = next;
             lock(&self.shared.tail).0 = tail.clone();
-            self.emit(StoreEvent::Records(records, self.caught_up_at.map(|at| now().since(at)))).await;
+            self.emit(ClusterEvent::Records(records, self.caught_up_at.map(|at| now().since(at)))).await;
         }
         let revision = snapshot.tail.as_ref().map_or(0, |tail| tail.mod_revision);
         if tail.seq == end_seq {
@@ -501,14 +503,14 @@ impl Elector {
     async fn report_leader(&mut self, leader: Option<VantageId>) {
         if self.reported_leader.as_ref() != Some(&leader) {
             self.reported_leader = Some(leader.clone());
-            self.emit(StoreEvent::Leader(leader)).await;
+            self.emit(ClusterEvent::Leader(leader)).await;
         }
     }
 
     async fn report_members(&mut self, snapshot: &ClusterSnapshot) {
         if self.reported_members != snapshot.members {
             self.reported_members.clone_from(&snapshot.members);
-            self.emit(StoreEvent::Members(snapshot.members.clone())).await;
+            self.emit(ClusterEvent::Members(snapshot.members.clone())).await;
         }
     }
 
@@ -516,7 +518,7 @@ impl Elector {
     async fn dispatch_forwarded(&self, snapshot: &ClusterSnapshot) {
         for request in &snapshot.asked {
             match requests::claim(&self.shared, &request.id).await {
-                Ok(true) => self.emit(StoreEvent::Asked(request.clone())).await,
+                Ok(true) => self.emit(ClusterEvent::Asked(request.clone())).await,
                 Ok(false) => {}
                 Err(reason) => {
                     tracing::warn!(why = %reason, id = request.id, "a forwarded command could not be read")

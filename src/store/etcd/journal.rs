@@ -9,11 +9,12 @@ use super::replication::{encode_row, encode_tail, schema_write};
 use super::shared::{Shared, term_revision};
 use crate::store::chain::{Row, Tail};
 use crate::store::crash;
+use crate::store::journal::JournalStore;
 use crate::store::{SqliteAuthority, SqliteJournal};
 use crate::sync::lock;
 use kernel::journal::cluster::lease::LeaseError;
-use kernel::model::{Epoch, Record, Term};
-use providers::sdk::traits::{Authority, Denied, Journal, JournalError};
+use kernel::model::{Epoch, JournalRecord, Term};
+use providers::sdk::traits::{Authority, Denied, JournalError};
 
 /// Maximum number of records per transaction. etcd allows 128 operations by default.
 pub(super) const MAX_TXN_ROWS: usize = 100;
@@ -73,7 +74,7 @@ impl EtcdJournal {
     }
 }
 
-impl Journal for EtcdJournal {
+impl JournalStore for EtcdJournal {
     fn sound(&self) -> Result<(), JournalError> {
         self.local.sound()
     }
@@ -82,7 +83,7 @@ impl Journal for EtcdJournal {
         self.local.newest()
     }
 
-    fn append(&mut self, records: &[Record]) -> Result<(), JournalError> {
+    fn append(&mut self, records: &[JournalRecord]) -> Result<(), JournalError> {
         let mut standalone = lock(&self.shared.standalone_journal);
         if standalone.grants.is_some() {
             return standalone.append(records);
@@ -113,11 +114,11 @@ impl Journal for EtcdJournal {
         Ok(())
     }
 
-    fn replicate(&mut self, records: &[Record]) -> Result<(), JournalError> {
+    fn replicate(&mut self, records: &[JournalRecord]) -> Result<(), JournalError> {
         self.local.replicate(records)
     }
 
-    fn replay(&mut self) -> Result<Vec<Record>, JournalError> {
+    fn replay(&mut self) -> Result<Vec<JournalRecord>, JournalError> {
         self.local.replay()
     }
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use kernel::Refusal;
 use kernel::event::{Answer, Command};
-use kernel::model::{FailureDomain, Record, Term, VantageId, WallTime};
+use kernel::model::{FailureDomain, JournalRecord, Term, VantageId, WallTime};
 
 /// The information that a member publishes about itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,9 +35,10 @@ pub struct MemberInfo {
 
 /// An event from the cluster store. Events are delivered in order.
 #[derive(Debug)]
-pub enum StoreEvent {
+#[non_exhaustive]
+pub enum ClusterEvent {
     /// The next records written by another member, with an upper bound on their age if known.
-    Records(Vec<Record>, Option<Duration>),
+    Records(Vec<JournalRecord>, Option<Duration>),
     /// This member is the leader and has the complete journal.
     Elected(Term),
     /// This member lost leadership.

@@ -30,11 +30,14 @@ mod trim;
 pub use client::settings::{EtcdSettings, EtcdTls};
 pub use client::{EndpointState, EtcdError, inspect};
 pub use cluster::Cluster;
-pub use elector::start;
+pub use elector::join;
 pub use journal::{EtcdAuthority, EtcdJournal};
-pub use messages::{ForwardedPayload, ForwardedRequest, MemberInfo, Reply, StoreEvent};
+pub use messages::{ClusterEvent, ForwardedPayload, ForwardedRequest, MemberInfo, Reply};
 pub use peer_state::{MemberReport, PeerState};
 pub use standalone_journal::StandaloneJournal;
+
+#[doc(hidden)]
+pub use crate::compat::records::cluster::*;
 
 /// The journal schema version that this release reads and writes. A member that supports only an older version cannot
 /// lead once the journal has a newer one. The leader raises the version when every live member supports it, but to 3

@@ -11,7 +11,7 @@ use super::shared::{Shared, now};
 use super::standalone_journal;
 use crate::sync::lock;
 use kernel::journal::cluster::peers::{PeerStatus, Peers};
-use kernel::model::{Now, Record, VantageId, WallTime};
+use kernel::model::{JournalRecord, Now, VantageId, WallTime};
 use providers::sdk::traits::JournalError;
 
 /// A member's status, for its peers and for `failoverd cluster check`.
@@ -74,9 +74,9 @@ impl PeerState {
         self.update(|peers| peers.retain(is_polled));
     }
 
-    /// See [`Peers::on_copied`].
-    pub fn record_replicated(&self, records: u64, new_records: &[Record]) {
-        self.update(|peers| peers.on_copied(records, new_records));
+    /// See [`Peers::on_replicated`].
+    pub fn on_replicated(&self, records: u64, new_records: &[JournalRecord]) {
+        self.update(|peers| peers.on_replicated(records, new_records));
     }
 
     /// Applies an update, and persists the set of awaited members before it becomes visible.

@@ -4,8 +4,8 @@ use super::client::keys::Keys;
 use super::client::wire::{KeyValue, Op, Txn};
 use super::client::{EtcdClient, EtcdError};
 use crate::store::chain::{Row, RowError, Tail, verify_row};
-use kernel::journal::state::grants::needs_third_format;
-use kernel::model::Record;
+use kernel::journal::encoding::{parse_record, required_format};
+use kernel::model::{JournalFormat, JournalRecord, WallTime};
 
 /// The schema version that the first record with skipped epochs sets. Until then, a member can still be downgraded.
 pub(super) const SCHEMA_SKIPPED_EPOCHS: u32 = 3;
@@ -54,8 +54,10 @@ pub(super) fn encode_row(row: &Row) -> String {
 /// Returns the write that raises the schema version, if one of the rows needs that. It belongs in their transaction, so
 /// that an older member never reads them.
 pub(super) fn schema_write(keys: &Keys, rows: &[Row]) -> Option<Op> {
-    let skips_epochs =
-        |row: &Row| serde_json::from_slice(row.entry.as_bytes()).is_ok_and(|entry| needs_third_format(&entry));
+    let skips_epochs = |row: &Row| {
+        parse_record(0, WallTime(row.at), &row.entry)
+            .is_ok_and(|record| required_format(&record) == JournalFormat::SkippedEpochs)
+    };
     rows.iter().any(skips_epochs).then(|| Op::put(keys.schema(), SCHEMA_SKIPPED_EPOCHS.to_string()))
 }
 
@@ -81,7 +83,7 @@ pub(super) async fn next_page(
     keys: &Keys,
     tail: &Tail,
     trimmed: u64,
-) -> Result<(Vec<Record>, Tail), ReplicationError> {
+) -> Result<(Vec<JournalRecord>, Tail), ReplicationError> {
     let (from, end) = (keys.record(tail.seq + 1), keys.records_end());
     let response = client.txn(Txn::new(Vec::new(), vec![Op::get_range(from, end, PAGE_SIZE)])).await?;
     let mut records = Vec::new();
@@ -101,7 +103,7 @@ pub(super) async fn next_page(
     Ok((records, tail))
 }
 
-fn verify_next(keys: &Keys, tail: &Tail, stored: &KeyValue) -> Result<(Record, Tail), ReplicationError> {
+fn verify_next(keys: &Keys, tail: &Tail, stored: &KeyValue) -> Result<(JournalRecord, Tail), ReplicationError> {
     let seq = tail.seq + 1;
     let diverged = |reason: String| ReplicationError::Diverged { seq, reason };
     if stored.key != keys.record(seq).as_bytes() {

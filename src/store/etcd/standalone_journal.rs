@@ -5,16 +5,20 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use crate::store::schema::with_suffix;
 use kernel::journal::state::grants::Grants;
-use kernel::model::{Record, WallTime};
+use kernel::model::{JournalRecord, WallTime};
 use providers::sdk::traits::JournalError;
 
 /// The records that etcd does not have yet.
 pub struct StandaloneJournal {
     path: PathBuf,
-    records: Vec<Record>,
+    records: Vec<JournalRecord>,
+    /// The released views of `records`, once they have been asked for.
+    #[allow(deprecated, reason = "a released method lends them")]
+    pub(crate) views: OnceLock<Vec<kernel::model::Record>>,
     /// The epochs that may make calls. `Some` while this member leads in standalone mode.
     pub(super) grants: Option<Grants>,
 }
@@ -35,11 +39,11 @@ impl StandaloneJournal {
             .map(serde_json::from_slice)
             .collect::<Result<_, _>>()
             .map_err(|error| open_error(error.to_string()))?;
-        Ok(Self { path, records, grants: None })
+        Ok(Self { path, records, views: OnceLock::new(), grants: None })
     }
 
     /// Returns all standalone records.
-    pub fn records(&self) -> &[Record] {
+    pub fn unmerged(&self) -> &[JournalRecord] {
         &self.records
     }
 
@@ -49,9 +53,9 @@ impl StandaloneJournal {
     }
 
     /// Enters standalone mode. New records are written here, after `journal` and the existing standalone records.
-    pub fn enter(&mut self, journal: &[Record]) {
+    pub fn begin(&mut self, journal: &[JournalRecord]) {
         let grants = self.grants.insert(Grants::default());
-        journal.iter().chain(&self.records).for_each(|record| grants.apply(&record.entry));
+        journal.iter().chain(&self.records).for_each(|record| grants.track(&record.entry));
     }
 
     /// Leaves standalone mode, which then permits no more calls.
@@ -63,11 +67,12 @@ impl StandaloneJournal {
     ///
     /// # Errors
     /// Returns [`JournalError::Write`] if the file cannot be written.
-    pub fn replace(&mut self, records: Vec<Record>) -> Result<(), JournalError> {
+    pub fn set_unmerged(&mut self, records: Vec<JournalRecord>) -> Result<(), JournalError> {
         to_json_lines(&records)
             .and_then(|contents| write_atomically(&self.path, &contents))
             .map_err(|error| self.write_error(&error))?;
         self.records = records;
+        self.views.take();
         Ok(())
     }
 
@@ -83,7 +88,7 @@ impl StandaloneJournal {
         Ok(path)
     }
 
-    pub(super) fn append(&mut self, records: &[Record]) -> Result<(), JournalError> {
+    pub(super) fn append(&mut self, records: &[JournalRecord]) -> Result<(), JournalError> {
         if records.is_empty() {
             return Ok(());
         }
@@ -94,9 +99,10 @@ impl StandaloneJournal {
         };
         write().map_err(|error| self.write_error(&error))?;
         if let Some(grants) = &mut self.grants {
-            records.iter().for_each(|record| grants.apply(&record.entry));
+            records.iter().for_each(|record| grants.track(&record.entry));
         }
         self.records.extend_from_slice(records);
+        self.views.take();
         Ok(())
     }
 
@@ -105,7 +111,7 @@ impl StandaloneJournal {
     }
 }
 
-fn to_json_lines(records: &[Record]) -> io::Result<Vec<u8>> {
+fn to_json_lines(records: &[JournalRecord]) -> io::Result<Vec<u8>> {
     let mut contents = Vec::new();
     for record in records {
         serde_json::to_writer(&mut contents, record)?;
@@ -135,21 +141,21 @@ pub(super) fn write_atomically(path: &Path, contents: &[u8]) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kernel::journal::cluster::adopt::pause_record;
+    use kernel::journal::cluster::adopt::standalone_pause;
 
     #[test]
     fn torn_write_is_dropped_and_corruption_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let replica_path = dir.path().join("member.db");
-        let records = [pause_record(0, WallTime(1)), pause_record(1, WallTime(2))];
+        let records = [standalone_pause(0, WallTime(1)), standalone_pause(1, WallTime(2))];
         let mut standalone = StandaloneJournal::open(&replica_path).unwrap();
-        standalone.replace(Vec::new()).unwrap();
+        standalone.set_unmerged(Vec::new()).unwrap();
         standalone.append(&records).unwrap();
         let contents = read_or_empty(&standalone.path).unwrap();
         for length in 0..=contents.len() {
             std::fs::write(&standalone.path, &contents[..length]).unwrap();
             assert_eq!(
-                StandaloneJournal::open(&replica_path).unwrap().records(),
+                StandaloneJournal::open(&replica_path).unwrap().unmerged(),
                 &records[..length * 2 / contents.len()]
             );
         }

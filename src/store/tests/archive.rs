@@ -2,15 +2,16 @@
 
 use super::*;
 use kernel::journal::state::ledger::Ledger;
+use kernel::model::AbortCause;
 
 const DAY_MILLIS: i64 = 86_400_000;
 
 /// Returns records for `count` days: each day an incident opens and closes, and the first day also has a run.
-fn daily_records(count: i64) -> Vec<Record> {
-    let mut entries = vec![(0, Entry::DaemonStarted { version: "1".into() })];
+fn daily_records(count: i64) -> Vec<JournalRecord> {
+    let mut entries = vec![(0, JournalEntry::DaemonStarted { version: "1".into() })];
     for day in 1..=count {
         let incident: IncidentId = format!("INC-{:08}-001", day).as_str().into();
-        let opened = Entry::IncidentOpened {
+        let opened = JournalEntry::IncidentOpened {
             incident: incident.clone(),
             scenario: "outage".into(),
             severity: Severity("P1".into()),
@@ -23,13 +24,13 @@ fn daily_records(count: i64) -> Vec<Record> {
         };
         entries.push((day, opened));
         if day == 1 {
-            let Entry::RunStarted { run, .. } = run_started(1) else { unreachable!("it is one") };
+            let JournalEntry::RunStarted { run, .. } = run_started(1) else { unreachable!("it is one") };
             let started = match run_started(1) {
-                Entry::RunStarted {
+                JournalEntry::RunStarted {
                     service,
                     scenario,
                     epoch,
-                    trigger,
+                    purpose,
                     votes,
                     outage_start,
                     rto,
@@ -40,13 +41,13 @@ fn daily_records(count: i64) -> Vec<Record> {
                     plan,
                     run_kind,
                     ..
-                } => Entry::RunStarted {
+                } => JournalEntry::RunStarted {
                     run: run.clone(),
                     incident: Some(incident.clone()),
                     service,
                     scenario,
                     epoch,
-                    trigger,
+                    purpose,
                     votes,
                     outage_start,
                     rto,
@@ -59,16 +60,25 @@ fn daily_records(count: i64) -> Vec<Record> {
                 },
                 other => other,
             };
-            let aborting = Entry::RunAborting { run: run.clone(), by: "ann".into(), compensate: true };
+            let aborting = JournalEntry::RunAborting {
+                run: run.clone(),
+                cause: AbortCause::Operator { by: "ann".into() },
+                compensate: true,
+            };
             entries.extend([
                 (day, started),
                 (day, aborting),
-                (day, Entry::RunEnded { run, result: RunResult::Aborted }),
+                (day, JournalEntry::RunEnded { run, result: RunResult::Aborted }),
             ]);
         }
-        entries.push((day, Entry::IncidentClosed { incident, why: "it is up".into() }));
+        entries.push((day, JournalEntry::IncidentClosed { incident, why: "it is up".into() }));
     }
-    (1..).zip(entries).map(|(seq, (day, entry))| Record { seq, at: WallTime(day * DAY_MILLIS), entry }).collect()
+    (1..)
+        .zip(entries)
+        .map(|(seq, (day, entry))| {
+            kernel::journal::encoding::new_record(seq, WallTime(day * DAY_MILLIS), entry).unwrap()
+        })
+        .collect()
 }
 
 impl TempStore {
@@ -94,7 +104,7 @@ impl TempStore {
     fn replay_at_startup(&self) -> Result<Replayed, JournalError> {
         let locked = LockedStore::new(&self.path)?;
         let mut replay = Replay::start(locked.archived_ledger()?).unwrap();
-        locked.read(|record| replay.push(record))?;
+        locked.verify(|record| replay.enqueue(record))?;
         Ok(replay.finish())
     }
 }
@@ -110,18 +120,18 @@ fn archived_records_remain_readable() {
     assert_eq!(fixture.row_count(), 804 - 604, "the archived rows are gone");
     assert!(fs::read_dir(fixture.archive_dir()).unwrap().count() > 6, "several files");
 
-    assert_eq!(read_records(&fixture.path).unwrap(), history);
+    assert_eq!(read_journal(&fixture.path).unwrap(), history);
     assert_eq!((read_checksums(&fixture.path).unwrap(), audit(&fixture.path).unwrap()), (checksums, head));
-    let ledger = Ledger::replay(&history).unwrap();
+    let ledger = Ledger::from_records(&history).unwrap();
     assert!(read_ledger(&fixture.path).unwrap() == ledger && fixture.replay_at_startup().unwrap().ledger == ledger);
     for (from, to) in [(1, 5), (95, 105), (590, 610), (605, 605), (700, 804)] {
-        let part = read_range(&fixture.path, from..=to, |_| true).unwrap();
+        let part = read_span(&fixture.path, from..=to, |_| true).unwrap();
         let expected = &history[usize::try_from(from).unwrap() - 1..usize::try_from(to).unwrap()];
         assert!(part.iter().map(|(record, _)| record).eq(expected), "{from} to {to}");
     }
     // The journal continues and remembers its epochs.
     let (mut journal, _outbox, authority) = fixture.open();
-    journal.append(&records(805, [Entry::Paused { by: "ann".into() }])).unwrap();
+    journal.append(&records(805, [JournalEntry::Paused { by: "ann".into(), after_standalone: false }])).unwrap();
     assert_eq!(authority.highest_epoch(), Epoch(1));
     assert!(
         matches!(journal.append(&records(806, [run_started(1)])), Err(JournalError::Write { .. })),
@@ -135,8 +145,12 @@ fn newest_record_is_never_archived() {
     fixture.open().0.append(&daily_records(10)).unwrap();
     assert_eq!((fixture.archive(1_000), fixture.row_count()), (Some(23), 1));
     assert_eq!(fixture.archive(1_000), None);
-    fixture.open().0.append(&records(25, [Entry::Paused { by: "ann".into() }])).unwrap();
-    assert_eq!(read_records(&fixture.path).unwrap().len(), 25);
+    fixture
+        .open()
+        .0
+        .append(&records(25, [JournalEntry::Paused { by: "ann".into(), after_standalone: false }]))
+        .unwrap();
+    assert_eq!(read_journal(&fixture.path).unwrap().len(), 25);
 }
 
 #[test]
@@ -155,7 +169,7 @@ fn damaged_archive_is_reported_but_does_not_block_startup() {
     fs::write(&file, &original[..original.len() / 2]).unwrap();
     assert!(matches!(audit(&fixture.path), Err(JournalError::Corrupt { .. })), "half of it");
     fs::remove_file(&file).unwrap();
-    let message = read_records(&fixture.path).unwrap_err().to_string();
+    let message = read_journal(&fixture.path).unwrap_err().to_string();
     assert!(message.contains("records 1 to 20 were moved to") && message.contains("copy that file to"), "{message}");
     assert_eq!(fixture.replay_at_startup().unwrap().ledger.seq, 24);
 
@@ -167,10 +181,14 @@ fn damaged_archive_is_reported_but_does_not_block_startup() {
 }
 
 /// Returns an archive file of a different journal, built from these records.
-fn foreign_archive(records: &[Record]) -> Vec<u8> {
+fn foreign_archive(records: &[JournalRecord]) -> Vec<u8> {
     let fixture = TempStore::new();
-    let shifted: Vec<Record> =
-        records.iter().map(|record| Record { at: WallTime(record.at.0 + 1), ..record.clone() }).collect();
+    let shifted: Vec<JournalRecord> = records
+        .iter()
+        .map(|record| {
+            kernel::journal::encoding::new_record(record.seq, WallTime(record.at.0 + 1), record.entry.clone()).unwrap()
+        })
+        .collect();
     fixture.open().0.append(&shifted).unwrap();
     fixture.archive(9);
     fs::read(fs::read_dir(fixture.archive_dir()).unwrap().next().unwrap().unwrap().path()).unwrap()
@@ -187,8 +205,8 @@ fn interrupted_archiving_is_harmless() {
     archiver.register(&sealed).unwrap();
     drop(archiver);
     assert_eq!(fixture.row_count(), 24, "the rows are still there");
-    assert!(fixture.replay_at_startup().unwrap().ledger == Ledger::replay(&daily_records(10)).unwrap());
-    assert_eq!(read_records(&fixture.path).unwrap(), daily_records(10));
+    assert!(fixture.replay_at_startup().unwrap().ledger == Ledger::from_records(&daily_records(10)).unwrap());
+    assert_eq!(read_journal(&fixture.path).unwrap(), daily_records(10));
     SqliteState::open(&fixture.path).unwrap().archiver().delete_archived_rows().unwrap();
     assert_eq!(fixture.row_count(), 24 - 12);
 }
@@ -198,7 +216,7 @@ fn interrupted_archiving_is_harmless() {
 fn format_3_snapshot_stays_readable() {
     let json = include_str!("ledger-3.json");
     let (stored, replayed) =
-        (serde_json::from_str::<Ledger>(json).unwrap(), Ledger::replay(&daily_records(10)).unwrap());
+        (serde_json::from_str::<Ledger>(json).unwrap(), Ledger::from_records(&daily_records(10)).unwrap());
     assert_ne!(stored, replayed, "the timelines were worded differently");
     assert_eq!(crate::store::read::without_wording(stored), crate::store::read::without_wording(replayed));
 }

@@ -40,7 +40,7 @@ fn records_and_notices_commit_atomically() {
     let (mut journal, outbox, _authority) = fixture.open();
     let outbox = Mutex::new(outbox);
     let counts =
-        || (read_records(&fixture.path).unwrap().len(), outbox.lock().unwrap().pending("sms", 9).unwrap().len());
+        || (read_journal(&fixture.path).unwrap().len(), outbox.lock().unwrap().pending("sms", 9).unwrap().len());
     journal.append_and_tell(&[], &[], &outbox).unwrap();
     assert_eq!(counts(), (0, 0));
     journal.append_and_tell(&paused_records(1, 1), &sms_notice("both"), &outbox).unwrap();
@@ -67,7 +67,7 @@ fn empty_append_is_a_no_op() {
 #[test]
 fn external_checksum_detects_rewrite_and_truncation() {
     let fixture = TempStore::with_records(3);
-    let chained = read_with_checksums(&fixture.path).unwrap();
+    let chained = read_chain(&fixture.path).unwrap();
     assert_eq!(chained.iter().map(|(record, _)| record.clone()).collect::<Vec<_>>(), paused_records(1, 3));
     let full_audit = audit(&fixture.path).unwrap();
     assert_eq!(chained[2].1, full_audit.head);
@@ -90,10 +90,6 @@ fn first_skipped_epoch_raises_the_schema() {
         connection.query_row("SELECT value FROM meta WHERE key = 'schema'", [], |row| row.get(0)).unwrap()
     };
     assert_eq!(version(), "1");
-    let mut records = paused_records(2, 1);
-    let command = r#"{"epochs_skipped":{"through":7}}"#.into();
-    records[0].entry =
-        kernel::model::Entry::Command { by: "failoverd".into(), command, result: "roles recorded".into() };
-    journal.append(&records).unwrap();
+    journal.append(&records(2, [kernel::model::JournalEntry::EpochsSkipped { through: Epoch(7) }])).unwrap();
     assert_eq!(version(), "4");
 }

@@ -14,8 +14,9 @@ mod outbox;
 mod samples;
 
 use super::*;
+use crate::store::journal::JournalStore;
 use kernel::model::*;
-use providers::sdk::traits::{Authority, Denied, Journal, JournalError, Outbox};
+use providers::sdk::traits::{Authority, Denied, JournalError, Outbox};
 use samples::*;
 
 struct TempStore {
@@ -73,7 +74,7 @@ proptest! {
         }
         prop_assert_eq!(&journal.replay().unwrap(), &expected);
         prop_assert_eq!(authority.highest_epoch(), Epoch(2));
-        prop_assert_eq!(&read_records(&fixture.path).unwrap(), &expected);
+        prop_assert_eq!(&read_journal(&fixture.path).unwrap(), &expected);
         drop((journal, _outbox, authority));
         let (mut journal, _outbox, authority) = fixture.open();
         prop_assert_eq!(&journal.replay().unwrap(), &expected);
@@ -120,7 +121,7 @@ fn batch_is_atomic() {
     let mut batch = paused_records(2, 2);
     batch[1].seq = 9;
     fixture.open().0.append(&batch).unwrap_err();
-    assert_eq!(read_records(&fixture.path).unwrap(), paused_records(1, 1));
+    assert_eq!(read_journal(&fixture.path).unwrap(), paused_records(1, 1));
 }
 
 #[test]
@@ -135,7 +136,7 @@ fn corruption_is_reported_at_its_record() {
     ] {
         let fixture = TempStore::with_records(5);
         fixture.execute_sql(sql);
-        for error in [SqliteState::open(&fixture.path).err().unwrap(), read_records(&fixture.path).unwrap_err()] {
+        for error in [SqliteState::open(&fixture.path).err().unwrap(), read_journal(&fixture.path).unwrap_err()] {
             assert!(matches!(error, JournalError::Corrupt { seq: found, .. } if found == seq), "{sql}: {error}");
             assert!(error.to_string().contains(expected_text), "{sql}: {error}");
         }
@@ -197,7 +198,7 @@ fn second_open_fails_and_names_lock_holder() {
     std::os::unix::fs::symlink(&fixture.path, &link).unwrap();
     assert!(matches!(SqliteState::open(&link), Err(JournalError::Held { .. })));
     // Reading does not need the lock.
-    assert_eq!(read_records(&fixture.path).unwrap().len(), 1);
+    assert_eq!(read_journal(&fixture.path).unwrap().len(), 1);
     drop(state);
     assert_eq!(SqliteState::open(&fixture.path).unwrap().unclean_holder(), None);
 }
@@ -233,7 +234,7 @@ fn open_errors_name_the_remedy() {
     let open = |path: &Path| SqliteState::open(path).err().unwrap().to_string();
     assert!(open(&fixture.path.join("below/state.db")).contains("does not exist; create it"));
     assert!(open(fixture.path.parent().unwrap()).contains("name a file in it"));
-    assert!(read_records(&fixture.path).unwrap_err().to_string().contains("no such file"));
+    assert!(read_journal(&fixture.path).unwrap_err().to_string().contains("no such file"));
 
     fs::write(&fixture.path, "").unwrap();
     assert!(fixture.open_error().contains("is empty"), "{}", fixture.open_error());
@@ -252,7 +253,7 @@ fn newer_schema_is_rejected() {
     let fixture = TempStore::with_records(1);
     fixture.execute_sql("UPDATE meta SET value = '99' WHERE key = 'schema'");
     assert!(fixture.open_error().contains("written by a newer failoverd (schema 99"), "{}", fixture.open_error());
-    assert!(read_records(&fixture.path).is_err());
+    assert!(read_journal(&fixture.path).is_err());
 }
 
 #[test]
@@ -278,7 +279,7 @@ fn full_disk_stops_all_writes() {
         shared.read(|store| store.connection.pragma_update(None, "max_page_count", pages).map_err(|_| unreachable!()))
     };
     limit(12).unwrap();
-    let large = records(2, [Entry::Paused { by: "x".repeat(200_000) }]);
+    let large = records(2, [JournalEntry::Paused { by: "x".repeat(200_000), after_standalone: false }]);
     let error = journal.append(&large).unwrap_err();
     assert!(error.to_string().contains("no space is left"), "{error}");
     limit(100_000).unwrap();

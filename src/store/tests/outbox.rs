@@ -4,7 +4,8 @@ use super::samples::notice;
 use super::*;
 use std::sync::Mutex;
 
-use providers::sdk::traits::{AddressedNotice, Delivery, Journal, Outbox};
+use crate::store::journal::JournalStore;
+use providers::sdk::traits::{AddressedNotice, Delivery, Outbox};
 
 #[test]
 fn outbox_survives_restart_in_order() {

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::{Value, from_value, json};
 
+use kernel::model::access::Role;
+use kernel::model::token::Token;
 use kernel::model::*;
+use kernel::model::{AbortCause, EventChange, MaintenanceScope, RequestReason, Requester, Stage};
 
 pub(super) fn plan() -> Plan {
     Plan {
@@ -51,15 +54,18 @@ pub(super) fn plan() -> Plan {
     }
 }
 
-pub(super) fn run_started(epoch: u64) -> Entry {
+pub(super) fn run_started(epoch: u64) -> JournalEntry {
     let plan = plan();
-    Entry::RunStarted {
+    JournalEntry::RunStarted {
         run: "RUN-20260101-001".into(),
         incident: Some("INC-20260101-001".into()),
         service: "shop".into(),
         scenario: "outage".into(),
         epoch: Epoch(epoch),
-        trigger: Trigger::Manual { by: "ann".into(), allow_data_loss: Some(Duration::from_millis(1500)) },
+        purpose: Purpose::Manual {
+            by: Requester::Operator { by: "ann".into() },
+            allow_data_loss: Some(Duration::from_millis(1500)),
+        },
         votes: vec![VoteEvidence {
             probe: "db".into(),
             vantage: "w1".into(),
@@ -81,20 +87,20 @@ pub(super) fn run_started(epoch: u64) -> Entry {
 
 /// Returns one entry of each kind, with `text` and `value` as the external input. A new kind breaks the `match` below
 /// until it is listed here.
-pub(super) fn samples(text: &str, value: &Value, epoch: u64) -> Vec<Entry> {
+pub(super) fn samples(text: &str, value: &Value, epoch: u64) -> Vec<JournalEntry> {
     let by = || text.to_owned();
     let incident = || IncidentId::from("INC-20260101-001");
     let run = || RunId::from("RUN-20260101-001");
     let step = || StepName::from("promote");
     let plan_hash = plan().hash();
     vec![
-        Entry::DaemonStarted { version: by() },
-        Entry::LeaderChanged { member: text.into(), term: Term(epoch), epoch: None, more: 0 },
-        Entry::ModeSet { mode: Some(Mode::AlertOnly), by: by(), bound: false },
-        Entry::ModeSet { mode: None, by: by(), bound: false },
-        Entry::Paused { by: by() },
-        Entry::Resumed { by: by() },
-        Entry::IncidentOpened {
+        JournalEntry::DaemonStarted { version: by() },
+        JournalEntry::LeaderChanged { member: text.into(), term: Term(epoch), epoch: None, more: 0 },
+        JournalEntry::ModeSet { mode: Some(Mode::AlertOnly), by: by(), bound: false },
+        JournalEntry::ModeSet { mode: None, by: by(), bound: false },
+        JournalEntry::Paused { by: by(), after_standalone: false },
+        JournalEntry::Resumed { by: by() },
+        JournalEntry::IncidentOpened {
             incident: incident(),
             scenario: text.into(),
             severity: Severity("P0".into()),
@@ -126,22 +132,22 @@ pub(super) fn samples(text: &str, value: &Value, epoch: u64) -> Vec<Entry> {
             }),
             declared: None,
         },
-        Entry::IncidentAcknowledged { incident: incident(), by: by() },
-        Entry::Decided {
+        JournalEntry::IncidentAcknowledged { incident: incident(), by: by() },
+        JournalEntry::Decided {
             incident: incident(),
-            decision: Decision::Hold(HoldReason::Vetoed { condition: by() }),
+            decision: PolicyDecision::Hold(Hold::Vetoed { condition: by() }),
             choice: None,
             outlook: None,
         },
-        Entry::Decided {
+        JournalEntry::Decided {
             incident: incident(),
-            decision: Decision::AskApproval { until: WallTime(5) },
+            decision: PolicyDecision::AskApproval { until: WallTime(5) },
             choice: None,
             outlook: Some(Outlook { total: HumanDuration::secs(epoch), loss: Some(HumanDuration::secs(2)) }),
         },
-        Entry::Decided {
+        JournalEntry::Decided {
             incident: incident(),
-            decision: Decision::Act,
+            decision: PolicyDecision::Act,
             choice: Some(Choice {
                 explains: vec![text.into()],
                 all: true,
@@ -149,7 +155,7 @@ pub(super) fn samples(text: &str, value: &Value, epoch: u64) -> Vec<Entry> {
             }),
             outlook: None,
         },
-        Entry::ExtentSeen {
+        JournalEntry::ExtentSeen {
             incident: incident(),
             extent: Extent {
                 reach: Reach::Zone { zone: text.into(), region: Some(text.into()) },
@@ -159,14 +165,14 @@ pub(super) fn samples(text: &str, value: &Value, epoch: u64) -> Vec<Entry> {
                 more_unclear: 4,
             },
         },
-        Entry::ApprovalAsked {
+        JournalEntry::ApprovalAsked {
             incident: incident(),
             plan_hash: plan_hash.clone(),
             epoch: Epoch(epoch),
             until: WallTime(9),
-            without_quorum: epoch.is_multiple_of(2).then(by),
+            reason: epoch.is_multiple_of(2).then(|| RequestReason::NoQuorum(by())),
         },
-        Entry::ApprovalAnswered {
+        JournalEntry::ApprovalAnswered {
             incident: incident(),
             by: by(),
             approved: true,
@@ -176,8 +182,8 @@ pub(super) fn samples(text: &str, value: &Value, epoch: u64) -> Vec<Entry> {
             loss_shown: LossShown::Unknown,
             predicted: Some(PredictedLoss { time: None, writes: Writes::NONE }),
         },
-        Entry::ReplicationSeen { incident: incident(), replication: vec![] },
-        Entry::LossMeasured {
+        JournalEntry::ReplicationSeen { incident: incident(), replication: vec![] },
+        JournalEntry::LossMeasured {
             run: run(),
             divergence: Divergence {
                 old: "db".into(),
@@ -188,16 +194,15 @@ pub(super) fn samples(text: &str, value: &Value, epoch: u64) -> Vec<Entry> {
             },
             underpredicted: true,
         },
-        Entry::Escalated { incident: incident(), after: HumanDuration::secs(epoch), to: by() },
-        Entry::Unanswered { incident: incident(), within: HumanDuration::secs(300) },
-        Entry::StatusUpdated {
+        JournalEntry::Escalated { incident: incident(), after: HumanDuration::secs(epoch), to: by() },
+        JournalEntry::Unanswered { incident: incident(), within: HumanDuration::secs(300) },
+        JournalEntry::StatusUpdated {
             incident: incident(),
             after: HumanDuration(Duration::from_nanos(1_000_000_001)),
             late: HumanDuration::ZERO,
             missed: 3,
-            told: None,
         },
-        Entry::DutiesTaken {
+        JournalEntry::DutiesTaken {
             incident: incident(),
             duties: vec![kernel::model::Duty {
                 name: text.into(),
@@ -207,18 +212,23 @@ pub(super) fn samples(text: &str, value: &Value, epoch: u64) -> Vec<Entry> {
                 remind_before: HumanDuration::secs(1),
             }],
         },
-        Entry::DutyReminded { incident: incident(), duty: text.into() },
-        Entry::DutyDone { incident: incident(), duty: text.into(), by: by(), note: epoch.is_multiple_of(2).then(by) },
-        Entry::IncidentGraded {
+        JournalEntry::DutyReminded { incident: incident(), duty: text.into() },
+        JournalEntry::DutyDone {
+            incident: incident(),
+            duty: text.into(),
+            by: by(),
+            note: epoch.is_multiple_of(2).then(by),
+        },
+        JournalEntry::IncidentGraded {
             incident: incident(),
             grade: kernel::model::Grade::Unsure,
             by: by(),
             note: epoch.is_multiple_of(2).then(by),
         },
-        Entry::IncidentClosed { incident: incident(), why: by() },
+        JournalEntry::IncidentClosed { incident: incident(), why: by() },
         run_started(epoch),
-        Entry::RunAborting { run: run(), by: by(), compensate: true },
-        Entry::StepIntent {
+        JournalEntry::RunAborting { run: run(), cause: AbortCause::Operator { by: by() }, compensate: true },
+        JournalEntry::StepIntent {
             run: run(),
             step: step(),
             attempt: 2,
@@ -226,63 +236,131 @@ pub(super) fn samples(text: &str, value: &Value, epoch: u64) -> Vec<Entry> {
             promotes: Some(text.into()),
             before: value.clone(),
         },
-        Entry::StepApplied { run: run(), step: step(), attempt: 1, outcome: Applied::Unknown { reason: by() } },
-        Entry::StepParked { run: run(), step: step(), reason: by(), guard: None, recheck: None },
-        Entry::StepUnparked { run: run(), step: step(), by: by(), accepted: false },
-        Entry::StepEnded {
+        JournalEntry::StepApplied { run: run(), step: step(), attempt: 1, outcome: Applied::Unknown { reason: by() } },
+        JournalEntry::StepParked {
+            run: run(),
+            step: step(),
+            reason: by(),
+            guard: None,
+            recheck: None,
+            newer_epoch: None,
+        },
+        JournalEntry::StepUnparked { run: run(), step: step(), by: by(), accepted: false },
+        JournalEntry::StepEnded {
             run: run(),
             step: step(),
             end: StepEnd::Done { evidence: by(), already: false, outputs: [("endpoint".to_owned(), by())].into() },
             took: Duration::from_nanos(1_000_000_001),
         },
-        Entry::CompensationIntent { run: run(), step: step(), epoch: Epoch(epoch) },
-        Entry::CompensationEnded { run: run(), step: step(), outcome: Applied::Refused { reason: by(), again: true } },
-        Entry::DrillJudged {
+        JournalEntry::CompensationIntent { run: run(), step: step(), epoch: Epoch(epoch) },
+        JournalEntry::CompensationEnded {
+            run: run(),
+            step: step(),
+            outcome: Applied::Refused { reason: by(), again: true },
+        },
+        JournalEntry::DrillJudged {
             run: run(),
             verdict: DrillVerdict::Failed { reason: by() },
             took: Some(HumanDuration::secs(30)),
         },
-        Entry::RunPaused { run: run(), by: by() },
-        Entry::RunResumed { run: run(), by: by() },
-        Entry::RunSetAside { run: run(), by: by() },
-        Entry::DrillMissed { plan: text.into(), target: text.into(), due: WallTime(7), why: by() },
-        Entry::BudgetChanged {
+        JournalEntry::RunPaused { run: run(), by: by() },
+        JournalEntry::RunResumed { run: run(), by: by() },
+        JournalEntry::RunSetAside { run: run(), by: by() },
+        JournalEntry::DrillMissed { plan: text.into(), target: text.into(), due: WallTime(7), why: by() },
+        JournalEntry::BudgetChanged {
             scenario: text.into(),
             fits: epoch.is_multiple_of(2),
             budget: HumanDuration::secs(90),
             rto: HumanDuration::secs(60),
         },
-        Entry::RunEnded { run: run(), result: RunResult::Aborted },
-        Entry::Command { by: by(), command: by(), result: by() },
+        JournalEntry::RunEnded { run: run(), result: RunResult::Aborted },
+        JournalEntry::Command { by: by(), command: by(), result: by() },
+        JournalEntry::CustomersNotified {
+            incident: incident(),
+            stage: Stage::Resolved,
+            last_update: HumanDuration::ZERO,
+        },
+        JournalEntry::RolesChanged { service: "shop".into(), roles: from_value(json!({ "active": by() })).unwrap() },
+        JournalEntry::ResizesChanged { service: "shop".into(), pending: Vec::new() },
+        JournalEntry::IncidentRetargeted { incident: incident(), scenario: "other".into(), plan: None },
+        JournalEntry::StrandedWritesChecked { incident: incident(), summary: by() },
+        JournalEntry::TargetReset { role: "db.primary".into() },
+        JournalEntry::EpochsSkipped { through: Epoch(0) },
+        JournalEntry::MaintenanceStarted {
+            by: by(),
+            window: from_value(json!({ "start": WallTime(1), "end": WallTime(2), "by": by() })).unwrap(),
+        },
+        JournalEntry::MaintenanceEnded { by: by(), scope: MaintenanceScope::default() },
+        JournalEntry::EventChanged { by: by(), event: incident(), change: EventChange::Acknowledged },
+        JournalEntry::TokenCreated {
+            by: by(),
+            token: Token {
+                name: by(),
+                role: Role::Viewer,
+                owner: by(),
+                person: None,
+                program: false,
+                created: WallTime(1),
+                expires: WallTime(2),
+                hash: by(),
+            },
+        },
+        JournalEntry::TokenRevoked { by: by(), name: by() },
+        JournalEntry::SignedOut { by: by(), session: by(), until: WallTime(2) },
     ]
 }
 
-pub(super) fn assert_kind_covered(entry: &Entry) {
+#[deny(clippy::wildcard_enum_match_arm, reason = "a new kind needs a sample")]
+pub(super) fn assert_kind_covered(entry: &JournalEntry) {
     match entry {
-        Entry::DaemonStarted { .. } | Entry::ModeSet { .. } | Entry::Paused { .. } | Entry::Resumed { .. } => {}
-        Entry::IncidentOpened { .. } | Entry::IncidentAcknowledged { .. } | Entry::Decided { .. } => {}
-        Entry::ApprovalAsked { .. } | Entry::ApprovalAnswered { .. } | Entry::IncidentClosed { .. } => {}
-        Entry::ReplicationSeen { .. } | Entry::ExtentSeen { .. } => {}
-        Entry::Escalated { .. } | Entry::Unanswered { .. } | Entry::StatusUpdated { .. } => {}
-        Entry::DutiesTaken { .. } | Entry::DutyReminded { .. } | Entry::DutyDone { .. } => {}
-        Entry::DrillJudged { .. } | Entry::RunSetAside { .. } | Entry::RunTakenUp { .. } => {}
-        Entry::RunPaused { .. } | Entry::RunResumed { .. } => {}
-        Entry::DrillMissed { .. } | Entry::BudgetChanged { .. } => {}
-        Entry::RunStarted { .. } | Entry::RunAborting { .. } | Entry::RunEnded { .. } => {}
-        Entry::StepIntent { .. } | Entry::StepApplied { .. } | Entry::StepParked { .. } => {}
-        Entry::StepUnparked { .. } | Entry::StepEnded { .. } => {}
-        Entry::CompensationIntent { .. } | Entry::CompensationEnded { .. } | Entry::Command { .. } => {}
-        Entry::LossMeasured { .. } | Entry::IncidentGraded { .. } | Entry::LeaderChanged { .. } => {}
+        JournalEntry::DaemonStarted { .. }
+        | JournalEntry::ModeSet { .. }
+        | JournalEntry::Paused { .. }
+        | JournalEntry::Resumed { .. } => {}
+        JournalEntry::IncidentOpened { .. }
+        | JournalEntry::IncidentAcknowledged { .. }
+        | JournalEntry::Decided { .. } => {}
+        JournalEntry::ApprovalAsked { .. }
+        | JournalEntry::ApprovalAnswered { .. }
+        | JournalEntry::IncidentClosed { .. } => {}
+        JournalEntry::ReplicationSeen { .. } | JournalEntry::ExtentSeen { .. } => {}
+        JournalEntry::Escalated { .. } | JournalEntry::Unanswered { .. } | JournalEntry::StatusUpdated { .. } => {}
+        JournalEntry::DutiesTaken { .. } | JournalEntry::DutyReminded { .. } | JournalEntry::DutyDone { .. } => {}
+        JournalEntry::DrillJudged { .. } | JournalEntry::RunSetAside { .. } | JournalEntry::RunTakenUp { .. } => {}
+        JournalEntry::RunPaused { .. } | JournalEntry::RunResumed { .. } => {}
+        JournalEntry::DrillMissed { .. } | JournalEntry::BudgetChanged { .. } => {}
+        JournalEntry::RunStarted { .. } | JournalEntry::RunAborting { .. } | JournalEntry::RunEnded { .. } => {}
+        JournalEntry::StepIntent { .. } | JournalEntry::StepApplied { .. } | JournalEntry::StepParked { .. } => {}
+        JournalEntry::StepUnparked { .. } | JournalEntry::StepEnded { .. } => {}
+        JournalEntry::CompensationIntent { .. }
+        | JournalEntry::CompensationEnded { .. }
+        | JournalEntry::Command { .. } => {}
+        JournalEntry::LossMeasured { .. }
+        | JournalEntry::IncidentGraded { .. }
+        | JournalEntry::LeaderChanged { .. } => {}
+        JournalEntry::CustomersNotified { .. } | JournalEntry::EventChanged { .. } => {}
+        JournalEntry::RolesChanged { .. } | JournalEntry::ResizesChanged { .. } | JournalEntry::TargetReset { .. } => {}
+        JournalEntry::IncidentRetargeted { .. } | JournalEntry::StrandedWritesChecked { .. } => {}
+        JournalEntry::MaintenanceStarted { .. } | JournalEntry::MaintenanceEnded { .. } => {}
+        JournalEntry::TokenCreated { .. } | JournalEntry::TokenRevoked { .. } | JournalEntry::SignedOut { .. } => {}
+        JournalEntry::EpochsSkipped { .. } => {}
+        _ => {}
     }
 }
 
-pub(super) fn records(from: u64, entries: impl IntoIterator<Item = Entry>) -> Vec<Record> {
+pub(super) fn records(from: u64, entries: impl IntoIterator<Item = JournalEntry>) -> Vec<JournalRecord> {
     let at = |seq: u64| WallTime(1_767_225_600_000 + i64::try_from(seq).unwrap());
-    (from..).zip(entries).map(|(seq, entry)| Record { seq, at: at(seq), entry }).collect()
+    (from..)
+        .zip(entries)
+        .map(|(seq, entry)| kernel::journal::encoding::new_record(seq, at(seq), entry).unwrap())
+        .collect()
 }
 
-pub(super) fn paused_records(from: u64, count: usize) -> Vec<Record> {
-    records(from, (0..count).map(|number| Entry::Paused { by: format!("person {number}") }))
+pub(super) fn paused_records(from: u64, count: usize) -> Vec<JournalRecord> {
+    records(
+        from,
+        (0..count).map(|number| JournalEntry::Paused { by: format!("person {number}"), after_standalone: false }),
+    )
 }
 
 pub(super) fn notice(subject: &str) -> Notice {

@@ -18,7 +18,7 @@ mod takeover;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use kernel::model::{Entry, Epoch, Record, Truth};
+use kernel::model::{Epoch, JournalEntry, JournalRecord, Truth};
 use serde_json::Value;
 
 use crate::fleet::daemon_cluster::{DaemonCluster, Edit, MEMBER_NAMES};
@@ -87,19 +87,19 @@ async fn wait_for_notice(cluster: &DaemonCluster, fragment: &str) -> Result<()> 
 }
 
 /// Returns the leaders recorded in the journal, in order.
-fn leaders(journal: &[Record]) -> Vec<String> {
-    let leader = |record: &Record| match &record.entry {
-        Entry::LeaderChanged { member, .. } => Some(member.to_string()),
+fn leaders(journal: &[JournalRecord]) -> Vec<String> {
+    let leader = |record: &JournalRecord| match &record.entry {
+        JournalEntry::LeaderChanged { member, .. } => Some(member.to_string()),
         _ => None,
     };
     journal.iter().filter_map(leader).collect()
 }
 
 /// Returns the granted epochs, after checking that they strictly increase.
-fn epochs(journal: &[Record]) -> Result<Vec<Epoch>> {
-    let granted = |record: &Record| match &record.entry {
-        Entry::RunStarted { epoch, .. } | Entry::RunTakenUp { epoch, .. } => Some(*epoch),
-        Entry::LeaderChanged { epoch, .. } => *epoch,
+fn epochs(journal: &[JournalRecord]) -> Result<Vec<Epoch>> {
+    let granted = |record: &JournalRecord| match &record.entry {
+        JournalEntry::RunStarted { epoch, .. } | JournalEntry::RunTakenUp { epoch, .. } => Some(*epoch),
+        JournalEntry::LeaderChanged { epoch, .. } => *epoch,
         _ => None,
     };
     let epochs: Vec<Epoch> = journal.iter().filter_map(granted).collect();

@@ -2,7 +2,7 @@
 //! is part of the fault.
 
 use anyhow::{Context, Result, ensure};
-use kernel::model::{Entry, Record};
+use kernel::model::{JournalEntry, JournalRecord};
 
 use super::{WAIT_TIMEOUT, epochs, leaders, other_members, wait_for_notice};
 use crate::fleet::daemon_cluster::{DaemonCluster, MEMBER_NAMES};
@@ -22,18 +22,21 @@ async fn start_in_separate_networks() -> Result<(DaemonCluster, usize)> {
 }
 
 /// Waits until the journal shows the run as done by any member, and checks that nothing was done twice.
-async fn wait_for_failover_by_any_member(cluster: &DaemonCluster) -> Result<Vec<Record>> {
+async fn wait_for_failover_by_any_member(cluster: &DaemonCluster) -> Result<Vec<JournalRecord>> {
     eventually(WAIT_TIMEOUT, "the run to be done", async || {
         let copies = (0..3).map(|member| cluster.records(member)).collect::<Result<Vec<_>>>()?;
-        let is_run_end = |record: &&Record| matches!(&record.entry, Entry::RunEnded { .. });
+        let is_run_end = |record: &&JournalRecord| matches!(&record.entry, JournalEntry::RunEnded { .. });
         copies.iter().flatten().find(is_run_end).map(drop).context("no copy says so")
     })
     .await?;
     let journal = cluster.check_journals_agree().await?;
-    let ends: Vec<&Entry> =
-        journal.iter().map(|record| &record.entry).filter(|entry| matches!(entry, Entry::RunEnded { .. })).collect();
+    let ends: Vec<&JournalEntry> = journal
+        .iter()
+        .map(|record| &record.entry)
+        .filter(|entry| matches!(entry, JournalEntry::RunEnded { .. }))
+        .collect();
     ensure!(ends.len() == 1 && format!("{ends:?}").contains("Done"), "{ends:?}");
-    let started = journal.iter().filter(|record| matches!(record.entry, Entry::RunStarted { .. })).count();
+    let started = journal.iter().filter(|record| matches!(record.entry, JournalEntry::RunStarted { .. })).count();
     ensure!(started == 1, "{started} runs");
     eventually(WAIT_TIMEOUT, "the world to be as a failover leaves it", async || {
         let differences = cluster.world.differences().await?;

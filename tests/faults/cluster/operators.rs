@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 #[cfg(feature = "crash-points")]
 use failoverd::store::etcd::JOURNAL_SCHEMA;
 use kernel::Command;
-use kernel::model::{Entry, Record};
+use kernel::model::{JournalEntry, JournalRecord};
 use rustix::process::Signal;
 
 #[cfg(feature = "crash-points")]
@@ -49,7 +49,7 @@ async fn command_to_follower_is_forwarded_and_audited() -> Result<()> {
     ensure!(succeeded || text.contains("approved, valid for"), "{text}");
     wait_for_single_failover(&mut cluster, leader).await?;
     let journal = cluster.check_journals_agree().await?;
-    let commands = journal.iter().filter(|record| matches!(record.entry, Entry::Command { .. })).count();
+    let commands = journal.iter().filter(|record| matches!(record.entry, JournalEntry::Command { .. })).count();
     ensure!(commands == 3, "{commands} commands are in the journal");
     Ok(())
 }
@@ -101,8 +101,8 @@ async fn unauthorized_command_at_follower_is_journaled() -> Result<()> {
     let by = format!("nobody (uid 65534) at {}", MEMBER_NAMES[follower]);
     eventually(WAIT_TIMEOUT, "the audit", async || {
         let journal = cluster.check_journals_agree().await?;
-        let is_refusal = |record: &Record| {
-            matches!(&record.entry, Entry::Command { by: who, result, .. } if *who == by && result.starts_with("refused"))
+        let is_refusal = |record: &JournalRecord| {
+            matches!(&record.entry, JournalEntry::Command { by: who, result, .. } if *who == by && result.starts_with("refused"))
         };
         ensure!(journal.iter().any(is_refusal), "nothing of {by}");
         Ok(())
@@ -223,7 +223,7 @@ async fn two_operators_at_two_members_start_one_run() -> Result<()> {
     ensure!(first.is_err() || second.is_err(), "{first:?} {second:?}");
     wait_for_single_failover(&mut cluster, leader).await?;
     let journal = cluster.check_journals_agree().await?;
-    let started = journal.iter().filter(|record| matches!(record.entry, Entry::RunStarted { .. })).count();
+    let started = journal.iter().filter(|record| matches!(record.entry, JournalEntry::RunStarted { .. })).count();
     ensure!(started == 1, "{started} runs");
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! A region with twenty services fails, and the leader freezes while all their runs are active.
 
 use anyhow::{Result, ensure};
-use kernel::model::{Entry, RunResult};
+use kernel::model::{JournalEntry, RunResult};
 use rustix::process::Signal;
 
 use super::{WAIT_TIMEOUT, epochs, other_members, start_cluster};
@@ -42,7 +42,7 @@ async fn successor_finishes_twenty_runs_of_frozen_leader() -> Result<()> {
     ensure!(cluster.wait_for_leader().await? == new, "it does not take the lead back");
 
     let journal = cluster.check_journals_agree().await?;
-    let started = journal.iter().filter(|record| matches!(record.entry, Entry::RunStarted { .. })).count();
+    let started = journal.iter().filter(|record| matches!(record.entry, JournalEntry::RunStarted { .. })).count();
     ensure!(started == SERVICES + 1, "{started} runs were begun");
     epochs(&journal)?;
     let requests = cluster.world.chat.recorded_requests();

@@ -1,7 +1,7 @@
 //! etcd is down during an outage, and an operator fails over with `--without-cluster`.
 
 use anyhow::{Result, ensure};
-use kernel::model::{Decision, Entry, HoldReason};
+use kernel::model::{Decision, HoldReason, JournalEntry};
 
 use super::{WAIT_TIMEOUT, epochs, start_cluster, wait_for_notice, wait_for_outage, wait_for_single_failover};
 use crate::fleet::daemon_cluster::{DaemonCluster, MEMBER_NAMES};
@@ -49,7 +49,7 @@ async fn wait_for_run_adopted(cluster: &mut DaemonCluster) -> Result<()> {
         wait_for_single_failover(cluster, index).await?;
     }
     let journal = cluster.check_journals_agree().await?;
-    ensure!(journal.iter().filter(|record| matches!(record.entry, Entry::RunStarted { .. })).count() == 1);
+    ensure!(journal.iter().filter(|record| matches!(record.entry, JournalEntry::RunStarted { .. })).count() == 1);
     epochs(&journal).map(drop)
 }
 

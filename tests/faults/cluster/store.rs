@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use failoverd::store::etcd::JOURNAL_SCHEMA;
-use kernel::model::Entry;
+use kernel::model::JournalEntry;
 use kernel::report::view::StatusView;
 use rustix::process::Signal;
 
@@ -184,7 +184,7 @@ async fn run_known_only_to_dead_leader_is_not_repeated_after_restore() -> Result
     wait_for_single_failover(&mut cluster, followers[0]).await?;
     cluster.wait_for_leader().await?;
     let journal = cluster.check_journals_agree().await?;
-    ensure!(journal.iter().filter(|record| matches!(record.entry, Entry::RunStarted { .. })).count() == 1);
+    ensure!(journal.iter().filter(|record| matches!(record.entry, JournalEntry::RunStarted { .. })).count() == 1);
     epochs(&journal).map(drop)
 }
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use kernel::model::{Entry, Record};
+use kernel::model::{JournalEntry, JournalRecord};
 use rustix::process::Signal;
 
 use super::{WAIT_TIMEOUT, epochs, leaders, start_with_crash_point, wait_for_single_failover};
@@ -18,7 +18,7 @@ async fn outage_at(point: &str) -> Result<DaemonCluster> {
 }
 
 /// Returns true if leadership passed from the first member to another. On a stalled machine it may pass more than once.
-fn leadership_moved(journal: &[Record]) -> bool {
+fn leadership_moved(journal: &[JournalRecord]) -> bool {
     let names = leaders(journal);
     names.iter().any(|name| name == "a") && names.last().is_some_and(|name| name != "a")
 }
@@ -34,7 +34,7 @@ async fn killed_at(point: &str) -> Result<()> {
     ensure!(cluster.wait_for_leader().await? != 0);
     let journal = cluster.check_journals_agree().await?;
     ensure!(leadership_moved(&journal), "{point}: {:?}", leaders(&journal));
-    let started = journal.iter().filter(|record| matches!(record.entry, Entry::RunStarted { .. })).count();
+    let started = journal.iter().filter(|record| matches!(record.entry, JournalEntry::RunStarted { .. })).count();
     ensure!(started == 1, "{point}: {started} runs");
     epochs(&journal).map(drop)
 }

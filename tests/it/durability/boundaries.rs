@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use failoverd::store::read_records;
+use failoverd::store::read_journal;
 use kernel::Command;
 use kernel::model::RunResult;
 
@@ -190,7 +190,7 @@ async fn wait_for_crash(daemon: &mut Daemon) -> Result<bool> {
 }
 
 fn last_record(fixture: &DaemonFixture) -> Result<String> {
-    let Some(last) = read_records(&fixture.state_path())?.pop() else { return Ok("nothing".into()) };
+    let Some(last) = read_journal(&fixture.state_path())?.pop() else { return Ok("nothing".into()) };
     let entry = serde_json::to_value(&last.entry)?;
     let (kind, step) = (entry["kind"].as_str().unwrap_or_default(), entry["step"].as_str().unwrap_or_default());
     Ok(format!("{kind} {step}").trim_end().to_owned())

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
-use failoverd::store::{audit, read_records};
+use failoverd::store::{audit, read_journal};
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::RunResult;
 use kernel::report::view::{RunView, StepStateView};
@@ -71,15 +71,17 @@ async fn annotations(fixture: &DaemonFixture) -> Result<String> {
 /// Checks that the journal replays and its chain verifies, that exactly one run was started, that each outcome has an
 /// intent, and that all notices of the run were delivered.
 pub fn check_journal_and_notices(fixture: &DaemonFixture, notices: &[Value]) -> Result<()> {
-    let records = read_records(&fixture.state_path())?;
-    let ledger = Ledger::replay(&records)?;
-    let second_replay = Ledger::replay(&read_records(&fixture.state_path())?)?;
+    let records = read_journal(&fixture.state_path())?;
+    let ledger = Ledger::from_records(&records)?;
+    let second_replay = Ledger::from_records(&read_journal(&fixture.state_path())?)?;
     ensure!(serde_json::to_vec(&ledger)? == serde_json::to_vec(&second_replay)?, "the journal replays to two states");
     ensure!(audit(&fixture.state_path())?.records == records.len() as u64, "the audit does not cover the journal");
     let runs: Vec<_> = ledger
         .runs
         .values()
-        .filter(|run| run.has_changes() || !was_aborted_by_stall(run.aborting.as_ref().map(|(by, _)| by)))
+        .filter(|run| {
+            run.has_changes() || !was_aborted_by_stall(run.abort.as_ref().map(|abort| abort.cause.to_string()).as_ref())
+        })
         .collect();
     ensure!(runs.len() == 1, "these runs were begun: {:?}", runs.iter().map(|run| &run.id).collect::<Vec<_>>());
     ensure!(

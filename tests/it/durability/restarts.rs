@@ -4,8 +4,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use failoverd::store::read_records;
-use kernel::model::{Applied, Entry};
+use failoverd::store::read_journal;
+use kernel::model::{Applied, JournalEntry};
 use kernel::report::view::StepStateView;
 
 use super::effects::{ObservedEffects, baseline_effects, finish_and_collect};
@@ -145,9 +145,9 @@ async fn run_resumes_after_clean_shutdown() {
         .await
         .unwrap();
     daemon.shut_down().await.unwrap();
-    let records = read_records(&fixture.state_path()).unwrap();
+    let records = read_journal(&fixture.state_path()).unwrap();
     let is_journaled = records.iter().any(|record| {
-        matches!(&record.entry, Entry::StepApplied { step, outcome: Applied::Accepted { .. }, .. } if step.as_str() == "promote")
+        matches!(&record.entry, JournalEntry::StepApplied { step, outcome: Applied::Accepted { .. }, .. } if step.as_str() == "promote")
     });
     assert!(is_journaled, "the outcome is not in the journal");
     fixture.world.moto.clear_faults().await.unwrap();

@@ -1,8 +1,8 @@
 //! Unknown outcomes: the call was executed, but its response was lost or wrong. The daemon observes the result and
 //! sends nothing twice.
 
-use failoverd::store::read_records;
-use kernel::model::{Applied, Entry};
+use failoverd::store::read_journal;
+use kernel::model::{Applied, JournalEntry};
 
 use super::effects::{baseline_effects, finish_and_collect};
 use crate::fixture::{DaemonFixture, Edit};
@@ -30,12 +30,12 @@ async fn an_unknown_outcome_is_observed_and_not_repeated() {
         let actual = finish_and_collect(&fixture, &mut daemon).await.unwrap();
         // Equal effects prove that each call was executed exactly once.
         assert_eq!(actual, expected, "{kind:?}");
-        let records = read_records(&fixture.state_path()).unwrap();
+        let records = read_journal(&fixture.state_path()).unwrap();
         for (action, name) in mutations {
             let calls = fixture.world.moto.calls_of(action).await.unwrap();
             assert_eq!(calls.len(), 1, "{kind:?}: {action} was sent again: {calls:#?}");
             let unknown = records.iter().any(|record| {
-                matches!(&record.entry, Entry::StepApplied { step, outcome: Applied::Unknown { .. }, .. } if step.as_str() == name)
+                matches!(&record.entry, JournalEntry::StepApplied { step, outcome: Applied::Unknown { .. }, .. } if step.as_str() == name)
             });
             assert!(unknown, "{kind:?}: the outcome of {action} was known, so that this tested nothing");
         }

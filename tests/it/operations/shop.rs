@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use failoverd::api::client::Client;
-use failoverd::store::read_records;
-use kernel::model::{Decision, Entry, Health, Record};
+use failoverd::store::read_journal;
+use kernel::model::{Decision, Health, JournalEntry, JournalRecord};
 use kernel::report::view::{IncidentView, RunView, StatusView, StepStateView};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -323,14 +323,14 @@ webhook = {{ url = "{chat}" }}
     }
 
     /// Reads the journal.
-    pub fn journal(&self) -> Result<Vec<Record>> {
-        Ok(read_records(&self.state())?)
+    pub fn journal(&self) -> Result<Vec<JournalRecord>> {
+        Ok(read_journal(&self.state())?)
     }
 
     /// Returns the journaled commands as (user, command, result).
     pub fn commands(&self) -> Result<Vec<(String, String, String)>> {
         let commands = self.journal()?.into_iter().filter_map(|record| match record.entry {
-            Entry::Command { by, command, result } => Some((by, command, result)),
+            JournalEntry::Command { by, command, result } => Some((by, command, result)),
             _ => None,
         });
         Ok(commands.collect())

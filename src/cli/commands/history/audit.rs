@@ -12,7 +12,8 @@ use crate::cli::options::Global;
 use crate::cli::render::style::{Style, Tone, render_table, sanitize};
 use crate::store;
 use kernel::journal::anchor::{Anchor, AnchorStatus, verify_anchors};
-use kernel::model::Record;
+use kernel::journal::encoding::kind_and_details;
+use kernel::model::JournalRecord;
 
 /// What an auditor asks.
 #[derive(Clone, Debug, Subcommand)]
@@ -61,7 +62,7 @@ pub(crate) fn run(global: &Global, subcommand: &AuditCommand) -> Result<(), Fail
             ))
         }
         AuditCommand::List { last } => {
-            let records = store::read_newest(path, *last)?;
+            let records = store::read_last(path, *last)?;
             if global.json { print_json(&records) } else { print(&render_records(&records, &Style::detect())) }
         }
     }
@@ -132,10 +133,10 @@ fn render_checkpoints(results: &[(Anchor, AnchorStatus)], style: &Style) -> Stri
     render_table(&table)
 }
 
-fn render_records(records: &[Record], style: &Style) -> String {
+fn render_records(records: &[JournalRecord], style: &Style) -> String {
     let mut table = style.table(&["RECORD", "AT", "WHAT", ""]);
     for record in records {
-        let (kind, details) = record.entry.kind_and_details();
+        let (kind, details) = kind_and_details(record);
         table.add_row([
             style.cell(Tone::Head, record.seq.to_string()),
             style.cell(Tone::Plain, record.at.to_string()),

@@ -13,9 +13,9 @@ use crate::cli::render::style::{Style, Tone, sanitize};
 use crate::store::{Segment, inputs_path, read_segments};
 use kernel::Checkpoint;
 use kernel::engine::recording::codec;
-use kernel::engine::recording::replay::{ReplayReport, play};
-use kernel::model::{IncidentId, Record, WallTime};
-use kernel::report::incident::{IncidentScope, incidents};
+use kernel::engine::recording::replay::{ReplayReport, replay};
+use kernel::model::{IncidentId, JournalRecord, WallTime};
+use kernel::report::incident::{IncidentScope, incident_ids};
 use providers::sdk::clients::Clients;
 use providers::sdk::config::Limits;
 
@@ -60,14 +60,14 @@ struct SegmentResult {
 /// differently.
 pub(crate) fn run(global: &Global, args: &ReplayArgs) -> Result<(), Failure> {
     let path = state_file(global, args.state.as_deref())?;
-    let journal = super::report::read_journal(&path)?;
+    let journal = super::report::read_links(&path)?;
     let id = IncidentId::from(args.incident.as_str());
-    let span = IncidentScope::from_journal(&journal, &id).map(|scope| (scope.first, scope.last));
+    let span = IncidentScope::from_links(&journal, &id).map(|scope| (scope.first, scope.last));
     let Some(span) = span else {
-        let incident_ids = incidents(&journal);
+        let incident_ids = incident_ids(&journal);
         return Err(not_found("incident", id.as_str(), incident_ids.iter().map(|id| id.as_str())));
     };
-    let records: Vec<Record> = journal.into_iter().map(|linked| linked.record).collect();
+    let records: Vec<JournalRecord> = journal.into_iter().map(|linked| linked.record).collect();
     let recording_error = |error: crate::store::InputsError| Failure::new(Exit::Failed, "recording", error.to_string());
     let segments = read_segments(&inputs_path(&path)).map_err(recording_error)?;
     let summary = replay_segments(id, span, &segments, &records)?;
@@ -83,7 +83,7 @@ fn replay_segments(
     id: IncidentId,
     span: (u64, u64),
     segments: &[Segment],
-    records: &[Record],
+    records: &[JournalRecord],
 ) -> Result<ReplaySummary, Failure> {
     let recording_failure = |message: String| Failure::new(Exit::Failed, "recording", message);
     let mut summary = ReplaySummary {
@@ -146,11 +146,11 @@ fn replay_segments(
         let seq = checkpoint.seq;
         let (from, version) = (checkpoint.now.wall, checkpoint.version.clone());
         let settings = Arc::clone(&checkpoint.settings);
-        let frames = codec::read(checkpoint.now, &blocks.rest, |index| {
+        let frames = codec::read_frames(checkpoint.now, &blocks.rest, |index| {
             settings.probes.get(index).map(|probe| probe.name.clone())
         })
         .map_err(|message| recording_failure(format!("the recording {}: {message}", segment.path.display())))?;
-        let outcome = play(checkpoint, &frames, records, providers::registry::action_facts(&clients));
+        let outcome = replay(checkpoint, &frames, records, providers::registry::action_facts(&clients));
         let outcome = outcome.map_err(|error| Failure::new(Exit::Failed, "journal", error.to_string()))?;
         previous_end = outcome.difference.is_none().then_some(outcome.last.unwrap_or(seq));
         reached = outcome.last.or(reached).or(Some(seq));

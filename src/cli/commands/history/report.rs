@@ -10,10 +10,10 @@ use crate::cli::exit::{Exit, Failure, not_found, print_verbatim};
 use crate::cli::options::Global;
 use crate::report::page;
 use crate::store;
-use kernel::model::{EventName, IncidentId, Record};
+use kernel::model::{EventName, IncidentId, JournalRecord};
 use kernel::report::event::EventContext;
 use kernel::report::event_summary::event_summary;
-use kernel::report::incident::{ChainedRecord, Report};
+use kernel::report::incident::{ChainLink, Report};
 use kernel::report::incident_context::IncidentContext;
 use kernel::report::view::{EventView, Page};
 
@@ -120,8 +120,8 @@ fn event_from_state(
     let name = EventName::of(ledger.incidents.get(incident).ok_or_else(missing)?.event_id());
     let event = event_summary(&ledger, &name).ok_or_else(missing)?;
     let context = EventContext::from_ledger(&ledger, incident, &Page::default()).ok_or_else(missing)?;
-    let records = store::read_range(&path, context.records().ok_or_else(missing)?, |entry| context.is_relevant(entry))?;
-    Ok((event, context.reports(to_linked(records))))
+    let records = store::read_span(&path, context.records().ok_or_else(missing)?, |entry| context.needs(entry))?;
+    Ok((event, context.build_reports(to_linked(records))))
 }
 
 async fn report_from_daemon(global: &Global, incident: &str) -> Result<Report, Failure> {
@@ -146,19 +146,19 @@ fn report_from_state(global: &Global, path: Option<&Path>, incident: &str) -> Re
             ledger.incidents.newest(None).take(DEFAULT_ROW_LIMIT).map(|summary| summary.id.clone()).collect();
         return Err(not_found("incident", incident, newest.iter().map(|id| id.as_str())));
     };
-    let records = store::read_range(&path, summary.records(), |entry| summary.is_relevant(entry))?;
+    let records = store::read_span(&path, summary.records(), |entry| summary.needs(entry))?;
     let missing = || not_found("incident", incident, std::iter::empty());
-    Report::new(&summary, &to_linked(records)).ok_or_else(missing)
+    Report::from_context(&summary, &to_linked(records)).ok_or_else(missing)
 }
 
-fn to_linked(records: Vec<(Record, String)>) -> Vec<ChainedRecord> {
-    records.into_iter().map(|(record, checksum)| ChainedRecord { record, checksum }).collect()
+fn to_linked(records: Vec<(JournalRecord, String)>) -> Vec<ChainLink> {
+    records.into_iter().map(|(record, checksum)| ChainLink::new(record, checksum)).collect()
 }
 
 /// Reads the journal of a state file, with its checksums.
 ///
 /// # Errors
 /// Returns a [`Failure`] if the journal is unreadable or has been altered.
-pub(crate) fn read_journal(path: &Path) -> Result<Vec<ChainedRecord>, Failure> {
-    Ok(to_linked(store::read_with_checksums(path)?))
+pub(crate) fn read_links(path: &Path) -> Result<Vec<ChainLink>, Failure> {
+    Ok(to_linked(store::read_chain(path)?))
 }

@@ -277,9 +277,9 @@ fn load_two_scenarios(mode: &str) -> Loaded {
 /// time.
 fn effective_modes(loaded: &Loaded, runtime_mode: Option<Mode>) -> Vec<Mode> {
     let now = kernel::model::Now::default();
-    let mut engine = kernel::Engine::new(loaded.settings.clone(), &[], now).unwrap();
+    let mut engine = kernel::Engine::from_records(loaded.settings.clone(), &[], now).unwrap();
     let command = kernel::Command::Mode { mode: runtime_mode };
-    let _ = engine.handle(now, kernel::Event::Command { by: "ann".into(), role: Default::default(), command });
+    let _ = engine.process(now, kernel::EngineEvent::Command { by: "ann".into(), role: Default::default(), command });
     engine.status(now).scenarios.iter().map(|scenario| scenario.mode).collect()
 }
 

@@ -12,8 +12,8 @@ use crate::daemon::delivery::open_alerts::OpenAlerts;
 use crate::daemon::delivery::route::ReceiverKind;
 use crate::store::SqliteState;
 use kernel::model::access::Role;
-use kernel::model::{AlertCause, Audience, CauseKind, Health, MonoTime, Now, Observation, Record, Term};
-use kernel::{Command, Effect, Engine, Event};
+use kernel::model::{AlertCause, Audience, CauseKind, Health, JournalRecord, MonoTime, Now, Observation, Term};
+use kernel::{Command, Engine, EngineEffect, EngineEvent};
 use providers::notify::NotifyFrom;
 use providers::sdk::traits::{AnyNotifier, Notifier, SendError, SendErrorKind};
 
@@ -186,7 +186,7 @@ struct Daemon {
     alerts: OpenAlerts,
     notices: NoticeDispatcher,
     now: Now,
-    records: Vec<Record>,
+    records: Vec<JournalRecord>,
     health: BTreeMap<String, Health>,
     /// The subjects of all pages.
     pages: Vec<String>,
@@ -201,7 +201,7 @@ impl Daemon {
         let now = Now { mono: MonoTime(1_000_000_000), wall: WallTime(1_767_571_200_000) };
         let outbox = Arc::new(Mutex::new(outbox));
         let mut daemon = Self {
-            engine: Engine::new(settings.clone(), &[], now).unwrap(),
+            engine: Engine::from_records(settings.clone(), &[], now).unwrap(),
             alerts: OpenAlerts::new(Some("cluster-a".into())),
             notices: NoticeDispatcher::with_timing(
                 outbox,
@@ -225,13 +225,13 @@ impl Daemon {
 
     fn begin(&mut self) {
         self.alerts.restore(&self.engine, self.now, &self.notices);
-        let effects = self.engine.begin(self.now, "test");
+        let effects = self.engine.start(self.now, "test");
         self.execute(effects);
     }
 
     /// Loses everything but the journal and the outbox.
     fn restart(&mut self) {
-        self.engine = Engine::new(self.engine.settings().clone(), &self.records, self.now).unwrap();
+        self.engine = Engine::from_records(self.engine.settings().clone(), &self.records, self.now).unwrap();
         self.alerts = OpenAlerts::new(Some("cluster-a".into()));
         self.reload(self.notices.routes().to_vec());
         self.begin();
@@ -242,17 +242,17 @@ impl Daemon {
         self.alerts.restore(&self.engine, self.now, &self.notices);
     }
 
-    fn handle(&mut self, event: Event) {
-        let effects = self.engine.handle(self.now, event);
+    fn handle(&mut self, event: EngineEvent) {
+        let effects = self.engine.process(self.now, event);
         self.execute(effects);
     }
 
-    fn execute(&mut self, effects: Vec<Effect>) {
+    fn execute(&mut self, effects: Vec<EngineEffect>) {
         let mut queue = Vec::new();
         for effect in effects {
             match effect {
-                Effect::Journal(records) => self.records.extend(records),
-                Effect::Notify(notice) => {
+                EngineEffect::Journal(records) => self.records.extend(records),
+                EngineEffect::Notify(notice) => {
                     if notice.importance == Importance::Page {
                         self.pages.push(notice.subject.clone());
                     }
@@ -281,9 +281,9 @@ impl Daemon {
                     Some(Health::Unknown) => Observation::unknown(CauseKind::LocalResource, "no socket"),
                     _ => Observation::up(Duration::ZERO),
                 };
-                self.handle(Event::Observed { probe: probe.name, started: self.now.mono, observation });
+                self.handle(EngineEvent::Observed { probe: probe.name, started: self.now.mono, observation });
             }
-            self.handle(Event::Tick);
+            self.handle(EngineEvent::Tick);
             let queue = self.alerts.reconcile(&self.engine, self.now, &self.notices);
             self.enqueue(&queue);
         }
@@ -357,7 +357,7 @@ async fn run_seed(settings: &Settings, seed: u64) {
             _ => {
                 let incident = daemon.engine.ledger().open_incidents().map(|incident| incident.id.clone()).min();
                 if let Some(command) = incident.map(|incident| Command::Ack { incident }) {
-                    daemon.handle(Event::Command { by: "ann".into(), role: Role::Approver, command });
+                    daemon.handle(EngineEvent::Command { by: "ann".into(), role: Role::Approver, command });
                 }
             }
         }
@@ -400,14 +400,14 @@ async fn new_leader_sends_and_resolves_the_alerts_of_the_former_one() {
     let (settings, pager) = (settings(3), Receiver::new(0));
     let routes = || vec![pager.route("pager", ReceiverKind::Pager)];
     let (mut leader, mut follower) = (Daemon::new(&settings, routes(), false), Daemon::new(&settings, routes(), true));
-    follower.handle(Event::Follows { leader: Some("a".into()) });
+    follower.handle(EngineEvent::Follows { leader: Some("a".into()) });
     let mut change = |leader: &mut Daemon, changes: &[(usize, Health)]| {
         for daemon in [&mut *leader, &mut follower] {
             changes.iter().for_each(|(probe, health)| daemon.set(*probe, *health));
         }
         for _ in 0..30 {
             leader.run_for(1);
-            follower.handle(Event::Replicated { records: leader.records.clone(), within: None });
+            follower.handle(EngineEvent::Replicated { records: leader.records.clone(), within: None });
             follower.run_for(1);
         }
     };
@@ -417,7 +417,7 @@ async fn new_leader_sends_and_resolves_the_alerts_of_the_former_one() {
     // The leader dies with two ends and a page in its outbox.
     change(&mut leader, &[(0, Health::Up), (1, Health::Up), (2, Health::Down)]);
     drop(leader);
-    follower.handle(Event::Leads { term: Term(1) });
+    follower.handle(EngineEvent::Leads { term: Term(1) });
     follower.run_for(2);
     follower.converge(&[&pager], &follower.expected_alerts(), "after").await;
     assert_eq!(pager.open().len(), 2);

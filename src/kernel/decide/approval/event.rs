@@ -19,8 +19,8 @@ use crate::journal::state::run::RunLedger;
 use crate::model::access::display_name;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{
-    Decision, Epoch, EventName, HoldReason, HumanDuration, IncidentId, LossShown, Mode, Now, OnNoAnswer, PlanHash,
-    PlanName, RequestVersion, ScenarioSettings,
+    Epoch, EventName, Hold, HumanDuration, IncidentId, LossShown, Mode, Now, OnNoAnswer, PlanHash, PlanName,
+    PolicyDecision, RequestVersion, ScenarioSettings,
 };
 use crate::plan::target_region;
 use crate::report::view::{RequestView, RequestedLoss, RequestedService};
@@ -50,12 +50,12 @@ pub(crate) struct Candidate<'a> {
 impl Candidate<'_> {
     /// True if nothing but a response is missing now, or if it has some of its approvals.
     fn is_due(&self, inputs: Inputs<'_>, now: Now) -> bool {
-        use HoldReason::{LagAboveRpo, LagUnknown, NoAnswer, NoQuorum};
+        use Hold::{LagAboveRpo, LagUnknown, NoAnswer, NoQuorum};
         let waits_for_response = matches!(
-            self.incident.decision,
+            self.incident.policy_decision,
             Some(
-                Decision::AskApproval { .. }
-                    | Decision::Hold(NoAnswer | NoQuorum { .. } | LagAboveRpo { .. } | LagUnknown { .. })
+                PolicyDecision::AskApproval { .. }
+                    | PolicyDecision::Hold(NoAnswer | NoQuorum { .. } | LagAboveRpo { .. } | LagUnknown { .. })
             )
         );
         self.state == ApprovalState::Open
@@ -76,7 +76,7 @@ pub(crate) fn candidate<'a>(inputs: Inputs<'a>, now: Now, incident: &'a Incident
         || ledger.active_run_of(&scenario.service).is_some_and(RunLedger::counts)
         || incident.recovered_at(None).is_some()
         || is_explained(incident)
-        || matches!(incident.decision, Some(Decision::Hold(HoldReason::AlreadyRun { .. })));
+        || matches!(incident.policy_decision, Some(PolicyDecision::Hold(Hold::AlreadyRun { .. })));
     if is_handled || mode == Mode::AlertOnly || incident.declared.is_some() {
         return None;
     }
@@ -107,8 +107,8 @@ fn unaccepted_loss(
     allowed: Option<(HumanDuration, LossShown)>,
 ) -> RequestedLoss {
     match data_loss_hold(inputs.monitor, scenario, now.mono, allowed) {
-        Some(HoldReason::LagAboveRpo { predicted, .. }) => RequestedLoss::Above(predicted),
-        Some(HoldReason::LagUnknown { .. }) => RequestedLoss::Unknown,
+        Some(Hold::LagAboveRpo { predicted, .. }) => RequestedLoss::Above(predicted),
+        Some(Hold::LagUnknown { .. }) => RequestedLoss::Unknown,
         _ => RequestedLoss::Within,
     }
 }
@@ -198,15 +198,15 @@ pub(crate) fn is_covered(state: ApprovalState, overrules_denial: bool) -> bool {
 
 /// Returns the reason for a hold that neither ends by itself nor with an approval.
 pub(crate) fn blocking_reason(incident: &Incident) -> Option<String> {
-    use HoldReason::{Denied, LagAboveRpo, LagUnknown, NoAnswer, NoQuorum, ServiceStuck};
-    match incident.decision.as_ref()? {
+    use Hold::{Denied, LagAboveRpo, LagUnknown, NoAnswer, NoQuorum, ServiceStuck};
+    match incident.policy_decision.as_ref()? {
         // A stuck dependency has a reason of its own.
-        Decision::Hold(
+        PolicyDecision::Hold(
             NoAnswer | NoQuorum { .. } | LagAboveRpo { .. } | LagUnknown { .. } | Denied { .. } | ServiceStuck { .. },
         ) => None,
-        Decision::Hold(reason) if reason.restraint_end().is_some() => None,
-        Decision::Hold(reason) => reason.pages().then(|| reason.to_string()),
-        Decision::Alert | Decision::AskApproval { .. } | Decision::Act => None,
+        PolicyDecision::Hold(reason) if reason.restraint_end().is_some() => None,
+        PolicyDecision::Hold(reason) => reason.pages().then(|| reason.to_string()),
+        PolicyDecision::Alert | PolicyDecision::AskApproval { .. } | PolicyDecision::Act => None,
     }
 }
 

@@ -13,14 +13,13 @@ use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::guards::limits::restraint;
 use crate::decide::policy::{effective_mode, time_to_decide};
 use crate::decide::roles::stored::Leg;
-use crate::journal::changes::StateChange;
-use crate::journal::events::Change;
 use crate::journal::queries::has_approval_request;
-use crate::journal::state::incident::{Incident, OVERRULING};
+use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{
-    ApprovalScope, Entry, Importance, IncidentId, Mode, NoticeKind, Now, PlanHash, ScenarioSettings, WallTime,
+    ApprovalScope, EventChange, Importance, IncidentId, JournalEntry, Mode, NoticeKind, Now, PlanHash, RequestReason,
+    ScenarioSettings, WallTime,
 };
 use crate::notify::context::Emitter;
 use crate::notify::notices::build_notice;
@@ -83,14 +82,15 @@ pub(crate) fn request_approval(
     let was_lapsing = is_asked_in_auto(cx.journal.ledger(), scenario, id);
     // Like a request for want of a quorum, one that only a restraint has caused ends with its reason.
     let restraint = if is_auto && is_first { restraint(cx.inputs(), now, index) } else { None };
-    let without_quorum = without_quorum.or(restraint.map(|reason| format!("{OVERRULING}{reason}")));
-    let lapses = is_auto && without_quorum.is_none() && (is_first || was_lapsing);
+    let restraint = restraint.map(|hold| RequestReason::Restraint(hold.to_string()));
+    let reason = without_quorum.map(RequestReason::NoQuorum).or(restraint);
+    let lapses = is_auto && reason.is_none() && (is_first || was_lapsing);
     if lapses != was_lapsing
         && let Some(leg) = Leg::at(cx.settings, index)
     {
         leg.update_roles(cx, now, |roles| roles.asked_in_auto = lapses.then(|| id.clone()));
     }
-    let entry = Entry::ApprovalAsked { incident: id.clone(), plan_hash, epoch, until: deadline, without_quorum };
+    let entry = JournalEntry::ApprovalAsked { incident: id.clone(), plan_hash, epoch, until: deadline, reason };
     if cx.commit(now, entry) && !is_listed {
         announce_request(cx, now, DueRequest { incident: id.clone(), deadline, occasion: Occasion::New });
     }
@@ -110,7 +110,7 @@ fn has_request(ledger: &Ledger, scenario: &ScenarioSettings, incident: &Incident
 
 /// Returns the request to record before an event's response to a service that needs several approvers and whose turn
 /// has not come. A request that was recorded later would discard the first approval.
-pub(crate) fn early_request(inputs: Inputs<'_>, now: Now, candidate: &Candidate<'_>) -> Option<Entry> {
+pub(crate) fn early_request(inputs: Inputs<'_>, now: Now, candidate: &Candidate<'_>) -> Option<JournalEntry> {
     let Candidate { incident, scenario, index, .. } = *candidate;
     let plan_hash = inputs.decider.plan_hash(scenario)?;
     let is_needed = candidate.is_asked
@@ -118,12 +118,12 @@ pub(crate) fn early_request(inputs: Inputs<'_>, now: Now, candidate: &Candidate<
         && !has_request(inputs.ledger, scenario, incident, plan_hash)
         && incident.answered.as_ref().is_none_or(|response| response.approved)
         && valid_approvals(inputs, now, scenario, incident).is_empty();
-    is_needed.then(|| Entry::ApprovalAsked {
+    is_needed.then(|| JournalEntry::ApprovalAsked {
         incident: incident.id.clone(),
         plan_hash: plan_hash.clone(),
         epoch: inputs.ledger.epoch.next(),
         until: now.wall + time_to_decide(inputs, now, scenario, incident),
-        without_quorum: no_quorum_reason(inputs.monitor, inputs.decider, now, index, scenario),
+        reason: no_quorum_reason(inputs.monitor, inputs.decider, now, index, scenario).map(RequestReason::NoQuorum),
     })
 }
 
@@ -191,8 +191,9 @@ fn send_event_request(cx: &mut DecideContext<'_>, now: Now, due: &DueRequest, re
     let mut indexes = request.services.iter().filter_map(|entry| cx.decider.scenario_index(&entry.scenario));
     let restraint = indexes.find_map(|index| describe_restraint(cx.inputs(), now, index)).unwrap_or_default();
     let subject = format_request(request, severity, now.wall) + &no_quorum + &restraint;
-    let change = Change::Asked { incident: incident.id.clone(), severity: incident.severity.clone() };
-    let entry = StateChange::of_event(incident.event_id(), change).to_entry(cx.settings.name.as_str());
+    let change = EventChange::Asked { incident: incident.id.clone(), severity: incident.severity.clone() };
+    let entry =
+        JournalEntry::EventChanged { by: cx.settings.name.to_string(), event: incident.event_id().clone(), change };
     if cx.commit(now, entry) {
         send_request(cx, now, due, &subject, &describe_request(request, now.wall));
     }

@@ -13,7 +13,7 @@ use crate::decide::policy::effective_mode;
 use crate::decide::roles::stored::Leg;
 use crate::event::{Refusal, RefusalCode, refuse};
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{HoldReason, HumanDuration, Mode, Now, RunId, ScenarioSettings};
+use crate::model::{Hold, HumanDuration, Mode, Now, RunId, ScenarioSettings};
 
 /// The occasion for a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -139,7 +139,7 @@ pub(crate) enum NotAdmitted {
     #[error("the mode is not auto")]
     NotAuto,
     #[error("{0}")]
-    Hold(HoldReason),
+    Hold(Hold),
 }
 
 impl From<NotAdmitted> for Refusal {
@@ -193,11 +193,11 @@ pub(crate) fn admit(inputs: Inputs<'_>, now: Now, request: Request<'_>) -> Resul
     Ok(Admitted(occasion))
 }
 
-fn idle_hold(cx: GuardContext<'_>, despite: Option<&RunId>) -> Option<HoldReason> {
+fn idle_hold(cx: GuardContext<'_>, despite: Option<&RunId>) -> Option<Hold> {
     base_guards(cx).into_iter().filter_map(|guard| guard.hold_reason).find(|reason| match reason {
         // The request brings its own plan.
-        HoldReason::NoPlan => false,
-        HoldReason::RunActive { run } => Some(run) != despite,
+        Hold::NoPlan => false,
+        Hold::RunActive { run } => Some(run) != despite,
         _ => true,
     })
 }

@@ -25,7 +25,7 @@ use crate::decide::new_side::is_dormant;
 use crate::detect::monitor::Monitor;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
-use crate::model::{Choice, HoldReason, MonoTime, Now, Preference, ProbeName, Reach, ScenarioSettings, Truth};
+use crate::model::{Choice, Hold, MonoTime, Now, Preference, ProbeName, Reach, ScenarioSettings, Truth};
 use crate::plan::fall_budget;
 
 /// Returns the correlation and lower-layer guards, in evaluation order.
@@ -33,19 +33,19 @@ pub(crate) fn correlation_guards(cx: GuardContext<'_>, index: ScenarioIndex) -> 
     let GuardContext { inputs, now, scenario, incident } = cx;
     let wait = local_failover_wait(cx, index);
     let grace = wait.as_ref().map(|wait| wait.until);
-    let lower = Guard::timed(GuardName::LowerLayersFirst, now.mono, grace, || HoldReason::LowerLayersFirst {
+    let lower = Guard::timed(GuardName::LowerLayersFirst, now.mono, grace, || Hold::LowerLayersFirst {
         layer: wait.map(|wait| wait.layer).unwrap_or_default(),
         until: grace.map_or(now.wall, |at| now.wall_of(at)),
     });
     let better = incident.and_then(|incident| better_scenario(inputs, now, index, incident));
-    let explained = better.map(|(other, reason)| HoldReason::ExplainedBy {
+    let explained = better.map(|(other, reason)| Hold::ExplainedBy {
         scenario: inputs.settings.scenarios[other].name.clone(),
         why: reason,
         down: inputs.monitor.probe_names(explained_probes(inputs.monitor, inputs.decider, other, now.mono)),
     });
     let pending = incident.and_then(|_| pending_probe(inputs, now, index, scenario, grace));
     let until = pending.as_ref().map(|(until, _)| *until);
-    let correlating = Guard::timed(GuardName::Correlating, now.mono, until, || HoldReason::Correlating {
+    let correlating = Guard::timed(GuardName::Correlating, now.mono, until, || Hold::Correlating {
         probe: pending.map_or_else(|| "".into(), |(_, probe)| probe),
         until: until.map_or(now.wall, |at| now.wall_of(at)),
     });

@@ -5,7 +5,7 @@ use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
 use crate::decide::new_side::{evaluate_condition, has_left_region};
 use crate::detect::monitor::Monitor;
 use crate::journal::state::run::StepState;
-use crate::model::{Decision, HoldReason, MonoTime, Now, ProbeName, RunResult, ScenarioSettings, ServiceName, Truth};
+use crate::model::{Hold, MonoTime, Now, PolicyDecision, ProbeName, RunResult, ScenarioSettings, ServiceName, Truth};
 use crate::plan::fall_budget;
 
 /// The recovery state of a service that others depend on.
@@ -17,7 +17,7 @@ enum DependencyState {
     /// The service needs an operator.
     Stuck(String),
     /// The service itself waits for one that needs an operator. Only that one is worth naming.
-    Behind(HoldReason),
+    Behind(Hold),
 }
 
 /// Returns the guard that makes a service wait for its dependencies, and reports one that cannot be recovered.
@@ -27,10 +27,8 @@ pub(crate) fn dependency_guard(cx: GuardContext<'_>) -> Guard {
     let dependencies = service.map(|service| service.after.as_slice()).unwrap_or_default();
     let hold_reason = dependencies.iter().find_map(|service| match dependency_state(inputs, service, now) {
         DependencyState::Recovered => None,
-        DependencyState::Recovering(detail) => {
-            Some(HoldReason::AfterService { service: service.clone(), what: detail })
-        }
-        DependencyState::Stuck(detail) => Some(HoldReason::ServiceStuck { service: service.clone(), what: detail }),
+        DependencyState::Recovering(detail) => Some(Hold::AfterService { service: service.clone(), what: detail }),
+        DependencyState::Stuck(detail) => Some(Hold::ServiceStuck { service: service.clone(), what: detail }),
         DependencyState::Behind(cause) => Some(cause),
     });
     Guard::new(GuardName::After, hold_reason)
@@ -79,20 +77,22 @@ fn scenario_recovery_state(inputs: Inputs<'_>, scenario: &ScenarioSettings, now:
             None => return DependencyState::Recovering(format!("run {id} is in progress")),
         }
     }
-    match &incident.decision {
+    match &incident.policy_decision {
         // Another scenario of the service acts, or pages with the reason that it does not.
-        Some(Decision::Hold(HoldReason::ExplainedBy { .. })) => DependencyState::Recovered,
+        Some(PolicyDecision::Hold(Hold::ExplainedBy { .. })) => DependencyState::Recovered,
         _ if incident.is_asked_despite_restraint() && incident.answered.is_none() => {
             DependencyState::Recovering("it waits for an approval".to_owned())
         }
-        Some(Decision::Hold(cause @ HoldReason::ServiceStuck { .. })) => DependencyState::Behind(cause.clone()),
-        Some(Decision::Hold(HoldReason::AfterService { service, .. })) => {
+        Some(PolicyDecision::Hold(cause @ Hold::ServiceStuck { .. })) => DependencyState::Behind(cause.clone()),
+        Some(PolicyDecision::Hold(Hold::AfterService { service, .. })) => {
             DependencyState::Recovering(format!("it waits for {service}"))
         }
-        Some(Decision::Hold(reason)) if reason.pages() || *reason == HoldReason::NoPlan => {
+        Some(PolicyDecision::Hold(reason)) if reason.pages() || *reason == Hold::NoPlan => {
             DependencyState::Stuck(reason.to_string())
         }
-        Some(Decision::Alert) => DependencyState::Stuck("it does not fail over automatically (alert-only)".to_owned()),
+        Some(PolicyDecision::Alert) => {
+            DependencyState::Stuck("it does not fail over automatically (alert-only)".to_owned())
+        }
         Some(decision) => DependencyState::Recovering(decision.to_string()),
         None => DependencyState::Recovering("it is down".to_owned()),
     }

@@ -19,8 +19,7 @@ use crate::decide::roles::stored::Leg;
 use crate::detect::monitor::Monitor;
 use crate::journal::state::run::RunLedger;
 use crate::model::indexes::ScenarioIndex;
-use crate::model::time_format::format_dated;
-use crate::model::{HoldReason, Now, Truth};
+use crate::model::{Hold, Now, Truth};
 
 /// Number of consecutive failed prechecks at which an operator is paged.
 const PRECHECK_PAGE_THRESHOLD: u32 = 3;
@@ -63,12 +62,8 @@ pub(crate) fn base_guards(cx: GuardContext<'_>) -> Vec<Guard> {
     let GuardContext { inputs, now, scenario, .. } = cx;
     let no_plan = scenario.plan.as_ref().is_none_or(|plan| !inputs.decider.plan_hashes.contains_key(plan));
     let shutting_down = inputs.status.is_shutting_down().then(|| "the daemon is shutting down".to_owned());
-    let doubt = inputs
-        .status
-        .doubt()
-        .map(str::to_owned)
-        .or(shutting_down)
-        .map(|detail| HoldReason::StateInDoubt { what: detail });
+    let doubt =
+        inputs.status.doubt().map(str::to_owned).or(shutting_down).map(|detail| Hold::StateInDoubt { what: detail });
     // A drill does not block, because it is preempted.
     let active = match inputs.status.serial_runs_only() {
         true => inputs.ledger.active_runs().find(|run| !run.is_drill()),
@@ -88,17 +83,14 @@ pub(crate) fn base_guards(cx: GuardContext<'_>) -> Vec<Guard> {
         Some(_) => None,
         None => awaited_run(inputs, inputs.settings.plan(scenario.plan.as_ref()?)?).cloned(),
     };
-    let active = active
-        .map(|run| run.id.clone())
-        .or_else(outdated_by)
-        .or_else(followed)
-        .map(|run| HoldReason::RunActive { run });
-    let paused = inputs.ledger.paused.clone().map(|by| HoldReason::Paused { by });
+    let active =
+        active.map(|run| run.id.clone()).or_else(outdated_by).or_else(followed).map(|run| Hold::RunActive { run });
+    let paused = inputs.ledger.paused.clone().map(|by| Hold::Paused { by });
     vec![
-        Guard::new(GuardName::Plan, no_plan.then_some(HoldReason::NoPlan)),
+        Guard::new(GuardName::Plan, no_plan.then_some(Hold::NoPlan)),
         Guard::new(GuardName::State, doubt),
         Guard::new(GuardName::RunActive, active),
-        Guard::timed(GuardName::Tilt, now.mono, inputs.monitor.tilt_until(), || HoldReason::Tilt {
+        Guard::timed(GuardName::Tilt, now.mono, inputs.monitor.tilt_until(), || Hold::Tilt {
             until: inputs.monitor.tilt_until().map_or(now.wall, |at| now.wall_of(at)),
         }),
         Guard::new(GuardName::Paused, paused),
@@ -116,7 +108,7 @@ fn already_run_guard(cx: GuardContext<'_>) -> Guard {
         }
         ledger.runs_of(&incident.id).find(ended)
     });
-    let already = already.map(|run| HoldReason::AlreadyRun { run: run.id.clone(), left: false });
+    let already = already.map(|run| Hold::AlreadyRun { run: run.id.clone(), left: false });
     // Only with a failback plan can the daemon know that the service has not failed back.
     let has_failback = incident
         .and_then(|incident| settings.scenario(&incident.scenario))
@@ -127,23 +119,21 @@ fn already_run_guard(cx: GuardContext<'_>) -> Guard {
     };
     let reversed = || ledger.targets.reversed_by(settings.plan(cx.scenario.plan.as_ref()?)?).cloned();
     let moved_away = moved_away.or_else(|| if ledger.targets.is_empty() { None } else { reversed() });
-    let moved_away = moved_away.map(|run| HoldReason::AlreadyRun { run, left: true });
+    let moved_away = moved_away.map(|run| Hold::AlreadyRun { run, left: true });
     Guard::new(GuardName::AlreadyRun, already.or(moved_away))
 }
 
 pub(crate) fn startup_grace_guard(monitor: &Monitor, now: Now) -> Guard {
     let until = monitor.started().mono + monitor.settings().startup_grace.get();
-    Guard::timed(GuardName::StartupGrace, now.mono, Some(until), || HoldReason::StartupGrace {
-        until: now.wall_of(until),
-    })
+    Guard::timed(GuardName::StartupGrace, now.mono, Some(until), || Hold::StartupGrace { until: now.wall_of(until) })
 }
 
 fn condition_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Guard {
     let GuardContext { inputs: Inputs { monitor, decider, .. }, now, scenario, .. } = cx;
     let unmet = match decider.scenarios[index].truth {
         Truth::True => None,
-        Truth::False => Some(HoldReason::Quiet { condition: scenario.when.to_string() }),
-        Truth::Unknown => Some(HoldReason::Inconclusive { why: monitor.describe_unknown(&scenario.when, now.mono) }),
+        Truth::False => Some(Hold::Quiet { condition: scenario.when.to_string() }),
+        Truth::Unknown => Some(Hold::Inconclusive { why: monitor.describe_unknown(&scenario.when, now.mono) }),
     };
     Guard::new(GuardName::Condition, unmet)
 }
@@ -158,17 +148,15 @@ fn confirmation_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Guard {
     let confirmed = since.map(|since| since + scenario.confirm_for.get()).max(not_before);
     let until = confirmed.map_or(now.wall, |at| now.wall_of(at));
     Guard::timed(GuardName::Confirming, now.mono, confirmed, || match notifier.scenario(index).failed_prechecks {
-        ..PRECHECK_PAGE_THRESHOLD => HoldReason::Confirming { until },
-        attempts => HoldReason::LooksInVain { times: attempts, until },
+        ..PRECHECK_PAGE_THRESHOLD => Hold::Confirming { until },
+        attempts => Hold::LooksInVain { times: attempts, until },
     })
 }
 
 /// Returns a blocking guard during maintenance. Otherwise the guard is not listed.
 pub(crate) fn maintenance_guard(cx: GuardContext<'_>) -> Option<Guard> {
     let window = blocking_window(cx.inputs, cx.scenario)?;
-    // Recorded as a pause, which every release reads.
-    let by = format!("{} for maintenance of {} until {}", window.by, window.scope, format_dated(window.end));
-    Some(Guard::new(GuardName::Maintenance, Some(HoldReason::Paused { by })))
+    Some(Guard::new(GuardName::Maintenance, Some(Hold::Maintenance { window: Box::new(window.clone()) })))
 }
 
 /// Returns a blocking guard while the journal is not the only account of a service with `regions`. Otherwise the guard
@@ -181,12 +169,12 @@ pub(crate) fn control_guard(cx: GuardContext<'_>) -> Option<Guard> {
     };
     let what =
         describe_conflict(cx.inputs, cx.now, Leg::named(cx.inputs.settings, cx.inputs, &cx.scenario.name)?, conflict);
-    Some(Guard::new(GuardName::Placement, Some(HoldReason::StateInDoubt { what })))
+    Some(Guard::new(GuardName::Placement, Some(Hold::StateInDoubt { what })))
 }
 
 fn denial_guard(cx: GuardContext<'_>) -> Guard {
     let denial = cx.incident.and_then(|incident| incident.answered.as_ref()).filter(|response| !response.approved);
-    Guard::new(GuardName::Denied, denial.map(|response| HoldReason::Denied { by: response.by.clone() }))
+    Guard::new(GuardName::Denied, denial.map(|response| Hold::Denied { by: response.by.clone() }))
 }
 
 /// Returns a blocking guard in standalone mode. Otherwise the guard is not listed.
@@ -194,6 +182,6 @@ pub(crate) fn standalone_guard(cx: GuardContext<'_>) -> Option<Guard> {
     cx.inputs.status.is_standalone().then(|| {
         let what =
             format!("without the cluster, runs start only on command: `failoverd failover {}`", cx.scenario.label());
-        Guard::new(GuardName::Cluster, Some(HoldReason::StateInDoubt { what }))
+        Guard::new(GuardName::Cluster, Some(Hold::StateInDoubt { what }))
     })
 }

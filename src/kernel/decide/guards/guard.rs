@@ -2,7 +2,7 @@
 
 use crate::decide::context::Inputs;
 use crate::journal::state::incident::Incident;
-use crate::model::{HoldReason, MonoTime, Now, ScenarioSettings};
+use crate::model::{Hold, MonoTime, Now, ScenarioSettings};
 
 /// The name of a guard, as `explain` and the API show it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,13 +87,13 @@ pub(crate) struct GuardContext<'a> {
 pub(crate) struct Guard {
     pub(crate) name: GuardName,
     /// The reason that it blocks the scenario, or `None` if it passes.
-    pub(crate) hold_reason: Option<HoldReason>,
+    pub(crate) hold_reason: Option<Hold>,
     /// The time at which it passes without any other change.
     pub(crate) until: Option<MonoTime>,
 }
 
 impl Guard {
-    pub(crate) fn new(name: GuardName, hold_reason: Option<HoldReason>) -> Self {
+    pub(crate) fn new(name: GuardName, hold_reason: Option<Hold>) -> Self {
         Self { name, hold_reason, until: None }
     }
 
@@ -101,7 +101,7 @@ impl Guard {
         name: GuardName,
         now: MonoTime,
         until: Option<MonoTime>,
-        reason: impl FnOnce() -> HoldReason,
+        reason: impl FnOnce() -> Hold,
     ) -> Self {
         let until = until.filter(|until| now < *until);
         Self { name, hold_reason: until.map(|_| reason()), until }

@@ -17,7 +17,7 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
 use crate::journal::state::ledger::Ledger;
 use crate::model::indexes::ScenarioIndex;
-use crate::model::{HoldReason, MonoTime, Now, Plan, ScenarioSettings, ServiceName, Settings, WallTime};
+use crate::model::{Hold, MonoTime, Now, Plan, ScenarioSettings, ServiceName, Settings, WallTime};
 use crate::plan::moves::moves;
 
 /// Returns the guards that clear with time or when another run finishes.
@@ -43,12 +43,8 @@ pub(crate) fn limit_guards(cx: GuardContext<'_>) -> [Guard; 3] {
     }
     let wall = |at: Option<MonoTime>| at.map_or(now.wall, |at| now.wall_of(at));
     [
-        Guard::timed(GuardName::CoolDown, now.mono, cool_down_end, || HoldReason::CoolDown {
-            until: wall(cool_down_end),
-        }),
-        Guard::timed(GuardName::FailoverLimit, now.mono, limit_end, || HoldReason::FailoverLimit {
-            until: wall(limit_end),
-        }),
+        Guard::timed(GuardName::CoolDown, now.mono, cool_down_end, || Hold::CoolDown { until: wall(cool_down_end) }),
+        Guard::timed(GuardName::FailoverLimit, now.mono, limit_end, || Hold::FailoverLimit { until: wall(limit_end) }),
         Guard::new(GuardName::FailoversAtOnce, concurrency_hold(inputs.settings, inputs.ledger)),
     ]
 }
@@ -62,13 +58,13 @@ pub(crate) fn flapping_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Guar
 
 /// Lets a restraint pass if the incident is approved.
 pub(crate) fn unless_approved(cx: GuardContext<'_>, guard: Guard) -> Guard {
-    let is_restraint = guard.hold_reason.as_ref().and_then(HoldReason::restraint_end).is_some();
+    let is_restraint = guard.hold_reason.as_ref().and_then(Hold::restraint_end).is_some();
     let is_approved = |incident| current_authorization(cx.inputs, cx.now, cx.scenario, incident).is_some();
     if is_restraint && cx.incident.is_some_and(is_approved) { Guard::new(guard.name, None) } else { guard }
 }
 
 /// Returns the restraint that keeps the scenario's open incident from a run without an approval.
-pub(crate) fn restraint(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Option<HoldReason> {
+pub(crate) fn restraint(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Option<Hold> {
     let scenario = &inputs.settings.scenarios[index];
     let cx = GuardContext { inputs, now, scenario, incident: Some(inputs.ledger.open_incident(&scenario.name)?) };
     let guards = limit_guards(cx).into_iter().chain([flapping_guard(cx, index)]);
@@ -121,8 +117,8 @@ fn failover_limit_end(inputs: Inputs<'_>, now: Now, service: &ServiceName, outag
 }
 
 /// Returns a hold reason if the maximum number of concurrent failovers is reached.
-pub(crate) fn concurrency_hold(settings: &Settings, ledger: &Ledger) -> Option<HoldReason> {
+pub(crate) fn concurrency_hold(settings: &Settings, ledger: &Ledger) -> Option<Hold> {
     let max_concurrent = settings.failovers_at_once?;
     // A reprotect may take hours, and must not keep other services from failing over.
-    (ledger.moving_services() >= max_concurrent as usize).then_some(HoldReason::TooManyAtOnce { most: max_concurrent })
+    (ledger.moving_services() >= max_concurrent as usize).then_some(Hold::TooManyAtOnce { most: max_concurrent })
 }

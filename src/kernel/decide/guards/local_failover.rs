@@ -19,7 +19,7 @@ use crate::decide::policy::{effective_mode, time_to_decide};
 use crate::decide::roles::fault::{has_given_up_switchover, outage_start};
 use crate::decide::roles::stored::Leg;
 use crate::detect::detector::Detector;
-use crate::event::Effect;
+use crate::event::EngineEffect;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{CauseKind, Condition, Health, Mode, MonoTime, Now};
@@ -145,6 +145,6 @@ pub(crate) fn request_reports(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>
     missing.dedup();
     if !missing.is_empty() {
         cx.decider.state_mut(leg.index).reports_requested = Some(now.mono);
-        cx.effects.extend(missing.into_iter().map(Effect::ProbeNow));
+        cx.effects.extend(missing.into_iter().map(EngineEffect::ProbeNow));
     }
 }

@@ -6,7 +6,7 @@ use crate::decide::maintenance::blocking_window;
 use crate::decide::placement::state::Database;
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::stored::{Leg, active_legs};
-use crate::model::{HoldReason, ServiceName};
+use crate::model::{Hold, ServiceName};
 
 /// Who has decided on a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,15 +17,15 @@ pub(crate) enum Initiator {
 }
 
 /// Returns the reason that another service of the same database must not be moved along this leg.
-pub(crate) fn shared_database_hold(cx: GuardContext<'_>, leg: Leg<'_>, initiator: Initiator) -> Option<HoldReason> {
+pub(crate) fn shared_database_hold(cx: GuardContext<'_>, leg: Leg<'_>, initiator: Initiator) -> Option<Hold> {
     let group = cx.inputs.decider.shared_databases().group_of(leg.service());
     group.iter().filter(|other| *other != leg.service()).find_map(|other| hold_for(cx, leg, other, initiator))
 }
 
-fn hold_for(cx: GuardContext<'_>, leg: Leg<'_>, service: &ServiceName, initiator: Initiator) -> Option<HoldReason> {
+fn hold_for(cx: GuardContext<'_>, leg: Leg<'_>, service: &ServiceName, initiator: Initiator) -> Option<Hold> {
     let GuardContext { inputs, now, .. } = cx;
     let veto = |reason: String| {
-        Some(HoldReason::Vetoed { condition: format!("{service} shares the database and would move too: {reason}") })
+        Some(Hold::Vetoed { condition: format!("{service} shares the database and would move too: {reason}") })
     };
     let mut legs = active_legs(inputs.settings, inputs, service);
     legs.retain(|other| other.pair.from == leg.pair.from);
@@ -34,7 +34,7 @@ fn hold_for(cx: GuardContext<'_>, leg: Leg<'_>, service: &ServiceName, initiator
     }
     let reinstatement = inputs.ledger.active_run_of(service).filter(|run| run.is_reinstatement());
     if let Some(run) = legs.iter().find_map(|other| other.active_move(inputs.ledger)).or(reinstatement) {
-        return Some(HoldReason::RunActive { run: run.id.clone() });
+        return Some(Hold::RunActive { run: run.id.clone() });
     }
     let incident = legs.iter().find_map(|other| inputs.ledger.open_incident(&other.scenario.name));
     // A service that is down already has nothing to lose, and must not keep the others down.

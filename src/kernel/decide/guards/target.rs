@@ -5,7 +5,7 @@ use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::UnknownLoss;
 use crate::model::sabotage::{Sabotage, is_broken};
-use crate::model::{Condition, HoldReason, HumanDuration, LossShown, MonoTime, ScenarioSettings, Truth};
+use crate::model::{Condition, Hold, HumanDuration, LossShown, MonoTime, ScenarioSettings, Truth};
 use crate::plan::application::required_application;
 
 /// Checks that the target is healthy and its data is fresh enough. With `without_quorum`, conditions are evaluated
@@ -41,7 +41,7 @@ pub(crate) fn target_guards_with(
         false => inputs.monitor.truth(condition, now.mono),
     };
     let vetoed = scenario.unless.iter().find(|veto| truth(veto) != Truth::False);
-    let vetoed = vetoed.map(|veto| HoldReason::Vetoed { condition: veto.to_string() });
+    let vetoed = vetoed.map(|veto| Hold::Vetoed { condition: veto.to_string() });
     let is_waived = |requirement: &Condition| {
         application == StandbyApplication::Waived
             && required_application(inputs.settings, scenario, requirement).is_some()
@@ -49,7 +49,7 @@ pub(crate) fn target_guards_with(
     let unhealthy =
         scenario.requires.iter().find(|requirement| truth(requirement) != Truth::True && !is_waived(requirement));
     let unhealthy = unhealthy.map(|requirement| Condition::Not(Box::new(requirement.clone())).to_string());
-    let unhealthy = unhealthy.map(|condition| HoldReason::StandbyUnhealthy { condition });
+    let unhealthy = unhealthy.map(|condition| Hold::StandbyUnhealthy { condition });
     let allowed = incident
         .and_then(|incident| current_authorization(inputs, now, scenario, incident))
         .and_then(|authorization| Some((authorization.allow_data_loss?, authorization.loss_shown)));
@@ -66,7 +66,7 @@ pub(crate) fn data_loss_hold(
     scenario: &ScenarioSettings,
     now: MonoTime,
     allowed: Option<(HumanDuration, LossShown)>,
-) -> Option<HoldReason> {
+) -> Option<Hold> {
     let predicted = monitor.predicted_loss(scenario, now);
     if let Err(foreign @ UnknownLoss::OtherCluster { .. }) = predicted {
         // The standby holds different data. This cannot be accepted as a loss, and it blocks even without an RPO.
@@ -78,7 +78,7 @@ pub(crate) fn data_loss_hold(
     }
     let max_loss = allowed.map_or(rpo, |(loss, _)| rpo.max(loss));
     match predicted {
-        Ok(Some((predicted, probe))) if predicted > max_loss => Some(HoldReason::LagAboveRpo { probe, predicted, rpo }),
+        Ok(Some((predicted, probe))) if predicted > max_loss => Some(Hold::LagAboveRpo { probe, predicted, rpo }),
         Ok(_) => None,
         // An operator who accepts a loss while the loss is unknown has accepted any loss. One who was shown a
         // number has not.

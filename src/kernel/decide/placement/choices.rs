@@ -14,12 +14,12 @@ use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::may_have_returned_with_less;
 use crate::journal::state::run::RunLedger;
 use crate::model::time_format::{format_allowance, format_span};
-use crate::model::{HoldReason, Mode, Now, RegionName, Role, ServiceName, Truth};
+use crate::model::{Hold, Mode, Now, RegionName, Role, ServiceName, Truth};
 
 /// Returns the service's run if a command may replace it: it waits for an operator or for a target that is down, or it
 /// is a reprotect during an outage.
 pub(crate) fn stuck_run<'a>(inputs: Inputs<'a>, now: Now, service: &ServiceName) -> Option<&'a RunLedger> {
-    let run = inputs.ledger.active_run_of(service).filter(|run| run.aborting.is_none() && !run.has_moved_roles)?;
+    let run = inputs.ledger.active_run_of(service).filter(|run| run.abort.is_none() && !run.has_moved_roles)?;
     let leg = Leg::named(inputs.settings, inputs, &run.scenario)?;
     let delays_recovery = run.is_reprotect() && inputs.decider.state(leg.index).truth == Truth::True;
     (run.is_parked() || delays_recovery || Observed::new(inputs, now, leg).target() == Database::Down).then_some(run)
@@ -130,21 +130,21 @@ pub(crate) fn describe_move(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Optio
     let mut holds =
         target_guards_with(cx, true, StandbyApplication::Waived).into_iter().filter_map(|guard| guard.hold_reason);
     let is_cut_off = is_target_cut_off(inputs, now, leg);
-    let hold = holds.find(|hold| !(is_cut_off && matches!(hold, HoldReason::StandbyUnhealthy { .. })));
+    let hold = holds.find(|hold| !(is_cut_off && matches!(hold, Hold::StandbyUnhealthy { .. })));
     let legs = active_legs(inputs.settings, inputs, service);
     let exposed = legs.iter().find(|other| is_target_exposed(inputs, now, **other));
     let (cost, allowance) = match (hold, exposed) {
-        (None | Some(HoldReason::LagAboveRpo { .. } | HoldReason::LagUnknown { .. }), Some(exposed)) => {
+        (None | Some(Hold::LagAboveRpo { .. } | Hold::LagUnknown { .. }), Some(exposed)) => {
             (format!("without the writes that only {from} or {} has", exposed.pair.to), Some("1h".to_owned()))
         }
         (None, None) => ("within the RPO".to_owned(), None),
         // The loss grows for as long as the source takes writes.
-        (Some(HoldReason::LagAboveRpo { predicted, .. }), None)
+        (Some(Hold::LagAboveRpo { predicted, .. }), None)
             if Observed::new(inputs, now, leg).source() != Database::Writable =>
         {
             (format!("without {} of writes", format_span(predicted.get())), Some(format_allowance(predicted.get())))
         }
-        (Some(HoldReason::LagAboveRpo { .. } | HoldReason::LagUnknown { .. }), None) => {
+        (Some(Hold::LagAboveRpo { .. } | Hold::LagUnknown { .. }), None) => {
             (format!("without the writes that only {from} has"), Some("1h".to_owned()))
         }
         (Some(_), _) => return None,

@@ -9,11 +9,11 @@ use crate::decide::placement::state::Control;
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::stored::{Leg, active_legs, placement, store_roles};
 use crate::detect::detector::Detector;
-use crate::journal::changes::RoleChange;
-use crate::journal::roles::ServiceRoles;
 use crate::journal::state::ledger::Ledger;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Epoch, Importance, NoticeKind, Now, RegionName, Role, ScenarioSettings, ServiceName};
+use crate::model::{
+    Epoch, Importance, JournalEntry, NoticeKind, Now, RegionName, Role, ScenarioSettings, ServiceName, ServiceRoles,
+};
 use crate::notify::context::Emitter;
 
 /// The number of epochs that are skipped beyond the highest one read. Later runs of the lost journal may have left
@@ -150,7 +150,7 @@ fn continue_above(cx: &mut DecideContext<'_>, now: Now, epoch: Epoch) -> bool {
         return true;
     }
     can_adopt(cx.inputs(), epoch)
-        && cx.commit(now, RoleChange::EpochsSkipped { through: Epoch(epoch.0 + EPOCH_MARGIN) }.to_entry())
+        && cx.commit(now, JournalEntry::EpochsSkipped { through: Epoch(epoch.0 + EPOCH_MARGIN) })
 }
 
 /// Makes this journal the account of the service again, on evidence or on an operator's word.

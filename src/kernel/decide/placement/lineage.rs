@@ -6,8 +6,8 @@ use crate::decide::roles::observed::{Observed, is_empty};
 use crate::decide::roles::stored::Leg;
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::{has_lost_log_of, same_cluster, was_replaced_beside};
-use crate::journal::roles::{Consent, PendingReason};
 use crate::journal::state::run::RunLedger;
+use crate::model::response::service_roles::{Consent, PendingReason};
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{EffectKind, Epoch, Importance, Now};
 

@@ -7,8 +7,8 @@ use crate::decide::roles::observed::Observed;
 use crate::decide::roles::stored::{Leg, last_run_end};
 use crate::detect::detector::Detector;
 use crate::detect::replication::setback::SetbackKind;
-use crate::journal::roles::PendingReason;
 use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::response::service_roles::PendingReason;
 use crate::model::{Applied, EffectKind, Facts, Now, Role, Truth};
 
 /// True if a fence that was sent to the leg's `from` for this run may still be in effect.

@@ -9,9 +9,8 @@ use crate::decide::placement::next_move::{Conflict, Move};
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::stored::{Leg, roles_after_move, store_roles, wake_at};
 use crate::decide::sizes::pending::resize_after_move;
-use crate::event::Effect;
-use crate::journal::roles::ServiceRoles;
-use crate::model::{Alert, AlertCause, AlertKey, Importance, Notice, NoticeKind, Now};
+use crate::event::EngineEffect;
+use crate::model::{Alert, AlertCause, AlertKey, Importance, Notice, NoticeKind, Now, ServiceRoles};
 use crate::notify::context::Emitter;
 
 /// The time that a difference must last before it counts, so that all probes have seen the change. An operator may
@@ -71,7 +70,8 @@ pub(crate) fn record_findings(cx: &mut DecideContext<'_>, now: Now, moves: &[(Le
     if cx.decider.scenarios[first.index].differs_since.is_none() && !duration.is_zero() {
         // Traffic is probed less often than databases, so its last result may be from before the change.
         let probes = moves.iter().flat_map(|(leg, _)| Observed::new(cx.inputs(), now, *leg).traffic_probes());
-        let requests: Vec<Effect> = probes.map(|probe| Effect::ProbeNow(probe.settings.name.clone())).collect();
+        let requests: Vec<EngineEffect> =
+            probes.map(|probe| EngineEffect::ProbeNow(probe.settings.name.clone())).collect();
         cx.effects.extend(requests);
     }
     let due = *cx.decider.scenarios[first.index].differs_since.get_or_insert(now.mono) + duration;

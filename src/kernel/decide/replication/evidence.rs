@@ -10,7 +10,7 @@ use crate::decide::context::DecideContext;
 use crate::detect::monitor::Monitor;
 use crate::journal::state::incident::Incident;
 use crate::journal::writer::nothing_depends_on;
-use crate::model::{Entry, Now, ScenarioSettings, Verdict, WallTime};
+use crate::model::{JournalEntry, Now, ScenarioSettings, Verdict, WallTime};
 use crate::notify::context::Emitter;
 
 /// Maximum age of usable evidence. Confirming an outage takes less time, and it is too short for a primary to be made
@@ -53,7 +53,7 @@ pub(crate) fn record_replication(cx: &mut DecideContext<'_>, now: Now, scenario:
     let is_last = incident.replication_changes + 1 == MAX_EVIDENCE_UPDATES;
     let id = incident.id.clone();
     let replication = if is_last { Vec::new() } else { cx.monitor.replication_evidence(scenario, now) };
-    nothing_depends_on(cx.commit(now, Entry::ReplicationSeen { incident: id, replication }));
+    nothing_depends_on(cx.commit(now, JournalEntry::ReplicationSeen { incident: id, replication }));
 }
 
 /// Restores the replication evidence of the open incidents.

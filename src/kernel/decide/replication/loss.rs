@@ -9,7 +9,7 @@ use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::{check_lineage, same_cluster};
 use crate::journal::state::ledger::Ledger;
 use crate::model::{
-    Divergence, Entry, HoldReason, HumanDuration, Importance, NoticeKind, Now, PredictedLoss, ReplicationPair, Role,
+    Divergence, Hold, HumanDuration, Importance, JournalEntry, NoticeKind, Now, PredictedLoss, ReplicationPair, Role,
     RunId, ScenarioSettings, Writes,
 };
 use crate::notify::context::Emitter;
@@ -55,7 +55,7 @@ pub(crate) fn compare_primaries(monitor: &Monitor, now: Now, pair: &ReplicationP
         // that source.
         let has_followed = old.received.as_ref().is_some_and(|received| received.history.is_some());
         return match check_lineage(new, old) {
-            Err(diverged) => unknown(HoldReason::from(diverged).to_string()),
+            Err(diverged) => unknown(Hold::from(diverged).to_string()),
             Ok(()) if has_followed || old_facts.streaming == Some(true) || !is_fresh(new) => Comparison::Follows,
             Ok(()) => unknown(format!("{name} is a replica, and does not stream")),
         };
@@ -114,7 +114,7 @@ pub(crate) fn record_loss_of(cx: &mut DecideContext<'_>, now: Now, scenario: &Sc
         // Writes made after it came back could not have been predicted.
         let underpredicted = previous.is_none() && exceeds_prediction(&divergence, &predicted);
         let text = divergence.to_string();
-        let entry = Entry::LossMeasured { run: id.clone(), divergence, underpredicted };
+        let entry = JournalEntry::LossMeasured { run: id.clone(), divergence, underpredicted };
         if cx.commit(now, entry) && underpredicted {
             let subject = format!(
                 "{} {}: more was lost than predicted ({predicted}): {text}; keep the old primary until you have inspected it",

@@ -10,7 +10,7 @@ use crate::decide::context::Inputs;
 use crate::decide::roles::stored::active_legs;
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::check_lineage;
-use crate::model::{HoldReason, Now, ReplicationPair, ScenarioSettings};
+use crate::model::{Hold, Now, ReplicationPair, ScenarioSettings};
 
 /// Maximum age of a message that shows the primary to be alive. An idle primary may send only every 30 s (PostgreSQL:
 /// half of `wal_receiver_timeout`; Redis: every 10 s). It also bounds how long a slowly dying primary that sends until
@@ -18,7 +18,7 @@ use crate::model::{HoldReason, Now, ReplicationPair, ScenarioSettings};
 const MAX_HEARTBEAT_AGE: Duration = Duration::from_secs(35);
 
 /// Returns a replica's veto, if the scenario enables `replica_veto`.
-pub(crate) fn replica_veto(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> Option<HoldReason> {
+pub(crate) fn replica_veto(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> Option<Hold> {
     if !scenario.replica_veto {
         return None;
     }
@@ -39,7 +39,7 @@ fn other_region_veto(
     now: Now,
     scenario: &ScenarioSettings,
     target: &ReplicationPair,
-) -> Option<HoldReason> {
+) -> Option<Hold> {
     let monitor = inputs.monitor;
     let legs = active_legs(inputs.settings, inputs, &scenario.service);
     let standbys = legs.iter().filter(|leg| leg.scenario.replica_veto && leg.pending(inputs.ledger).is_none());
@@ -57,7 +57,7 @@ fn position(monitor: &Monitor, pair: &ReplicationPair) -> Option<u64> {
     Some(standby.received.as_ref()?.proven())
 }
 
-fn pair_veto(monitor: &Monitor, now: Now, pair: &ReplicationPair) -> Option<HoldReason> {
+fn pair_veto(monitor: &Monitor, now: Now, pair: &ReplicationPair) -> Option<Hold> {
     let primary = pair.primary.as_ref()?;
     let index = monitor.index_of(primary)?;
     let standby = monitor.detector(&pair.standby)?;
@@ -77,5 +77,5 @@ fn pair_veto(monitor: &Monitor, now: Now, pair: &ReplicationPair) -> Option<Hold
         return None;
     }
     let (standby, primary) = (pair.standby.clone(), primary.clone());
-    Some(HoldReason::ReplicaStreams { standby, primary, heard: now.wall_of(received_at) })
+    Some(Hold::ReplicaStreams { standby, primary, heard: now.wall_of(received_at) })
 }

@@ -69,7 +69,7 @@ pub(crate) fn split_pairs(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSetti
             && effective_mode(inputs.settings, inputs.ledger, scenario) != Mode::AlertOnly;
         // A manual run that is about to fence one of them is the remedy.
         let is_of_third_region = run.is_reprotect() && run.scenario != scenario.name;
-        if run.trigger.is_manual() && is_advancing && !is_of_third_region && fences().any(|fence| !fence.is_finished())
+        if run.purpose.is_manual() && is_advancing && !is_of_third_region && fences().any(|fence| !fence.is_finished())
         {
             return None;
         }

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::decide::context::DecideContext;
-use crate::journal::changes::RoleChange;
-use crate::model::{Importance, NoticeKind, Now, TargetRole};
+use crate::model::{Importance, JournalEntry, NoticeKind, Now, TargetRole};
 use crate::notify::context::Emitter;
 
 /// Drops each stored role whose line was edited, so that it does not return if the edit is reverted later.
@@ -27,7 +26,7 @@ pub(crate) fn reset_edited_roles(cx: &mut DecideContext<'_>, now: Now) {
         );
         let is_expected = address == former || *former == stored.server.configured;
         let importance = if is_expected { Importance::Info } else { Importance::Page };
-        if cx.commit(now, RoleChange::TargetReset { role }.to_entry()) {
+        if cx.commit(now, JournalEntry::TargetReset { role }) {
             cx.notify(now, NoticeKind::Daemon, importance, None, subject);
         }
     }

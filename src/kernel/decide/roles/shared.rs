@@ -9,7 +9,7 @@ use crate::journal::state::run::RunLedger;
 /// Returns the run that moves the service's database along this leg, if the service has yet to start its own.
 pub(crate) fn awaited_move<'a>(inputs: Inputs<'a>, leg: Leg<'_>) -> Option<&'a RunLedger> {
     let shared = inputs.ledger.roles.get(leg.service())?.shared_move.as_ref().filter(|shared| shared.run.is_none())?;
-    let lead = inputs.ledger.runs.get(&shared.lead).filter(|lead| lead.aborting.is_none())?;
+    let lead = inputs.ledger.runs.get(&shared.lead).filter(|lead| lead.abort.is_none())?;
     let to = &inputs.decider.scenario(&lead.scenario)?.regions.as_ref()?.to;
     let is_last_move =
         inputs.ledger.roles.get(&lead.service).is_some_and(|roles| roles.moved_by.as_ref() == Some(&lead.id));

@@ -1,16 +1,15 @@
 //! Reads and changes the stored roles of a service.
 
 use crate::decide::context::{DecideContext, Inputs};
-use crate::event::Effect;
-use crate::journal::changes::RoleChange;
-use crate::journal::roles::{Consent, PendingReason, PendingRegion, ServiceRoles};
+use crate::event::EngineEffect;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::ScenarioIndex;
+use crate::model::response::service_roles::{Consent, PendingReason, PendingRegion};
 use crate::model::{
-    EffectKind, Importance, MonoTime, NoticeKind, Now, Placement, RegionName, RegionPair, ScenarioName,
-    ScenarioSettings, ServiceName, Settings, Trigger,
+    EffectKind, Importance, JournalEntry, MonoTime, NoticeKind, Now, Placement, Purpose, RegionName, RegionPair,
+    ScenarioName, ScenarioSettings, ServiceName, ServiceRoles, Settings,
 };
 use crate::notify::context::Emitter;
 
@@ -118,10 +117,10 @@ pub(crate) fn active_legs<'a>(settings: &'a Settings, inputs: Inputs<'_>, servic
     legs.filter(|leg| leg.is_active(inputs.ledger)).collect()
 }
 
-/// True for a run that fences or reprotects a standby region. It is never undone, because that would lift the fence.
+/// True for a run that fences, reprotects or resizes a region. It is never undone, because that would lift the fence.
 pub(crate) fn is_standby_run(inputs: Inputs<'_>, run: &RunLedger) -> bool {
     let has_regions = || inputs.decider.scenario(&run.scenario).is_some_and(|scenario| scenario.regions.is_some());
-    run.is_reprotect() || (matches!(run.trigger, Trigger::TwoPrimaries { .. }) && has_regions())
+    run.purpose.is_upkeep() || (matches!(run.purpose, Purpose::TwoPrimaries { .. }) && has_regions())
 }
 
 /// Returns the end of the newest run of a service or lane. Earlier observations may not show its changes.
@@ -145,13 +144,12 @@ pub(crate) fn store_roles(cx: &mut DecideContext<'_>, now: Now, service: &Servic
             || previous.shared_move != roles.shared_move
     });
     let has_moved = previous.and_then(|previous| previous.moved_at) != roles.moved_at;
-    let change = RoleChange::Roles { service: service.clone(), roles: Box::new(roles) };
-    if !cx.commit(now, change.to_entry()) {
+    if !cx.commit(now, JournalEntry::RolesChanged { service: service.clone(), roles: Box::new(roles) }) {
         return false;
     }
     cx.decider.have_roles_changed |= affects_others;
     if has_moved && let Some(placement) = placement(cx.settings, service) {
-        cx.effects.extend(placement.traffic_probes.values().cloned().map(Effect::ProbeNow));
+        cx.effects.extend(placement.traffic_probes.values().cloned().map(EngineEffect::ProbeNow));
     }
     // The data-loss guard may be evaluated before the monitor's roles are synchronized again.
     for leg in active_legs(cx.settings, cx.inputs(), service) {

@@ -15,9 +15,8 @@ use crate::decide::roles::fault::is_application_failure;
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::stored::{Leg, active_legs, placement};
 use crate::detect::replication::unseen;
-use crate::journal::changes::RoleChange;
 use crate::journal::state::incident::Incident;
-use crate::model::{Decision, HoldReason, HumanDuration, Now, Truth};
+use crate::model::{Hold, HumanDuration, JournalEntry, Now, PolicyDecision, Truth};
 use crate::notify::context::Emitter;
 
 /// The fitness of a region as a target, best first.
@@ -141,10 +140,10 @@ pub(crate) fn reconsider_target(cx: &mut DecideContext<'_>, now: Now, legs: &[Le
         return;
     }
     let Some(best) = best_triggered(inputs, now, legs).filter(|best| best.index != owner.index) else { return };
-    let is_undecided = match incident.decision {
-        None | Some(Decision::Hold(HoldReason::Confirming { .. } | HoldReason::RunActive { .. })) => true,
+    let is_undecided = match incident.policy_decision {
+        None | Some(PolicyDecision::Hold(Hold::Confirming { .. } | Hold::RunActive { .. })) => true,
         // Standbys that still receive overtake each other with every probe.
-        Some(Decision::Hold(HoldReason::ReplicaStreams { .. })) => replica_veto(inputs, now, owner.scenario).is_none(),
+        Some(PolicyDecision::Hold(Hold::ReplicaStreams { .. })) => replica_veto(inputs, now, owner.scenario).is_none(),
         _ => false,
     };
     if is_undecided || rank(inputs, now, best).fitness < rank(inputs, now, owner).fitness {
@@ -162,8 +161,7 @@ pub(crate) fn take_over_incident(cx: &mut DecideContext<'_>, now: Now, leg: Leg<
         return;
     }
     let (scenario, plan) = (leg.scenario.name.clone(), leg.scenario.plan.clone());
-    let change = RoleChange::Retargeted { incident: incident.id.clone(), scenario, plan };
-    if cx.commit(now, change.to_entry()) {
+    if cx.commit(now, JournalEntry::IncidentRetargeted { incident: incident.id.clone(), scenario, plan }) {
         let reasons = std::mem::take(&mut cx.notifier.scenario_mut(owner.index).reasons);
         cx.notifier.scenario_mut(leg.index).reasons = reasons;
     }

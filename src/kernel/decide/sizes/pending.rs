@@ -3,12 +3,12 @@
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::roles::all_active::{drains, is_drain, is_drained, sized_region};
 use crate::decide::roles::stored::Leg;
-use crate::journal::changes::StateChange;
-use crate::journal::roles::{DAEMON_ACTOR, PendingResize, ResizeChange};
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
 use crate::model::SizeChange::{Grow, Release, Shrink, Start, Stop};
-use crate::model::{Applied, Now, PlanName, RunId, RunResult, ServiceName, Settings, Sizing};
+use crate::model::{
+    Applied, JournalEntry, Now, PendingResize, PlanName, RunId, RunResult, ServiceName, Settings, Sizing,
+};
 use crate::notify::context::Emitter;
 
 /// Edits the pending resizes of a service, and records them if they have changed.
@@ -22,8 +22,7 @@ pub(crate) fn update_resizes(
     let mut pending = stored.to_vec();
     edit(&mut pending);
     if pending != stored {
-        let change = StateChange::Sizes(ResizeChange { service: service.clone(), pending });
-        nothing_depends_on(cx.commit(now, change.to_entry(DAEMON_ACTOR)));
+        nothing_depends_on(cx.commit(now, JournalEntry::ResizesChanged { service: service.clone(), pending }));
     }
 }
 

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::sizes::region::{RegionRole, RegionState};
-use crate::journal::roles::PendingResize;
 use crate::model::SizeChange::{Grow, Release, Shrink, Start, Stop};
-use crate::model::{MonoTime, Now, ServiceName, Sizing, Truth};
+use crate::model::{MonoTime, Now, PendingResize, ServiceName, Sizing, Truth};
 use crate::plan::longest_ttl;
 
 /// The time after the TTL for open connections to end, and for a provider's health checks to see a switch.

@@ -6,7 +6,7 @@
 use crate::detect::detector::Detector;
 use crate::detect::replication::setback::SetbackKind;
 use crate::model::sabotage::{Sabotage, is_broken};
-use crate::model::{Facts, HoldReason, OffsetUnit, ProbeName, Role, Writes};
+use crate::model::{Facts, Hold, OffsetUnit, ProbeName, Role, Writes};
 
 /// The reason that the data loss cannot be predicted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub(crate) enum UnknownLoss {
     OtherCluster { standby: ProbeName, primary: ProbeName },
 }
 
-impl From<UnknownLoss> for HoldReason {
+impl From<UnknownLoss> for Hold {
     fn from(unknown: UnknownLoss) -> Self {
         match unknown {
             UnknownLoss::NotMeasured(probe) => Self::LagUnknown { probe, why: String::new() },

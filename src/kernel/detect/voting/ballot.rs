@@ -6,8 +6,12 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::event::{Event, ReceivedVote};
+use crate::event::{EngineEvent, ReceivedVote};
 use crate::model::{Ballot, BallotVote, BootId, FailureDomain, Health, MonoTime, Nonce, Settings, VantageId};
+
+#[doc(hidden)]
+#[allow(deprecated, reason = "the released path")]
+pub use crate::compat::records::AcceptedBallot;
 
 /// Maximum number of a witness's incarnations to remember. A ballot from an earlier incarnation is a replay.
 const MAX_TRACKED_BOOTS: usize = 32;
@@ -70,9 +74,10 @@ pub struct BallotValidator {
 
 /// An accepted ballot.
 #[derive(Clone, Debug, PartialEq)]
-pub struct AcceptedBallot {
+#[non_exhaustive]
+pub struct CountedBallot {
     /// The event for the engine.
-    pub event: Event,
+    pub event: EngineEvent,
     /// The reasons for the votes that were rejected.
     pub refused: Vec<BallotRejection>,
     /// The change number to send in the next request.
@@ -95,16 +100,16 @@ impl BallotValidator {
         self.pending = Some((nonce, now));
     }
 
-    /// Validates a response.
+    /// Validates a response, and returns the votes that count.
     ///
     /// # Errors
     /// Returns the reason that the ballot is rejected.
-    pub fn validate(
+    pub fn count(
         &mut self,
         now: MonoTime,
         ballot: &Ballot,
         settings: &Settings,
-    ) -> Result<AcceptedBallot, BallotRejection> {
+    ) -> Result<CountedBallot, BallotRejection> {
         if ballot.vantage != self.vantage {
             return Err(BallotRejection::WrongVantage);
         }
@@ -136,8 +141,8 @@ impl BallotValidator {
                 Err(reason) => refused.push(reason),
             }
         }
-        let event = Event::Ballot { vantage: self.vantage.clone(), domain: self.domain.clone(), votes };
-        Ok(AcceptedBallot { event, refused, change: ballot.change })
+        let event = EngineEvent::Ballot { vantage: self.vantage.clone(), domain: self.domain.clone(), votes };
+        Ok(CountedBallot { event, refused, change: ballot.change })
     }
 
     fn check_sequence(&mut self, ballot: &Ballot) -> Result<(), BallotRejection> {

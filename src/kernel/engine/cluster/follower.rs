@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::event::{Refusal, RefusalCode, refuse};
 use crate::journal::cluster::status::DaemonStatus;
-use crate::model::{Alert, AlertCause, Entry, Importance, Membership, NoticeKind, Now, Record, Settings};
+use crate::model::{Alert, AlertCause, Importance, JournalEntry, JournalRecord, Membership, NoticeKind, Now, Settings};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 
@@ -41,7 +41,7 @@ pub(crate) fn not_leading(settings: &Settings, status: &DaemonStatus) -> Refusal
 }
 
 /// Applies the records that the leader wrote.
-pub(crate) fn replicate(cx: &mut RunContext<'_>, now: Now, records: &[Record], within: Option<Duration>) {
+pub(crate) fn replicate(cx: &mut RunContext<'_>, now: Now, records: &[JournalRecord], within: Option<Duration>) {
     for record in records {
         // Skip records that are already applied: the end of this member's own term was read again.
         if record.seq <= cx.journal.ledger().seq {
@@ -54,7 +54,7 @@ pub(crate) fn replicate(cx: &mut RunContext<'_>, now: Now, records: &[Record], w
         }
         // The leader was alive up to this record.
         cx.runs.restart_drill_schedule(record.at);
-        if matches!(record.entry, Entry::RunEnded { .. }) {
+        if matches!(record.entry, JournalEntry::RunEnded { .. }) {
             cx.runs.invalidate_budgets();
         }
     }

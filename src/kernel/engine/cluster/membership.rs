@@ -12,16 +12,15 @@ use crate::decide::state::ScenarioState;
 use crate::detect::voting::quorum_loss::Outage;
 use crate::engine::Engine;
 use crate::engine::cluster::visibility::{VISIBILITY_TIMEOUT, Visibility};
-use crate::event::{Command, Effect};
-use crate::journal::changes::audit_entry;
+use crate::event::{Command, EngineEffect};
 use crate::journal::cluster::adopt::next_term;
-use crate::journal::cluster::status::JournalFormat;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{
-    Alert, AlertCause, Entry, Health, Importance, Membership, NoticeKind, Now, StepDownReason, Term, Truth,
+    Alert, AlertCause, Health, Importance, JournalEntry, JournalFormat, Membership, NoticeKind, Now, StepDownReason,
+    Term, Truth,
 };
 use crate::notify::context::Emitter;
 use crate::run::drills::schedule::report_missed_drills;
@@ -57,7 +56,7 @@ impl Engine {
         let former = self.journal.ledger().leader.as_ref().map(|(name, _)| name.clone());
         let member = self.settings.name.clone();
         let extra_epochs = active.saturating_sub(1) as u64;
-        if !self.commit(now, Entry::LeaderChanged { member: member.clone(), term, epoch, more: extra_epochs }) {
+        if !self.commit(now, JournalEntry::LeaderChanged { member: member.clone(), term, epoch, more: extra_epochs }) {
             return;
         }
         self.decider.find_orphans(self.journal.ledger());
@@ -88,14 +87,14 @@ impl Engine {
             matches!(self.leader_visibility, Visibility::Lost(since) if since + VISIBILITY_TIMEOUT <= now.mono);
         if is_blind && self.runs.run_with_change_in_flight().is_none() {
             self.leader_visibility = Visibility::Never;
-            self.effects.push(Effect::HandOver { to: None, why: StepDownReason::Blind });
+            self.effects.push(EngineEffect::HandOver { to: None, why: StepDownReason::Blind });
         }
     }
 
     /// Gives up leadership. Decisions that are not in the journal are discarded, and observations are retained.
     /// `journal` is the state known to be durable.
     #[must_use]
-    pub fn step_down(&mut self, now: Now, journal: Ledger, reason: &StepDownReason) -> Vec<Effect> {
+    pub fn resign(&mut self, now: Now, journal: Ledger, reason: &StepDownReason) -> Vec<EngineEffect> {
         self.effects.clear();
         self.status.set_membership(Membership::Follows { leader: None });
         self.status.clear_doubt();
@@ -147,7 +146,7 @@ impl Engine {
         let subject =
             format!("{result}, for {by}: send commands there. Nothing fails over automatically until etcd is back");
         let command = serde_json::to_string(&Command::LeadWithoutCluster).unwrap_or_default();
-        nothing_depends_on(self.commit(now, audit_entry(by, command, result)));
+        nothing_depends_on(self.commit(now, JournalEntry::Command { by, command, result }));
         self.notify_alert(now, NoticeKind::Daemon, Importance::Page, Alert::firing(AlertCause::Standalone), subject);
     }
 }

@@ -4,7 +4,7 @@ use crate::engine::commands::incidents::acknowledge;
 use crate::engine::commands::lookup::{require_open, require_scenario};
 use crate::event::permissions::Authorized;
 use crate::event::{Refusal, RefusalCode, refuse};
-use crate::model::{Entry, Epoch, HumanDuration, IncidentId, Now, PlanHash, ScenarioSettings};
+use crate::model::{Epoch, HumanDuration, IncidentId, JournalEntry, Now, PlanHash, ScenarioSettings};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 
@@ -34,7 +34,7 @@ pub(crate) fn record_response(
     let loss_shown = cx.monitor.loss_shown(&scenario, now.mono);
     cx.commit_or_refuse(
         now,
-        Entry::ApprovalAnswered {
+        JournalEntry::ApprovalAnswered {
             incident: id.clone(),
             by: by.identity().to_owned(),
             approved: response.approved,

@@ -5,7 +5,7 @@ use crate::decide::drills::stop_drill;
 use crate::engine::commands::lookup::require_open;
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
-use crate::model::{Declaration, Entry, Importance, IncidentId, NoticeKind, Now, Settings, Severity, text};
+use crate::model::{Declaration, Importance, IncidentId, JournalEntry, NoticeKind, Now, Settings, Severity, text};
 use crate::notify::context::Emitter;
 use crate::notify::duties::assign_duties;
 use crate::notify::public_status::close_public;
@@ -44,7 +44,7 @@ pub(crate) fn declare(
         return Err(refuse(RefusalCode::NotNow, format!("{} is open, and has the same description", open.id)));
     }
     let id = cx.journal.ledger().next_incident(now.wall);
-    let entry = Entry::IncidentOpened {
+    let entry = JournalEntry::IncidentOpened {
         incident: id.clone(),
         scenario: name.as_str().into(),
         severity: severity.clone(),
@@ -92,7 +92,7 @@ pub(crate) fn close_declared(
     text::validate_note(note).map_err(|reason| refuse(RefusalCode::BadNote, reason))?;
     let note = note.map(|note| format!(": {}", text::escape_line(note))).unwrap_or_default();
     let reason = format!("by {by}{note}");
-    cx.commit_or_refuse(now, Entry::IncidentClosed { incident: id.clone(), why: reason })?;
+    cx.commit_or_refuse(now, JournalEntry::IncidentClosed { incident: id.clone(), why: reason })?;
     let subject = format!("{} {} is over", incident.severity, incident.scenario);
     cx.notify(now, NoticeKind::IncidentClosed, Importance::Info, Some(&incident), subject);
     close_public(&mut cx.notify_context(), now, id);

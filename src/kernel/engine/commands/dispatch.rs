@@ -20,9 +20,8 @@ use crate::engine::commands::runs::{abort, abort_all, pause, pause_run, resume, 
 use crate::engine::commands::steps::{overrule_guard, step_approve, step_done, step_retry, step_retry_all, step_skip};
 use crate::event::permissions::{Authorized, Caller};
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
-use crate::journal::changes::audit_entry;
 use crate::journal::writer::Origin;
-use crate::model::{Epoch, IncidentId, Now, PlanHash};
+use crate::model::{Epoch, IncidentId, JournalEntry, Now, PlanHash};
 use crate::notify::context::Emitter;
 
 impl Engine {
@@ -88,7 +87,7 @@ impl Engine {
             Ok(answer) => answer.text.clone(),
             Err(refusal) => format!("refused: {}", refusal.message),
         };
-        self.commit_or_refuse(now, audit_entry(caller.by.to_owned(), text, result))?;
+        self.commit_or_refuse(now, JournalEntry::Command { by: caller.by.to_owned(), command: text, result })?;
         reply
     }
 
@@ -194,7 +193,7 @@ impl Engine {
         let incident = self.journal.ledger().incidents[id].clone();
         let missing = describe_missing_approvals(self.inputs(), now, &scenario, &incident);
         let run = incident.run.filter(|run| response.approved && self.journal.ledger().is_active(run));
-        let text = match (&run, response.approved, incident.decision) {
+        let text = match (&run, response.approved, incident.policy_decision) {
             (Some(run), ..) => format!("approved: run {run} started"),
             (None, true, _) if missing.is_some() => format!("approved: {} to approve", missing.unwrap_or_default()),
             (None, true, Some(decision)) => format!("approved, valid for 10 minutes, but not started yet: {decision}"),

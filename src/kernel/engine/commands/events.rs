@@ -15,12 +15,10 @@ use crate::engine::commands::approvals::{Response, record_response, validate_res
 use crate::engine::commands::incidents::acknowledge;
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
-use crate::journal::changes::StateChange;
-use crate::journal::events::Change;
 use crate::journal::lookup::Group;
 use crate::journal::state::ledger::Ledger;
 use crate::model::access::display_name;
-use crate::model::{Entry, EventName, HumanDuration, IncidentId, Now, ServiceName};
+use crate::model::{EventChange, EventName, HumanDuration, IncidentId, JournalEntry, Now, ServiceName};
 use crate::notify::context::Emitter;
 use crate::report::request_text::{count_services, describe_missing, list_names};
 use crate::report::view::RequestedLoss;
@@ -35,7 +33,7 @@ struct ServiceResponse {
     service: ServiceName,
     allow_data_loss: Option<HumanDuration>,
     /// The request to record first, if the service's turn has not come yet.
-    request: Option<Entry>,
+    request: Option<JournalEntry>,
 }
 
 impl ServiceResponse {
@@ -110,7 +108,10 @@ fn acknowledge_event(
     let ids: Vec<IncidentId> = open.filter(|id| newest.is_none_or(|newest| id <= newest)).collect();
     let count = acknowledge(cx, now, by, &ids, EventName::of(event).as_str())?;
     if count > 0 {
-        cx.commit_or_refuse(now, StateChange::of_event(event, Change::Acknowledged).to_entry(&by.to_string()))?;
+        cx.commit_or_refuse(
+            now,
+            JournalEntry::EventChanged { by: by.to_string(), event: event.clone(), change: EventChange::Acknowledged },
+        )?;
     }
     Ok(count)
 }
@@ -248,7 +249,11 @@ fn record_responses(
     let services = services.len();
     cx.commit_or_refuse(
         now,
-        StateChange::of_event(&event, Change::Answered { approved, services }).to_entry(&by.to_string()),
+        JournalEntry::EventChanged {
+            by: by.to_string(),
+            event: event.clone(),
+            change: EventChange::Answered { approved, services },
+        },
     )?;
     let names = list_names(refused.iter().map(|(service, _)| service.as_str()));
     let refusals = refused.first().map(|(_, refusal)| format!("Refused for {names}: {refusal}")).into_iter().collect();

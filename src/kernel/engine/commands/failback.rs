@@ -19,8 +19,8 @@ use crate::model::indexes::ScenarioIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::time_format::{format_allowance, format_span};
 use crate::model::{
-    Arguments, Divergence, EffectKind, Gate, HoldReason, HumanDuration, Now, Plan, ProbeName, ReplicationPair, Role,
-    RunKind, ScenarioSettings, ServiceName, Trigger, Truth,
+    Arguments, Divergence, EffectKind, Gate, Hold, HumanDuration, Now, Plan, ProbeName, Purpose, ReplicationPair,
+    Requester, Role, RunKind, ScenarioSettings, ServiceName, Truth,
 };
 use crate::plan::moves::{effect, gates, may_prepare_target, moves};
 use crate::run::context::RunContext;
@@ -104,8 +104,12 @@ pub(crate) fn start_failback(
         Ok(approvers) => approvers.into_names(),
         Err(pending) => return Ok(pending),
     };
-    let trigger = Trigger::Failback { by, discards: divergence_check.discards, allow_data_loss: allowed };
-    let new = NewRun { scenario: &reversed, incident: incident.as_ref(), trigger, plan, kind };
+    let purpose = Purpose::Failback {
+        by: Requester::Operator { by },
+        discards: divergence_check.discards,
+        allow_data_loss: allowed,
+    };
+    let new = NewRun { scenario: &reversed, incident: incident.as_ref(), purpose, plan, kind };
     match start_plan(cx, now, admitted, new) {
         Some(run) => Ok(Answer::for_run(format!("run {run} started; {}", divergence_check.summary), run)),
         None => Err(guard_refusal("the run could not be started; see `failoverd explain`")),
@@ -143,12 +147,12 @@ pub(crate) fn fail_back_when_due(
         && check_failback_loss(cx.inputs(), now, scenario, &reversed, &plan, None).is_ok();
     if loses_nothing {
         cx.decider.state_mut(index).cleared_since = None;
-        let trigger = Trigger::Failback { by: Trigger::POLICY.to_owned(), discards: Vec::new(), allow_data_loss: None };
+        let purpose = Purpose::Failback { by: Requester::Daemon, discards: Vec::new(), allow_data_loss: None };
         start_plan(
             cx,
             now,
             admitted,
-            NewRun { scenario: &reversed, incident: None, trigger, plan, kind: RunKind::Graceful },
+            NewRun { scenario: &reversed, incident: None, purpose, plan, kind: RunKind::Graceful },
         );
     }
     true
@@ -171,7 +175,7 @@ pub(crate) fn fence_returned(
     let has_promoted = match (active, moving_plan) {
         (_, Some(moving)) => is_old_primary_known(cx.inputs(), scenario, moving, &plan),
         (Some(run), None) => {
-            run.scenario == scenario.name && !run.is_failback() && run.aborting.is_none() && run.may_have_promoted()
+            run.scenario == scenario.name && !run.is_failback() && run.abort.is_none() && run.may_have_promoted()
         }
         (None, None) => cx.journal.ledger().last_failover(&scenario.name).is_some(),
     };
@@ -190,8 +194,8 @@ pub(crate) fn fence_returned(
     let Some(admitted) = admit_beside(cx.inputs(), now, Occasion::FenceReturned, scenario) else { return };
     let service = if active.is_some() { lane } else { scenario.service.clone() };
     let scenario = &ScenarioSettings { service, ..scenario.clone() };
-    let trigger = Trigger::TwoPrimaries { old };
-    let new = NewRun { scenario, incident: None, trigger, plan, kind: RunKind::Graceful };
+    let purpose = Purpose::TwoPrimaries { old };
+    let new = NewRun { scenario, incident: None, purpose, plan, kind: RunKind::Graceful };
     cx.notifier.scenario_mut(index).is_fence_started = true;
     start_plan(cx, now, admitted, new);
 }
@@ -247,9 +251,9 @@ fn check_failback_loss(
                 )));
             }
             Err(foreign @ UnknownLoss::OtherCluster { .. }) => {
-                return Err(guard_refusal(HoldReason::from(foreign).to_string()));
+                return Err(guard_refusal(Hold::from(foreign).to_string()));
             }
-            Err(error) => unknown(HoldReason::from(error).to_string())?,
+            Err(error) => unknown(Hold::from(error).to_string())?,
         }
     }
     Ok(())

@@ -1,6 +1,6 @@
 //! The command that hands leadership to another member.
 
-use crate::event::{Answer, Effect, Refusal, RefusalCode, refuse};
+use crate::event::{Answer, EngineEffect, Refusal, RefusalCode, refuse};
 use crate::model::{Membership, StepDownReason, VantageId};
 use crate::run::context::RunContext;
 
@@ -27,6 +27,6 @@ pub(crate) fn hand_over(cx: &mut RunContext<'_>, to: Option<VantageId>) -> Resul
         return Err(refuse(RefusalCode::NotNow, text));
     }
     let successor = to.as_ref().map_or("another member".to_owned(), ToString::to_string);
-    cx.effects.push(Effect::HandOver { to, why: StepDownReason::ByHand });
+    cx.effects.push(EngineEffect::HandOver { to, why: StepDownReason::ByHand });
     Ok(Answer::new(format!("{} steps down; {successor} takes over", cx.settings.name)))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::engine::commands::lookup::{require_incident, require_open};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Refusal, RefusalCode, refuse};
-use crate::model::{DutyName, Entry, Grade, Importance, IncidentId, NoticeKind, Now};
+use crate::model::{DutyName, Grade, Importance, IncidentId, JournalEntry, NoticeKind, Now};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 
@@ -32,7 +32,7 @@ pub(crate) fn acknowledge(
         if cx.journal.ledger().incidents[id].acknowledged_by.is_some() {
             continue;
         }
-        cx.commit_or_refuse(now, Entry::IncidentAcknowledged { incident: id.clone(), by: by.to_string() })?;
+        cx.commit_or_refuse(now, JournalEntry::IncidentAcknowledged { incident: id.clone(), by: by.to_string() })?;
         count += 1;
         let incident = &cx.journal.ledger().incidents[id];
         // Each severity has its own receivers.
@@ -68,7 +68,7 @@ pub(crate) fn grade_incident(
     let replaces =
         incident.grade.as_ref().map(|previous| format!(" in place of {}", previous.grade)).unwrap_or_default();
     crate::model::text::validate_note(note.as_deref()).map_err(|reason| refuse(RefusalCode::BadNote, reason))?;
-    cx.commit_or_refuse(now, Entry::IncidentGraded { incident: id.clone(), grade, by: by.to_string(), note })?;
+    cx.commit_or_refuse(now, JournalEntry::IncidentGraded { incident: id.clone(), grade, by: by.to_string(), note })?;
     Ok(Answer::new(format!("{id} is graded {grade}{replaces}")))
 }
 
@@ -92,7 +92,7 @@ pub(crate) fn complete_duty(
         return Err(refuse(RefusalCode::NotNow, format!("follow-up {name} of {id} was done at {at} by {operator}")));
     }
     crate::model::text::validate_note(note.as_deref()).map_err(|reason| refuse(RefusalCode::BadNote, reason))?;
-    let done = Entry::DutyDone { incident: id.clone(), duty: name.clone(), by: by.to_string(), note };
+    let done = JournalEntry::DutyDone { incident: id.clone(), duty: name.clone(), by: by.to_string(), note };
     cx.commit_or_refuse(now, done)?;
     Ok(Answer::new(format!("follow-up {name} of {id} is done")))
 }

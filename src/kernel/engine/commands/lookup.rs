@@ -10,7 +10,7 @@ use crate::notify::tasks::open_tasks;
 pub(crate) fn require_active_run(ledger: &Ledger, run: Option<RunId>) -> Result<RunId, Refusal> {
     let Some(run) = run else {
         // Resizes and backups come and go by themselves, so a command without a run does not mean one.
-        let mut active = ledger.active_runs().filter(|run| !run.trigger.is_background());
+        let mut active = ledger.active_runs().filter(|run| !run.purpose.is_background());
         let first = active.next().ok_or_else(|| refuse(RefusalCode::NotNow, "no run is active"))?;
         if active.next().is_none() {
             return Ok(first.id.clone());
@@ -37,7 +37,7 @@ pub(crate) fn require_step(
 ) -> Result<(RunId, StepIndex), Refusal> {
     let id = require_active_run(ledger, run)?;
     let run = &ledger.runs[&id];
-    if run.aborting.is_some() && !run.is_drill() {
+    if run.abort.is_some() && !run.is_drill() {
         return Err(refuse(RefusalCode::NotNow, format!("run {id} is aborting")));
     }
     let index =

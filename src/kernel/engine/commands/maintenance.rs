@@ -3,11 +3,11 @@
 use crate::decide::context::Inputs;
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
-use crate::journal::changes::StateChange;
-use crate::journal::maintenance::MaintenanceChange;
 use crate::journal::state::ledger::Ledger;
 use crate::model::access::is_same_person;
-use crate::model::{HumanDuration, MAX_MAINTENANCE, MaintenanceScope, MaintenanceWindow, Now, Settings, text};
+use crate::model::{
+    HumanDuration, JournalEntry, MAX_MAINTENANCE, MaintenanceScope, MaintenanceWindow, Now, Settings, text,
+};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 
@@ -46,7 +46,7 @@ pub(crate) fn start_maintenance(
     if let Some(run) = cx.journal.ledger().active_runs().find(|run| window.scope.has_service(&run.service)) {
         answer.push_str(&format!(". Run {0} continues; to pause it: `failoverd pause --run {0}`", run.id));
     }
-    record(cx, now, by, MaintenanceChange::Started(window))?;
+    cx.commit_or_refuse(now, JournalEntry::MaintenanceStarted { by: by.name().to_owned(), window })?;
     Ok(Answer::new(answer))
 }
 
@@ -64,7 +64,7 @@ pub(crate) fn end_maintenance(
         return Err(refuse(RefusalCode::NotFound, message));
     }
     let answer = format!("maintenance of {scope} ended{}", describe_open(&others));
-    record(cx, now, by, MaintenanceChange::Ended(scope))?;
+    cx.commit_or_refuse(now, JournalEntry::MaintenanceEnded { by: by.name().to_owned(), scope })?;
     Ok(Answer::new(answer))
 }
 
@@ -104,10 +104,6 @@ fn describe_open(windows: &[MaintenanceWindow]) -> String {
     let Some(first) = windows.first() else { return String::new() };
     let more = if windows.len() > 1 { format!(", and {} more", windows.len() - 1) } else { String::new() };
     format!(". Still open: {first} (to end it: `{}`){more}", first.scope.resume_command())
-}
-
-fn record(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, change: MaintenanceChange) -> Result<(), Refusal> {
-    cx.commit_or_refuse(now, StateChange::Maintenance(change).to_entry(by.name()))
 }
 
 fn validate_scope(settings: &Settings, scope: &MaintenanceScope) -> Result<(), Refusal> {

@@ -16,8 +16,8 @@ use crate::engine::commands::roles::primary::{reinstate, replace_run, run_to_rep
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
 use crate::model::{
-    Arguments, DrillSettings, DrillTarget, HoldReason, HumanDuration, Mode, Now, Plan, PlanName, RunKind,
-    ScenarioSettings, ServiceName, Settings, Step, Trigger,
+    Arguments, DrillSettings, DrillTarget, Hold, HumanDuration, Mode, Now, Plan, PlanName, Purpose, Requester, RunKind,
+    ScenarioSettings, ServiceName, Settings, Step,
 };
 use crate::run::context::RunContext;
 use crate::run::drills::start::{start_drill, synthetic_scenario};
@@ -136,7 +136,7 @@ fn start_manual_run(
         ..Request::new(Occasion::Command, scenario)
     };
     let admitted = admit(cx.inputs(), now, request).map_err(|reason| match reason {
-        NotAdmitted::Hold(HoldReason::LagAboveRpo { .. } | HoldReason::LagUnknown { .. }) => {
+        NotAdmitted::Hold(Hold::LagAboveRpo { .. } | Hold::LagUnknown { .. }) => {
             refuse(RefusalCode::Guard, format!("{reason} (--allow-data-loss DURATION accepts it)"))
         }
         _ => reason.into(),
@@ -156,8 +156,9 @@ fn start_manual_run(
         cx.journal.ledger().open_incident(&scenario.name).cloned()
     });
     let incident = incident.or_else(|| standalone_incident(cx, now, scenario));
-    let trigger = Trigger::Manual { by, allow_data_loss: allow_data_loss.map(HumanDuration::get) };
-    let new = NewRun { scenario, incident: incident.as_ref(), trigger, plan, kind };
+    let purpose =
+        Purpose::Manual { by: Requester::Operator { by }, allow_data_loss: allow_data_loss.map(HumanDuration::get) };
+    let new = NewRun { scenario, incident: incident.as_ref(), purpose, plan, kind };
     match start_plan(cx, now, admitted, new) {
         Some(run) => Ok(Answer::for_run(format!("run {run} started"), run)),
         None => Err(refuse(RefusalCode::Guard, "the run could not be started; see `failoverd explain`")),
@@ -173,7 +174,7 @@ pub(crate) fn start_manual_drill(
     target: Option<&DrillTarget>,
 ) -> Result<Answer, Refusal> {
     let drill = choose_drill(cx.settings, plan, target)?;
-    let run = start_drill(cx, now, by.name(), drill)?;
+    let run = start_drill(cx, now, Requester::Operator { by: by.name().to_owned() }, drill)?;
     let text = format!("run {run} started: a drill of {plan} on {}", drill.terms.target);
     Ok(Answer::for_run(text, run))
 }

@@ -7,11 +7,11 @@ use crate::decide::sizes::pending::remove_resize;
 use crate::engine::commands::lookup::require_active_run;
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Refusal, RefusalCode, refuse};
-use crate::journal::roles::PendingRegion;
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::require_recorded;
 use crate::model::indexes::StepIndex;
-use crate::model::{DrillVerdict, Entry, Now, RunId, StepName};
+use crate::model::response::service_roles::PendingRegion;
+use crate::model::{AbortCause, DrillVerdict, JournalEntry, Now, RunId, StepName};
 use crate::notify::context::Emitter;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
@@ -24,7 +24,7 @@ pub(crate) fn pause(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>) -> Re
     if let Some(operator) = &cx.journal.ledger().paused {
         return Ok(Answer::new(format!("already paused by {operator}")));
     }
-    cx.commit_or_refuse(now, Entry::Paused { by: by.to_string() })?;
+    cx.commit_or_refuse(now, JournalEntry::Paused { by: by.to_string(), after_standalone: false })?;
     Ok(Answer::new(
         "paused: no run and no step is started until `failoverd resume`; a step that is in progress finishes",
     ))
@@ -39,7 +39,7 @@ pub(crate) fn pause_run(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, r
     if let Some(operator) = &cx.journal.run(&run).paused {
         return Ok(Answer::for_run(format!("run {run} is already paused by {operator}"), run));
     }
-    cx.commit_or_refuse(now, Entry::RunPaused { run: run.clone(), by: by.to_string() })?;
+    cx.commit_or_refuse(now, JournalEntry::RunPaused { run: run.clone(), by: by.to_string() })?;
     let text = format!("run {run} is paused: a step that is in progress finishes, and no other is started");
     Ok(Answer::for_run(text, run))
 }
@@ -48,7 +48,7 @@ pub(crate) fn resume(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>) -> R
     if cx.journal.ledger().paused.is_none() {
         return Ok(Answer::new("not paused"));
     }
-    cx.commit_or_refuse(now, Entry::Resumed { by: by.to_string() })?;
+    cx.commit_or_refuse(now, JournalEntry::Resumed { by: by.to_string() })?;
     for driver in cx.runs.drivers_mut() {
         restart_timeouts(now, cx.journal.run(&driver.run), driver);
     }
@@ -60,7 +60,7 @@ pub(crate) fn resume_run(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, 
     if cx.journal.run(&run).paused.is_none() {
         return Ok(Answer::for_run(format!("run {run} is not paused"), run));
     }
-    cx.commit_or_refuse(now, Entry::RunResumed { run: run.clone(), by: by.to_string() })?;
+    cx.commit_or_refuse(now, JournalEntry::RunResumed { run: run.clone(), by: by.to_string() })?;
     if let Some(driver) = cx.runs.driver_mut(&run) {
         restart_timeouts(now, cx.journal.run(&run), driver);
     }
@@ -110,7 +110,7 @@ pub(crate) fn abort(
     }
     let id = require_active_run(cx.journal.ledger(), run)?;
     let run = cx.journal.run(&id);
-    if run.aborting.is_some() {
+    if run.abort.is_some() {
         return Ok(Answer::for_run(format!("run {id} is aborting already"), id));
     }
     if run.is_drill() {
@@ -136,8 +136,12 @@ pub(crate) fn abort(
             ),
         ));
     }
-    cx.commit_or_refuse(now, Entry::RunAborting { run: id.clone(), by: by.to_string(), compensate: true })?;
+    cx.commit_or_refuse(now, JournalEntry::RunAborting { run: id.clone(), cause: by_operator(by), compensate: true })?;
     Ok(Answer::for_run(format!("aborting run {id}: what was done is undone, in the reverse order"), id))
+}
+
+fn by_operator(by: Authorized<'_>) -> AbortCause {
+    AbortCause::Operator { by: by.to_string() }
 }
 
 /// Applies `action` to each run. The command is refused only if it is refused for every run.
@@ -178,8 +182,8 @@ fn give_up_resize(
     let attempt = ledger.runs.get(id)?;
     let (sizing, service) = (attempt.resize()?, cx.decider.scenario(&attempt.scenario)?.service.clone());
     ledger.resizes.get(&service)?.iter().find(|resize| resize.sizing == sizing)?;
-    if let Some(active) = ledger.active_run_of(&attempt.service).filter(|active| active.aborting.is_none()) {
-        let entry = Entry::RunAborting { run: active.id.clone(), by: by.to_string(), compensate: false };
+    if let Some(active) = ledger.active_run_of(&attempt.service).filter(|active| active.abort.is_none()) {
+        let entry = JournalEntry::RunAborting { run: active.id.clone(), cause: by_operator(by), compensate: false };
         if let Err(refusal) = cx.commit_or_refuse(now, entry) {
             return Some(Err(refusal));
         }
@@ -195,19 +199,18 @@ fn stop_reprotecting(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, id: 
     let leg = cx.decider.scenario_index(&run.scenario).and_then(|index| Leg::at(cx.settings, index));
     if let Some(leg) = leg
         && run.is_reprotect()
-        && !run.trigger.is_resize()
     {
         let pending = leg.pending(cx.journal.ledger()).cloned();
         let pending = pending.map(|pending| PendingRegion { consent: pending.consent.after_abort(), ..pending });
         require_recorded(store_pending(&mut cx.decide_context(), now, leg, pending))?;
     }
-    cx.commit_or_refuse(now, Entry::RunAborting { run: id.clone(), by: by.to_string(), compensate: false })?;
+    cx.commit_or_refuse(now, JournalEntry::RunAborting { run: id.clone(), cause: by_operator(by), compensate: false })?;
     Ok(Answer::for_run(format!("aborting run {id}: nothing is undone, so the region stays fenced"), id))
 }
 
 /// Ends a run that cannot be undone.
 fn abandon_run(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, run: RunId) -> Result<Answer, Refusal> {
-    if !abandon(cx, now, &run, by.to_string()) {
+    if !abandon(cx, now, &run, by_operator(by)) {
         return Err(refuse(RefusalCode::NotNow, format!("run {run} is sending its last change: wait for the outcome")));
     }
     let abandoned = cx.journal.run(&run);

@@ -4,11 +4,11 @@ use crate::engine::commands::access::two_person_rule::{ChangeRequest, collect_ap
 use crate::engine::commands::lookup::{find_task_run, require_step};
 use crate::engine::commands::runs::for_each_run;
 use crate::event::permissions::Authorized;
-use crate::event::{Answer, Command, Effect, Refusal, RefusalCode, refuse};
+use crate::event::{Answer, Command, EngineEffect, Refusal, RefusalCode, refuse};
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Entry, Now, Phase, RunId, StepEnd, StepName, Work};
+use crate::model::{JournalEntry, Now, Phase, RunId, StepEnd, StepName, Work};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::state::activity::{Activity, ActivityState};
@@ -54,13 +54,16 @@ fn interrupt(
     }
     if !is_stopped {
         let reason = format!("interrupted by {by}");
-        cx.commit_or_refuse(now, Entry::StepParked { run: id.clone(), step, reason, guard: None, recheck: None })?;
+        cx.commit_or_refuse(
+            now,
+            JournalEntry::StepParked { run: id.clone(), step, reason, guard: None, recheck: None, newer_epoch: None },
+        )?;
     }
     let activity = cx.runs.driver_mut(id).map(|driver| &mut driver.steps[index]);
     if let Some(ActivityState::Calling { call, .. }) =
         activity.map(|activity| std::mem::replace(&mut activity.state, ActivityState::Idle))
     {
-        cx.effects.push(Effect::Cancel(call));
+        cx.effects.push(EngineEffect::Cancel(call));
     }
     Ok(())
 }
@@ -76,7 +79,7 @@ pub(crate) fn step_retry(
     interrupt(cx, now, by, &id, index)?;
     cx.commit_or_refuse(
         now,
-        Entry::StepUnparked { run: id.clone(), step: name.clone(), by: by.to_string(), accepted: false },
+        JournalEntry::StepUnparked { run: id.clone(), step: name.clone(), by: by.to_string(), accepted: false },
     )?;
     if let Some(driver) = cx.runs.driver_mut(&id) {
         driver.steps[index] = Activity::idle();
@@ -134,7 +137,7 @@ pub(crate) fn step_done(
     if !matches!(run.plan.steps[index].work, Work::Task { .. }) || !is_waiting || !run.is_step_ready(index) {
         return Err(refuse(RefusalCode::NotNow, format!("step {name} is not an open task")));
     }
-    if run.aborting.is_some() && !is_caused(Harm::CommandsUnchecked) {
+    if run.abort.is_some() && !is_caused(Harm::CommandsUnchecked) {
         return Err(refuse(RefusalCode::NotNow, format!("run {id} was aborted, so its task {name} is no longer open")));
     }
     crate::model::text::validate_note(note).map_err(|reason| refuse(RefusalCode::BadNote, reason))?;
@@ -154,7 +157,7 @@ fn end_step_manually(
     let started = cx.runs.driver(run).and_then(|driver| driver.steps[index].started);
     let took = now.mono.since(started.unwrap_or(now.mono));
     let was_recovered = cx.journal.run(run).is_recovered();
-    cx.commit_or_refuse(now, Entry::StepEnded { run: run.clone(), step: step.clone(), end, took })?;
+    cx.commit_or_refuse(now, JournalEntry::StepEnded { run: run.clone(), step: step.clone(), end, took })?;
     notify_recovery(cx, now, run, was_recovered);
     Ok(())
 }
@@ -184,7 +187,7 @@ pub(crate) fn overrule_guard(
         Err(pending) => return Ok(pending),
     };
     let text = format!("step {step} continues; its guard is overruled");
-    cx.commit_or_refuse(now, Entry::StepUnparked { run: id.clone(), step, by, accepted: true })?;
+    cx.commit_or_refuse(now, JournalEntry::StepUnparked { run: id.clone(), step, by, accepted: true })?;
     if let Some(driver) = cx.runs.driver_mut(id) {
         driver.steps[index] = Activity::idle();
     }

@@ -15,10 +15,11 @@ use crate::detect::voting::quorum::PeerVote;
 use crate::engine::Engine;
 use crate::engine::cluster::visibility::Visibility;
 use crate::engine::dependencies::Scope;
-use crate::journal::cluster::status::JournalFormat;
 use crate::journal::state::ledger::IllegalRecord;
 use crate::journal::times::MonotonicTimes;
-use crate::model::{IncidentId, Membership, MonoTime, Now, ProbeName, Record, Settings, Truth, VantageId};
+use crate::model::{
+    IncidentId, JournalFormat, JournalRecord, Membership, MonoTime, Now, ProbeName, Settings, Truth, VantageId,
+};
 use crate::notify::notifier::{HangingCommits, NotificationSchedule, ProbeDown, Reminders, ScenarioNotices};
 use crate::run::runs::RunsSnapshot;
 use crate::run::state::budgets::Budgets;
@@ -209,7 +210,7 @@ impl ScenarioSnapshot {
 }
 
 impl Checkpoint {
-    /// True if the checkpoint was taken at process start, so that [`Engine::begin`] comes next.
+    /// True if the checkpoint was taken at process start, so that [`Engine::start`] comes next.
     pub fn is_initial(&self) -> bool {
         self.volatile.is_none()
     }
@@ -259,7 +260,7 @@ impl Engine {
         Checkpoint { volatile: Some(volatile), ..self.initial_checkpoint(now, version) }
     }
 
-    /// Returns the checkpoint of a newly created engine, before [`Engine::begin`].
+    /// Returns the checkpoint of a newly created engine, before [`Engine::start`].
     pub fn initial_checkpoint(&self, now: Now, version: &str) -> Checkpoint {
         Checkpoint {
             version: version.to_owned(),
@@ -277,8 +278,8 @@ impl Engine {
     ///
     /// # Errors
     /// Returns [`IllegalRecord`] for the first record that is invalid after those before it.
-    pub fn restore(checkpoint: Checkpoint, records: &[Record]) -> Result<Self, IllegalRecord> {
-        let mut engine = Self::new(Settings::clone(&checkpoint.settings), records, checkpoint.created_at)?;
+    pub fn from_checkpoint(checkpoint: Checkpoint, records: &[JournalRecord]) -> Result<Self, IllegalRecord> {
+        let mut engine = Self::from_records(Settings::clone(&checkpoint.settings), records, checkpoint.created_at)?;
         engine.status.set_membership(checkpoint.membership);
         let Some(saved) = checkpoint.volatile else { return Ok(engine) };
         let (states, notices) = saved.scenarios.into_iter().map(ScenarioSnapshot::into_parts).unzip();

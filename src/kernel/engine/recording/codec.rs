@@ -5,8 +5,12 @@
 
 use std::time::Duration;
 
-use crate::event::{Effect, Event};
+use crate::event::{EngineEffect, EngineEvent};
 use crate::model::{MonoTime, Now, Observation, ProbeName, WallTime};
+
+#[doc(hidden)]
+#[allow(deprecated, reason = "the released path")]
+pub use crate::compat::records::{Frame, read};
 
 const TAG_PROBE_UP: u8 = 1;
 const TAG_EVENT: u8 = 2;
@@ -16,11 +20,12 @@ const TAG_INGESTED: u8 = 4;
 
 /// One entry of a recording.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Frame {
+#[non_exhaustive]
+pub enum RecordingFrame {
     /// An event that the engine handled.
-    Input(Now, Event),
-    /// An event whose evaluation was deferred to the next one ([`crate::Engine::ingest`]).
-    TakenIn(Now, Event),
+    Input(Now, EngineEvent),
+    /// An event whose evaluation was deferred to the next one ([`crate::Engine::defer`]).
+    TakenIn(Now, EngineEvent),
     /// The engine's effects as a JSON list. Omitted if there were none.
     Output(Vec<u8>),
 }
@@ -49,9 +54,12 @@ impl Writer {
     }
 
     /// Writes an input. `probe_index` returns a probe's index in the settings.
-    pub fn input(&mut self, now: Now, event: &Event, probe_index: impl Fn(&ProbeName) -> Option<usize>) {
-        if let Event::Observed { probe, started, observation: Observation::Up { latency, facts: None, degraded: None } } =
-            event
+    pub fn write_event(&mut self, now: Now, event: &EngineEvent, probe_index: impl Fn(&ProbeName) -> Option<usize>) {
+        if let EngineEvent::Observed {
+            probe,
+            started,
+            observation: Observation::Up { latency, facts: None, degraded: None },
+        } = event
             && let Some(probe_index) = probe_index(probe)
             && let Ok(latency) = u64::try_from(latency.as_nanos())
         {
@@ -68,13 +76,22 @@ impl Writer {
     }
 
     /// Writes an input whose evaluation is deferred to the next one.
-    pub fn ingested_input(&mut self, now: Now, event: &Event, probe_index: impl Fn(&ProbeName) -> Option<usize>) {
+    pub fn write_deferred_event(
+        &mut self,
+        now: Now,
+        event: &EngineEvent,
+        probe_index: impl Fn(&ProbeName) -> Option<usize>,
+    ) {
         self.bytes.push(TAG_INGESTED);
-        self.input(now, event, probe_index);
+        self.write_event(now, event, probe_index);
     }
 
     /// Writes the engine's effects.
-    pub fn output(&mut self, effects: &[Effect]) {
+    pub fn write_effects(&mut self, effects: &[EngineEffect]) {
+        self.write_output(effects);
+    }
+
+    pub(crate) fn write_output(&mut self, effects: &[impl serde::Serialize]) {
         if !effects.is_empty() {
             self.bytes.push(TAG_EFFECTS);
             self.write_json(&effects);
@@ -99,7 +116,11 @@ impl Writer {
 ///
 /// # Errors
 /// Returns a message with the problem and its byte offset.
-pub fn read(from: Now, bytes: &[u8], name: impl Fn(usize) -> Option<ProbeName>) -> Result<Vec<Frame>, String> {
+pub fn read_frames(
+    from: Now,
+    bytes: &[u8],
+    name: impl Fn(usize) -> Option<ProbeName>,
+) -> Result<Vec<RecordingFrame>, String> {
     let mut reader = Reader { bytes, offset: 0, last: from };
     let mut frames = Vec::new();
     while reader.offset < bytes.len() {
@@ -136,7 +157,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn read_frame(&mut self, name: &impl Fn(usize) -> Option<ProbeName>) -> Result<Frame, FrameError> {
+    fn read_frame(&mut self, name: &impl Fn(usize) -> Option<ProbeName>) -> Result<RecordingFrame, FrameError> {
         match self.read_byte()? {
             TAG_PROBE_UP => {
                 let now = self.read_time()?;
@@ -144,18 +165,21 @@ impl Reader<'_> {
                 let probe = name(index).ok_or(FrameError::NoSuchProbe(index))?;
                 let started = MonoTime(now.mono.0.wrapping_sub(self.read_zigzag()?.cast_unsigned()));
                 let latency = Duration::from_nanos(self.read_varint()?);
-                Ok(Frame::Input(now, Event::Observed { probe, started, observation: Observation::up(latency) }))
+                Ok(RecordingFrame::Input(
+                    now,
+                    EngineEvent::Observed { probe, started, observation: Observation::up(latency) },
+                ))
             }
             TAG_EVENT => {
                 let now = self.read_time()?;
                 let json = self.read_json()?;
                 let event = serde_json::from_slice(json)?;
-                Ok(Frame::Input(now, event))
+                Ok(RecordingFrame::Input(now, event))
             }
-            TAG_EFFECTS => Ok(Frame::Output(self.read_json()?.to_vec())),
+            TAG_EFFECTS => Ok(RecordingFrame::Output(self.read_json()?.to_vec())),
             // Allow only one prefix, so that untrusted input cannot cause unbounded recursion.
             TAG_INGESTED if self.bytes.get(self.offset) != Some(&TAG_INGESTED) => match self.read_frame(name)? {
-                Frame::Input(now, event) => Ok(Frame::TakenIn(now, event)),
+                RecordingFrame::Input(now, event) => Ok(RecordingFrame::TakenIn(now, event)),
                 _ => Err(FrameError::InputExpected),
             },
             other => Err(FrameError::UnknownTag(other)),
@@ -231,7 +255,7 @@ mod tests {
 
     #[test]
     fn frames_round_trip() {
-        let up = |started| Event::Observed {
+        let up = |started| EngineEvent::Observed {
             probe: "b".into(),
             started: MonoTime(started),
             observation: Observation::up(Duration::from_micros(1234)),
@@ -240,10 +264,10 @@ mod tests {
         let inputs = [
             (at(2_592_000_000_000_000, 1_795_143_600_000), up(2_591_999_999_000_000)),
             // The wall clock was set back.
-            (at(2_592_000_100_000_000, 1_795_143_500_000), Event::Tick),
+            (at(2_592_000_100_000_000, 1_795_143_500_000), EngineEvent::Tick),
             (
                 at(2_592_000_100_000_000, 1_795_143_500_000),
-                Event::Observed { probe: "a".into(), started: MonoTime(7), observation: down },
+                EngineEvent::Observed { probe: "a".into(), started: MonoTime(7), observation: down },
             ),
             (at(2_592_000_200_000_000, 1_795_143_500_100), up(2_592_000_300_000_000)),
         ];
@@ -251,38 +275,40 @@ mod tests {
         let mut writer = Writer::new(start);
         let probe_index = |name: &ProbeName| ["a", "b"].iter().position(|probe| *probe == name.as_str());
         for (now, event) in &inputs {
-            writer.input(*now, event, probe_index);
+            writer.write_event(*now, event, probe_index);
         }
-        writer.output(&[Effect::ProbeNow("a".into())]);
-        writer.output(&[]);
+        writer.write_effects(&[EngineEffect::ProbeNow("a".into())]);
+        writer.write_effects(&[]);
         let deferred = (at(2_592_000_200_000_001, 1_795_143_500_100), up(2_592_000_300_000_001));
-        writer.ingested_input(deferred.0, &deferred.1, probe_index);
+        writer.write_deferred_event(deferred.0, &deferred.1, probe_index);
         let bytes = writer.take();
         let name = |index: usize| ["a", "b"].get(index).map(|name| (*name).into());
-        let frames = read(start, &bytes, name).expect("read");
+        let frames = read_frames(start, &bytes, name).expect("read");
         assert_eq!(frames.len(), 6);
         for (frame, (now, event)) in frames.iter().zip(inputs) {
-            assert_eq!(*frame, Frame::Input(now, event));
+            assert_eq!(*frame, RecordingFrame::Input(now, event));
         }
-        assert_eq!(frames[4], Frame::Output(br#"[{"probe_now":"a"}]"#.to_vec()));
-        assert_eq!(frames[5], Frame::TakenIn(deferred.0, deferred.1));
-        assert!(read(start, &[TAG_INGESTED; 100_000], name).is_err());
+        assert_eq!(frames[4], RecordingFrame::Output(br#"[{"probe_now":"a"}]"#.to_vec()));
+        assert_eq!(frames[5], RecordingFrame::TakenIn(deferred.0, deferred.1));
+        assert!(read_frames(start, &[TAG_INGESTED; 100_000], name).is_err());
         for end in 1..bytes.len() {
-            drop(read(start, &bytes[..end], name));
+            drop(read_frames(start, &bytes[..end], name));
         }
-        assert!(read(start, &[9], name).expect_err("no kind").contains("byte 0"));
-        assert!(read(start, &[TAG_PROBE_UP, 0, 0, 77, 0, 0], name).expect_err("no probe").contains("no probe 77"));
+        assert!(read_frames(start, &[9], name).expect_err("no kind").contains("byte 0"));
+        assert!(
+            read_frames(start, &[TAG_PROBE_UP, 0, 0, 77, 0, 0], name).expect_err("no probe").contains("no probe 77")
+        );
     }
 
     #[test]
     fn successful_observation_is_compact() {
         let mut writer = Writer::new(at(1_000_000_000_000, 1_795_143_600_000));
-        let event = Event::Observed {
+        let event = EngineEvent::Observed {
             probe: "a".into(),
             started: MonoTime(1_000_000_000_000),
             observation: Observation::up(Duration::from_micros(1500)),
         };
-        writer.input(at(1_000_002_000_000, 1_795_143_600_002), &event, |_| Some(9_999));
+        writer.write_event(at(1_000_002_000_000, 1_795_143_600_002), &event, |_| Some(9_999));
         assert!(writer.buffered_len() <= 16, "{} bytes", writer.buffered_len());
     }
 }

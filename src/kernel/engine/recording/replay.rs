@@ -5,11 +5,15 @@ use serde_json::Value;
 
 use crate::engine::Engine;
 use crate::engine::recording::checkpoint::Checkpoint;
-use crate::engine::recording::codec::Frame;
-use crate::event::Effect;
+use crate::engine::recording::codec::RecordingFrame;
+use crate::event::EngineEffect;
 use crate::journal::state::ledger::IllegalRecord;
-use crate::model::{Entry, Record, WallTime};
+use crate::model::{JournalEntry, JournalRecord, WallTime};
 use crate::run::parameters::ActionFacts;
+
+#[doc(hidden)]
+#[allow(deprecated, reason = "the released path")]
+pub use crate::compat::records::play;
 
 /// The result of a replay.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
@@ -50,41 +54,41 @@ pub struct Difference {
 ///
 /// # Errors
 /// Returns [`IllegalRecord`] if the journal up to the checkpoint does not replay.
-pub fn play(
+pub fn replay(
     checkpoint: Checkpoint,
-    frames: &[Frame],
-    journal: &[Record],
+    frames: &[RecordingFrame],
+    journal: &[JournalRecord],
     facts: ActionFacts,
 ) -> Result<ReplayReport, IllegalRecord> {
     let applied = journal.iter().take_while(|record| record.seq <= checkpoint.seq).count();
     let (is_initial, now, version) = (checkpoint.is_initial(), checkpoint.now, checkpoint.version.clone());
-    let mut engine = Engine::restore(checkpoint, &journal[..applied])?;
+    let mut engine = Engine::from_checkpoint(checkpoint, &journal[..applied])?;
     engine.set_action_facts(facts);
     let mut report = ReplayReport::default();
     let mut frames = frames.iter().peekable();
-    let recorded = |frames: &mut std::iter::Peekable<std::slice::Iter<'_, Frame>>| match frames.peek() {
-        Some(Frame::Output(json)) => {
+    let recorded = |frames: &mut std::iter::Peekable<std::slice::Iter<'_, RecordingFrame>>| match frames.peek() {
+        Some(RecordingFrame::Output(json)) => {
             frames.next();
             json.clone()
         }
         _ => Vec::new(),
     };
     if is_initial && frames.peek().is_some() {
-        let effects = engine.begin(now, &version);
+        let effects = engine.start(now, &version);
         report.compare(now.wall, &recorded(&mut frames), &effects, journal);
     }
     while let (None, Some(frame)) = (&report.difference, frames.next()) {
         match frame {
-            Frame::Input(now, event) => {
+            RecordingFrame::Input(now, event) => {
                 report.inputs += 1;
-                let effects = engine.handle(*now, event.clone());
+                let effects = engine.process(*now, event.clone());
                 report.compare(now.wall, &recorded(&mut frames), &effects, journal);
             }
-            Frame::TakenIn(now, event) => {
+            RecordingFrame::TakenIn(now, event) => {
                 report.inputs += 1;
-                engine.ingest(*now, event.clone());
+                engine.defer(*now, event.clone());
             }
-            Frame::Output(json) => {
+            RecordingFrame::Output(json) => {
                 let expected = String::from_utf8_lossy(json).into_owned();
                 report.record_difference(
                     now.wall,
@@ -103,12 +107,12 @@ impl ReplayReport {
         self.difference.get_or_insert(Difference { input: self.inputs, at, record, expected, got });
     }
 
-    fn compare(&mut self, at: WallTime, recorded: &[u8], effects: &[Effect], journal: &[Record]) {
+    fn compare(&mut self, at: WallTime, recorded: &[u8], effects: &[EngineEffect], journal: &[JournalRecord]) {
         let got = if effects.is_empty() { Vec::new() } else { serde_json::to_vec(effects).unwrap_or_default() };
         let is_reworded = got != recorded && differs_only_in_wording(recorded, &got);
         self.reworded += u64::from(is_reworded);
         if got != recorded && !is_reworded {
-            let expected: Vec<Effect> = serde_json::from_slice(recorded).unwrap_or_default();
+            let expected: Vec<EngineEffect> = serde_json::from_slice(recorded).unwrap_or_default();
             self.locate_difference(at, &expected, effects);
             // Equal effects with different bytes come from a version that serialized them differently.
             let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -124,7 +128,7 @@ impl ReplayReport {
                         || is_reworded && differs_only_in_wording(json(stored).as_bytes(), json(record).as_bytes()) =>
                 {
                     self.records += 1;
-                    self.decisions += u64::from(matches!(record.entry, Entry::Decided { .. }));
+                    self.decisions += u64::from(matches!(record.entry, JournalEntry::Decided { .. }));
                     self.last = Some(record.seq);
                 }
                 Some(stored) => {
@@ -144,7 +148,7 @@ impl ReplayReport {
     }
 
     /// Records the first differing record, or else the first differing effect.
-    fn locate_difference(&mut self, at: WallTime, expected: &[Effect], got: &[Effect]) {
+    fn locate_difference(&mut self, at: WallTime, expected: &[EngineEffect], got: &[EngineEffect]) {
         let nothing = || "nothing".to_owned();
         let (mut recorded, mut replayed) = (records(expected), records(got));
         loop {
@@ -203,9 +207,9 @@ fn remove_prose(value: &mut Value) {
     }
 }
 
-fn records(effects: &[Effect]) -> impl Iterator<Item = &Record> {
+fn records(effects: &[EngineEffect]) -> impl Iterator<Item = &JournalRecord> {
     effects.iter().flat_map(|effect| match effect {
-        Effect::Journal(records) => records.as_slice(),
+        EngineEffect::Journal(records) => records.as_slice(),
         _ => &[],
     })
 }

@@ -45,7 +45,7 @@ impl Summaries {
         }
         let run = notice.run.as_ref().and_then(|id| ledger.runs.get(id));
         let is_covered = match run {
-            Some(run) if run.is_reprotect() || run.is_planned_switchover() => {
+            Some(run) if run.purpose.is_upkeep() || run.is_planned_switchover() => {
                 return vec![self.planned.filter(inputs, pair, run, notice)];
             }
             Some(run) => self.returns.covers_fence(inputs, scenario, run, &notice),

@@ -10,8 +10,8 @@ use crate::journal::state::incident::Incident;
 use crate::journal::state::run::RunLedger;
 use crate::model::time_format::format_span;
 use crate::model::{
-    Decision, HoldReason, Importance, IncidentId, MonoTime, Notice, NoticeKind, RouteName, RunResult, ServiceName,
-    Trigger,
+    Hold, Importance, IncidentId, MonoTime, Notice, NoticeKind, PolicyDecision, Purpose, RouteName, RunResult,
+    ServiceName,
 };
 use crate::notify::receivers::incident_receivers;
 use crate::report::request_text::{count_services, list_names};
@@ -104,7 +104,7 @@ impl Outages {
 }
 
 fn is_approved(run: &RunLedger) -> bool {
-    matches!(run.trigger, Trigger::Approved { .. })
+    matches!(run.purpose, Purpose::Approved { .. })
 }
 
 fn has_moved(run: &RunLedger) -> bool {
@@ -112,7 +112,9 @@ fn has_moved(run: &RunLedger) -> bool {
 }
 
 fn waits_for_stuck_member(inputs: Inputs<'_>, incident: &Incident) -> bool {
-    let Some(Decision::Hold(HoldReason::ServiceStuck { service, .. })) = &incident.decision else { return false };
+    let Some(PolicyDecision::Hold(Hold::ServiceStuck { service, .. })) = &incident.policy_decision else {
+        return false;
+    };
     inputs
         .ledger
         .open_in(&Group::Event(incident.event_id().clone()))
@@ -125,14 +127,14 @@ fn service_of<'a>(inputs: Inputs<'a>, incident: &Incident) -> Option<&'a Service
 
 /// True if the service is not back yet, and will be without a person.
 fn is_under_way(inputs: Inputs<'_>, incident: &Incident) -> bool {
-    use HoldReason::{AfterService, Confirming, Correlating, LowerLayersFirst, Tilt, TooManyAtOnce};
+    use Hold::{AfterService, Confirming, Correlating, LowerLayersFirst, Tilt, TooManyAtOnce};
     match inputs.ledger.newest_run_of(incident).filter(|run| run.ended.is_none()) {
         Some(run) => !run.is_recovered() && !run.is_parked(),
         None => matches!(
-            incident.decision,
+            incident.policy_decision,
             Some(
-                Decision::Act
-                    | Decision::Hold(
+                PolicyDecision::Act
+                    | PolicyDecision::Hold(
                         AfterService { .. }
                             | Confirming { .. }
                             | Correlating { .. }

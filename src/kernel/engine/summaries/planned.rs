@@ -49,7 +49,7 @@ fn expects_reprotect(inputs: Inputs<'_>, region: &RegionName) -> bool {
     let concerns_region = |run: &RunLedger| {
         let pair = inputs.settings.scenario(&run.scenario).and_then(|scenario| scenario.regions.as_ref());
         pair.is_some_and(|pair| {
-            (run.is_reprotect() && pair.to == *region) || (run.is_planned_switchover() && pair.from == *region)
+            (run.purpose.is_upkeep() && pair.to == *region) || (run.is_planned_switchover() && pair.from == *region)
         })
     };
     inputs.ledger.active_runs().any(|run| !run.is_parked() && concerns_region(run))
@@ -58,7 +58,7 @@ fn expects_reprotect(inputs: Inputs<'_>, region: &RegionName) -> bool {
 
 impl PlannedRuns {
     pub(super) fn filter(&mut self, inputs: Inputs<'_>, pair: &RegionPair, run: &RunLedger, notice: Notice) -> Notice {
-        let goal = if run.is_reprotect() { Goal::Standby(pair.to.clone()) } else { Goal::Active(pair.to.clone()) };
+        let goal = if run.purpose.is_upkeep() { Goal::Standby(pair.to.clone()) } else { Goal::Active(pair.to.clone()) };
         let now = inputs.now.mono;
         let Some(batch) = self.0.get_mut(&goal) else {
             if notice.kind == NoticeKind::RunEnded || notice.kind == NoticeKind::RunStarted {

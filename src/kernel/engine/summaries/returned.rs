@@ -7,8 +7,8 @@ use super::notices::{Inputs, as_page, summary};
 use crate::decide::policy::effective_mode;
 use crate::journal::state::run::RunLedger;
 use crate::model::{
-    Alert, AlertCause, AlertKey, AlertStatus, Importance, IncidentId, Mode, MonoTime, Notice, NoticeKind, RegionName,
-    RunResult, ScenarioSettings, ServiceName, Trigger,
+    Alert, AlertCause, AlertKey, AlertStatus, Importance, IncidentId, Mode, MonoTime, Notice, NoticeKind, Purpose,
+    RegionName, RunResult, ScenarioSettings, ServiceName,
 };
 use crate::report::request_text::{count_services, list_names};
 
@@ -78,7 +78,7 @@ impl Returns {
         run: &RunLedger,
         notice: &Notice,
     ) -> bool {
-        let (Trigger::TwoPrimaries { .. }, Some(pair)) = (&run.trigger, &scenario.regions) else { return false };
+        let (Purpose::TwoPrimaries { .. }, Some(pair)) = (&run.purpose, &scenario.regions) else { return false };
         match (notice.kind, run.ended) {
             (NoticeKind::RunStarted, _) => awaiting(inputs, &pair.to).nth(1).is_some(),
             (NoticeKind::RunEnded, Some((RunResult::Done, _))) => self.add(inputs, scenario).is_some(),

@@ -10,7 +10,7 @@ use crate::decide::replication::two_primaries::split_pairs;
 use crate::engine::probe_down::may_have_down_probe;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
-use crate::model::{AlertCause, AlertKey, Decision, Membership, Notice, Now, ScenarioSettings, Truth};
+use crate::model::{AlertCause, AlertKey, Membership, Notice, Now, PolicyDecision, ScenarioSettings, Truth};
 use crate::notify::alerts::{add_journal_alerts, restate_budgets, restate_incidents};
 
 /// Returns the keys whose cause lasts or cannot be ruled out.
@@ -76,7 +76,7 @@ pub(crate) fn restate_alerts(inputs: Inputs<'_>, now: Now) -> Vec<Notice> {
         // The first incident of the outage has paged, and nothing is done about this one.
         let is_covered = incident.outage_of.is_some()
             && incident.run.is_none()
-            && matches!(incident.decision, Some(Decision::Hold(_)));
+            && matches!(incident.policy_decision, Some(PolicyDecision::Hold(_)));
         is_flapping || is_covered
     };
     let mut notices = restate_incidents(inputs.for_notices(), now, is_quiet);

@@ -83,7 +83,7 @@ pub(crate) fn incident_view(settings: &Settings, ledger: &Ledger, incident: &Inc
         opened: incident.opened,
         closed: incident.closed,
         acknowledged_by: incident.acknowledged_by.clone(),
-        decision: incident.decision.clone(),
+        decision: incident.policy_decision.clone().map(Into::into),
         approval: match &incident.asked {
             Some(request) if is_pending => Some(ApprovalView {
                 plan_hash: request.plan_hash.clone(),

@@ -11,7 +11,7 @@ use crate::decide::placement::observe::observe_placement;
 use crate::decide::placement::state::{Database, Progress, ServiceHealth};
 use crate::decide::roles::stored::{Leg, active_legs};
 use crate::model::indexes::ScenarioIndex;
-use crate::model::{HoldReason, Mode, Now, RegionName, ScenarioSettings, VantageId};
+use crate::model::{Hold, Mode, Now, RegionName, ScenarioSettings, VantageId};
 use crate::plan::layout::{Layout, Shortfall};
 use crate::plan::left_region;
 use crate::report::protection::{Reason, Unprotected};
@@ -89,9 +89,9 @@ fn refusal(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Option<Unprotected> {
     request.despite = inputs.ledger.active_run_of(leg.service()).filter(|run| run.is_reprotect()).map(|run| &run.id);
     let refusal = admit(inputs, now, request).err()?;
     let reason = match &refusal {
-        NotAdmitted::Hold(HoldReason::RunActive { .. }) => Reason::RunActive,
-        NotAdmitted::Hold(HoldReason::StateInDoubt { .. }) => Reason::StateInDoubt,
-        NotAdmitted::Hold(HoldReason::Paused { .. }) => Reason::Maintenance,
+        NotAdmitted::Hold(Hold::RunActive { .. }) => Reason::RunActive,
+        NotAdmitted::Hold(Hold::StateInDoubt { .. }) => Reason::StateInDoubt,
+        NotAdmitted::Hold(Hold::Paused { .. } | Hold::Maintenance { .. }) => Reason::Maintenance,
         NotAdmitted::Hold(_) => Reason::Vetoed,
         NotAdmitted::AlertOnly | NotAdmitted::NotAuto => Reason::AlertOnly,
     };

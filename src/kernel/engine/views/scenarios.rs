@@ -51,7 +51,7 @@ pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) 
         // The maximum extent comes from the journal. The unknown part is current.
         extent: incident.and_then(|incident| Some(inputs.monitor.with_unclear(incident.extent.clone()?, now.mono))),
         choice: incident.and_then(|incident| explain_choice(inputs, now, index, incident)),
-        decision: incident.map(|incident| decide(inputs, now, index, scenario, incident).0),
+        decision: incident.map(|incident| decide(inputs, now, index, scenario, incident).0.into()),
         guards: guard_views(inputs, now, index, scenario, incident),
         plan: scenario.plan.clone(),
         plan_hash: inputs.decider.plan_hash(scenario).cloned(),

@@ -1,57 +1,76 @@
 //! Merges the records that a member wrote in standalone mode into the cluster's journal.
 
 use super::peers::PAUSED_BY;
+use crate::journal::encoding::new_record;
 use crate::journal::state::ledger::Ledger;
-use crate::model::{Entry, Record, Term, WallTime};
+use crate::model::{JournalEntry, JournalRecord, Term, WallTime};
+
+#[doc(hidden)]
+#[allow(deprecated, reason = "the released path")]
+pub use crate::compat::records::{adopt, pause_record};
 
 /// Both sides have acted, or a local run is inconsistent with the cluster's journal. An operator must resolve it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Conflict;
 
-/// Returns the record that pauses all automation until an operator has checked the state.
-pub fn pause_record(last_seq: u64, at: WallTime) -> Record {
-    Record { seq: last_seq + 1, at, entry: Entry::Paused { by: PAUSED_BY.to_owned() } }
+/// Returns the record that follows `ledger` and pauses all automation until an operator has checked the state.
+#[doc(hidden)]
+pub fn standalone_pause(last_seq: u64, at: WallTime) -> JournalRecord {
+    let entry = JournalEntry::Paused { by: PAUSED_BY.to_owned(), after_standalone: true };
+    new_record(last_seq + 1, at, entry).expect("a pause is plain text")
 }
 
 /// Returns the records that append `local` to `journal`, which replays to `ledger`. Usually they are `local` unchanged.
 ///
 /// # Errors
 /// Returns [`Conflict`] if the two cannot be merged.
-pub fn adopt(mut ledger: Ledger, journal: &[Record], local: &[Record]) -> Result<Vec<Record>, Conflict> {
+pub fn merge(
+    mut ledger: Ledger,
+    journal: &[JournalRecord],
+    local: &[JournalRecord],
+) -> Result<Vec<JournalRecord>, Conflict> {
     let Some(first) = local.first() else { return Ok(Vec::new()) };
     let remote = &journal[journal.partition_point(|record| record.seq < first.seq)..];
     // An earlier attempt may have written a prefix.
     let common_len =
         remote.iter().zip(local).take_while(|(remote_record, local_record)| remote_record == local_record).count();
     let (remote, local) = (&remote[common_len..], &local[common_len..]);
-    let remote_has = |predicate: fn(&Entry) -> bool| remote.iter().any(|record| predicate(&record.entry));
+    let remote_has = |predicate: fn(&JournalEntry) -> bool| remote.iter().any(|record| predicate(&record.entry));
     let has_acted = local.iter().any(|record| is_action(&record.entry));
     if has_acted && remote_has(is_action) {
         return Err(Conflict);
     }
-    let is_paused = remote_has(|entry| matches!(entry, Entry::Paused { .. }));
-    let has_mode = remote_has(|entry| matches!(entry, Entry::ModeSet { .. }));
+    let is_paused = remote_has(|entry| matches!(entry, JournalEntry::Paused { .. }));
+    let has_mode = remote_has(|entry| matches!(entry, JournalEntry::ModeSet { .. }));
     // In that case one id may name two incidents, and the cluster's incidents win.
     let has_incidents =
-        remote_has(|entry| matches!(entry, Entry::IncidentOpened { .. } | Entry::IncidentClosed { .. }));
+        remote_has(|entry| matches!(entry, JournalEntry::IncidentOpened { .. } | JournalEntry::IncidentClosed { .. }));
 
     let mut adopted = Vec::new();
     for record in local {
-        let mut record = Record { seq: ledger.seq + 1, ..record.clone() };
-        match &mut record.entry {
-            Entry::Resumed { .. } if is_paused => continue,
-            Entry::ModeSet { .. } if has_mode => continue,
-            Entry::LeaderChanged { term, .. } => *term = next_term(&ledger),
+        let mut entry = record.entry.clone();
+        match &mut entry {
+            JournalEntry::Resumed { .. } if is_paused => continue,
+            JournalEntry::ModeSet { .. } if has_mode => continue,
+            JournalEntry::LeaderChanged { term, .. } => *term = next_term(&ledger),
             _ if !has_incidents => {}
-            Entry::IncidentOpened { incident, .. } => *incident = ledger.next_incident(record.at),
-            Entry::RunStarted { incident, scenario, .. } => {
+            JournalEntry::IncidentOpened { incident, .. } => *incident = ledger.next_incident(record.at),
+            JournalEntry::RunStarted { incident, scenario, .. } => {
                 *incident = ledger.open_incident(scenario).map(|open| open.id.clone())
             }
-            Entry::Command { .. } | Entry::Paused { .. } | Entry::Resumed { .. } | Entry::ModeSet { .. } => {}
-            entry if is_run_entry(entry) => {}
+            JournalEntry::Command { .. }
+            | JournalEntry::Paused { .. }
+            | JournalEntry::Resumed { .. }
+            | JournalEntry::ModeSet { .. } => {}
+            entry if is_run_entry(entry) || entry.is_state_change() => {}
             _ => continue,
         }
-        match ledger.apply(&record) {
+        let record = if entry == record.entry {
+            JournalRecord { seq: ledger.seq + 1, ..record.clone() }
+        } else {
+            new_record(ledger.seq + 1, record.at, entry).map_err(|_| Conflict)?
+        };
+        match ledger.apply_record(&record) {
             Ok(()) => adopted.push(record),
             Err(_) if has_acted && is_run_entry(&record.entry) => return Err(Conflict),
             Err(_) => {}
@@ -65,27 +84,30 @@ pub fn next_term(ledger: &Ledger) -> Term {
     Term(ledger.leader.as_ref().map_or(0, |(_, term)| term.0) + 1)
 }
 
-fn is_action(entry: &Entry) -> bool {
-    matches!(entry, Entry::RunStarted { .. } | Entry::StepIntent { .. } | Entry::CompensationIntent { .. })
+fn is_action(entry: &JournalEntry) -> bool {
+    matches!(
+        entry,
+        JournalEntry::RunStarted { .. } | JournalEntry::StepIntent { .. } | JournalEntry::CompensationIntent { .. }
+    )
 }
 
-fn is_run_entry(entry: &Entry) -> bool {
+fn is_run_entry(entry: &JournalEntry) -> bool {
     is_action(entry)
         || matches!(
             entry,
-            Entry::StepApplied { .. }
-                | Entry::StepParked { .. }
-                | Entry::StepUnparked { .. }
-                | Entry::StepEnded { .. }
-                | Entry::CompensationEnded { .. }
-                | Entry::LossMeasured { .. }
-                | Entry::DrillJudged { .. }
-                | Entry::RunAborting { .. }
-                | Entry::RunPaused { .. }
-                | Entry::RunResumed { .. }
-                | Entry::RunSetAside { .. }
-                | Entry::RunTakenUp { .. }
-                | Entry::RunEnded { .. }
-                | Entry::LeaderChanged { epoch: Some(_), .. }
+            JournalEntry::StepApplied { .. }
+                | JournalEntry::StepParked { .. }
+                | JournalEntry::StepUnparked { .. }
+                | JournalEntry::StepEnded { .. }
+                | JournalEntry::CompensationEnded { .. }
+                | JournalEntry::LossMeasured { .. }
+                | JournalEntry::DrillJudged { .. }
+                | JournalEntry::RunAborting { .. }
+                | JournalEntry::RunPaused { .. }
+                | JournalEntry::RunResumed { .. }
+                | JournalEntry::RunSetAside { .. }
+                | JournalEntry::RunTakenUp { .. }
+                | JournalEntry::RunEnded { .. }
+                | JournalEntry::LeaderChanged { epoch: Some(_), .. }
         )
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::model::time_format::format_span;
-use crate::model::{Entry, MonoTime, Now, Record, VantageId, WallTime};
+use crate::model::{JournalEntry, JournalRecord, MonoTime, Now, VantageId, WallTime};
 
 /// The actor recorded for the pause when a standalone member's actions are unknown.
 pub const PAUSED_BY: &str = "the cluster (a member led without it)";
@@ -85,8 +85,9 @@ impl Peers {
     }
 
     /// Records that the local copy now has `records` records, of which `new` were just added.
-    pub fn on_copied(&mut self, records: u64, new: &[Record]) {
-        let was_paused = new.iter().any(|record| matches!(&record.entry, Entry::Paused { by } if by == PAUSED_BY));
+    pub fn on_replicated(&mut self, records: u64, new: &[JournalRecord]) {
+        let was_paused =
+            new.iter().any(|record| matches!(record.entry, JournalEntry::Paused { after_standalone: true, .. }));
         self.awaited
             .retain(|_, last_record| !was_paused && last_record.is_none_or(|last_record| records < last_record));
     }

@@ -1,27 +1,7 @@
 //! The daemon's role in the cluster, and the conditions that keep it from writing or starting anything.
 
 use crate::event::buffer::Effects;
-use crate::model::{Alert, AlertCause, Importance, Membership, Notice, NoticeKind, Now, VantageId};
-
-/// A version of the journal's format. Each adds records that earlier releases cannot replay.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum JournalFormat {
-    SerialRuns = 1,
-    ConcurrentRuns = 2,
-    #[default]
-    SkippedEpochs = 3,
-}
-
-impl JournalFormat {
-    /// Returns the newest known format that a reader of format `number` can replay.
-    pub(crate) fn readable_by(number: u32) -> Self {
-        match number {
-            0 | 1 => Self::SerialRuns,
-            2 => Self::ConcurrentRuns,
-            _ => Self::SkippedEpochs,
-        }
-    }
-}
+use crate::model::{Alert, AlertCause, Importance, JournalFormat, Membership, Notice, NoticeKind, Now, VantageId};
 
 /// The state of this daemon process, as opposed to that of the services that it protects.
 #[derive(Debug, Default)]

@@ -3,7 +3,7 @@
 use crate::journal::state::error::RecordError;
 use crate::journal::state::run::{DrillResult, RunLedger, StepLedger, StepState};
 use crate::model::indexes::StepIndex;
-use crate::model::{Applied, DrillVerdict, EffectKind, Entry, RunResult, WallTime};
+use crate::model::{Applied, DrillVerdict, EffectKind, JournalEntry, RunResult, WallTime};
 
 impl RunLedger {
     /// True if all rehearsed steps have finished, except post-recovery tasks.
@@ -28,7 +28,7 @@ impl RunLedger {
             self.step_indexes().all(|index| !self.is_cleanup(index) || self.steps[index].is_finished())
         } else {
             let busy = |state: &StepState| matches!(state, StepState::Parked { .. } | StepState::Undoing);
-            self.aborting.is_some() && !self.steps.iter().any(|step| busy(&step.state))
+            self.abort.is_some() && !self.steps.iter().any(|step| busy(&step.state))
         };
         let result = if outcome.verdict == DrillVerdict::Passed { RunResult::Done } else { RunResult::Aborted };
         cleaned.then_some(result)
@@ -60,16 +60,16 @@ impl RunLedger {
     }
 
     /// Applies a record that only drills have.
-    pub(crate) fn apply_to_drill(&mut self, at: WallTime, entry: &Entry) -> Result<(), RecordError> {
+    pub(crate) fn apply_to_drill(&mut self, at: WallTime, entry: &JournalEntry) -> Result<(), RecordError> {
         if !self.is_drill() {
             return Err(RecordError::NotADrill);
         }
         match entry {
-            Entry::DrillJudged { verdict, took, .. } if self.judged.is_none() => {
+            JournalEntry::DrillJudged { verdict, took, .. } if self.judged.is_none() => {
                 self.judged = Some(DrillResult { verdict: verdict.clone(), at, took: *took });
                 Ok(())
             }
-            Entry::RunSetAside { by, .. } => {
+            JournalEntry::RunSetAside { by, .. } => {
                 self.set_aside = Some(by.clone());
                 Ok(())
             }

@@ -10,8 +10,6 @@ use crate::model::{
 pub(crate) enum RecordError {
     #[error("it comes after record {0}")]
     OutOfSequence(u64),
-    #[error("its change cannot be read: {0}; was it written by a newer version?")]
-    UnreadableChange(serde_json::Error),
     #[error("scenario {0} has an open incident")]
     ScenarioHasIncident(ScenarioName),
     #[error("incident {0} exists")]

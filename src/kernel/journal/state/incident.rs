@@ -13,8 +13,8 @@ use crate::model::access::{display_name, is_same_person};
 use crate::model::text::without_output;
 use crate::model::time_format::format_dated;
 use crate::model::{
-    Choice, Decision, Declaration, Entry, Epoch, Extent, HumanDuration, IncidentId, LossShown, Objectives, PlanHash,
-    ReplicationEvidence, RunId, ScenarioName, ServiceName, Severity, StepEnd, WallTime,
+    Choice, Decision, Declaration, Epoch, Extent, HumanDuration, IncidentId, JournalEntry, LossShown, Objectives,
+    PlanHash, PolicyDecision, ReplicationEvidence, RunId, ScenarioName, ServiceName, Severity, StepEnd, WallTime,
 };
 
 /// A longer timeline is truncated in the middle: a flapping target must not exhaust memory, and readers need both the
@@ -30,6 +30,7 @@ pub(crate) const GROUPING_WINDOW: Duration = Duration::from_secs(600);
 
 /// An incident.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Incident {
     /// The incident's id.
     pub id: IncidentId,
@@ -46,6 +47,9 @@ pub struct Incident {
     /// The operator who acknowledged it.
     pub acknowledged_by: Option<String>,
     /// The newest decision.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub policy_decision: Option<PolicyDecision>,
+    /// The released view of `policy_decision`.
     pub decision: Option<Decision>,
     /// The newest approval request.
     pub asked: Option<ApprovalRequest>,
@@ -192,12 +196,12 @@ impl Incident {
     /// True if the cool-down, the failover limit or flap damping holds it, and approvers have been asked.
     pub(crate) fn is_asked_despite_restraint(&self) -> bool {
         self.asked.is_some()
-            && matches!(&self.decision, Some(Decision::Hold(reason)) if reason.restraint_end().is_some())
+            && matches!(&self.policy_decision, Some(PolicyDecision::Hold(reason)) if reason.restraint_end().is_some())
     }
 
     /// Creates an incident from its opening record.
-    pub(crate) fn open(at: WallTime, entry: &Entry) -> Result<Self, RecordError> {
-        let Entry::IncidentOpened {
+    pub(crate) fn open(at: WallTime, entry: &JournalEntry) -> Result<Self, RecordError> {
+        let JournalEntry::IncidentOpened {
             incident,
             scenario,
             severity,
@@ -225,6 +229,7 @@ impl Incident {
             opened: at,
             closed: None,
             acknowledged_by: None,
+            policy_decision: None,
             decision: None,
             asked: None,
             answered: None,
@@ -252,7 +257,7 @@ impl Incident {
     }
 
     /// Applies a record of this incident.
-    pub(crate) fn apply(&mut self, at: WallTime, entry: &Entry) -> Result<(), RecordError> {
+    pub(crate) fn apply(&mut self, at: WallTime, entry: &JournalEntry) -> Result<(), RecordError> {
         if self.closed.is_some() && !is_allowed_after_close(entry) {
             return Err(RecordError::IncidentClosed(self.id.clone()));
         }
@@ -261,42 +266,50 @@ impl Incident {
             return Ok(());
         }
         let line = match entry {
-            Entry::IncidentAcknowledged { by, .. } => {
+            JournalEntry::IncidentAcknowledged { by, .. } => {
                 self.acknowledged_by = Some(by.clone());
                 format!("acknowledged by {by}")
             }
-            Entry::Decided { decision, choice, outlook, .. } => {
-                if *decision == Decision::Alert {
+            JournalEntry::Decided { decision, choice, outlook, .. } => {
+                if *decision == PolicyDecision::Alert {
                     self.would_act.get_or_insert_with(|| WouldAct { at, outlook: outlook.clone() });
                 }
-                self.decision = Some(decision.clone());
+                self.policy_decision = Some(decision.clone());
+                self.decision = Some(decision.clone().into());
                 self.choice = choice.clone().or(self.choice.take());
                 let reason = choice.as_ref().map(|choice| format!(": {choice}")).unwrap_or_default();
                 format!("decision: {decision}{reason}")
             }
-            Entry::ExtentSeen { extent, .. } => {
+            JournalEntry::ExtentSeen { extent, .. } => {
                 self.extent = Some(extent.clone());
                 format!("extent: {extent}")
             }
-            Entry::ApprovalAsked { plan_hash, epoch, until, without_quorum, .. } => {
+            JournalEntry::ApprovalAsked { plan_hash, epoch, until, reason, .. } => {
                 self.asked = Some(ApprovalRequest {
                     plan_hash: plan_hash.clone(),
                     epoch: *epoch,
                     until: *until,
-                    for_quorum: without_quorum.is_some(),
+                    for_quorum: reason.is_some(),
                 });
                 // A response to an earlier request does not apply to this one.
                 self.answered = None;
                 self.approvals.clear();
-                let reason = without_quorum.as_deref().map(describe_request_reason).unwrap_or_default();
+                let reason = reason.as_ref().map(|reason| format!(", {reason}")).unwrap_or_default();
                 format!(
                     "approval requested for plan {} until {until}{reason}",
                     plan_hash.short(),
                     until = format_dated(*until)
                 )
             }
-            Entry::ApprovalAnswered {
-                by, approved, plan_hash, epoch, allow_data_loss, loss_shown, predicted, ..
+            JournalEntry::ApprovalAnswered {
+                by,
+                approved,
+                plan_hash,
+                epoch,
+                allow_data_loss,
+                loss_shown,
+                predicted,
+                ..
             } => {
                 let response = ApprovalResponse {
                     at,
@@ -313,14 +326,14 @@ impl Incident {
                 let loss = allow_data_loss.map(|loss| format!(", allowing the loss of {loss}")).unwrap_or_default();
                 format!("{} by {by}{shown_loss}{loss}", if *approved { "approved" } else { "denied" })
             }
-            Entry::ReplicationSeen { replication, .. } => {
+            JournalEntry::ReplicationSeen { replication, .. } => {
                 self.replication = replication.clone();
                 self.replication_seen = Some(at);
                 self.replication_changes += 1;
                 let down = replication.iter().any(|evidence| evidence.down_since.is_some());
                 format!("the replication's primary is {}", if down { "down" } else { "back" })
             }
-            Entry::IncidentGraded { grade, by, note, .. } => {
+            JournalEntry::IncidentGraded { grade, by, note, .. } => {
                 if self.closed.is_none() {
                     return Err(RecordError::IncidentOpen(self.id.clone()));
                 }
@@ -328,14 +341,14 @@ impl Incident {
                 let note = note.as_ref().map(|note| format!(": {note}")).unwrap_or_default();
                 format!("graded {grade} by {by}{note}")
             }
-            Entry::IncidentClosed { why: reason, .. } => {
+            JournalEntry::IncidentClosed { why: reason, .. } => {
                 self.closed = Some(at);
                 format!("incident closed: {reason}")
             }
-            Entry::RunStarted { run, trigger, epoch, .. } => {
+            JournalEntry::RunStarted { run, purpose, epoch, .. } => {
                 self.recovered_by_other = None;
                 self.earlier_runs.extend(self.run.replace(run.clone()));
-                format!("run {run} started, {trigger}, epoch {epoch}")
+                format!("run {run} started, {purpose}, epoch {epoch}")
             }
             _ => return Err(RecordError::NotAnIncidentRecord),
         };
@@ -354,23 +367,29 @@ impl Incident {
     }
 
     /// Adds an entry of the incident's run to the timeline.
-    pub(crate) fn log_run_entry(&mut self, at: WallTime, entry: &Entry) {
+    pub(crate) fn log_run_entry(&mut self, at: WallTime, entry: &JournalEntry) {
         let line = match entry {
-            Entry::RunAborting { by, .. } => format!("aborting: {by}"),
-            Entry::LossMeasured { divergence, .. } => format!("measured: {divergence}"),
-            Entry::StepIntent { step, attempt, .. } => format!("step {step}: applying, attempt {attempt}"),
-            Entry::StepParked { step, reason, .. } => format!("step {step}: stopped: {}", without_output(reason)),
-            Entry::StepUnparked { step, by, accepted: true, .. } => format!("step {step}: guard overruled by {by}"),
-            Entry::StepUnparked { step, by, .. } => format!("step {step}: retried by {by}"),
-            Entry::StepEnded { step, end: StepEnd::Done { evidence, .. }, .. } => {
+            JournalEntry::RunAborting { cause, .. } => format!("aborting: {cause}"),
+            JournalEntry::LossMeasured { divergence, .. } => format!("measured: {divergence}"),
+            JournalEntry::StepIntent { step, attempt, .. } => format!("step {step}: applying, attempt {attempt}"),
+            JournalEntry::StepParked { step, reason, .. } => {
+                format!("step {step}: stopped: {}", without_output(reason))
+            }
+            JournalEntry::StepUnparked { step, by, accepted: true, .. } => {
+                format!("step {step}: guard overruled by {by}")
+            }
+            JournalEntry::StepUnparked { step, by, .. } => format!("step {step}: retried by {by}"),
+            JournalEntry::StepEnded { step, end: StepEnd::Done { evidence, .. }, .. } => {
                 format!("step {step}: done: {}", without_output(evidence))
             }
-            Entry::StepEnded { step, end: StepEnd::Failed { reason }, .. } => {
+            JournalEntry::StepEnded { step, end: StepEnd::Failed { reason }, .. } => {
                 format!("step {step}: failed: {}", without_output(reason))
             }
-            Entry::StepEnded { step, end: StepEnd::Skipped { by }, .. } => format!("step {step}: skipped by {by}"),
-            Entry::CompensationIntent { step, .. } => format!("step {step}: undoing"),
-            Entry::RunEnded { run, result } => format!("run {run} ended: {result}"),
+            JournalEntry::StepEnded { step, end: StepEnd::Skipped { by }, .. } => {
+                format!("step {step}: skipped by {by}")
+            }
+            JournalEntry::CompensationIntent { step, .. } => format!("step {step}: undoing"),
+            JournalEntry::RunEnded { run, result } => format!("run {run} ended: {result}"),
             _ => return,
         };
         self.push_timeline(at, line);
@@ -386,22 +405,13 @@ impl Incident {
     }
 }
 
-/// The start of a request's reason if a limit has caused it. It is stored where the lack of a quorum is, so that the
-/// request ends with its reason in every release.
-pub(crate) const OVERRULING: &str = "to overrule: ";
-
-/// Formats the stored reason of an approval request as the rest of a sentence.
-pub(crate) fn describe_request_reason(reason: &str) -> String {
-    if reason.starts_with(OVERRULING) { format!(", {reason}") } else { format!(", without a quorum: {reason}") }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn long_timeline_retains_start_and_end() {
-        let opened = Entry::IncidentOpened {
+        let opened = JournalEntry::IncidentOpened {
             incident: "INC-1".into(),
             scenario: "regional".into(),
             severity: Severity("P0".into()),

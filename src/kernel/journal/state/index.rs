@@ -10,7 +10,7 @@ use crate::journal::state::id_counters::IdCounters;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::outcome::Outcomes;
 use crate::journal::state::run::RunLedger;
-use crate::model::{Grade, IncidentId, PlanName, RunId, RunResult, ScenarioName, ServiceName, Trigger, WallTime};
+use crate::model::{Grade, IncidentId, PlanName, Purpose, RunId, RunResult, ScenarioName, ServiceName, WallTime};
 
 /// Number of recent runs whose start time is indexed. It exceeds the count of any limit.
 pub(crate) const MAX_RECENT_RUNS: usize = 10_000;
@@ -142,7 +142,7 @@ impl Index {
 
     /// Updates the indexes after a record changed a finished run.
     pub(crate) fn record_run_end(&mut self, run: &RunLedger, incident: Option<&mut Incident>) {
-        let is_failback = matches!(run.trigger, Trigger::Failback { .. });
+        let is_failback = matches!(run.purpose, Purpose::Failback { .. });
         if run.counts() && matches!(run.ended, Some((RunResult::Done, _))) && (is_failback || run.moves()) {
             let newest = self.last_moves.entry(run.scenario.clone()).or_insert_with(|| run.id.clone());
             *newest = run.id.clone().max(newest.clone());

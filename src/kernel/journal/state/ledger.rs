@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 use crate::journal::events::EventLedger;
 use crate::journal::lookup::{Group, Grouping, LazyLookup, Lookup};
 use crate::journal::maintenance::MaintenanceLog;
-use crate::journal::roles::{PendingResize, ServiceRoles};
 use crate::journal::sign_ins::SignIns;
 use crate::journal::state::compacted::CompactedMap;
 use crate::journal::state::error::RecordError;
@@ -28,8 +27,9 @@ use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::serde_helpers::pairs;
 use crate::model::token::Token;
 use crate::model::{
-    ActionKind, Assignments, DrillTarget, Entry, Epoch, IncidentId, Mode, PlanName, Record, RegionName, RunId,
-    ScenarioName, ServiceName, StepEnd, StepName, Term, Trigger, VantageId, WallTime,
+    ActionKind, Assignments, DrillTarget, Epoch, IncidentId, JournalEntry, JournalRecord, Mode, PendingResize,
+    PlanName, Purpose, RegionName, RunId, ScenarioName, ServiceName, ServiceRoles, StepEnd, StepName, Term, VantageId,
+    WallTime,
 };
 
 /// Maximum number of measured durations retained per step.
@@ -50,6 +50,14 @@ pub struct IllegalRecord {
     pub entry: String,
     /// The reason that it is invalid.
     pub reason: String,
+}
+
+impl IllegalRecord {
+    /// Returns the error for a record that has no valid JSON in an earlier format.
+    pub(crate) fn unreadable(seq: u64, error: &serde_json::Error) -> Self {
+        let reason = format!("it cannot be read: {error}; was it written by a newer version?");
+        Self { seq, entry: "unreadable".to_owned(), reason }
+    }
 }
 
 /// The durable state.
@@ -99,6 +107,7 @@ pub struct Ledger {
     pub(crate) maintenance: MaintenanceLog,
     /// The roles of each service with several regions. A service without an entry runs in its first region.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(deserialize_with = "crate::journal::legacy::roles::deserialize_roles")]
     pub(crate) roles: BTreeMap<ServiceName, ServiceRoles>,
     /// The changes of size that each service still needs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -136,10 +145,10 @@ impl Ledger {
     ///
     /// # Errors
     /// Returns [`IllegalRecord`] for the first invalid record.
-    pub fn replay<'a>(records: impl IntoIterator<Item = &'a Record>) -> Result<Self, IllegalRecord> {
+    pub fn from_records<'a>(records: impl IntoIterator<Item = &'a JournalRecord>) -> Result<Self, IllegalRecord> {
         let mut ledger = Self::default();
         for record in records {
-            ledger.apply(record)?;
+            ledger.apply_record(record)?;
         }
         Ok(ledger)
     }
@@ -148,7 +157,7 @@ impl Ledger {
     ///
     /// # Errors
     /// Returns [`IllegalRecord`] if the record is invalid in the current state, which is then unchanged.
-    pub fn apply(&mut self, record: &Record) -> Result<(), IllegalRecord> {
+    pub fn apply_record(&mut self, record: &JournalRecord) -> Result<(), IllegalRecord> {
         let illegal = |error: RecordError| IllegalRecord {
             seq: record.seq,
             entry: format!("{:?}", record.entry).chars().take_while(|c| c.is_alphanumeric()).collect(),
@@ -168,17 +177,19 @@ impl Ledger {
 
     /// Updates the stored event that an applied record belongs to. Only a change of the event creates one, so that the
     /// journal of an earlier release still replays to its snapshots.
-    fn track_events(&mut self, record: &Record) {
+    fn track_events(&mut self, record: &JournalRecord) {
         let incident = match &record.entry {
-            Entry::IncidentOpened { incident, .. } => Some(incident),
-            Entry::RunStarted { run, .. } | Entry::RunEnded { run, .. } => self.runs[run].incident.as_ref(),
+            JournalEntry::IncidentOpened { incident, .. } => Some(incident),
+            JournalEntry::RunStarted { run, .. } | JournalEntry::RunEnded { run, .. } => {
+                self.runs[run].incident.as_ref()
+            }
             _ => None,
         };
         let Some(incident) = incident.and_then(|id| self.incidents.get(id)) else { return };
         let Some(event) = self.events.get_mut(incident.event_id()) else { return };
         match &record.entry {
-            Entry::RunStarted { run, .. } => event.start_run(record.at, run.clone()),
-            Entry::RunEnded { run, .. } => event.end_run(record.at, run, &self.runs[run].service),
+            JournalEntry::RunStarted { run, .. } => event.start_run(record.at, run.clone()),
+            JournalEntry::RunEnded { run, .. } => event.end_run(record.at, run, &self.runs[run].service),
             _ => event.add_incident(&incident.id),
         }
     }
@@ -246,7 +257,7 @@ impl Ledger {
             self.open_incidents().for_each(|incident| lookup.add_incident(incident));
             let moves = self.index.last_moves().map(|run| &self.runs[run]);
             moves.for_each(|run| lookup.add_mover(&run.service, &run.scenario));
-            let lasting = self.active_runs().filter(|run| run.is_reprotect() || run.trigger.is_scheduled());
+            let lasting = self.active_runs().filter(|run| run.purpose.is_upkeep() || run.is_scheduled());
             lookup.not_moving = lasting.map(|run| run.service.clone()).collect();
             lookup
         })
@@ -257,7 +268,7 @@ impl Ledger {
         self.lookup().members(group, WallTime(i64::MIN)).map(|id| &self.incidents[id])
     }
 
-    /// Returns the number of active runs, not counting drills, reprotects and scheduled runs.
+    /// Returns the number of active runs, not counting drills, reprotects, resizes and scheduled runs.
     pub(crate) fn moving_services(&self) -> usize {
         self.active_by_service.len() - self.lookup().not_moving.len()
     }
@@ -293,31 +304,46 @@ impl Ledger {
         RunId::new(self.index.numbers.next(&format!("RUN-{}-", at.date())))
     }
 
-    fn apply_entry(&mut self, at: WallTime, entry: &Entry) -> Result<(), RecordError> {
+    fn apply_entry(&mut self, at: WallTime, entry: &JournalEntry) -> Result<(), RecordError> {
         let seq = self.seq + 1;
         match entry {
-            Entry::DaemonStarted { version } => {
+            JournalEntry::DaemonStarted { version } => {
                 self.index.record_daemon_start(seq, version);
                 Ok(())
             }
-            Entry::Command { by, .. } => self.apply_command(at, by, entry),
-            Entry::LeaderChanged { member, term, epoch, more: extra_epochs } => {
+            JournalEntry::Command { .. }
+            | JournalEntry::RolesChanged { .. }
+            | JournalEntry::ResizesChanged { .. }
+            | JournalEntry::IncidentRetargeted { .. }
+            | JournalEntry::StrandedWritesChecked { .. }
+            | JournalEntry::TargetReset { .. }
+            | JournalEntry::EpochsSkipped { .. }
+            | JournalEntry::MaintenanceStarted { .. }
+            | JournalEntry::MaintenanceEnded { .. }
+            | JournalEntry::EventChanged { .. }
+            | JournalEntry::TokenCreated { .. }
+            | JournalEntry::TokenRevoked { .. }
+            | JournalEntry::SignedOut { .. } => {
+                self.apply_change(at, entry);
+                Ok(())
+            }
+            JournalEntry::LeaderChanged { member, term, epoch, more: extra_epochs } => {
                 self.change_leader(member, *term, *epoch, *extra_epochs)
             }
-            Entry::ModeSet { mode, by, bound } => {
+            JournalEntry::ModeSet { mode, by, bound } => {
                 self.mode_is_bound = *bound;
                 self.mode = mode.map(|mode| (mode, by.clone()));
                 Ok(())
             }
-            Entry::Paused { by } => {
+            JournalEntry::Paused { by, .. } => {
                 self.paused = Some(by.clone());
                 Ok(())
             }
-            Entry::Resumed { .. } => {
+            JournalEntry::Resumed { .. } => {
                 self.paused = None;
                 Ok(())
             }
-            Entry::IncidentOpened { incident, scenario, .. } => {
+            JournalEntry::IncidentOpened { incident, scenario, .. } => {
                 if self.open_incident(scenario).is_some() {
                     return Err(RecordError::ScenarioHasIncident(scenario.clone()));
                 }
@@ -333,20 +359,21 @@ impl Ledger {
                 self.open_by_scenario.insert(scenario.clone(), incident.clone());
                 Ok(())
             }
-            Entry::IncidentAcknowledged { incident, .. }
-            | Entry::Decided { incident, .. }
-            | Entry::ExtentSeen { incident, .. }
-            | Entry::ApprovalAsked { incident, .. }
-            | Entry::ApprovalAnswered { incident, .. }
-            | Entry::ReplicationSeen { incident, .. }
-            | Entry::Escalated { incident, .. }
-            | Entry::Unanswered { incident, .. }
-            | Entry::StatusUpdated { incident, .. }
-            | Entry::DutiesTaken { incident, .. }
-            | Entry::DutyReminded { incident, .. }
-            | Entry::DutyDone { incident, .. }
-            | Entry::IncidentGraded { incident, .. }
-            | Entry::IncidentClosed { incident, .. } => {
+            JournalEntry::IncidentAcknowledged { incident, .. }
+            | JournalEntry::Decided { incident, .. }
+            | JournalEntry::ExtentSeen { incident, .. }
+            | JournalEntry::ApprovalAsked { incident, .. }
+            | JournalEntry::ApprovalAnswered { incident, .. }
+            | JournalEntry::ReplicationSeen { incident, .. }
+            | JournalEntry::Escalated { incident, .. }
+            | JournalEntry::Unanswered { incident, .. }
+            | JournalEntry::StatusUpdated { incident, .. }
+            | JournalEntry::CustomersNotified { incident, .. }
+            | JournalEntry::DutiesTaken { incident, .. }
+            | JournalEntry::DutyReminded { incident, .. }
+            | JournalEntry::DutyDone { incident, .. }
+            | JournalEntry::IncidentGraded { incident, .. }
+            | JournalEntry::IncidentClosed { incident, .. } => {
                 let target =
                     self.incidents.get_mut(incident).ok_or_else(|| RecordError::NoSuchIncident(incident.clone()))?;
                 let before = index::grade_key(target);
@@ -361,27 +388,27 @@ impl Ledger {
                 self.end_covered_downtime(entry);
                 Ok(())
             }
-            Entry::RunStarted { .. } => self.start_run(at, entry),
-            Entry::RunAborting { run, .. }
-            | Entry::StepIntent { run, .. }
-            | Entry::StepApplied { run, .. }
-            | Entry::StepParked { run, .. }
-            | Entry::StepUnparked { run, .. }
-            | Entry::StepEnded { run, .. }
-            | Entry::CompensationIntent { run, .. }
-            | Entry::CompensationEnded { run, .. }
-            | Entry::LossMeasured { run, .. }
-            | Entry::DrillJudged { run, .. }
-            | Entry::RunSetAside { run, .. }
-            | Entry::RunPaused { run, .. }
-            | Entry::RunResumed { run, .. }
-            | Entry::RunEnded { run, .. } => self.apply_to_run(at, run, entry),
-            Entry::RunTakenUp { run, epoch } => self.resume_drill(run, *epoch),
-            Entry::DrillMissed { plan, target, due, why: reason } => {
+            JournalEntry::RunStarted { .. } => self.start_run(at, entry),
+            JournalEntry::RunAborting { run, .. }
+            | JournalEntry::StepIntent { run, .. }
+            | JournalEntry::StepApplied { run, .. }
+            | JournalEntry::StepParked { run, .. }
+            | JournalEntry::StepUnparked { run, .. }
+            | JournalEntry::StepEnded { run, .. }
+            | JournalEntry::CompensationIntent { run, .. }
+            | JournalEntry::CompensationEnded { run, .. }
+            | JournalEntry::LossMeasured { run, .. }
+            | JournalEntry::DrillJudged { run, .. }
+            | JournalEntry::RunSetAside { run, .. }
+            | JournalEntry::RunPaused { run, .. }
+            | JournalEntry::RunResumed { run, .. }
+            | JournalEntry::RunEnded { run, .. } => self.apply_to_run(at, run, entry),
+            JournalEntry::RunTakenUp { run, epoch } => self.resume_drill(run, *epoch),
+            JournalEntry::DrillMissed { plan, target, due, why: reason } => {
                 self.missed_drills.insert((plan.clone(), target.clone()), (*due, reason.clone()));
                 Ok(())
             }
-            Entry::BudgetChanged { scenario, fits, .. } => {
+            JournalEntry::BudgetChanged { scenario, fits, .. } => {
                 if *fits {
                     self.out_of_reach.remove(scenario);
                 } else {
@@ -407,7 +434,7 @@ impl Ledger {
     /// Returns the run that moved the service away from the incident's subject, if it has not been failed back. That is
     /// a run of the same scenario, or one that routed traffic out of the same region.
     fn unreverted_failover(&self, incident: &Incident) -> Option<RunId> {
-        let is_failover = |run: &RunId| !matches!(self.runs[run].trigger, Trigger::Failback { .. });
+        let is_failover = |run: &RunId| !matches!(self.runs[run].purpose, Purpose::Failback { .. });
         if let Some(newest) = self.index.last_move(&incident.scenario) {
             return is_failover(newest).then(|| newest.clone());
         }
@@ -479,8 +506,8 @@ impl Ledger {
 
     /// Enforces S1: at most one run per service at a time. A drill runs alone and is preempted before another run
     /// starts.
-    fn start_run(&mut self, at: WallTime, entry: &Entry) -> Result<(), RecordError> {
-        let Entry::RunStarted { run, incident, epoch, .. } = entry else { return Err(RecordError::NotAStart) };
+    fn start_run(&mut self, at: WallTime, entry: &JournalEntry) -> Result<(), RecordError> {
+        let JournalEntry::RunStarted { run, incident, epoch, .. } = entry else { return Err(RecordError::NotAStart) };
         let mut ledger = RunLedger::start(at, entry)?;
         let conflicting = match ledger.is_drill() {
             true => self.active_runs().next(),
@@ -508,7 +535,7 @@ impl Ledger {
             self.active_by_service.insert(ledger.service.clone(), run.clone());
         }
         if let Some(lookup) = self.lookup.0.get_mut()
-            && (ledger.is_reprotect() || ledger.trigger.is_scheduled())
+            && (ledger.purpose.is_upkeep() || ledger.is_scheduled())
         {
             lookup.not_moving.insert(ledger.service.clone());
         }
@@ -519,7 +546,7 @@ impl Ledger {
         Ok(())
     }
 
-    fn apply_to_run(&mut self, at: WallTime, id: &RunId, entry: &Entry) -> Result<(), RecordError> {
+    fn apply_to_run(&mut self, at: WallTime, id: &RunId, entry: &JournalEntry) -> Result<(), RecordError> {
         let reverted = self.also_reverted(id, entry);
         let was_recovered = self.runs.get(id).is_some_and(RunLedger::is_recovered);
         self.update_run(at, id, entry)?;
@@ -530,7 +557,7 @@ impl Ledger {
         Ok(())
     }
 
-    fn update_run(&mut self, at: WallTime, id: &RunId, entry: &Entry) -> Result<(), RecordError> {
+    fn update_run(&mut self, at: WallTime, id: &RunId, entry: &JournalEntry) -> Result<(), RecordError> {
         let run = self.runs.get_mut(id).ok_or_else(|| RecordError::NoSuchRun(id.clone()))?;
         run.apply(at, entry)?;
         self.targets.apply(run, entry);
@@ -555,7 +582,7 @@ impl Ledger {
             }
         }
         self.index.outcomes.record(run);
-        if let Entry::StepEnded { step, end: StepEnd::Done { already: false, .. }, took, .. } = entry
+        if let JournalEntry::StepEnded { step, end: StepEnd::Done { already: false, .. }, took, .. } = entry
             && let Some(definition) = run.plan.step(step)
         {
             let key = (run.plan.name.clone(), step.clone(), definition.work.kind());

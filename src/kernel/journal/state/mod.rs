@@ -1,5 +1,6 @@
 //! The state that journal records replay to: the ledger, its incidents and runs, and their indexes.
 
+mod abort;
 pub mod compacted;
 pub(crate) mod drill;
 pub(crate) mod error;

@@ -1,46 +1,37 @@
 //! Derives where a service runs from the runs in the ledger.
 
 use crate::journal::lookup::Group;
-use crate::journal::roles::DAEMON_ACTOR;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{
-    Applied, Decision, EffectKind, Entry, HoldReason, IncidentId, Objectives, Plan, PlanName, ProbeName, RunId,
-    RunKind, RunResult, ScenarioName, ServiceName, Sizing, StepEnd, Trigger, WallTime, Work,
+    Applied, EffectKind, Hold, IncidentId, JournalEntry, Objectives, Plan, PolicyDecision, ProbeName, Purpose,
+    Requester, RunId, RunKind, RunResult, ScenarioName, ServiceName, Sizing, StepEnd, WallTime, Work,
 };
 use crate::plan::moves::{effect, includes_moves, is_move, moves};
 
-/// The start of the abort's cause in a superseded run, and the end of the plan's name in a reinstatement. Both are stored
-/// in fields that every release reads.
-const SUPERSEDED: &str = "superseded, because ";
-const REINSTATEMENT: &str = "@reinstate";
-
 impl RunLedger {
-    /// Returns the cause to record for the abort of a run that the facts have overtaken.
-    pub(crate) fn superseded_because(reason: &str) -> String {
-        format!("{SUPERSEDED}{reason}")
-    }
-
-    /// True for such a run. It leaves the outage to the next move.
-    pub(crate) fn is_superseded(&self) -> bool {
-        self.aborting.as_ref().is_some_and(|(by, _)| by.starts_with(SUPERSEDED))
-    }
-
-    /// Returns the name of the reinstatement that is derived from a failover plan.
-    pub(crate) fn reinstatement_name(failover: &PlanName) -> PlanName {
-        PlanName::new(format!("{failover}{REINSTATEMENT}"))
-    }
-
     /// True for a run that makes the active region of its service the primary again.
     pub(crate) fn is_reinstatement(&self) -> bool {
-        self.plan.name.as_str().ends_with(REINSTATEMENT)
+        matches!(self.purpose, Purpose::Reinstate { .. } | Purpose::LiftFence)
+    }
+
+    pub(crate) fn is_lifting_fence(&self) -> bool {
+        matches!(self.purpose, Purpose::LiftFence)
+    }
+
+    pub(crate) fn is_scheduled(&self) -> bool {
+        matches!(self.purpose, Purpose::Scheduled)
+    }
+
+    pub(crate) fn is_resize(&self) -> bool {
+        matches!(self.purpose, Purpose::Resize)
     }
 
     pub(crate) fn is_failback(&self) -> bool {
-        matches!(self.trigger, Trigger::Failback { .. })
+        matches!(self.purpose, Purpose::Failback { .. })
     }
 
     pub(crate) fn is_switchover(&self) -> bool {
@@ -49,12 +40,12 @@ impl RunLedger {
 
     /// True for a switchover that an operator or a schedule has started.
     pub(crate) fn is_planned_switchover(&self) -> bool {
-        matches!(self.trigger, Trigger::Switchover { .. })
+        matches!(self.purpose, Purpose::Switchover { .. })
     }
 
     /// True for a switchover in the place of a failover, because only the application has failed.
     pub(crate) fn is_outage_switchover(&self) -> bool {
-        self.kind == RunKind::Graceful && !self.trigger.is_manual()
+        self.kind == RunKind::Graceful && !self.purpose.is_manual()
     }
 
     /// True for such a switchover that could not finish. It leaves the outage to the failover.
@@ -66,32 +57,31 @@ impl RunLedger {
     /// runs that a precheck ended before any change, and runs that gave way to another move do not count. A run that an
     /// operator aborted counts, so that it does not restart automatically.
     pub fn counts(&self) -> bool {
-        let ended_by_precheck = self.aborting.as_ref().is_some_and(|(_, compensate)| !*compensate);
-        let fences = matches!(self.trigger, Trigger::TwoPrimaries { .. } | Trigger::Reprotect { .. });
+        let fences = matches!(self.purpose, Purpose::TwoPrimaries { .. }) || self.purpose.is_upkeep();
         let gave_way = self.is_given_up_switchover() || self.is_superseded();
         !self.is_drill()
             && !fences
             && !self.is_reinstatement()
-            && (self.has_changes() || !ended_by_precheck)
+            && (self.has_changes() || !self.is_abandoned())
             && !gave_way
     }
 
     pub(crate) fn is_reprotect(&self) -> bool {
-        matches!(self.trigger, Trigger::Reprotect { .. })
+        matches!(self.purpose, Purpose::Reprotect { .. })
     }
 
     pub(crate) fn is_reprotect_by_operator(&self) -> bool {
-        matches!(&self.trigger, Trigger::Reprotect { by } if by != DAEMON_ACTOR)
+        matches!(self.purpose, Purpose::Reprotect { by: Requester::Operator { .. } })
     }
 
     /// Returns the change that the run makes, if it is a resize.
     pub(crate) fn resize(&self) -> Option<Sizing> {
-        if self.trigger.is_resize() { self.plan.steps.first()?.terms.sizing() } else { None }
+        if self.is_resize() { self.plan.steps.first()?.terms.sizing() } else { None }
     }
 
     /// True if the run leaves this step to a resize.
     pub(crate) fn defers(&self, index: StepIndex) -> bool {
-        !self.trigger.is_resize() && self.plan.steps[index].terms.sizing().is_some_and(|step| step.change.is_deferred())
+        !self.is_resize() && self.plan.steps[index].terms.sizing().is_some_and(|step| step.change.is_deferred())
     }
 
     /// Returns the steps with which the run itself makes a change of size.
@@ -186,14 +176,17 @@ impl RunLedger {
 
     /// True if the run responds to an outage.
     pub(crate) fn has_outage(&self) -> bool {
-        match self.trigger {
-            Trigger::Automatic | Trigger::Approved { .. } | Trigger::NoAnswer => true,
-            Trigger::Manual { .. } => self.incident.is_some() || self.outage_start < self.started,
-            Trigger::Failback { .. }
-            | Trigger::TwoPrimaries { .. }
-            | Trigger::Drill { .. }
-            | Trigger::Switchover { .. }
-            | Trigger::Reprotect { .. } => false,
+        match self.purpose {
+            Purpose::Automatic | Purpose::Approved { .. } | Purpose::NoAnswer => true,
+            Purpose::Manual { .. } | Purpose::Reinstate { .. } | Purpose::LiftFence | Purpose::Scheduled => {
+                self.incident.is_some() || self.outage_start < self.started
+            }
+            Purpose::Failback { .. }
+            | Purpose::TwoPrimaries { .. }
+            | Purpose::Drill { .. }
+            | Purpose::Switchover { .. }
+            | Purpose::Reprotect { .. }
+            | Purpose::Resize => false,
         }
     }
 
@@ -237,8 +230,8 @@ impl Ledger {
     }
 
     /// Returns the other scenarios whose failovers this failback also reverts.
-    pub(crate) fn also_reverted(&self, run: &RunId, entry: &Entry) -> Vec<ScenarioName> {
-        let is_success = matches!(entry, Entry::RunEnded { result: RunResult::Done, .. });
+    pub(crate) fn also_reverted(&self, run: &RunId, entry: &JournalEntry) -> Vec<ScenarioName> {
+        let is_success = matches!(entry, JournalEntry::RunEnded { result: RunResult::Done, .. });
         let failback = self.runs.get(run).filter(|run| is_success && run.is_failback());
         let Some(failover) = failback.and_then(|run| self.last_failover(&run.scenario)) else { return Vec::new() };
         let others =
@@ -268,8 +261,10 @@ impl Ledger {
     }
 
     /// Ends the downtime of an incident that is covered by a recovered scenario.
-    pub(crate) fn end_covered_downtime(&mut self, entry: &Entry) {
-        let Entry::Decided { incident, decision: Decision::Hold(HoldReason::ExplainedBy { scenario, .. }), .. } = entry
+    pub(crate) fn end_covered_downtime(&mut self, entry: &JournalEntry) {
+        let JournalEntry::Decided {
+            incident, decision: PolicyDecision::Hold(Hold::ExplainedBy { scenario, .. }), ..
+        } = entry
         else {
             return;
         };

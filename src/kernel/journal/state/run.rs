@@ -5,18 +5,19 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::journal::legacy::trigger::Trigger;
 use crate::journal::state::compacted::Keyed;
 use crate::journal::state::error::RecordError;
 use crate::model::indexes::StepIndex;
-use crate::model::text::without_output;
 use crate::model::{
-    ActionSpec, Applied, Divergence, DrillPart, DrillTerms, DrillVerdict, EffectKind, Entry, Epoch, GuardStop,
-    HumanDuration, IncidentId, Outputs, Phase, Plan, PlanHash, ReplicationEvidence, RunId, RunKind, RunResult,
-    ScenarioName, ServiceName, StepEnd, StepName, StopReason, Trigger, VoteEvidence, WallTime, Writes,
+    Abort, ActionSpec, Applied, Divergence, DrillPart, DrillTerms, DrillVerdict, EffectKind, Epoch, GuardStop,
+    HumanDuration, IncidentId, JournalEntry, Outputs, Phase, Plan, PlanHash, Purpose, ReplicationEvidence, RunId,
+    RunKind, RunResult, ScenarioName, ServiceName, StepEnd, StepName, StopReason, VoteEvidence, WallTime, Writes,
 };
 
 /// The durable state of a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct RunLedger {
     /// Its id.
     pub id: RunId,
@@ -31,7 +32,11 @@ pub struct RunLedger {
     pub service: ServiceName,
     /// Its epoch.
     pub epoch: Epoch,
-    /// The trigger that started it.
+    /// What it is for, and who asked for it.
+    #[serde(default)]
+    pub purpose: Purpose,
+    /// The released view of `purpose`.
+    #[deprecated = "use `purpose`"]
     pub trigger: Trigger,
     /// The votes at its start.
     pub votes: Vec<VoteEvidence>,
@@ -62,7 +67,11 @@ pub struct RunLedger {
     pub steps: Vec<StepLedger>,
     /// The indexes of the steps with a recorded intent, in that order. Compensation goes in reverse.
     pub intended: Vec<usize>,
-    /// The actor or cause of the abort, and whether completed steps are compensated.
+    /// Its abort, once that has begun.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub abort: Option<Abort>,
+    /// The released view of `abort`.
+    #[deprecated = "use `abort`"]
     pub aborting: Option<(String, bool)>,
     /// The result and the end time.
     pub ended: Option<(RunResult, WallTime)>,
@@ -87,6 +96,12 @@ pub struct RunLedger {
     /// The stopped steps that timed out, each with the phase to repeat.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) rechecks: Vec<(StepIndex, Phase)>,
+    /// The stopped steps whose target refused them, each with the newer epoch that the target holds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) newer_epochs: Vec<(StepIndex, Epoch)>,
+    /// False only while the snapshot of an earlier release is being read.
+    #[serde(default)]
+    pub(crate) has_working_fields: bool,
     /// True once a guard has found writes that only the old primary has.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) was_stranded: bool,
@@ -163,14 +178,15 @@ impl Keyed for RunLedger {
 
 impl RunLedger {
     /// Creates a run from its start record.
-    pub(crate) fn start(at: WallTime, entry: &Entry) -> Result<Self, RecordError> {
-        let Entry::RunStarted {
+    #[allow(deprecated, reason = "it fills the released views")]
+    pub(crate) fn start(at: WallTime, entry: &JournalEntry) -> Result<Self, RecordError> {
+        let JournalEntry::RunStarted {
             run,
             incident,
             scenario,
             service,
             epoch,
-            trigger,
+            purpose,
             votes,
             outage_start,
             rto,
@@ -202,7 +218,8 @@ impl RunLedger {
             scenario: scenario.clone(),
             service: service.clone(),
             epoch: *epoch,
-            trigger: trigger.clone(),
+            purpose: purpose.clone(),
+            trigger: purpose.clone().into(),
             votes: votes.clone(),
             outage_start: *outage_start,
             rto: *rto,
@@ -216,6 +233,7 @@ impl RunLedger {
             kind: *run_kind,
             started: at,
             intended: Vec::new(),
+            abort: None,
             aborting: None,
             ended: None,
             paused: None,
@@ -225,9 +243,17 @@ impl RunLedger {
             has_moved_roles: false,
             stops: Vec::new(),
             rechecks: Vec::new(),
+            newer_epochs: Vec::new(),
+            has_working_fields: true,
             was_stranded: false,
             accepted: Vec::new(),
         })
+    }
+
+    #[allow(deprecated, reason = "it fills the released view")]
+    pub(crate) fn set_abort(&mut self, abort: Abort) {
+        self.aborting = Some((abort.cause.to_string(), abort.compensate));
+        self.abort = Some(abort);
     }
 
     /// Returns the index of a step in the plan.
@@ -270,16 +296,9 @@ impl RunLedger {
 
     /// Returns the drill's terms, if the run is a drill.
     pub fn drill(&self) -> Option<&DrillTerms> {
-        match &self.trigger {
-            Trigger::Drill { terms, .. } => Some(terms),
-            Trigger::Automatic
-            | Trigger::Approved { .. }
-            | Trigger::NoAnswer
-            | Trigger::Manual { .. }
-            | Trigger::Failback { .. }
-            | Trigger::Switchover { .. }
-            | Trigger::Reprotect { .. }
-            | Trigger::TwoPrimaries { .. } => None,
+        match &self.purpose {
+            Purpose::Drill { terms, .. } => Some(terms),
+            _ => None,
         }
     }
 
@@ -295,7 +314,7 @@ impl RunLedger {
 
     /// True if no new call may start for this step. The outcomes of in-flight calls are still recorded.
     pub(crate) fn is_stopped(&self, index: StepIndex) -> bool {
-        self.aborting.is_some() || (self.judged.is_some() && !self.is_cleanup(index))
+        self.abort.is_some() || (self.judged.is_some() && !self.is_cleanup(index))
     }
 
     /// True if the run no longer waits for the work that this attempt of a step has started.
@@ -304,18 +323,6 @@ impl RunLedger {
             let step = &self.steps[index];
             self.ended.is_some() || self.is_stopped(index) || step.is_finished() || step.attempts > attempt
         })
-    }
-
-    /// Returns the actor that is recorded for an abort caused by a failed step.
-    pub(crate) fn failure_actor(&self, index: StepIndex, reason: &str) -> String {
-        format!("step {} failed: {}", self.plan.steps[index].name, without_output(reason))
-    }
-
-    /// True if a failed step, not an operator, caused the abort.
-    pub(crate) fn is_aborted_by_failure(&self) -> bool {
-        let is_failure_actor =
-            |by: &str| self.step_indexes().any(|index| by.starts_with(&self.failure_actor(index, "")));
-        self.aborting.as_ref().is_some_and(|(by, _)| is_failure_actor(by))
     }
 
     /// True if the point of no return has a recorded intent or was found already done (for example after a manual
@@ -398,47 +405,45 @@ impl RunLedger {
     /// Returns the time at which the run restored the service, unless it was aborted. Post-recovery steps do not affect
     /// it.
     pub fn service_restored_at(&self) -> Option<WallTime> {
-        let is_aborted = self.aborting.is_some() || matches!(self.ended, Some((RunResult::Aborted, _)));
+        let is_aborted = self.abort.is_some() || matches!(self.ended, Some((RunResult::Aborted, _)));
         if is_aborted { None } else { self.recovered_at() }
     }
 
     /// Applies a record of this run.
-    pub(crate) fn apply(&mut self, at: WallTime, entry: &Entry) -> Result<(), RecordError> {
+    pub(crate) fn apply(&mut self, at: WallTime, entry: &JournalEntry) -> Result<(), RecordError> {
         let is_task = |step: &StepName| self.step_index(step).is_some_and(|index| self.is_follow_up_task(index));
         match (&self.ended, entry) {
             (None, _) => {}
-            (Some((RunResult::Done, _)), Entry::StepEnded { step, .. }) if is_task(step) => {}
-            (Some((RunResult::Done, _)), Entry::LossMeasured { .. }) => {}
+            (Some((RunResult::Done, _)), JournalEntry::StepEnded { step, .. }) if is_task(step) => {}
+            (Some((RunResult::Done, _)), JournalEntry::LossMeasured { .. }) => {}
             (Some(_), _) => return Err(RecordError::RunEnded(self.id.clone())),
         }
         if let Some(by) = &self.set_aside {
             return Err(RecordError::Preempted { run: self.id.clone(), by: by.clone() });
         }
         match entry {
-            Entry::DrillJudged { .. } | Entry::RunSetAside { .. } => self.apply_to_drill(at, entry),
-            Entry::RunPaused { by, .. } => {
+            JournalEntry::DrillJudged { .. } | JournalEntry::RunSetAside { .. } => self.apply_to_drill(at, entry),
+            JournalEntry::RunPaused { by, .. } => {
                 self.paused = Some(by.clone());
                 Ok(())
             }
-            Entry::RunResumed { .. } => {
+            JournalEntry::RunResumed { .. } => {
                 self.paused = None;
                 Ok(())
             }
-            Entry::RunAborting { by, compensate, .. } => {
-                if self.aborting.is_some() {
+            JournalEntry::RunAborting { cause, compensate, .. } => {
+                if self.abort.is_some() {
                     return Err(RecordError::AlreadyAborting);
                 }
-                // A drill passes the point of no return only on a substitute. A run that a guard stopped can be
-                // abandoned without compensation.
-                let is_abandoned = !self.stops.is_empty() && !*compensate;
-                if self.past_no_return() && !self.is_drill() && !is_abandoned {
+                let is_allowed = if *compensate { self.can_be_undone() } else { self.can_be_abandoned() };
+                if !is_allowed {
                     return Err(RecordError::PastNoReturn);
                 }
-                self.aborting = Some((by.clone(), *compensate));
+                self.set_abort(Abort { cause: cause.clone(), compensate: *compensate });
                 Ok(())
             }
-            Entry::RunEnded { result, .. } => {
-                match (result, &self.aborting) {
+            JournalEntry::RunEnded { result, .. } => {
+                match (result, &self.abort) {
                     _ if self.is_drill() && self.drill_result() == Some(*result) => {}
                     (RunResult::Done, None) if self.is_complete() => {}
                     (RunResult::Aborted, Some(_)) => {}
@@ -447,7 +452,7 @@ impl RunLedger {
                 self.ended = Some((*result, at));
                 Ok(())
             }
-            Entry::LossMeasured { divergence, .. } => {
+            JournalEntry::LossMeasured { divergence, .. } => {
                 if self.ended.is_none() {
                     return Err(RecordError::RunNotEnded);
                 }
@@ -456,15 +461,15 @@ impl RunLedger {
                 self.measured.push(divergence.clone());
                 Ok(())
             }
-            Entry::StepIntent { step, attempt, epoch, promotes, before, .. } => {
+            JournalEntry::StepIntent { step, attempt, epoch, promotes, before, .. } => {
                 self.apply_intent(at, step, *attempt, *epoch, promotes.as_ref(), before)
             }
-            Entry::StepApplied { step, .. }
-            | Entry::StepParked { step, .. }
-            | Entry::StepUnparked { step, .. }
-            | Entry::StepEnded { step, .. }
-            | Entry::CompensationIntent { step, .. }
-            | Entry::CompensationEnded { step, .. } => self.apply_to_step(at, step, entry),
+            JournalEntry::StepApplied { step, .. }
+            | JournalEntry::StepParked { step, .. }
+            | JournalEntry::StepUnparked { step, .. }
+            | JournalEntry::StepEnded { step, .. }
+            | JournalEntry::CompensationIntent { step, .. }
+            | JournalEntry::CompensationEnded { step, .. } => self.apply_to_step(at, step, entry),
             _ => Err(RecordError::NotARunRecord),
         }
     }
@@ -479,7 +484,7 @@ impl RunLedger {
         before: &Value,
     ) -> Result<(), RecordError> {
         let index = self.step_index(name).ok_or_else(|| RecordError::NoSuchStep(name.clone()))?;
-        if self.aborting.is_some() {
+        if self.abort.is_some() {
             return Err(RecordError::Aborting);
         }
         if epoch != self.epoch {
@@ -520,30 +525,30 @@ impl RunLedger {
         Ok(())
     }
 
-    fn apply_to_step(&mut self, at: WallTime, name: &StepName, entry: &Entry) -> Result<(), RecordError> {
+    fn apply_to_step(&mut self, at: WallTime, name: &StepName, entry: &JournalEntry) -> Result<(), RecordError> {
         let index = self.step_index(name).ok_or_else(|| RecordError::NoSuchStep(name.clone()))?;
-        let undoing = self.aborting.as_ref().is_some_and(|(_, compensate)| *compensate);
-        let aborting = self.aborting.is_some();
+        let undoing = self.is_undoing();
+        let aborting = self.abort.is_some();
         let is_drill = self.is_drill();
         let step = &mut self.steps[index];
         let next = match (&step.state, entry) {
-            (StepState::Intended, Entry::StepApplied { attempt, outcome, .. }) if *attempt == step.attempts => {
+            (StepState::Intended, JournalEntry::StepApplied { attempt, outcome, .. }) if *attempt == step.attempts => {
                 StepState::Applied(outcome.clone())
             }
-            (StepState::Pending | StepState::Applied(_), Entry::StepParked { reason, .. }) if !aborting => {
+            (StepState::Pending | StepState::Applied(_), JournalEntry::StepParked { reason, .. }) if !aborting => {
                 StepState::Parked { reason: reason.clone() }
             }
             (
                 StepState::Undone(Applied::Refused { .. } | Applied::Unknown { .. }),
-                Entry::StepParked { reason, .. },
+                JournalEntry::StepParked { reason, .. },
             ) if is_drill => StepState::Parked { reason: reason.clone() },
-            (StepState::Parked { .. }, Entry::StepUnparked { .. }) => {
+            (StepState::Parked { .. }, JournalEntry::StepUnparked { .. }) => {
                 step.forgiven = step.attempts;
                 StepState::Pending
             }
             (
                 StepState::Pending | StepState::Applied(_) | StepState::Parked { .. },
-                Entry::StepEnded { end, took, .. },
+                JournalEntry::StepEnded { end, took, .. },
             ) => {
                 step.took = Some(*took);
                 StepState::Ended(end.clone())
@@ -554,24 +559,28 @@ impl RunLedger {
                 | StepState::Applied(_)
                 | StepState::Parked { .. }
                 | StepState::Undone(_),
-                Entry::CompensationIntent { epoch, .. },
+                JournalEntry::CompensationIntent { epoch, .. },
             ) if undoing && *epoch == self.epoch && step.attempts > 0 => StepState::Undoing,
-            (StepState::Undoing, Entry::CompensationEnded { outcome, .. }) => StepState::Undone(outcome.clone()),
+            (StepState::Undoing, JournalEntry::CompensationEnded { outcome, .. }) => StepState::Undone(outcome.clone()),
             (state, _) => {
                 return Err(RecordError::UnexpectedStepRecord { step: name.clone(), state: format!("{state:?}") });
             }
         };
         step.state = next;
         step.changed = Some(at);
-        if let Entry::StepUnparked { accepted: true, .. } = entry {
+        if let JournalEntry::StepUnparked { accepted: true, .. } = entry {
             self.accepted.extend(self.guard_stop(index));
         }
         self.stops.retain(|(step, _)| *step != index);
         self.rechecks.retain(|(step, _)| *step != index);
-        if let Entry::StepParked { recheck: Some(phase), .. } = entry {
+        self.newer_epochs.retain(|(step, _)| *step != index);
+        if let JournalEntry::StepParked { newer_epoch: Some(epoch), .. } = entry {
+            self.newer_epochs.push((index, *epoch));
+        }
+        if let JournalEntry::StepParked { recheck: Some(phase), .. } = entry {
             self.rechecks.push((index, *phase));
         }
-        if let Entry::StepParked { guard: Some(stop), .. } = entry {
+        if let JournalEntry::StepParked { guard: Some(stop), .. } = entry {
             self.stops.push((index, *stop));
             self.was_stranded |= stop.reason == StopReason::StrandedWrites;
         }

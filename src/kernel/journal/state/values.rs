@@ -110,7 +110,7 @@ impl RunLedger {
         Ok(json!({
             "run": {
                 "id": self.id, "plan": self.plan.name, "scenario": self.scenario, "service": self.service,
-                "epoch": self.epoch, "kind": self.kind.to_string(), "trigger": self.trigger.to_string(),
+                "epoch": self.epoch, "kind": self.kind.to_string(), "trigger": self.purpose.to_string(),
                 "outage_start": self.outage_start.to_string(), "started": self.started.to_string(), "rto": self.rto,
             },
             "param": parameters,

@@ -6,6 +6,7 @@ pub mod parameter;
 pub mod plan;
 pub mod readiness;
 pub mod reference;
+pub(crate) mod result;
 pub mod schedule;
 pub mod sizing;
 pub mod step;

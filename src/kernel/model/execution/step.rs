@@ -162,22 +162,15 @@ pub enum Verified {
 }
 
 impl Verified {
-    const STALLED: &str = "stalled: ";
-
     /// Creates a successful verification without outputs.
     pub fn yes(evidence: impl Into<String>) -> Self {
         Self::Yes { evidence: evidence.into(), outputs: Outputs::new() }
     }
 
-    /// Creates the result of a change that the provider keeps trying without progress. The step goes on waiting, unless
-    /// its run can do without the rest. The provider's reason comes first, so that a shortened line still shows it.
+    /// Creates the result of a change that the provider keeps trying without progress. The provider's reason comes
+    /// first, so that a shortened line still shows it.
     pub fn stalled(reason: &str, evidence: &str) -> Self {
-        Self::NotYet { evidence: format!("{}{} ({evidence})", Self::STALLED, reason.trim_end_matches('.')) }
-    }
-
-    /// True for the evidence of [`Self::stalled`].
-    pub(crate) fn is_stalled(evidence: &str) -> bool {
-        evidence.starts_with(Self::STALLED)
+        Self::NotYet { evidence: format!("stalled: {} ({evidence})", reason.trim_end_matches('.')) }
     }
 }
 
@@ -201,4 +194,15 @@ pub enum CallOutcome {
         /// The reason for the denial.
         reason: String,
     },
+}
+
+/// What a call has found in the way of its step. It comes with the outcome, whose text is only for people.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Blocker {
+    /// The target holds this epoch, which is newer than the call's.
+    NewerEpoch(Epoch),
+    /// The provider keeps trying without progress. The step goes on waiting, unless its run can do without the rest.
+    Stalled,
 }

@@ -1,14 +1,14 @@
-//! The named reasons for not acting.
+//! A hold and a decision as the API shows them: the released views of [`Hold`] and [`PolicyDecision`].
 
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::model::detection::extent::{Preference, format_names};
+use crate::model::detection::extent::Preference;
 use crate::model::ids::{IncidentId, ProbeName, RunId, ScenarioName, ServiceName};
+use crate::model::response::hold::{Hold, PolicyDecision};
 use crate::model::time::{HumanDuration, WallTime};
-use crate::model::time_format::{format_allowance, format_dated, format_span};
 
 /// The reason that the daemon does not act. Each has a stable name ([`HoldReason::name`]) for metrics.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -193,200 +193,106 @@ impl HoldReason {
     /// Returns the word for the decision: `waiting` if the reason ends by itself, `blocked` if something has to change,
     /// `running` during a run, and `no action` if there is nothing to do.
     pub fn label(&self) -> &'static str {
-        match self {
-            Self::RunActive { .. } => "running",
-            Self::Quiet { .. } | Self::AlreadyRun { .. } | Self::NoPlan | Self::ExplainedBy { .. } => "no action",
-            Self::Confirming { .. }
-            | Self::Flapping { .. }
-            | Self::StartupGrace { .. }
-            | Self::CoolDown { .. }
-            | Self::LooksInVain { .. }
-            | Self::FailoverLimit { .. }
-            | Self::LowerLayersFirst { .. }
-            | Self::Correlating { .. }
-            | Self::Tilt { .. }
-            | Self::TooManyAtOnce { .. }
-            | Self::AfterService { .. } => "waiting",
-            _ => "blocked",
-        }
+        Hold::from(self.clone()).label()
     }
 
     /// Returns the stable machine-readable name, also used in metrics.
     pub fn name(&self) -> &'static str {
-        match self {
-            Self::ReplicaStreams { .. } => "replica_streams",
-            Self::Flapping { .. } => "flapping",
-            Self::NoQuorum { .. } => "no_quorum",
-            Self::Confirming { .. } => "confirming",
-            Self::Inconclusive { .. } => "inconclusive",
-            Self::Quiet { .. } => "quiet",
-            Self::Vetoed { .. } => "vetoed",
-            Self::StandbyUnhealthy { .. } => "standby_unhealthy",
-            Self::LagUnknown { .. } => "lag_unknown",
-            Self::OtherCluster { .. } => "other_cluster",
-            Self::LagAboveRpo { .. } => "lag_above_rpo",
-            Self::StartupGrace { .. } => "startup_grace",
-            Self::Paused { .. } => "paused",
-            Self::CoolDown { .. } => "cool_down",
-            Self::LooksInVain { .. } => "looks_in_vain",
-            Self::FailoverLimit { .. } => "failover_limit",
-            Self::TooManyAtOnce { .. } => "failovers_at_once",
-            Self::AfterService { .. } => "after",
-            Self::ServiceStuck { .. } => "service_stuck",
-            Self::RunActive { .. } => "run_active",
-            Self::AlreadyRun { .. } => "already_run",
-            Self::NoAnswer => "no_answer",
-            Self::Denied { .. } => "denied",
-            Self::Tilt { .. } => "tilt",
-            Self::LowerLayersFirst { .. } => "lower_layers_first",
-            Self::ExplainedBy { .. } => "explained_by",
-            Self::Correlating { .. } => "correlating",
-            Self::NoPlan => "no_plan",
-            Self::StateInDoubt { .. } => "state_in_doubt",
-        }
+        Hold::from(self.clone()).name()
     }
 
     /// Returns the user-facing code. It differs from `name` for reasons that were renamed.
     pub fn code(&self) -> &'static str {
-        match self {
-            Self::ReplicaStreams { .. } => "replica_still_connected",
-            Self::LooksInVain { .. } => "precheck_failed",
-            Self::LowerLayersFirst { .. } => "local_failover_first",
-            Self::ExplainedBy { .. } => "covered_by",
-            _ => self.name(),
-        }
-    }
-
-    /// Returns the end of a hold that restrains only automatic moves, and `None` for any other.
-    pub(crate) fn restraint_end(&self) -> Option<WallTime> {
-        match self {
-            Self::CoolDown { until } | Self::FailoverLimit { until } | Self::Flapping { until, .. } => Some(*until),
-            _ => None,
-        }
+        Hold::from(self.clone()).code()
     }
 
     /// Returns the command with which an operator can end this hold, or `None` if there is none.
     pub fn remedy(&self, incident: &IncidentId) -> Option<String> {
-        let approve = format!("failoverd approve {incident}");
-        Some(match self {
-            Self::LagAboveRpo { predicted, .. } => {
-                let (loss, allowed) = (format_span(predicted.get()), format_allowance(predicted.get()));
-                format!("To accept losing {loss} of writes: `{approve} --allow-data-loss {allowed}`")
-            }
-            Self::LagUnknown { .. } => {
-                format!("To accept a loss of unknown size: `{approve} --allow-data-loss 1h`")
-            }
-            Self::NoAnswer
-            | Self::NoQuorum { .. }
-            | Self::CoolDown { .. }
-            | Self::FailoverLimit { .. }
-            | Self::Flapping { .. } => format!("To fail over now: `{approve}`"),
-            Self::Denied { .. } => format!("To fail over after all: `{approve}`"),
-            Self::Paused { .. } => "To end the pause: `failoverd resume`".to_owned(),
-            _ => return None,
-        })
+        Hold::from(self.clone()).remedy(incident)
     }
 
     /// Returns true if this hold needs an operator's attention. A hold that expires by itself does not page.
     pub fn pages(&self) -> bool {
-        !matches!(
-            self,
-            Self::Quiet { .. }
-                // The incident of an alert-only scenario has just been announced.
-                | Self::NoPlan
-                | Self::Confirming { .. }
-                | Self::StartupGrace { .. }
-                | Self::RunActive { .. }
-                // These end with the runs in progress, or page separately.
-                | Self::TooManyAtOnce { .. }
-                | Self::AfterService { .. }
-                | Self::AlreadyRun { .. }
-                | Self::LowerLayersFirst { .. }
-                | Self::Correlating { .. }
-                // The preferred scenario acts, requests approval or pages.
-                | Self::ExplainedBy { .. }
-                // Announced once for all incidents that the probe causes.
-                | Self::Flapping { .. }
-        )
+        Hold::from(self.clone()).pages()
     }
 }
 
 impl fmt::Display for HoldReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::ReplicaStreams { standby, primary, heard } => write!(
-                f,
-                "{primary} is down from here, but its replica {standby} received data from it at {heard}: the fault \
-                 is in the network between, or in its listener",
-                heard = format_dated(*heard)
-            ),
-            Self::Flapping { probe, until } => {
-                write!(f, "{probe} is flapping; if it stays steady, until {until}", until = format_dated(*until))
-            }
-            Self::NoQuorum { why: reason } => {
-                write!(f, "no quorum: {reason}; only an approver can decide to act without one")
-            }
-            Self::Confirming { until } => write!(f, "confirming until {until}", until = format_dated(*until)),
-            Self::Inconclusive { why: reason } => write!(f, "inconclusive: {reason}"),
-            Self::Quiet { condition } => write!(f, "the condition is not met: {condition}"),
-            Self::Vetoed { condition } => write!(f, "vetoed: {condition}"),
-            Self::StandbyUnhealthy { condition } => write!(f, "nothing healthy to fail over to: {condition}"),
-            Self::LagUnknown { probe, why: reason } if reason.is_empty() => {
-                write!(f, "replication lag unknown (probe {probe})")
-            }
-            Self::LagUnknown { probe, why: reason } => write!(f, "replication lag unknown (probe {probe}): {reason}"),
-            Self::OtherCluster { standby, primary } => write!(
-                f,
-                "{standby} is not a copy of {primary}: they are of different clusters; correct the address of one"
-            ),
-            Self::LagAboveRpo { probe, predicted, rpo } => {
-                write!(f, "would lose {predicted} of data, above the RPO of {rpo} (probe {probe})")
-            }
-            Self::StartupGrace { until } => write!(f, "start-up grace until {until}", until = format_dated(*until)),
-            Self::Paused { by } => write!(f, "paused by {by}"),
-            Self::CoolDown { until } => write!(f, "cool-down until {until}", until = format_dated(*until)),
-            Self::LooksInVain { times, until } => {
-                write!(
-                    f,
-                    "{times} prechecks in a row did not find the primary down; the next one is not before {until}",
-                    until = format_dated(*until)
-                )
-            }
-            Self::FailoverLimit { until } => {
-                write!(f, "failover limit reached until {until}", until = format_dated(*until))
-            }
-            Self::TooManyAtOnce { most } => {
-                write!(f, "{most} services are moving, which is the limit of policy.failovers_at_once")
-            }
-            Self::AfterService { service, what } => write!(f, "it waits for {service}: {what}"),
-            Self::ServiceStuck { service, what } => {
-                write!(f, "it waits for {service}, which cannot recover without an operator: {what}")
-            }
-            Self::RunActive { run } => write!(f, "run {run} is active"),
-            Self::AlreadyRun { run, left: false } => write!(f, "run {run} has already run for this incident"),
-            Self::AlreadyRun { run, left: true } => {
-                write!(f, "run {run} failed the service over, and it has not been moved back since")
-            }
-            Self::NoAnswer => f.write_str("the approval request expired, and on_no_answer is \"hold\""),
-            Self::Denied { by } => write!(f, "denied by {by}"),
-            Self::Tilt { until } => {
-                write!(f, "tilt until {until}: the clock jumped or the loop stalled", until = format_dated(*until))
-            }
-            Self::LowerLayersFirst { layer, until } => {
-                write!(f, "{layer} may recover by itself until {until}", until = format_dated(*until))
-            }
-            Self::ExplainedBy { scenario, why: reason, down } => {
-                write!(f, "explained by {scenario}, which {reason} ({})", format_names(down))
-            }
-            Self::Correlating { probe, until } => {
-                write!(
-                    f,
-                    "correlating until {until}: {probe} is in doubt, and a broader scenario depends on it",
-                    until = format_dated(*until)
-                )
-            }
-            Self::NoPlan => f.write_str("the scenario names no plan"),
-            Self::StateInDoubt { what } => write!(f, "state in doubt: {what}"),
-        }
+        Hold::from(self.clone()).fmt(f)
     }
+}
+
+crate::released_view! {
+    HoldReason of Hold;
+    same {
+        ReplicaStreams { standby, primary, heard },
+        Flapping { probe, until },
+        NoQuorum { why },
+        Confirming { until },
+        Inconclusive { why },
+        Quiet { condition },
+        Vetoed { condition },
+        StandbyUnhealthy { condition },
+        LagUnknown { probe, why },
+        OtherCluster { standby, primary },
+        LagAboveRpo { probe, predicted, rpo },
+        StartupGrace { until },
+        Paused { by },
+        CoolDown { until },
+        LooksInVain { times, until },
+        FailoverLimit { until },
+        TooManyAtOnce { most },
+        AfterService { service, what },
+        ServiceStuck { service, what },
+        RunActive { run },
+        AlreadyRun { run, left },
+        NoAnswer,
+        Denied { by },
+        Tilt { until },
+        LowerLayersFirst { layer, until },
+        ExplainedBy { scenario, why, down },
+        Correlating { probe, until },
+        NoPlan,
+        StateInDoubt { what },
+    }
+    to_view {
+        Hold::Maintenance { window } => HoldReason::Paused { by: window.describe_pause() },
+    }
+    from_view {}
+}
+
+/// The current decision of the policy.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Decision {
+    /// Do not act, either for now or at all. The reason says which, and until when.
+    Hold(HoldReason),
+    /// Alert-only mode: the daemon would have acted at this point.
+    Alert,
+    /// Request approval.
+    AskApproval {
+        /// The deadline for the decision.
+        until: WallTime,
+    },
+    /// Execute the plan.
+    Act,
+}
+
+impl fmt::Display for Decision {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        PolicyDecision::from(self.clone()).fmt(f)
+    }
+}
+
+crate::released_view! {
+    Decision of PolicyDecision;
+    same {
+        Hold(reason),
+        Alert,
+        AskApproval { until },
+        Act,
+    }
+    to_view {}
+    from_view {}
 }

@@ -78,6 +78,13 @@ pub struct MaintenanceWindow {
     pub reason: Option<String>,
 }
 
+impl MaintenanceWindow {
+    /// Describes the window as the cause of a pause.
+    pub(crate) fn describe_pause(&self) -> String {
+        format!("{} for maintenance of {} until {}", self.by, self.scope, format_dated(self.end))
+    }
+}
+
 impl fmt::Display for MaintenanceWindow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "maintenance of {} until {}, set by {}", self.scope, format_dated(self.end), self.by)?;

@@ -1,13 +1,11 @@
-//! Modes, severities and decisions.
+//! Modes, severities and other settings of the policy.
 
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::hold_reason::HoldReason;
-use crate::model::time::WallTime;
-use crate::model::time_format::format_dated;
+pub use super::hold_reason::Decision;
 
 /// The level of automation, ordered from the most permissive to the most cautious.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
@@ -73,35 +71,5 @@ pub struct Severity(pub String);
 impl fmt::Display for Severity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(&self.0)
-    }
-}
-
-/// The current decision of the policy.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Decision {
-    /// Do not act, either for now or at all. The reason says which, and until when.
-    Hold(HoldReason),
-    /// Alert-only mode: the daemon would have acted at this point.
-    Alert,
-    /// Request approval.
-    AskApproval {
-        /// The deadline for the decision.
-        until: WallTime,
-    },
-    /// Execute the plan.
-    Act,
-}
-
-impl fmt::Display for Decision {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Hold(reason) => write!(f, "{}: {reason}", reason.label()),
-            Self::Alert => f.write_str("alert only: it would act now"),
-            Self::AskApproval { until } => {
-                write!(f, "waiting for approval until {until}", until = format_dated(*until))
-            }
-            Self::Act => f.write_str("act"),
-        }
     }
 }

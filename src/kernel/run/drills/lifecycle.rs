@@ -8,12 +8,13 @@
 //! for it. Once nothing else is active, it resumes under a new epoch and cleans up.
 
 use crate::decide::drills::{record_drill_verdict, stop_drill};
-use crate::event::Effect;
+use crate::event::EngineEffect;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::StepState;
 use crate::model::text::without_output;
 use crate::model::{
-    Condition, DrillVerdict, Entry, HumanDuration, Importance, NoticeKind, Now, Phase, RunId, StepEnd, Truth,
+    AbortCause, Condition, DrillVerdict, HumanDuration, Importance, JournalEntry, NoticeKind, Now, Phase, RunId,
+    StepEnd, Truth,
 };
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -56,11 +57,11 @@ pub(crate) fn drive_drill(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver
 fn drive_cleanup(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> Option<bool> {
     let run = cx.journal.run(&driver.run);
     if !run.has_cleanup() {
-        if run.aborting.is_some() {
+        if run.abort.is_some() {
             return None;
         }
-        let by = "the drill is over".to_owned();
-        return Some(cx.commit(now, Entry::RunAborting { run: driver.run.clone(), by, compensate: true }));
+        let cause = AbortCause::DrillEnded;
+        return Some(cx.commit(now, JournalEntry::RunAborting { run: driver.run.clone(), cause, compensate: true }));
     }
     let rehearsed: Vec<bool> = run.step_indexes().map(|index| !run.is_cleanup(index)).collect();
     if drain_calls(cx, now, driver, |index| rehearsed[index]) {
@@ -89,7 +90,7 @@ pub(crate) fn finish_drill_compensation(cx: &mut RunContext<'_>, now: Now, drive
 
 fn end_drill(cx: &mut RunContext<'_>, now: Now, driver: &Driver) {
     let Some(result) = cx.journal.run(&driver.run).drill_result() else { return };
-    if !cx.commit(now, Entry::RunEnded { run: driver.run.clone(), result }) {
+    if !cx.commit(now, JournalEntry::RunEnded { run: driver.run.clone(), result }) {
         return;
     }
     let run = cx.journal.run(&driver.run);
@@ -122,9 +123,9 @@ pub(crate) fn preempt_drill(cx: &mut RunContext<'_>, now: Now, reason: &str) {
             ActivityState::Calling { call, phase: Phase::Observe | Phase::Verify, .. } => Some(call),
             _ => None,
         });
-        cx.effects.extend(reads.map(Effect::Cancel));
+        cx.effects.extend(reads.map(EngineEffect::Cancel));
     }
-    if cx.commit(now, Entry::RunSetAside { run: id.clone(), by: reason.to_owned() }) {
+    if cx.commit(now, JournalEntry::RunSetAside { run: id.clone(), by: reason.to_owned() }) {
         let subject = format!("run {id} is suspended: {reason}; it cleans up afterwards");
         cx.notify_run(now, NoticeKind::Drill, Importance::Info, &id, subject);
     }
@@ -157,7 +158,7 @@ fn await_outcome(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, missing
         Some(deadline) => deadline,
         None => {
             let probes = missing.subjects().iter().map(|subject| subject.probe.clone()).collect::<Vec<_>>();
-            cx.effects.extend(probes.into_iter().map(Effect::ProbeNow));
+            cx.effects.extend(probes.into_iter().map(EngineEffect::ProbeNow));
             *driver.outcome_deadline.insert(now.mono + OUTCOME_TIMEOUT)
         }
     };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::decide::new_side::is_dormant;
 use crate::model::time_format::format_dated;
-use crate::model::{DrillSettings, Entry, HumanDuration, Importance, NoticeKind, Now, WallTime};
+use crate::model::{DrillSettings, HumanDuration, Importance, JournalEntry, NoticeKind, Now, Requester, WallTime};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::drills::start::{expected_duration, start_drill};
@@ -73,7 +73,7 @@ fn start_due_drill(cx: &mut RunContext<'_>, now: Now, drill: &DrillSettings, due
     let reason = if late > MAX_START_DELAY {
         format!("it was noticed {} late: the clock was set, or the daemon stalled", HumanDuration(late))
     } else {
-        match start_drill(cx, now, "schedule", drill) {
+        match start_drill(cx, now, Requester::Schedule, drill) {
             Ok(_) => return,
             Err(refusal) => refusal.message,
         }
@@ -110,7 +110,7 @@ fn record_missed_drill(cx: &mut RunContext<'_>, now: Now, drill: &DrillSettings,
         "the drill of {plan} on {target} that was due at {due} did not start: {reason}",
         due = format_dated(due)
     );
-    if cx.commit(now, Entry::DrillMissed { plan, target, due, why: reason }) {
+    if cx.commit(now, JournalEntry::DrillMissed { plan, target, due, why: reason }) {
         notify_of_drill(cx, now, drill, Importance::Info, subject);
     }
 }

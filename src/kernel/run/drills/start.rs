@@ -5,8 +5,8 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::event::{Refusal, RefusalCode, refuse};
 use crate::model::{
-    Arguments, Condition, DrillSettings, HumanDuration, Mode, Now, OnNoAnswer, Plan, RunId, ScenarioSettings, Settings,
-    Severity, Trigger, Truth,
+    Arguments, Condition, DrillSettings, HumanDuration, Mode, Now, OnNoAnswer, Plan, Purpose, Requester, RunId,
+    ScenarioSettings, Settings, Severity, Truth,
 };
 use crate::plan::critical_path;
 use crate::run::context::RunContext;
@@ -17,7 +17,7 @@ use crate::run::start::{NewRun, start_plan};
 pub(crate) fn start_drill(
     cx: &mut RunContext<'_>,
     now: Now,
-    by: &str,
+    by: Requester,
     drill: &DrillSettings,
 ) -> Result<RunId, Refusal> {
     let configured = cx.settings.scenario_of_plan(&drill.plan.name).cloned();
@@ -28,8 +28,8 @@ pub(crate) fn start_drill(
     }
     let admitted = admit(cx.inputs(), now, Request::new(Occasion::Drill, &scenario))?;
     let plan = drill.plan.bind(&Arguments::new()).map_err(|reason| refuse(RefusalCode::Guard, reason))?;
-    let trigger = Trigger::Drill { by: by.to_owned(), terms: Box::new(drill.terms.clone()) };
-    let new = NewRun { scenario: &scenario, incident: None, trigger, plan, kind: drill.kind };
+    let purpose = Purpose::Drill { by, terms: Box::new(drill.terms.clone()) };
+    let new = NewRun { scenario: &scenario, incident: None, purpose, plan, kind: drill.kind };
     let run = start_plan(cx, now, admitted, new);
     run.ok_or_else(|| refuse(RefusalCode::Guard, "the run could not be started; see `failoverd explain`"))
 }

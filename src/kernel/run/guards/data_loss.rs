@@ -12,7 +12,7 @@ use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::time_format::format_span;
 use crate::model::{
-    Condition, EffectKind, ExpectedState, Gate, Health, HoldReason, MonoTime, ProbeName, ReplicationEvidence,
+    Condition, EffectKind, ExpectedState, Gate, Health, Hold, MonoTime, ProbeName, ReplicationEvidence,
     ReplicationPair, Role, RunKind, StopReason, Subject, Truth, WallTime,
 };
 use crate::plan::ancestors;
@@ -99,7 +99,7 @@ impl RunGuards<'_> {
     /// Returns the largest loss that an operator has accepted for this run.
     fn accepted_loss(&self) -> Option<Duration> {
         let overruled = self.run.accepted.iter().filter_map(|stop| stop.loss).map(|loss| loss.get());
-        overruled.chain(self.run.trigger.allowed_loss()).max()
+        overruled.chain(self.run.purpose.allowed_loss()).max()
     }
 
     /// Returns the largest loss that is within the RPO or was accepted. The RPO is for disasters: it does not justify
@@ -113,7 +113,7 @@ impl RunGuards<'_> {
 
     /// True if an operator started the run and accepted an unknown loss.
     fn accepts_unknown(&self) -> bool {
-        self.run.trigger.allowed_loss().is_some() && self.run.predicted_loss.is_none()
+        self.run.purpose.allowed_loss().is_some() && self.run.predicted_loss.is_none()
     }
 
     fn loss(&self, sides: DirectedPair<'_>) -> Result<Duration, UnknownLoss> {
@@ -188,7 +188,7 @@ impl RunGuards<'_> {
     fn before_promotion(&self, sides: DirectedPair<'_>, context: CheckContext) -> Option<Objection> {
         let is_replica = sides.target.role() != Some(Role::Primary);
         let is_early = self.gate == Gate::BeforeFence
-            && (!self.run.trigger.is_manual()
+            && (!self.run.purpose.is_manual()
                 || is_broken(Sabotage::FenceUnchecked)
                 || (!is_replica && self.may_prepare_target(&[EffectKind::Call])));
         let is_settled = || self.is_source_silent(sides) || self.is_quiet_since_promotion(sides);
@@ -228,7 +228,7 @@ impl RunGuards<'_> {
         let (target, source) = (&sides.pair.standby, sides.source_name());
         let problem = match &loss {
             Ok(loss) => format!("{target} lacks up to {} of the writes that {source} acknowledged", format_span(*loss)),
-            Err(error) => HoldReason::from(error.clone()).to_string(),
+            Err(error) => Hold::from(error.clone()).to_string(),
         };
         let cost_to_stay = match self.run.steps_with(EffectKind::Fence).any(|step| self.run.may_have_changed(step)) {
             true => {
@@ -346,7 +346,7 @@ impl RunGuards<'_> {
         let is_cut_off = [EffectKind::Fence, EffectKind::Route]
             .into_iter()
             .any(|effect| self.run.steps_with(effect).any(|step| self.run.is_done(step)));
-        if self.gate != Gate::BeforeTraffic || self.run.trigger.is_manual() || !has_promoted || is_cut_off {
+        if self.gate != Gate::BeforeTraffic || self.run.purpose.is_manual() || !has_promoted || is_cut_off {
             return None;
         }
         let required_down = self.scenario.when.down_probes();

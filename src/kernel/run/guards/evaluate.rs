@@ -16,8 +16,8 @@ use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Harm, Sabotage, is_broken, is_caused};
 use crate::model::{
-    Condition, EffectKind, ExpectedState, Gate, GuardStop, Health, HumanDuration, Mode, MonoTime, Now, ProbeName, Role,
-    ScenarioSettings, StopReason, Subject, Trigger, Truth,
+    Condition, EffectKind, ExpectedState, Gate, GuardStop, Health, HumanDuration, Mode, MonoTime, Now, ProbeName,
+    Purpose, Role, ScenarioSettings, StopReason, Subject, Truth,
 };
 use crate::plan::application::required_application;
 use crate::plan::fall_budget;
@@ -64,7 +64,8 @@ pub(crate) struct RunGuards<'a> {
 impl<'a> RunGuards<'a> {
     /// Returns `None` for a run that no scenario guards: one that moves no service, or a plan without a scenario.
     pub(crate) fn new(inputs: Inputs<'a>, now: Now, run: &'a RunLedger, step: StepIndex, gate: Gate) -> Option<Self> {
-        if matches!(run.trigger, Trigger::Drill { .. } | Trigger::TwoPrimaries { .. } | Trigger::Reprotect { .. })
+        if matches!(run.purpose, Purpose::Drill { .. } | Purpose::TwoPrimaries { .. })
+            || run.purpose.is_upkeep()
             || run.is_reinstatement()
         {
             return None;
@@ -166,7 +167,7 @@ impl<'a> RunGuards<'a> {
         let commits = [EffectKind::Fence, EffectKind::Promote, EffectKind::Route];
         let mut steps = commits.into_iter().flat_map(|effect| self.run.steps_with(effect));
         // Before the first change, the precheck covers this case and aborts.
-        if self.run.trigger.is_manual()
+        if self.run.purpose.is_manual()
             || !self.run.has_changes()
 || lead_of(self.inputs.ledger, self.run).is_some()
             || self.gate == Gate::AfterPromotion
@@ -263,7 +264,7 @@ impl<'a> RunGuards<'a> {
             return false;
         }
         let started = self.now.mono_of(self.run.started).minus(probe.settings.interval.get().saturating_mul(2));
-        let was_overruled = self.run.trigger != Trigger::Automatic && probe.last_up < Some(started);
+        let was_overruled = self.run.purpose != Purpose::Automatic && probe.last_up < Some(started);
         self.run.has_begun_move() || was_overruled
     }
 

@@ -14,7 +14,7 @@ use crate::decide::roles::stored::{Leg, active_legs};
 use crate::decide::sizes::region::observe_region;
 use crate::decide::sizes::turn::{Turn, turn};
 use crate::detect::detector::Detector;
-use crate::event::Effect;
+use crate::event::EngineEffect;
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
@@ -69,17 +69,17 @@ pub(crate) fn pass_evidence_gate(
     };
     let wake = since + probes.iter().map(|probe| probe.settings.max_age.get()).fold(MIN_PATIENCE, Duration::max);
     // Nobody takes writes meanwhile, and the run holds back both the page and the failover.
-    let is_refuted = run.trigger.is_lifting_fence()
+    let is_refuted = run.is_lifting_fence()
         && requested.is_empty()
         && inputs.ledger.roles.get(&run.service).is_some_and(|roles| !roles.fuller_copies.is_empty());
     if now.mono >= wake || is_refuted {
         let reason = if requested.is_empty() { why } else { "its probes gave no fresh results".to_owned() };
-        let by = run.failure_actor(index, &format!("nothing was changed, because {reason}"));
-        nothing_depends_on(abandon(cx, now, &driver.run, by));
+        let cause = run.given_up_at(index, format!("nothing was changed, because {reason}"));
+        nothing_depends_on(abandon(cx, now, &driver.run, cause));
         return GateResult::Stopped;
     }
     if previous.is_none() {
-        cx.effects.extend(requested.iter().cloned().map(Effect::ProbeNow));
+        cx.effects.extend(requested.iter().cloned().map(EngineEffect::ProbeNow));
     }
     // None runs at its fast interval, because those of traffic share the rate limit of their provider.
     activity.gate = Some(GateWait { since, wake, requested, probes: Vec::new(), why });
@@ -118,7 +118,7 @@ fn check_evidence(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &RunLedger) -
         };
     }
     let moves = plan_moves(inputs, now, &active_legs(inputs.settings, inputs, leg.service()));
-    if run.trigger.is_lifting_fence() {
+    if run.is_lifting_fence() {
         let is_writable = |active: &Leg<'_>| {
             let observed = Observed::new(inputs, now, *active);
             observed.source().can_serve() && observed.traffic(&active.pair.to) != Traffic::Here

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use crate::decide::placement::choices::{is_target_exposed, with_alternatives};
 use crate::decide::roles::stored::Leg;
-use crate::event::Effect;
+use crate::event::EngineEffect;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
-use crate::model::{Entry, Gate, Importance, NoticeKind, Now, ProbeName, StopReason};
+use crate::model::{Gate, Importance, JournalEntry, NoticeKind, Now, ProbeName, StopReason};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::guards::evaluate::{CheckContext, Objection, RunGuards};
@@ -78,7 +78,7 @@ pub(crate) fn pass_gate(
     };
     if is_new {
         wait.probes = if objection.is_some() { guards.probes() } else { wait.requested.clone() };
-        cx.effects.extend(wait.probes.iter().cloned().map(Effect::ProbeNow));
+        cx.effects.extend(wait.probes.iter().cloned().map(EngineEffect::ProbeNow));
     }
     activity.gate = Some(wait);
     GateResult::Waiting
@@ -119,7 +119,7 @@ fn watched_step(run: &RunLedger, driver: &Driver) -> Option<(StepIndex, Gate, Ch
     if let Some((step, stop)) = run.stops.first() {
         // A stopped planned move must not fence unexpectedly hours later.
         let is_final = matches!(stop.reason, StopReason::Shortfall | StopReason::PromotedEarlier)
-            || (stop.gate == Gate::BeforeFence && run.trigger.is_manual());
+            || (stop.gate == Gate::BeforeFence && run.purpose.is_manual());
         return (!is_final).then_some((*step, stop.gate, CheckContext::Stopped(stop.reason)));
     }
     if !run.has_changes() || driver.steps.iter().any(|activity| activity.gate.is_some()) {
@@ -154,7 +154,17 @@ fn stop_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepI
     driver.steps[index].state = ActivityState::Idle;
     let choices = with_alternatives(cx.inputs(), now, cx.journal.run(&run), &reason);
     let subject = format!("run {run} is stopped at step {step} and needs you: {choices}");
-    if cx.commit(now, Entry::StepParked { run: run.clone(), step, reason, guard: Some(*stop), recheck: None }) {
+    if cx.commit(
+        now,
+        JournalEntry::StepParked {
+            run: run.clone(),
+            step,
+            reason,
+            guard: Some(*stop),
+            recheck: None,
+            newer_epoch: None,
+        },
+    ) {
         cx.notify_run(now, NoticeKind::RunParked, Importance::Page, &run, subject);
     }
 }

@@ -12,7 +12,7 @@ use crate::decide::roles::shared::lead_of;
 use crate::decide::roles::stored::{Leg, active_legs};
 use crate::detect::replication::lineage::may_have_returned_with_less;
 use crate::journal::state::run::{RunLedger, StepState};
-use crate::model::{Gate, GuardStop, Now, StopReason, Trigger, Truth, Work};
+use crate::model::{Gate, GuardStop, Now, Purpose, StopReason, Truth, Work};
 
 /// Minimum time that an obstacle must last. The service's `confirm_for` applies if it is longer.
 const MIN_PATIENCE: Duration = Duration::from_secs(5);
@@ -28,17 +28,17 @@ pub(crate) fn obstacle(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &RunLedg
     let obstacle = if is_database_lost(inputs, now, leg, run) || (is_stopped && is_unfit()) {
         if has_other_target(inputs, now, leg, run) { Progress::Replaceable } else { Progress::TargetLost }
     } else if is_stopped
-        && run.trigger == Trigger::Automatic
+        && run.purpose == Purpose::Automatic
         && run.stops.iter().any(|(_, stop)| is_for_failed_fence(*stop))
     {
         Progress::Replaceable
-    } else if is_stopped && !matches!(run.trigger, Trigger::Manual { .. }) && can_go_back(inputs, now, leg, run) {
+    } else if is_stopped && !matches!(run.purpose, Purpose::Manual { .. }) && can_go_back(inputs, now, leg, run) {
         Progress::Stuck
     } else {
         return None;
     };
     let earlier = run.incident.iter().flat_map(|id| inputs.ledger.runs_of(id)).filter(|run| run.is_superseded());
-    let may_give_up = run.aborting.is_none()
+    let may_give_up = run.abort.is_none()
         && !run.has_routed()
         && lead_of(inputs.ledger, run).is_none()
         && !is_target_exposed(inputs, now, leg)

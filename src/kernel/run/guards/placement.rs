@@ -10,7 +10,7 @@ use crate::decide::roles::stored::Leg;
 use crate::detect::detector::Detector;
 use crate::journal::state::run::RunLedger;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Gate, Now, StopReason, Trigger};
+use crate::model::{Gate, Now, Purpose, StopReason};
 use crate::run::guards::evaluate::{CheckContext, RunGuards};
 use crate::run::guards::obstacle::{can_go_back, obstacle};
 
@@ -31,7 +31,7 @@ fn progress_beside_old_primary(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: 
     let Some(promotion) = run.promotions().find(|step| run.may_have_changed(*step)) else { return Progress::Undecided };
     let is_led = lead_of(inputs.ledger, run)
         .is_some_and(|lead| inputs.decider.shared_databases().covers(&lead.service, &run.service));
-    if run.aborting.is_some() || is_led || Observed::new(inputs, now, leg).source() != Database::Writable {
+    if run.abort.is_some() || is_led || Observed::new(inputs, now, leg).source() != Database::Writable {
         return Progress::Undecided;
     }
     let has_routed = |other: Leg<'_>| {
@@ -47,7 +47,7 @@ fn progress_beside_old_primary(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: 
         return Progress::Routed;
     }
     // An operator who has moved a healthy service is asked, not overruled.
-    let is_operators_choice = matches!(run.trigger, Trigger::Manual { .. }) && run.incident.is_none();
+    let is_operators_choice = matches!(run.purpose, Purpose::Manual { .. }) && run.incident.is_none();
     let is_overtaken = run.stops.iter().any(|(_, stop)| stop.reason == StopReason::StrandedWrites);
     // Such a run does not move the traffic, so a fence would leave the clients without a primary.
     let waits_for_operator = run.is_parked() || run.paused.is_some();

@@ -10,13 +10,13 @@ use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
 use crate::detect::voting::quorum;
 use crate::detect::voting::quorum::QuorumParams;
-use crate::event::Effect;
+use crate::event::EngineEffect;
 use crate::journal::queries::is_paused;
 use crate::journal::state::ledger::Ledger;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{
-    Condition, ExpectedState, Gate, GuardStop, Health, Importance, MonoTime, NoticeKind, Now, ProbeName, RunId,
-    ScenarioName, StopReason, Subject, Trigger, Truth, Verdict,
+    AbortCause, Condition, ExpectedState, Gate, GuardStop, Health, Importance, MonoTime, NoticeKind, Now, ProbeName,
+    Purpose, RunId, ScenarioName, StopReason, Subject, Truth, Verdict,
 };
 use crate::notify::context::Emitter;
 use crate::run::abandon::abandon;
@@ -52,7 +52,7 @@ fn request_precheck(cx: &mut RunContext<'_>, now: Now, when: Condition) -> Prech
         return Precheck::Passed { at: now.mono, when, down: Vec::new(), anchored_since: None, is_stale: false };
     }
     let targets = probes.iter().chain(&cx.settings.anchors).cloned();
-    cx.effects.extend(targets.map(Effect::ProbeNow));
+    cx.effects.extend(targets.map(EngineEffect::ProbeNow));
     Precheck::Running(PrecheckAttempt { when, since: now.mono, deadline, requested: probes, results: BTreeMap::new() })
 }
 
@@ -173,7 +173,7 @@ fn replica_veto_reason(inputs: Inputs<'_>, now: Now, run: &RunId) -> Option<Stri
 fn fail_precheck(cx: &mut RunContext<'_>, now: Now, driver: &Driver, reason: &str) -> bool {
     let scenario = cx.journal.run(&driver.run).scenario.clone();
     // The run may have found its promotion done by a person, and so be past its point of no return.
-    if !abandon(cx, now, &driver.run, reason.to_owned()) {
+    if !abandon(cx, now, &driver.run, AbortCause::PrecheckFailed { reason: reason.to_owned() }) {
         return false;
     }
     if let Some(index) = cx.settings.scenario_index(&scenario).map(ScenarioIndex) {
@@ -193,7 +193,7 @@ fn evaluate_precheck(
     now: MonoTime,
 ) -> Truth {
     // If an approver substituted for the quorum, the evidence that was shown must still be true.
-    let without_quorum = matches!(ledger.runs[run].trigger, Trigger::Approved { without_quorum: Some(_), .. });
+    let without_quorum = matches!(ledger.runs[run].purpose, Purpose::Approved { without_quorum: Some(_), .. });
     let is_down =
         |probe: &ProbeName| monitor.index_of(probe).is_some_and(|index| monitor.down_since(index, now).is_some());
     attempt.when.evaluate(&mut |subject: &Subject| {

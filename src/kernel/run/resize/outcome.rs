@@ -2,11 +2,10 @@
 
 use crate::decide::sizes::pending::{remove_resize, store_resizes};
 use crate::decide::sizes::region::observe_region;
-use crate::journal::roles::PendingResize;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::{
-    Alert, AlertCause, AlertKey, Importance, Notice, NoticeKind, Now, RunId, ScenarioSettings, SizeChange, Sizing,
-    StepEnd,
+    AbortCause, Alert, AlertCause, AlertKey, Importance, Notice, NoticeKind, Now, PendingResize, RunId,
+    ScenarioSettings, SizeChange, Sizing, StepEnd,
 };
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -16,10 +15,10 @@ const URGENT_FAILURES: u32 = 2;
 const TOLERATED_FAILURES: u32 = 5;
 
 /// Returns the cause for which a resize whose steps have all ended does not count as done.
-pub(crate) fn resize_failure(run: &RunLedger) -> Option<String> {
+pub(crate) fn resize_failure(run: &RunLedger) -> Option<AbortCause> {
     run.resize()?;
     run.step_indexes().find_map(|index| match &run.steps[index].state {
-        StepState::Ended(StepEnd::Failed { reason }) => Some(run.failure_actor(index, reason)),
+        StepState::Ended(StepEnd::Failed { reason }) => Some(run.step_failure(index, reason)),
         _ => None,
     })
 }
@@ -31,9 +30,9 @@ pub(crate) fn record_resize(cx: &mut RunContext<'_>, now: Now, id: &RunId) {
     let scenario = &cx.settings.scenarios[index];
     let mut pending = cx.journal.ledger().resizes.get(&scenario.service).into_iter().flatten();
     let Some(resize) = pending.find(|resize| resize.sizing == sizing).cloned() else { return };
-    match run.aborting.clone() {
-        Some(_) if run.is_superseded() => {}
-        Some((reason, _)) => record_failure(cx, now, scenario, id, resize, &reason),
+    match run.abort_cause().cloned() {
+        Some(AbortCause::Superseded { .. }) => {}
+        Some(cause) => record_failure(cx, now, scenario, id, resize, &cause),
         None => {
             if run.has_changes() || resize.failed_at.is_some() {
                 let subject = format!("{}: {} (run {id})", scenario.service, describe_success(&sizing));
@@ -51,14 +50,14 @@ fn record_failure(
     scenario: &ScenarioSettings,
     id: &RunId,
     mut resize: PendingResize,
-    reason: &str,
+    cause: &AbortCause,
 ) {
     let (service, sizing) = (&scenario.service, &resize.sizing);
     // The loss of a region has paged already.
     let is_region_up = cx.journal.run(id).has_changes()
         || observe_region(cx.inputs(), now, service, &sizing.region).is_some_and(|region| region.up_since.is_some());
     let limit = if sizing.change.is_deferred() { TOLERATED_FAILURES } else { URGENT_FAILURES };
-    let subject = format!("{service}: {}: {reason}. It is tried again (run {id})", describe_failure(sizing));
+    let subject = format!("{service}: {}: {cause}. It is tried again (run {id})", describe_failure(sizing));
     resize.failures += 1;
     if is_region_up && resize.failures >= limit && !resize.has_paged {
         let subject = format!("{subject}. Remove the cause, or leave it as it is with `failoverd abort {id}`");

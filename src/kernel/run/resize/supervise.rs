@@ -8,10 +8,11 @@ use crate::decide::roles::all_active::{Share, bind_load};
 use crate::decide::sizes::pending::{remove_resize, store_resizes};
 use crate::decide::sizes::region::{RegionState, observe_region};
 use crate::decide::sizes::turn::{Turn, due_at, has_returned_since_failure, turn};
-use crate::journal::roles::PendingResize;
-use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
-use crate::model::{Arguments, MonoTime, Now, OnError, Plan, RunKind, ScenarioSettings, ServiceName, Trigger, Truth};
+use crate::model::{
+    AbortCause, Arguments, MonoTime, Now, OnError, PendingResize, Plan, Purpose, RunKind, ScenarioSettings,
+    ServiceName, Truth,
+};
 use crate::plan::edit::remove_steps;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
@@ -40,9 +41,9 @@ fn supervise(cx: &mut RunContext<'_>, now: Now, service: &ServiceName, mut resiz
     let region = observe_region(cx.inputs(), now, service, &resize.sizing.region);
     let turn = region.as_ref().map_or(Turn::Obsolete, |region| turn(cx.inputs(), service, &resize.sizing, region));
     if let Some(run) = cx.journal.ledger().active_run_of(&resize.sizing.run_key(service)) {
-        if matches!(turn, Turn::Held | Turn::Obsolete) && run.aborting.is_none() {
-            let by = RunLedger::superseded_because(&format!("the placement of {service} has changed"));
-            nothing_depends_on(abandon(cx, now, &run.id.clone(), by));
+        if matches!(turn, Turn::Held | Turn::Obsolete) && run.abort.is_none() {
+            let cause = AbortCause::Superseded { reason: format!("the placement of {service} has changed") };
+            nothing_depends_on(abandon(cx, now, &run.id.clone(), cause));
         }
         return None;
     }
@@ -93,7 +94,7 @@ fn start(cx: &mut RunContext<'_>, now: Now, scenario: &ScenarioSettings, resize:
     };
     let service = resize.sizing.run_key(&scenario.service);
     let scenario = &ScenarioSettings { service, replication: Vec::new(), ..scenario.clone() };
-    let new = NewRun { scenario, incident: None, trigger: Trigger::resize(), plan, kind: RunKind::Graceful };
+    let new = NewRun { scenario, incident: None, purpose: Purpose::Resize, plan, kind: RunKind::Graceful };
     start_plan(cx, now, admitted, new);
 }
 

@@ -13,7 +13,7 @@ use crate::decide::roles::stored::Leg;
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
-use crate::model::{EffectKind, Entry, Health, Mode, Now, Trigger, Truth};
+use crate::model::{AbortCause, EffectKind, Health, JournalEntry, Mode, Now, Purpose, Truth};
 use crate::notify::context::Emitter;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
@@ -26,10 +26,7 @@ pub(crate) fn give_up_switchover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>
     let Some(run) = leg.active_run(cx.journal.ledger()).filter(|run| run.is_outage_switchover()) else { return };
     let observed = Observed::new(cx.inputs(), now, leg);
     let is_reversible = !run.may_have_promoted() && !run.past_no_return() && observed.target() != Database::Writable;
-    if !is_reversible
-        || run.aborting.is_some()
-        || cx.is_suspended(&run.id)
-        || lead_of(cx.journal.ledger(), run).is_some()
+    if !is_reversible || run.abort.is_some() || cx.is_suspended(&run.id) || lead_of(cx.journal.ledger(), run).is_some()
     {
         return;
     }
@@ -44,18 +41,18 @@ pub(crate) fn give_up_switchover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>
     };
     let Some(step) = run.step_indexes().filter(|step| is_open(run, *step)).last() else { return };
     // A fence is lifted, in case the failover is blocked. Growth alone stays, because the failover needs it.
-    let (by, compensate) = (run.failure_actor(step, &reason), run.has_begun_move());
-    nothing_depends_on(cx.commit(now, Entry::RunAborting { run: run.id.clone(), by, compensate }));
+    let (cause, compensate) = (run.given_up_at(step, reason), run.has_begun_move());
+    nothing_depends_on(cx.commit(now, JournalEntry::RunAborting { run: run.id.clone(), cause, compensate }));
 }
 
 /// Ends the leg's move after its promotion, because the old side serves again and has too many writes to leave behind.
 pub(crate) fn give_up_promoted_target(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
     let Some(run) = leg.active_move(cx.journal.ledger()).filter(|run| !cx.is_suspended(&run.id)) else { return };
     let (from, to) = (&leg.pair.from, &leg.pair.to);
-    let by = format!(
+    let reason = format!(
         "{from} serves again, still has the traffic, and has more new writes than may be lost; {to} is given up"
     );
-    nothing_depends_on(abandon(cx, now, &run.id.clone(), by));
+    nothing_depends_on(abandon(cx, now, &run.id.clone(), AbortCause::GaveWay { reason }));
 }
 
 /// Ends the leg's move because it cannot finish. It does not count, so the next move starts at once.
@@ -72,14 +69,14 @@ pub(crate) fn supersede(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
         (false, true) => format!("{from} serves again"),
         (false, false) => format!("the move to {to} cannot finish"),
     };
-    let (id, by) = (run.id.clone(), RunLedger::superseded_because(&reason));
+    let (id, cause) = (run.id.clone(), AbortCause::Superseded { reason });
     // Undoing a step in a lost region takes minutes, which only a service that serves can afford. A switchover
     // undoes its fence first.
     let will_serve = is_back || (run.is_planned() && observed.source().answers());
     if will_serve && !run.past_no_return() && !run.may_have_promoted() {
-        nothing_depends_on(cx.commit(now, Entry::RunAborting { run: id, by, compensate: true }));
+        nothing_depends_on(cx.commit(now, JournalEntry::RunAborting { run: id, cause, compensate: true }));
     } else {
-        nothing_depends_on(abandon(cx, now, &id, by));
+        nothing_depends_on(abandon(cx, now, &id, cause));
     }
 }
 
@@ -105,7 +102,7 @@ fn is_out_of_time(cx: &RunContext<'_>, now: Now, leg: Leg<'_>, run: &RunLedger) 
         let guards = target_guards(GuardContext { inputs, now, scenario, incident: None }, false);
         guards.iter().all(|guard| guard.hold_reason.is_none())
     };
-    run.trigger == Trigger::Automatic
+    run.purpose == Purpose::Automatic
         && inputs.times.since_start(&run.id, now.mono) >= Some(MIN_SWITCHOVER_TIME)
         && time_to_decide(inputs, now, scenario, incident).is_zero()
         && is_unblocked()

@@ -12,11 +12,11 @@ use crate::decide::roles::observed::Observed;
 use crate::decide::roles::shared::lead_of;
 use crate::decide::roles::stored::{Leg, active_legs, wake_at};
 use crate::decide::roles::target::{is_rejoin_way_out, time_for_rejoin};
-use crate::journal::roles::DAEMON_ACTOR;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::ScenarioIndex;
-use crate::model::{EffectKind, Entry, Now, RunId, StepEnd, Truth, WallTime};
+use crate::model::response::purpose::DAEMON_ACTOR;
+use crate::model::{AbortCause, EffectKind, JournalEntry, Now, RunId, StepEnd, Truth, WallTime};
 use crate::notify::context::Emitter;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
@@ -28,20 +28,21 @@ const MIN_LIFT_TIME: Duration = Duration::from_secs(30);
 pub(crate) fn give_way_to_failover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
     let state = cx.decider.state(leg.index);
     let (Truth::True, Some(met_since)) = (state.truth, state.met_since) else { return };
-    let Some(run) = cx.journal.ledger().active_run_of(leg.service()).filter(|run| run.aborting.is_none()) else {
+    let Some(run) = cx.journal.ledger().active_run_of(leg.service()).filter(|run| run.abort.is_none()) else {
         return;
     };
     if lead_of(cx.journal.ledger(), run).is_some() {
         return;
     }
-    let (id, by) = (run.id.clone(), format!("the active region {} is down", leg.pair.from));
+    let id = run.id.clone();
+    let cause = AbortCause::GaveWay { reason: format!("the active region {} is down", leg.pair.from) };
     if run.is_planned_switchover() && !run.has_begun_move() && !run.past_no_return() && !run.is_recovered() {
         // If only the application has failed, a switchover is the better move.
         let incident = cx.journal.ledger().open_incident(&leg.scenario.name);
         if incident.is_some_and(|incident| is_application_failure(cx.inputs(), now, leg, incident)) {
             return;
         }
-        nothing_depends_on(cx.commit(now, Entry::RunAborting { run: id, by, compensate: true }));
+        nothing_depends_on(cx.commit(now, JournalEntry::RunAborting { run: id, cause, compensate: true }));
         return;
     }
     let is_futile = is_futile_repair(run, now.wall_of(met_since));
@@ -57,9 +58,9 @@ pub(crate) fn give_way_to_failover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'
         return wake_at(&mut cx.decide_context(), leg, confirmed);
     }
     if is_futile {
-        return nothing_depends_on(abandon(cx, now, &id, by));
+        return nothing_depends_on(abandon(cx, now, &id, cause));
     }
-    clear_the_way(cx, now, &id, by);
+    clear_the_way(cx, now, &id, cause);
 }
 
 /// True if a reprotect is the way out of the outage. The daemon's own goes on only while the RTO allows.
@@ -87,16 +88,16 @@ fn is_futile_reinstatement(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &Run
     }
     let (observed, legs) = (Observed::new(inputs, now, leg), active_legs(inputs.settings, inputs, leg.service()));
     let allowed = plan_duration(inputs.ledger, &run.plan).saturating_mul(2).max(MIN_LIFT_TIME);
-    let is_overdue = run.trigger.is_lifting_fence() && inputs.times.since_start(&run.id, now.mono) > Some(allowed);
+    let is_overdue = run.is_lifting_fence() && inputs.times.since_start(&run.id, now.mono) > Some(allowed);
     (observed.source() == Database::Down && !is_source_cut_off(inputs, now, &legs))
         || (is_overdue && observed.target() == Database::Standby)
 }
 
 /// Ends a reprotect, a reinstatement, or the rest of the move that brought the service to its active region.
-pub(crate) fn clear_the_way(cx: &mut RunContext<'_>, now: Now, id: &RunId, by: String) {
+pub(crate) fn clear_the_way(cx: &mut RunContext<'_>, now: Now, id: &RunId, cause: AbortCause) {
     let run = cx.journal.run(id);
-    if run.aborting.is_none() && (run.is_reprotect() || run.is_reinstatement()) {
-        return nothing_depends_on(abandon(cx, now, id, by));
+    if run.abort.is_none() && (run.is_reprotect() || run.is_reinstatement()) {
+        return nothing_depends_on(abandon(cx, now, id, cause));
     }
     if !run.has_moved_roles {
         return;
@@ -108,8 +109,8 @@ pub(crate) fn clear_the_way(cx: &mut RunContext<'_>, now: Now, id: &RunId, by: S
         is_idle && !run.is_follow_up_task(*index)
     });
     for step in skippable.map(|index| run.plan.steps[index].name.clone()).collect::<Vec<_>>() {
-        let end = StepEnd::Skipped { by: format!("{DAEMON_ACTOR}: {by}") };
-        if !cx.commit(now, Entry::StepEnded { run: id.clone(), step, end, took: Duration::ZERO }) {
+        let end = StepEnd::Skipped { by: format!("{DAEMON_ACTOR}: {cause}") };
+        if !cx.commit(now, JournalEntry::StepEnded { run: id.clone(), step, end, took: Duration::ZERO }) {
             return;
         }
     }
@@ -125,9 +126,9 @@ pub(crate) fn give_way_to_drain(cx: &mut RunContext<'_>, now: Now, index: Scenar
     }
     let ledger = cx.journal.ledger();
     let Some(run) = ledger.active_run_of(&scenario.service) else { return false };
-    let is_other_return = run.trigger.is_automatic_failback() && run.scenario != scenario.name;
+    let is_other_return = run.purpose.is_automatic_failback() && run.scenario != scenario.name;
     let is_drained = ledger.last_failover(&scenario.name).is_some();
-    if !is_other_return || is_drained || run.aborting.is_some() || run.past_no_return() {
+    if !is_other_return || is_drained || run.abort.is_some() || run.past_no_return() {
         return false;
     }
     let confirmed = met_since + scenario.confirm_for.get();
@@ -135,7 +136,7 @@ pub(crate) fn give_way_to_drain(cx: &mut RunContext<'_>, now: Now, index: Scenar
         cx.decider.state_mut(index).wake = Some(confirmed);
         return true;
     }
-    let by = RunLedger::superseded_because(&scenario.when.to_string());
-    nothing_depends_on(abandon(cx, now, &run.id.clone(), by));
+    let cause = AbortCause::Superseded { reason: scenario.when.to_string() };
+    nothing_depends_on(abandon(cx, now, &run.id.clone(), cause));
     false
 }

@@ -11,13 +11,14 @@ use crate::decide::roles::stored::{
 };
 use crate::decide::roles::target::open_incident;
 use crate::decide::sizes::pending::resize_after_move;
-use crate::event::Effect;
-use crate::journal::changes::RoleChange;
-use crate::journal::roles::PendingRegion;
+use crate::event::EngineEffect;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
 use crate::model::response::saved_copy::SavedCopy;
-use crate::model::{EffectKind, Importance, Notice, NoticeKind, Now, RunId, RunResult, Settings, StepEnd, Truth};
+use crate::model::response::service_roles::PendingRegion;
+use crate::model::{
+    EffectKind, Importance, JournalEntry, Notice, NoticeKind, Now, RunId, RunResult, Settings, StepEnd, Truth,
+};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 
@@ -61,7 +62,7 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
     let run = cx.journal.run(id);
     let Some(leg) = leg_of(cx.settings, cx.inputs(), run) else { return };
     let probes = leg.scenario.replication.iter().flat_map(|pair| pair.primary.iter().chain([&pair.standby]));
-    cx.effects.extend(probes.cloned().map(Effect::ProbeNow));
+    cx.effects.extend(probes.cloned().map(EngineEffect::ProbeNow));
     let ledger = cx.journal.ledger();
     if run.is_reinstatement() {
         return await_application(cx, now, leg, result);
@@ -82,7 +83,7 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
             page_about_leftovers(cx, now, leg, id, format!("{}: {summary}", leg.service()));
         }
         if let Some(incident) = incident {
-            nothing_depends_on(cx.commit(now, RoleChange::Stranded { incident, summary }.to_entry()));
+            nothing_depends_on(cx.commit(now, JournalEntry::StrandedWritesChecked { incident, summary }));
         }
     }
     for follow_up in follow_ups {
@@ -234,7 +235,7 @@ pub(crate) fn describe_end(inputs: Inputs<'_>, run: &RunLedger, result: RunResul
         return None;
     }
     let (id, service, from, to) = (&run.id, leg.service(), &leg.pair.from, &leg.pair.to);
-    let reason = run.aborting.as_ref().map_or("", |(by, _)| by.as_str());
+    let reason = run.abort_cause().map(ToString::to_string).unwrap_or_default();
     let is_exhausted = leg.pending(inputs.ledger).is_some_and(|pending| pending.attempts >= MAX_ATTEMPTS);
     let (importance, subject) = match (result, run.is_switchover(), run.is_reprotect()) {
         (RunResult::Done, true, _) => (Importance::Info, format!("{service} was switched over from {from} to {to}")),

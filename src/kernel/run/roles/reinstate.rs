@@ -9,9 +9,11 @@ use crate::decide::placement::own_fence::fencing_move;
 use crate::decide::placement::state::{Database, Traffic};
 use crate::decide::roles::observed::Observed;
 use crate::decide::roles::stored::{Leg, active_legs, last_run_end, store_roles, wake_at};
-use crate::journal::roles::ServiceRoles;
 use crate::journal::state::run::RunLedger;
-use crate::model::{Arguments, EffectKind, Now, Plan, RunId, RunKind, ScenarioSettings, Trigger, Work};
+use crate::model::{
+    AbortCause, Arguments, EffectKind, Now, Plan, PlanName, Purpose, RunId, RunKind, ScenarioSettings, ServiceRoles,
+    Work,
+};
 use crate::plan::application::scales_beside_promotion;
 use crate::plan::edit::remove_steps;
 use crate::plan::moves::effect;
@@ -44,7 +46,7 @@ impl Reinstatement {
             // The active region has never shrunk, and a resize starts what the move has stopped.
             _ => growth.contains(&step.name) || step.terms.sizing().is_some(),
         });
-        plan.name = RunLedger::reinstatement_name(&plan.name);
+        plan.name = PlanName::new(format!("{}@reinstate", plan.name));
         plan.point_of_no_return = None;
         let scenario = ScenarioSettings { name: back.name.clone(), replication: Vec::new(), ..leg.scenario.clone() };
         Some(Self { scenario, plan })
@@ -62,10 +64,10 @@ impl Reinstatement {
         cx: &mut RunContext<'_>,
         now: Now,
         admitted: Admitted,
-        trigger: Trigger,
+        purpose: Purpose,
     ) -> Option<RunId> {
         let Self { scenario, plan } = self;
-        let new = NewRun { scenario: &scenario, incident: None, trigger, plan, kind: RunKind::Ungraceful };
+        let new = NewRun { scenario: &scenario, incident: None, purpose, plan, kind: RunKind::Ungraceful };
         start_plan(cx, now, admitted, new)
     }
 }
@@ -80,7 +82,8 @@ pub(crate) fn lift_fence(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
     let request = Request { despite: active.map(|run| &run.id), ..Request::new(Occasion::LiftFence, leg.scenario) };
     let Ok(admitted) = admit(inputs, now, request) else { return };
     if let Some(run) = active.map(|run| run.id.clone()) {
-        return clear_the_way(cx, now, &run, format!("the database in {} takes no writes", leg.pair.from));
+        let reason = format!("the database in {} takes no writes", leg.pair.from);
+        return clear_the_way(cx, now, &run, AbortCause::GaveWay { reason });
     }
     if roles.lifts > 0 {
         let due =
@@ -97,7 +100,7 @@ pub(crate) fn lift_fence(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
     if let Some(run) = run
         && store_roles(&mut cx.decide_context(), now, leg.service(), roles)
     {
-        run.start(cx, now, admitted, Trigger::lifting_fence());
+        run.start(cx, now, admitted, Purpose::LiftFence);
     }
 }
 

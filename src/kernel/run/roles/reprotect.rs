@@ -13,11 +13,11 @@ use crate::decide::roles::source::check_source;
 use crate::decide::roles::standby::{RESUME_TIMEOUT, has_returned, is_reachable, may_reprotect};
 use crate::decide::roles::stored::{Leg, last_run_end, store_pending, wake_at};
 use crate::decide::roles::target::time_for_rejoin;
-use crate::journal::roles::{DAEMON_ACTOR, PendingReason, PendingRegion};
 use crate::journal::state::run::StepState;
 use crate::journal::writer::nothing_depends_on;
+use crate::model::response::service_roles::{PendingReason, PendingRegion};
 use crate::model::{
-    Arguments, EffectKind, Epoch, MonoTime, Now, Plan, RunId, RunKind, ScenarioSettings, Trigger, Truth,
+    AbortCause, Arguments, EffectKind, MonoTime, Now, Plan, Purpose, Requester, RunId, RunKind, ScenarioSettings, Truth,
 };
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
@@ -39,8 +39,8 @@ pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, n
         return;
     }
     if let Some(run) = overtaken_reprotect(cx.inputs(), leg) {
-        let by = "a later fence has raised the epoch, so it starts again".to_owned();
-        return nothing_depends_on(abandon(cx, now, &run, by));
+        let reason = "a later fence has raised the epoch, so it starts again".to_owned();
+        return nothing_depends_on(abandon(cx, now, &run, AbortCause::GaveWay { reason }));
     }
     let fence_at = fence_due(cx.inputs(), now, leg, &pending, next);
     let reprotect_at = reprotect_due(cx.inputs(), now, leg, &pending);
@@ -50,21 +50,21 @@ pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, n
     if is_due(fence_at) && !(is_repeated_fence && is_due(reprotect_at)) {
         match leg.active_run(cx.journal.ledger()) {
             // The fence would wait for the reprotect's step on the same server, so the reprotect starts over.
-            Some(run) if run.aborting.is_none() => {
-                let by = format!("the database in {} has restarted and accepts writes", leg.pair.to);
-                nothing_depends_on(abandon(cx, now, &run.id.clone(), by));
+            Some(run) if run.abort.is_none() => {
+                let reason = format!("the database in {} has restarted and accepts writes", leg.pair.to);
+                nothing_depends_on(abandon(cx, now, &run.id.clone(), AbortCause::GaveWay { reason }));
             }
             Some(_) => {}
             None => start_fence(cx, now, leg, pending),
         }
     } else if is_due(reprotect_at) {
         if let Some(run) = stuck_reprotect(cx.inputs(), now, leg, &pending) {
-            let by = format!("{} is made a standby first", leg.pair.to);
-            nothing_depends_on(abandon(cx, now, &run, by));
+            let reason = format!("{} is made a standby first", leg.pair.to);
+            nothing_depends_on(abandon(cx, now, &run, AbortCause::GaveWay { reason }));
         } else if let Some(plan) = bind_plan(cx.settings, leg.pair.reprotect.as_ref(), &Arguments::new())
             && let Ok(admitted) = admit(cx.inputs(), now, Request::new(Occasion::AutomaticReprotect, leg.scenario))
         {
-            start_reprotect(cx, now, admitted, leg, pending, plan, DAEMON_ACTOR.to_owned());
+            start_reprotect(cx, now, admitted, leg, pending, plan, Requester::Daemon);
         }
     } else if let Some(at) = fence_at.into_iter().chain(reprotect_at).min() {
         wake_at(&mut cx.decide_context(), leg, at);
@@ -147,7 +147,7 @@ fn would_end_outage(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
 /// Returns another region's reprotect if it is parked or its database is down, and so must give way to the first
 /// reprotect of this leg's `to`, which only has to follow the new active region.
 fn stuck_reprotect(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, pending: &PendingRegion) -> Option<RunId> {
-    let run = inputs.ledger.active_run_of(leg.service()).filter(|run| run.is_reprotect() && run.aborting.is_none())?;
+    let run = inputs.ledger.active_run_of(leg.service()).filter(|run| run.is_reprotect() && run.abort.is_none())?;
     let other = Leg::at(inputs.settings, inputs.decider.scenario_index(&run.scenario)?)?;
     let is_stuck = run.steps.iter().any(|step| matches!(step.state, StepState::Parked { .. }))
         || Observed::new(inputs, now, other).target() == Database::Down;
@@ -158,11 +158,8 @@ fn stuck_reprotect(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, pending: &Pending
 /// Returns the leg's reprotect if it has stopped at an epoch of this journal. A standby replicates that epoch when its
 /// former primary is fenced, and no retry of the same run can pass it.
 fn overtaken_reprotect(inputs: Inputs<'_>, leg: Leg<'_>) -> Option<RunId> {
-    let run = leg.active_run(inputs.ledger).filter(|run| run.is_reprotect() && run.aborting.is_none())?;
-    let refused_for = run.steps.iter().find_map(|step| match &step.state {
-        StepState::Parked { reason } => Epoch::from_refusal(reason),
-        _ => None,
-    })?;
+    let run = leg.active_run(inputs.ledger).filter(|run| run.is_reprotect() && run.abort.is_none())?;
+    let (_, refused_for) = *run.newer_epochs.iter().min()?;
     inputs.ledger.has_granted(refused_for).then(|| run.id.clone())
 }
 
@@ -196,8 +193,8 @@ fn run_fence(cx: &mut RunContext<'_>, now: Now, active: Leg<'_>, leg: Leg<'_>) {
     let plan = bind_plan(cx.settings, leg.pair.fence.as_ref(), &Arguments::new());
     let (Some(plan), Some(pair)) = (plan, leg.scenario.replication.first()) else { return };
     let scenario = &ScenarioSettings { service: leg.fence_lane(), ..leg.scenario.clone() };
-    let trigger = Trigger::TwoPrimaries { old: pair.standby.clone() };
-    start_plan(cx, now, admitted, NewRun { scenario, incident: None, trigger, plan, kind: RunKind::Graceful });
+    let purpose = Purpose::TwoPrimaries { old: pair.standby.clone() };
+    start_plan(cx, now, admitted, NewRun { scenario, incident: None, purpose, plan, kind: RunKind::Graceful });
 }
 
 /// Counts the attempt and starts the reprotect plan.
@@ -208,16 +205,16 @@ pub(crate) fn start_reprotect(
     leg: Leg<'_>,
     pending: PendingRegion,
     plan: Plan,
-    by: String,
+    by: Requester,
 ) -> Option<RunId> {
     // A run that is cut short leaves the rest of its plan to the next one.
     let pending = PendingRegion { attempts: pending.attempts + 1, needs_run: true, ..pending };
     store_pending(&mut cx.decide_context(), now, leg, Some(pending)).then_some(())?;
-    let trigger = Trigger::Reprotect { by };
+    let purpose = Purpose::Reprotect { by };
     start_plan(
         cx,
         now,
         admitted,
-        NewRun { scenario: leg.scenario, incident: None, trigger, plan, kind: RunKind::Graceful },
+        NewRun { scenario: leg.scenario, incident: None, purpose, plan, kind: RunKind::Graceful },
     )
 }

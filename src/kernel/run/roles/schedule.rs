@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use crate::decide::roles::stored::{Leg, active_legs, store_roles};
-use crate::journal::roles::ServiceRoles;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::time_format::format_dated;
-use crate::model::{Importance, Now, Placement, ServiceName, SwitchoverSchedule, WallTime};
+use crate::model::{Importance, Now, Placement, Requester, ServiceName, ServiceRoles, SwitchoverSchedule, WallTime};
 use crate::run::context::RunContext;
-use crate::run::roles::switchover::{SCHEDULE_ACTOR, request_switchovers};
+use crate::run::roles::switchover::request_switchovers;
 use crate::run::runs::NextSwitchover;
 
 /// A switchover that would start later than this is missed.
@@ -33,7 +32,7 @@ pub(crate) fn run_scheduled_switchovers(cx: &mut RunContext<'_>, now: Now) {
             }
             next.extend(next_event(schedule, now.wall).map(|(at, _)| at));
         }
-        nothing_depends_on(request_switchovers(cx, now, &due, SCHEDULE_ACTOR));
+        nothing_depends_on(request_switchovers(cx, now, &due, &Requester::Schedule));
         let next = next.into_iter().min();
         cx.runs.next_switchover = next.map_or(NextSwitchover::Never, |at| NextSwitchover::At(at, now.mono));
     }

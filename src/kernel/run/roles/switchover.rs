@@ -12,18 +12,15 @@ use crate::decide::roles::observed::Observed;
 use crate::decide::roles::source::{UnsafeSource, check_source, check_source_database};
 use crate::decide::roles::standby::{describe_standby, standby_state};
 use crate::decide::roles::stored::{Leg, store_roles, wake_at};
-use crate::journal::roles::{ServiceRoles, SwitchoverRequest};
+use crate::model::response::service_roles::SwitchoverRequest;
 use crate::model::{
-    Arguments, EffectKind, HoldReason, Importance, Now, Plan, RegionName, RunId, RunKind, ScenarioName, ServiceName,
-    Settings, Trigger,
+    Arguments, EffectKind, Hold, Importance, Now, Plan, Purpose, RegionName, Requester, RunId, RunKind, ScenarioName,
+    ServiceName, ServiceRoles, Settings,
 };
 use crate::plan::moves::effect;
 use crate::report::view::StandbyState;
 use crate::run::context::RunContext;
 use crate::run::start::{NewRun, bind_plan, start_plan};
-
-/// The actor that is recorded for a scheduled switchover.
-pub(crate) const SCHEDULE_ACTOR: &str = "schedule";
 
 /// A request that has not started within this time is cancelled, because nobody expects it any more.
 const REQUEST_TTL: Duration = Duration::from_secs(2 * 3600);
@@ -69,7 +66,7 @@ pub(crate) fn check_switchover<'a>(
     let application = if grows { StandbyApplication::Waived } else { StandbyApplication::Required };
     let admitted = admit(inputs, now, Request { application, ..Request::new(occasion, leg.scenario) });
     // The roles say more about an unhealthy standby than its condition does.
-    if matches!(admitted, Ok(_) | Err(NotAdmitted::Hold(HoldReason::StandbyUnhealthy { .. }))) {
+    if matches!(admitted, Ok(_) | Err(NotAdmitted::Hold(Hold::StandbyUnhealthy { .. }))) {
         check_roles(inputs, now, leg, occasion)?;
     }
     Ok(Switchover { leg, plan, admitted: admitted? })
@@ -106,25 +103,25 @@ pub(crate) fn start_switchover(
     cx: &mut RunContext<'_>,
     now: Now,
     switchover: Switchover<'_>,
-    by: String,
+    by: Requester,
 ) -> Option<RunId> {
     let Switchover { leg, plan, admitted } = switchover;
-    let trigger = Trigger::Switchover { by };
+    let purpose = Purpose::Switchover { by };
     start_plan(
         cx,
         now,
         admitted,
-        NewRun { scenario: leg.scenario, incident: None, trigger, plan, kind: RunKind::Graceful },
+        NewRun { scenario: leg.scenario, incident: None, purpose, plan, kind: RunKind::Graceful },
     )
 }
 
 /// Records a request for each leg. Each starts once the services that it depends on have moved.
 #[must_use]
-pub(crate) fn request_switchovers(cx: &mut RunContext<'_>, now: Now, legs: &[Leg<'_>], by: &str) -> bool {
+pub(crate) fn request_switchovers(cx: &mut RunContext<'_>, now: Now, legs: &[Leg<'_>], by: &Requester) -> bool {
     let targets: BTreeMap<&ServiceName, &RegionName> = legs.iter().map(|leg| (leg.service(), &leg.pair.to)).collect();
     legs.iter().all(|leg| {
         let after = nearest_dependencies(cx.settings, leg.service(), &targets);
-        let request = SwitchoverRequest { to: leg.pair.to.clone(), by: by.to_owned(), at: now.wall, after };
+        let request = SwitchoverRequest { to: leg.pair.to.clone(), by: by.clone(), at: now.wall, after };
         let roles = ServiceRoles { request: Some(request), ..leg.roles(cx.journal.ledger()) };
         store_roles(&mut cx.decide_context(), now, leg.service(), roles)
     })
@@ -166,11 +163,12 @@ pub(crate) fn start_requested(cx: &mut RunContext<'_>, now: Now, legs: &[Leg<'_>
         return;
     }
     let Some(leg) = leg else { return };
-    let occasion = if request.by == SCHEDULE_ACTOR { Occasion::ScheduledSwitchover } else { Occasion::Switchover };
+    let is_scheduled = request.by == Requester::Schedule;
+    let occasion = if is_scheduled { Occasion::ScheduledSwitchover } else { Occasion::Switchover };
     match turn.and_then(|_| check_switchover(cx.inputs(), now, leg, occasion)) {
         Ok(switchover) => drop(start_switchover(cx, now, switchover, request.by)),
         Err(obstacle) => {
-            let importance = if request.by == SCHEDULE_ACTOR { Importance::Info } else { Importance::Page };
+            let importance = if is_scheduled { Importance::Info } else { Importance::Page };
             let subject = format!("the switchover of {} to {} is cancelled: {obstacle}", leg.service(), request.to);
             leg.notify(cx, now, importance, subject);
         }

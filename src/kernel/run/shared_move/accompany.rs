@@ -8,11 +8,11 @@ use crate::decide::roles::observed::Observed;
 use crate::decide::roles::shared::awaited_move;
 use crate::decide::roles::stored::{Leg, store_roles};
 use crate::decide::roles::target::take_over_incident;
-use crate::journal::roles::{DAEMON_ACTOR, ServiceRoles, SharedMove};
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
+use crate::model::response::service_roles::SharedMove;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Arguments, Mode, Now, Plan, RunId, RunKind, Trigger};
+use crate::model::{AbortCause, Arguments, Mode, Now, Plan, Purpose, Requester, RunId, RunKind, ServiceRoles};
 use crate::plan::application::grow_beside_promotion;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
@@ -23,9 +23,9 @@ pub(crate) fn accompany(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
     let Some(lead) = awaited_move(cx.inputs(), leg) else { return };
     let lead_id = lead.id.clone();
     if let Some(run) = cx.journal.ledger().active_run_of(leg.service()) {
-        if run.is_reprotect() && run.aborting.is_none() {
-            let by = format!("run {lead_id} moves the database");
-            nothing_depends_on(abandon(cx, now, &run.id.clone(), by));
+        if run.is_reprotect() && run.abort.is_none() {
+            let cause = AbortCause::GaveWay { reason: format!("run {lead_id} moves the database") };
+            nothing_depends_on(abandon(cx, now, &run.id.clone(), cause));
         }
         return;
     }
@@ -38,11 +38,11 @@ pub(crate) fn accompany(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
     take_over_incident(&mut cx.decide_context(), now, leg);
     let (ledger, lead) = (cx.journal.ledger(), cx.journal.run(&lead_id));
     let incident = if lead.is_planned_switchover() { None } else { ledger.open_incident(&leg.scenario.name).cloned() };
-    let by = format!("{DAEMON_ACTOR}, with the database of {}", lead.service);
-    let trigger = match kind {
-        _ if incident.is_some() => lead.trigger.clone(),
-        RunKind::Graceful => Trigger::Switchover { by },
-        RunKind::Ungraceful => Trigger::Manual { by, allow_data_loss: lead.trigger.allowed_loss() },
+    let by = Requester::SharedDatabase { service: lead.service.clone() };
+    let purpose = match kind {
+        _ if incident.is_some() && !lead.is_reinstatement() => lead.purpose.clone(),
+        RunKind::Graceful => Purpose::Switchover { by },
+        RunKind::Ungraceful => Purpose::Manual { by, allow_data_loss: lead.purpose.allowed_loss() },
     };
     let shared_move = Some(SharedMove { lead: lead_id, run: Some(ledger.next_run(now.wall)) });
     let roles = ServiceRoles { shared_move, ..leg.roles(ledger) };
@@ -51,7 +51,7 @@ pub(crate) fn accompany(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
             cx,
             now,
             admitted,
-            NewRun { scenario: leg.scenario, incident: incident.as_ref(), trigger, plan, kind },
+            NewRun { scenario: leg.scenario, incident: incident.as_ref(), purpose, plan, kind },
         );
     }
 }

@@ -6,7 +6,7 @@ use crate::decide::roles::shared::lead_of;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
-use crate::model::{Entry, Now, RunId, StepEnd};
+use crate::model::{AbortCause, JournalEntry, Now, RunId, StepEnd};
 use crate::notify::context::Emitter;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
@@ -50,13 +50,13 @@ fn can_advance(ledger: &Ledger, driver: &Driver, run: &RunLedger) -> bool {
     let is_free = |step: StepIndex| {
         !run.steps[step].is_finished() && run.is_step_ready(step) && driver.waits_for(ledger, step).is_none()
     };
-    run.aborting.is_none() && run.step_indexes().any(is_free)
+    run.abort.is_none() && run.step_indexes().any(is_free)
 }
 
 /// Ends a step with the result that the lead had. Returns false if it has none yet.
 pub(crate) fn take_result(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex) -> bool {
     let Some((lead, step)) = driver.delegate_of(index) else { return false };
-    let Some(lead) = cx.journal.ledger().runs.get(lead).filter(|lead| lead.aborting.is_none()) else { return false };
+    let Some(lead) = cx.journal.ledger().runs.get(lead).filter(|lead| lead.abort.is_none()) else { return false };
     let end = match lead.steps[*step].state.clone() {
         StepState::Ended(StepEnd::Done { evidence, outputs, .. }) => {
             StepEnd::Done { evidence: format!("by run {}: {evidence}", lead.id), already: true, outputs }
@@ -75,26 +75,26 @@ pub(crate) fn abort_together(cx: &mut RunContext<'_>, now: Now, id: &RunId) -> b
     let Some(lead) = lead_of(cx.journal.ledger(), run) else { return false };
     let is_reversible =
         lead.is_switchover() && !lead.may_have_promoted() && !lead.past_no_return() && lead.ended.is_none();
-    let (cause, affected) = match (&lead.aborting, &run.aborting) {
+    let (aborted, affected) = match (&lead.abort, &run.abort) {
         (Some(_), None) if !run.has_routed() => (lead, run),
         (None, Some(_)) if is_reversible => (run, lead),
         _ => return false,
     };
     let is_open = |step: &StepIndex| !affected.steps[*step].is_finished();
     let Some(step) = affected.step_indexes().filter(is_open).last() else { return false };
-    let reason = format!("run {} of {}, which shares the database, was aborted", cause.id, cause.service);
-    let by = if cause.is_superseded() {
-        RunLedger::superseded_because(&reason)
-    } else if cause.is_aborted_by_failure() {
-        affected.failure_actor(step, &reason)
+    let reason = format!("run {} of {}, which shares the database, was aborted", aborted.id, aborted.service);
+    let cause = if aborted.is_superseded() {
+        AbortCause::Superseded { reason }
+    } else if aborted.is_aborted_by_failure() {
+        affected.given_up_at(step, reason)
     } else {
-        reason
+        AbortCause::SharedMoveAborted { reason }
     };
-    let is_urgent = cause.is_superseded() && matches!(cause.aborting, Some((_, false)));
+    let is_urgent = aborted.is_superseded() && aborted.is_abandoned();
     let run = affected.id.clone();
-    if !affected.past_no_return() && !is_urgent && (affected.has_changes() || cause.counts()) {
-        cx.commit(now, Entry::RunAborting { run, by, compensate: true })
+    if !affected.past_no_return() && !is_urgent && (affected.has_changes() || aborted.counts()) {
+        cx.commit(now, JournalEntry::RunAborting { run, cause, compensate: true })
     } else {
-        abandon(cx, now, &run, by)
+        abandon(cx, now, &run, cause)
     }
 }

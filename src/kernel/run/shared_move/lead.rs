@@ -3,9 +3,9 @@
 use crate::decide::context::Inputs;
 use crate::decide::roles::shared::lead_of;
 use crate::decide::roles::stored::Leg;
-use crate::journal::roles::SharedMove;
 use crate::journal::state::run::RunLedger;
 use crate::model::indexes::StepIndex;
+use crate::model::response::service_roles::SharedMove;
 use crate::model::{ActionSpec, EffectKind, Now, RunId};
 use crate::plan::moves::steps_before;
 use crate::run::context::RunContext;

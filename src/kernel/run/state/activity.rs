@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::model::{CallId, MonoTime, Now, Phase, ProbeName, StepEnd};
+use crate::model::{Blocker, CallId, Epoch, MonoTime, Now, Phase, ProbeName, StepEnd};
 
 /// Grace period after a call's timeout before its outcome is abandoned.
 pub(crate) const CALL_GRACE: Duration = Duration::from_secs(5);
@@ -31,6 +31,9 @@ pub(crate) struct Activity {
     /// The step's last error, or what its verification still waits for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) last_error: Option<String>,
+    /// What its last call found in its way.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) blocker: Option<Blocker>,
     /// The time at which its verification last reported something new.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) progressed: Option<MonoTime>,
@@ -91,6 +94,19 @@ pub(crate) enum ActivityState {
 }
 
 impl Activity {
+    /// True if the provider keeps trying without progress.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.blocker == Some(Blocker::Stalled)
+    }
+
+    /// Returns the epoch for which the target has refused the last call.
+    pub(crate) fn newer_epoch(&self) -> Option<Epoch> {
+        match self.blocker {
+            Some(Blocker::NewerEpoch(epoch)) => Some(epoch),
+            Some(Blocker::Stalled) | None => None,
+        }
+    }
+
     pub(crate) fn idle() -> Self {
         Self {
             started: None,
@@ -101,6 +117,7 @@ impl Activity {
             state: ActivityState::Idle,
             gate: None,
             last_error: None,
+            blocker: None,
             progressed: None,
             has_resumed: false,
         }

@@ -87,7 +87,7 @@ impl Driver {
                 return None;
             }
             // An aborting run may undo the change.
-            (!run.steps[*other_step].is_finished() || run.aborting.is_some()).then_some((run, *other_step))
+            (!run.steps[*other_step].is_finished() || run.abort.is_some()).then_some((run, *other_step))
         })
     }
 
@@ -114,7 +114,7 @@ impl Driver {
 /// Returns the steps whose changes another run relies on, so that an abort must not undo them.
 pub(crate) fn relied_on(ledger: &Ledger, drivers: &[Driver]) -> BTreeSet<(RunId, StepIndex)> {
     let is_done = |driver: &Driver, step: StepIndex| {
-        let run = ledger.runs.get(&driver.run).filter(|run| run.aborting.is_none());
+        let run = ledger.runs.get(&driver.run).filter(|run| run.abort.is_none());
         run.is_some_and(|run| matches!(run.steps[step].state, StepState::Ended(StepEnd::Done { .. })))
     };
     let shared = drivers.iter().flat_map(|driver| driver.shared.iter().map(move |shared| (driver, shared)));

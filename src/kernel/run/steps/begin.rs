@@ -1,7 +1,7 @@
 //! Starts a step once it is ready: decides whether it runs, makes its first call, and handles steps that wait for a
 //! verdict, an operator or a probe.
 
-use crate::Effect;
+use crate::EngineEffect;
 use crate::decide::context::Inputs;
 use crate::decide::roles::following::wrong_region;
 use crate::journal::state::run::RunLedger;
@@ -83,7 +83,7 @@ pub(crate) fn begin_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver,
         },
         Work::VerifyProbe { probe, .. } => {
             activity.state = ActivityState::Holding { from: now.mono, probe_at: None };
-            cx.effects.push(Effect::ProbeNow(probe.clone()));
+            cx.effects.push(EngineEffect::ProbeNow(probe.clone()));
         }
     }
     true
@@ -114,7 +114,7 @@ fn await_conditions(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, inde
         return true;
     }
     if !matches!(activity.state, ActivityState::Unclear { .. }) {
-        cx.effects.extend(step.terms.probes().into_iter().map(Effect::ProbeNow));
+        cx.effects.extend(step.terms.probes().into_iter().map(EngineEffect::ProbeNow));
     }
     activity.state = ActivityState::Unclear { why: reason };
     false
@@ -187,7 +187,7 @@ pub(crate) fn drive_verify_probe(
         let due = up && now.mono >= hold_ends_at && probe_at.is_some();
         *probe_at = (up && now.mono < hold_ends_at).then_some(hold_ends_at);
         if due {
-            cx.effects.push(Effect::ProbeNow(probe.clone()));
+            cx.effects.push(EngineEffect::ProbeNow(probe.clone()));
         }
     }
     match outcome {

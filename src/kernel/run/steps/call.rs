@@ -5,11 +5,11 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::detect::monitor::Monitor;
-use crate::event::Effect;
+use crate::event::EngineEffect;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
-use crate::model::{Applied, Entry, Now, Phase, RunId, StepCall, Urgency};
+use crate::model::{Applied, JournalEntry, Now, Phase, RunId, StepCall, Urgency};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::state::activity::ActivityState;
@@ -35,7 +35,7 @@ pub(crate) fn apply_step(
 ) -> bool {
     let run = cx.journal.run(&driver.run);
     let (step, ledger) = (&run.plan.steps[index], &run.steps[index]);
-    let entry = Entry::StepIntent {
+    let entry = JournalEntry::StepIntent {
         run: run.id.clone(),
         step: step.name.clone(),
         attempt: ledger.attempts + 1,
@@ -89,7 +89,7 @@ pub(crate) fn dispatch_call(cx: &mut RunContext<'_>, now: Now, driver: &mut Driv
         urgency,
     };
     activity.state = ActivityState::Calling { call, phase, until: now.mono + timeout };
-    cx.effects.push(Effect::Call(Box::new(effect)));
+    cx.effects.push(EngineEffect::Call(Box::new(effect)));
 }
 
 /// Returns the priority of a call where an API is rate-limited.
@@ -114,7 +114,7 @@ pub(crate) fn abandon_calls(cx: &mut RunContext<'_>, now: Now, id: &RunId, reaso
         .collect();
     for (step, attempt) in in_flight {
         let outcome = Applied::Unknown { reason: reason.to_owned() };
-        if !cx.commit(now, Entry::StepApplied { run: id.clone(), step, attempt, outcome }) {
+        if !cx.commit(now, JournalEntry::StepApplied { run: id.clone(), step, attempt, outcome }) {
             return;
         }
     }

@@ -3,7 +3,7 @@
 use crate::detect::monitor::Monitor;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
-use crate::model::{DrillPart, MonoTime, StepEnd, StepEndKind, StepGuard, StepName, Trigger, Truth};
+use crate::model::{DrillPart, MonoTime, Purpose, StepEnd, StepEndKind, StepGuard, StepName, Truth};
 
 /// The result of evaluating a step's conditions.
 pub(crate) enum StepDisposition {
@@ -32,7 +32,7 @@ pub(crate) fn step_disposition(monitor: &Monitor, now: MonoTime, run: &RunLedger
             StepGuard::Parameter { value, is, .. } => to_truth(is.contains(value)),
             StepGuard::Step { step, ended } => to_truth(has_ended_as(run, step, *ended)),
             // An approver who substitutes for the quorum knows that some vantages are missing.
-            StepGuard::Holds(condition) if matches!(run.trigger, Trigger::Approved { without_quorum: Some(_), .. }) => {
+            StepGuard::Holds(condition) if matches!(run.purpose, Purpose::Approved { without_quorum: Some(_), .. }) => {
                 monitor.truth_without_quorum(condition, now)
             }
             StepGuard::Holds(condition) => monitor.truth(condition, now),

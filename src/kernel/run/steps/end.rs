@@ -5,15 +5,15 @@ use crate::decide::drills::record_drill_verdict;
 use crate::decide::placement::choices::with_alternatives;
 use crate::decide::placement::control::record_epoch;
 use crate::decide::roles::stored::is_standby_run;
-use crate::event::Effect;
-use crate::journal::roles::DAEMON_ACTOR;
+use crate::event::EngineEffect;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
+use crate::model::response::purpose::DAEMON_ACTOR;
 use crate::model::text::without_output;
 use crate::model::time_format::format_span;
 use crate::model::{
-    Applied, DrillVerdict, Entry, Epoch, Importance, NoticeKind, Now, OnError, Outputs, Phase, RunId, StepEnd, WallTime,
+    Applied, DrillVerdict, Importance, JournalEntry, NoticeKind, Now, OnError, Outputs, Phase, RunId, StepEnd, WallTime,
 };
 use crate::notify::context::Emitter;
 use crate::run::abandon::abandon;
@@ -29,7 +29,7 @@ pub(crate) fn end_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, i
     let took = now.mono.since(driver.steps[index].started.unwrap_or(now.mono));
     driver.steps[index].state = ActivityState::Idle;
     let was_recovered = cx.journal.run(&driver.run).is_recovered();
-    if !cx.commit(now, Entry::StepEnded { run: driver.run.clone(), step, end, took }) {
+    if !cx.commit(now, JournalEntry::StepEnded { run: driver.run.clone(), step, end, took }) {
         return;
     }
     notify_recovery(cx, now, &driver.run, was_recovered);
@@ -41,11 +41,7 @@ pub(crate) fn notify_recovery(cx: &mut RunContext<'_>, now: Now, run: &RunId, wa
         return;
     };
     let remaining = run.steps.iter().filter(|step| !step.is_finished()).count();
-    if remaining == 0
-        || run.is_drill()
-        || run.is_planned_switchover()
-        || run.is_reprotect()
-        || run.trigger.is_scheduled()
+    if remaining == 0 || run.is_drill() || run.is_planned_switchover() || run.purpose.is_upkeep() || run.is_scheduled()
     {
         return;
     }
@@ -53,7 +49,7 @@ pub(crate) fn notify_recovery(cx: &mut RunContext<'_>, now: Now, run: &RunId, wa
         (if run.has_outage() { "has recovered" } else { "has made its changes" }, describe_time(run, now.wall));
     let follow_up = if remaining == 1 { "1 step follows".to_owned() } else { format!("{remaining} steps follow") };
     let subject = format!("run {} {state}{time}; {follow_up}", run.id);
-    let importance = if run.trigger.is_automatic_failback() { Importance::Info } else { Importance::Page };
+    let importance = if run.purpose.is_automatic_failback() { Importance::Info } else { Importance::Page };
     let id = run.id.clone();
     cx.notify_run(now, NoticeKind::RunRecovered, importance, &id, subject);
 }
@@ -76,7 +72,7 @@ pub(crate) fn done(evidence: String, already: bool) -> StepEnd {
 pub(crate) fn fail_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, reason: String) {
     let run = cx.journal.run(&driver.run);
     if !run.is_drill()
-        && let Some(epoch) = Epoch::from_refusal(&reason)
+        && let Some(epoch) = driver.steps[index].newer_epoch()
         && let Some(scenario) = cx.settings.scenario(&run.scenario)
     {
         // No probe may be able to read it, and the next attempt would have a higher epoch.
@@ -112,9 +108,11 @@ fn fail_or_stop(
         && !run.past_no_return()
         && !driver.observed_past_no_return(run)
     {
-        let by = run.failure_actor(index, &reason);
+        let cause = run.step_failure(index, &reason);
         driver.steps[index].state = ActivityState::Idle;
-        nothing_depends_on(cx.commit(now, Entry::RunAborting { run: driver.run.clone(), by, compensate: true }));
+        nothing_depends_on(
+            cx.commit(now, JournalEntry::RunAborting { run: driver.run.clone(), cause, compensate: true }),
+        );
     } else {
         stop_and_page(cx, now, driver, index, reason, recheck);
     }
@@ -132,7 +130,7 @@ pub(crate) fn continue_short(
         return false;
     }
     if let ActivityState::Calling { call, .. } = driver.steps[index].state {
-        cx.effects.push(Effect::Cancel(call));
+        cx.effects.push(EngineEffect::Cancel(call));
     }
     page_short_capacity(cx, now, driver, index, reason);
     end_step(cx, now, driver, index, StepEnd::Failed { reason: reason.to_owned() });
@@ -159,8 +157,15 @@ fn stop_and_page(
     driver.steps[index].state = ActivityState::Idle;
     // An action does not know its service.
     let reason = reason.replace("reprotect SERVICE", &format!("reprotect {}", cx.journal.run(&driver.run).service));
-    let entry =
-        Entry::StepParked { run: driver.run.clone(), step: step.clone(), reason: reason.clone(), guard: None, recheck };
+    let newer_epoch = driver.steps[index].newer_epoch();
+    let entry = JournalEntry::StepParked {
+        run: driver.run.clone(),
+        step: step.clone(),
+        reason: reason.clone(),
+        guard: None,
+        recheck,
+        newer_epoch,
+    };
     if cx.commit(now, entry) {
         let id = driver.run.clone();
         let run = cx.journal.run(&id);
@@ -206,21 +211,21 @@ pub(crate) fn cancel_instead_of_stop(
 ) -> bool {
     let run = cx.journal.run(&driver.run);
     let is_reversible = !run.past_no_return() && !driver.observed_past_no_return(run) && !run.is_recovered();
-    let is_lifting = run.trigger.is_lifting_fence() && !run.promotions().all(|step| run.is_done(step));
-    let is_fence = is_lifting || (is_standby_run(cx.inputs(), run) && !run.is_reprotect());
+    let is_lifting = run.is_lifting_fence() && !run.promotions().all(|step| run.is_done(step));
+    let is_fence = is_lifting || (is_standby_run(cx.inputs(), run) && !run.purpose.is_upkeep());
     let is_cancelled = is_reversible && ((run.is_switchover() && !run.may_have_promoted()) || is_fence);
-    (is_cancelled || run.trigger.is_scheduled()) && abort_at(cx, now, driver, index, reason)
+    (is_cancelled || run.is_scheduled()) && abort_at(cx, now, driver, index, reason)
 }
 
 /// Aborts the run because of this step. Only a switchover is undone.
 fn abort_at(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, reason: &str) -> bool {
     let run = cx.journal.run(&driver.run);
-    let by = run.failure_actor(index, reason);
+    let cause = run.step_failure(index, reason);
     driver.steps[index].state = ActivityState::Idle;
     if run.is_switchover() {
-        cx.commit(now, Entry::RunAborting { run: driver.run.clone(), by, compensate: true })
+        cx.commit(now, JournalEntry::RunAborting { run: driver.run.clone(), cause, compensate: true })
     } else {
-        abandon(cx, now, &driver.run, by)
+        abandon(cx, now, &driver.run, cause)
     }
 }
 
@@ -245,7 +250,7 @@ pub(crate) fn time_out(
         None => reason,
     };
     // The region may be down again. A new run starts from the fence when it is back.
-    if run.is_reprotect() && !is_optional(&run.plan.steps[index]) && abort_at(cx, now, driver, index, &reason) {
+    if run.purpose.is_upkeep() && !is_optional(&run.plan.steps[index]) && abort_at(cx, now, driver, index, &reason) {
         return;
     }
     let recheck = Some(phase).filter(|phase| may_resume(cx.journal.run(&driver.run), index, *phase));
@@ -260,7 +265,7 @@ fn fail_drill(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: Ste
         return false;
     }
     driver.steps[index].state = ActivityState::Idle;
-    let reason = run.failure_actor(index, reason);
+    let reason = run.step_failure(index, reason).to_string();
     record_drill_verdict(&mut cx.decide_context(), now, &driver.run, DrillVerdict::Failed { reason })
 }
 
@@ -275,7 +280,10 @@ pub(crate) fn resume_step(
     let run = driver.run.clone();
     let step = cx.journal.run(&run).plan.steps[index].name.clone();
     let subject = format!("run {run} continues at step {step}: {reason}");
-    if !cx.commit(now, Entry::StepUnparked { run: run.clone(), step, by: DAEMON_ACTOR.to_owned(), accepted: false }) {
+    if !cx.commit(
+        now,
+        JournalEntry::StepUnparked { run: run.clone(), step, by: DAEMON_ACTOR.to_owned(), accepted: false },
+    ) {
         return false;
     }
     driver.steps[index] = Activity::idle();

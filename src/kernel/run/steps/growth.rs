@@ -4,7 +4,7 @@ use crate::decide::roles::all_active::is_drain;
 use crate::journal::state::run::StepState;
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
-use crate::model::{EffectKind, Importance, NoticeKind, Now, OnError, Phase, SizeChange, Verdict, Verified};
+use crate::model::{EffectKind, Importance, NoticeKind, Now, OnError, Phase, SizeChange, Verdict};
 use crate::notify::context::Emitter;
 use crate::plan::application::{application_probes, is_growth};
 use crate::plan::moves::effect;
@@ -24,7 +24,7 @@ pub(crate) fn stall_reason(cx: &RunContext<'_>, now: Now, driver: &Driver, index
         (_, ActivityState::Calling { phase: Phase::Verify, .. }) => {
             let evidence = activity.last_error.as_deref().unwrap_or("it has not finished");
             let is_late = now.mono >= activity.started? + share_of_rto(run, index);
-            (Verified::is_stalled(evidence) || is_late).then(|| evidence.to_owned())
+            (activity.is_stalled() || is_late).then(|| evidence.to_owned())
         }
         // The API of a region may be down while its application serves.
         (_, ActivityState::Backoff { .. }) if run.plan.steps[index].terms.sizing().is_some() => {

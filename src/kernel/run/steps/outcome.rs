@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use crate::event::Effect;
+use crate::event::EngineEffect;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::StepState;
 use crate::model::indexes::StepIndex;
-use crate::model::{Applied, CallId, CallOutcome, Entry, Now, Observed, Phase, Repeat, StepEnd, Verified};
+use crate::model::{
+    Applied, Blocker, CallId, CallOutcome, JournalEntry, Now, Observed, Phase, Repeat, StepEnd, Verified,
+};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::state::activity::{ActivityState, CALL_GRACE, ObservedChange};
@@ -27,7 +29,7 @@ pub(crate) fn on_call_lost(cx: &mut RunContext<'_>, now: Now, driver: &mut Drive
     let ActivityState::Calling { phase, .. } = driver.steps[index].state else { return };
     // An apply is left to finish, because cancelling it would make its outcome even less certain.
     if phase != Phase::Apply {
-        cx.effects.push(Effect::Cancel(call));
+        cx.effects.push(EngineEffect::Cancel(call));
     }
     let reason = "the call did not return".to_owned();
     let outcome = match phase {
@@ -35,7 +37,7 @@ pub(crate) fn on_call_lost(cx: &mut RunContext<'_>, now: Now, driver: &mut Drive
         Phase::Apply | Phase::Compensate => CallOutcome::Applied(Applied::Unknown { reason }),
         Phase::Verify => CallOutcome::Verified(Verified::NotYet { evidence: reason }),
     };
-    on_step_outcome(cx, now, driver, index, outcome);
+    on_step_outcome(cx, now, driver, index, outcome, None);
 }
 
 pub(crate) fn on_step_outcome(
@@ -44,12 +46,15 @@ pub(crate) fn on_step_outcome(
     driver: &mut Driver,
     index: StepIndex,
     outcome: CallOutcome,
+    blocker: Option<Blocker>,
 ) {
     let ActivityState::Calling { phase, .. } = driver.steps[index].state else { return };
+    let was_stalled = driver.steps[index].is_stalled();
+    driver.steps[index].blocker = blocker;
     if let CallOutcome::Progress { evidence } = outcome {
         let activity = &mut driver.steps[index];
-        let is_still_stalled = |last: &String| Verified::is_stalled(last) && Verified::is_stalled(&evidence);
-        if !activity.last_error.as_ref().is_some_and(|last| *last == evidence || is_still_stalled(last)) {
+        let is_still_stalled = was_stalled && activity.is_stalled();
+        if !is_still_stalled && activity.last_error.as_ref() != Some(&evidence) {
             activity.progressed = Some(now.mono);
         }
         activity.last_error = Some(evidence);
@@ -113,7 +118,8 @@ fn on_observed(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: St
 fn on_applied(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, outcome: Applied) {
     let run = cx.journal.run(&driver.run);
     let (step, attempt) = (&run.plan.steps[index], run.steps[index].attempts);
-    let entry = Entry::StepApplied { run: run.id.clone(), step: step.name.clone(), attempt, outcome: outcome.clone() };
+    let entry =
+        JournalEntry::StepApplied { run: run.id.clone(), step: step.name.clone(), attempt, outcome: outcome.clone() };
     let is_exhausted = is_out_of_attempts(run, index, false);
     let stopped = run.is_stopped(index);
     if !cx.commit(now, entry) || stopped {
@@ -292,7 +298,7 @@ pub(crate) fn drain_calls(
             ActivityState::Calling { call, phase: Phase::Apply, until } => {
                 let run = cx.journal.run(&driver.run);
                 if run.plan.steps[index].work.action().is_some_and(|spec| spec.works) {
-                    cx.effects.push(Effect::Cancel(call));
+                    cx.effects.push(EngineEffect::Cancel(call));
                     on_call_lost(cx, now, driver, index, call);
                 } else if now.mono < until + CALL_GRACE {
                     waiting = true;
@@ -301,7 +307,7 @@ pub(crate) fn drain_calls(
                 }
             }
             ActivityState::Calling { call, .. } => {
-                cx.effects.push(Effect::Cancel(call));
+                cx.effects.push(EngineEffect::Cancel(call));
                 driver.steps[index].state = ActivityState::Idle;
             }
             _ => driver.steps[index].state = ActivityState::Idle,

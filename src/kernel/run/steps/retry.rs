@@ -30,7 +30,7 @@ pub(crate) fn is_optional(step: &Step) -> bool {
 pub(crate) fn is_out_of_attempts(run: &RunLedger, index: StepIndex, is_unobservable: bool) -> bool {
     let (step, ledger) = (&run.plan.steps[index], &run.steps[index]);
     // A rejoin that was accepted and then lost may have copied the whole database.
-    let is_expensive = run.is_reprotect()
+    let is_expensive = run.purpose.is_upkeep()
         && effect(step) != Some(EffectKind::Fence)
         && matches!(ledger.state, StepState::Applied(Applied::Accepted { .. }));
     let is_bounded = step.retry.is_unlimited() && (is_unobservable || is_optional(step) || is_expensive);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Command, Event};
+use failoverd_kernel::{Command, EngineEvent};
 
 use crate::commands::approve;
 use crate::harness::Harness;
@@ -139,8 +139,8 @@ fn stall_or_pause_after_a_failover_pages_nobody() {
     assert_eq!(harness.result(), Some(RunResult::Done));
     harness.notices.clear();
     harness.set_time(harness.now.mono + Duration::from_secs(20));
-    harness.send_event(Event::Tick);
-    harness.send_event(Event::Stalled { by: Duration::from_secs(20) });
+    harness.send_event(EngineEvent::Tick);
+    harness.send_event(EngineEvent::Stalled { by: Duration::from_secs(20) });
     harness.run_for(60);
     harness.command(Command::Pause).unwrap();
     harness.run_for(5);
@@ -151,7 +151,7 @@ fn stall_or_pause_after_a_failover_pages_nobody() {
 fn repeated_stalls_page() {
     let mut harness = Harness::settled(settings());
     for _ in 0..8 {
-        harness.send_event(Event::Stalled { by: Duration::from_secs(5) });
+        harness.send_event(EngineEvent::Stalled { by: Duration::from_secs(5) });
         harness.run_for(5);
     }
     assert_eq!(harness.notices_of(NoticeKind::Blind).len(), 1);

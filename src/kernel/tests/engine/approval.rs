@@ -29,7 +29,7 @@ fn unanswered_request_fails_over_at_decision_deadline() {
     harness.run_for(63);
     assert!(harness.runs().is_empty(), "83 s after the outage began");
     harness.run_for(3);
-    assert_eq!(harness.latest_run().trigger, Trigger::NoAnswer);
+    assert_eq!(harness.latest_run().purpose, Purpose::NoAnswer);
     assert_eq!(harness.result(), Some(RunResult::Done));
     assert_eq!(harness.notices_of(NoticeKind::ApprovalAsked).len(), 1, "asked once");
 }
@@ -43,8 +43,8 @@ fn unanswered_request_holds_until_approved() {
     harness.command(approve(&harness)).unwrap();
     harness.run_for(1);
     assert_eq!(
-        harness.latest_run().trigger,
-        Trigger::Approved { by: "ann".into(), allow_data_loss: None, without_quorum: None }
+        harness.latest_run().purpose,
+        Purpose::Approved { by: "ann".into(), allow_data_loss: None, without_quorum: None }
     );
     assert_eq!(harness.result(), Some(RunResult::Done));
 }
@@ -177,10 +177,11 @@ fn request_names_plan_and_timeout_behavior() {
 fn hold_decisions_are_journaled_without_forecast() {
     let harness = Harness::in_outage(approval_settings(OnNoAnswer::Failover), 100);
     let decisions = harness.durable.iter().filter_map(|record| match &record.entry {
-        Entry::Decided { decision, outlook, .. } => Some((decision, outlook)),
+        JournalEntry::Decided { decision, outlook, .. } => Some((decision, outlook)),
         _ => None,
     });
-    let (holds, others): (Vec<_>, Vec<_>) = decisions.partition(|(decision, _)| matches!(decision, Decision::Hold(_)));
+    let (holds, others): (Vec<_>, Vec<_>) =
+        decisions.partition(|(decision, _)| matches!(decision, PolicyDecision::Hold(_)));
     assert!(!holds.is_empty() && holds.iter().all(|(_, outlook)| outlook.is_none()), "{holds:?}");
     assert!(others.len() == 2 && others.iter().all(|(_, outlook)| outlook.is_some()), "{others:?}");
 }

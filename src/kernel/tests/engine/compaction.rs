@@ -3,7 +3,8 @@
 use failoverd_kernel::Engine;
 use failoverd_kernel::journal::state::ledger::Ledger;
 use failoverd_kernel::model::{
-    Decision, Entry, Grade, HoldReason, IncidentId, MonoTime, Now, Objectives, Outlook, Record, Severity, WallTime,
+    Grade, Hold, IncidentId, JournalEntry, JournalRecord, MonoTime, Now, Objectives, Outlook, PolicyDecision, Severity,
+    WallTime,
 };
 use failoverd_kernel::report::incident_context::IncidentContext;
 use failoverd_kernel::report::scorecard::scorecard;
@@ -19,12 +20,14 @@ fn incident_id(number: u64) -> IncidentId {
 }
 
 /// Returns the journal of one check that fails for a minute every hour, in alert-only mode.
-fn hourly_incidents() -> Vec<Record> {
+fn hourly_incidents() -> Vec<JournalRecord> {
     let mut records = Vec::new();
-    let mut write = |at: i64, entry: Entry| {
-        records.push(Record { seq: records.len() as u64 + 1, at: WallTime(at), entry });
+    let mut write = |at: i64, entry: JournalEntry| {
+        records.push(
+            failoverd_kernel::journal::encoding::new_record(records.len() as u64 + 1, WallTime(at), entry).unwrap(),
+        );
     };
-    write(0, Entry::DaemonStarted { version: "0.1.0".into() });
+    write(0, JournalEntry::DaemonStarted { version: "0.1.0".into() });
     for number in 0..INCIDENTS {
         let (at, incident) = (number as i64 * HOUR_MS, incident_id(number));
         let objectives = Objectives {
@@ -37,7 +40,7 @@ fn hourly_incidents() -> Vec<Record> {
             event: None,
             alert: None,
         };
-        let opened = Entry::IncidentOpened {
+        let opened = JournalEntry::IncidentOpened {
             incident: incident.clone(),
             scenario: "outage".into(),
             severity: Severity("P1".into()),
@@ -49,9 +52,12 @@ fn hourly_incidents() -> Vec<Record> {
             declared: None,
         };
         write(at, opened);
-        let decision = if number % 2 == 0 { Decision::Alert } else { Decision::Hold(HoldReason::NoPlan) };
-        write(at + 1, Entry::Decided { incident: incident.clone(), decision, choice: None, outlook: None::<Outlook> });
-        write(at + 60_000, Entry::IncidentClosed { incident, why: "over".into() });
+        let decision = if number % 2 == 0 { PolicyDecision::Alert } else { PolicyDecision::Hold(Hold::NoPlan) };
+        write(
+            at + 1,
+            JournalEntry::Decided { incident: incident.clone(), decision, choice: None, outlook: None::<Outlook> },
+        );
+        write(at + 60_000, JournalEntry::IncidentClosed { incident, why: "over".into() });
     }
     records
 }
@@ -59,7 +65,7 @@ fn hourly_incidents() -> Vec<Record> {
 #[test]
 fn incident_1000_sorts_after_999_in_pages() {
     let opened_record = |seq, incident: &str, scenario: &str| {
-        let entry = Entry::IncidentOpened {
+        let entry = JournalEntry::IncidentOpened {
             incident: incident.into(),
             scenario: scenario.into(),
             severity: Severity("P1".into()),
@@ -70,10 +76,10 @@ fn incident_1000_sorts_after_999_in_pages() {
             objectives: None,
             declared: None,
         };
-        Record { seq, at: WallTime(0), entry }
+        failoverd_kernel::journal::encoding::new_record(seq, WallTime(0), entry).unwrap()
     };
     let records = [opened_record(1, "INC-20260105-999", "one"), opened_record(2, "INC-20260105-1000", "two")];
-    let engine = Engine::new(settings(), &records, Now { mono: MonoTime(1), wall: WallTime(1) }).unwrap();
+    let engine = Engine::from_records(settings(), &records, Now { mono: MonoTime(1), wall: WallTime(1) }).unwrap();
     for open in [false, true] {
         let page = Page { before: Some("INC-20260105-1000".into()), limit: None, open };
         let ids: Vec<String> = engine.page_of_incidents(&page).iter().map(|incident| incident.id.to_string()).collect();
@@ -84,7 +90,7 @@ fn incident_1000_sorts_after_999_in_pages() {
 #[test]
 fn compacted_incidents_remain_queryable() {
     let records = hourly_incidents();
-    let mut ledger = Ledger::replay(&records).unwrap();
+    let mut ledger = Ledger::from_records(&records).unwrap();
     for number in [0, 1, 700, INCIDENTS - 1] {
         let incident = &ledger.incidents[&incident_id(number)];
         assert_eq!(incident.opened, WallTime(number as i64 * HOUR_MS));
@@ -94,9 +100,17 @@ fn compacted_incidents_remain_queryable() {
         assert_eq!((summary.records(), summary.version.as_deref()), (number * 3 + 2..=number * 3 + 5, Some("0.1.0")));
     }
     // The oldest incident can still be graded, and the scorecard counts it.
-    let graded = Entry::IncidentGraded { incident: incident_id(0), grade: Grade::Right, by: "ann".into(), note: None };
+    let graded =
+        JournalEntry::IncidentGraded { incident: incident_id(0), grade: Grade::Right, by: "ann".into(), note: None };
     ledger
-        .apply(&Record { seq: records.len() as u64 + 1, at: WallTime(INCIDENTS as i64 * HOUR_MS), entry: graded })
+        .apply_record(
+            &failoverd_kernel::journal::encoding::new_record(
+                records.len() as u64 + 1,
+                WallTime(INCIDENTS as i64 * HOUR_MS),
+                graded,
+            )
+            .unwrap(),
+        )
         .unwrap();
     let card = scorecard(&ledger, &Page { limit: Some(3), ..Page::default() });
     assert_eq!((card.incidents as u64, card.graded, card.right), (INCIDENTS / 2, 1, 1));
@@ -105,6 +119,7 @@ fn compacted_incidents_remain_queryable() {
     let oldest = scorecard(&ledger, &Page { before: Some(incident_id(2).to_string()), ..Page::default() });
     assert_eq!(oldest.rows[0].grade.as_ref().unwrap().by, "ann");
     // An illegal record is rejected even if the incident it conflicts with is compacted.
-    let duplicate = Record { seq: ledger.seq + 1, at: WallTime(0), entry: records[1].entry.clone() };
-    assert!(ledger.apply(&duplicate).unwrap_err().reason.contains("exists"));
+    let duplicate =
+        failoverd_kernel::journal::encoding::new_record(ledger.seq + 1, WallTime(0), records[1].entry.clone()).unwrap();
+    assert!(ledger.apply_record(&duplicate).unwrap_err().reason.contains("exists"));
 }

@@ -2,7 +2,7 @@
 
 use failoverd_kernel::journal::state::run::StepState;
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Command, Effect, Event};
+use failoverd_kernel::{Command, EngineEffect, EngineEvent};
 
 use crate::harness::{Harness, Reply};
 use crate::settings::*;
@@ -46,13 +46,13 @@ fn compensation_intent_is_journaled_first() {
     harness.run_for(5);
     for step in ["a", "b"] {
         let intent = harness.effects.iter().position(|effect| {
-            let Effect::Journal(records) = effect else { return false };
-            records
-                .iter()
-                .any(|r| matches!(&r.entry, Entry::CompensationIntent { step: named, .. } if named.as_str() == step))
+            let EngineEffect::Journal(records) = effect else { return false };
+            records.iter().any(
+                |r| matches!(&r.entry, JournalEntry::CompensationIntent { step: named, .. } if named.as_str() == step),
+            )
         });
         let call = harness.effects.iter().position(
-            |effect| matches!(effect, Effect::Call(c) if c.phase == Phase::Compensate && c.step.as_str() == step),
+            |effect| matches!(effect, EngineEffect::Call(c) if c.phase == Phase::Compensate && c.step.as_str() == step),
         );
         assert!(intent.is_some() && intent < call, "{step}: intent at {intent:?}, call at {call:?}");
     }
@@ -92,8 +92,12 @@ fn the_ledger_refuses_an_abort_past_the_point_of_no_return() {
     harness.run_for(15);
     let mut ledger = harness.engine.ledger().clone();
     let run = harness.latest_run().id.clone();
-    let entry = Entry::RunAborting { run, by: "ann".into(), compensate: true };
-    let error = ledger.apply(&Record { seq: ledger.seq + 1, at: harness.now.wall, entry }).unwrap_err();
+    let entry = JournalEntry::RunAborting { run, cause: AbortCause::Operator { by: "ann".into() }, compensate: true };
+    let error = ledger
+        .apply_record(
+            &failoverd_kernel::journal::encoding::new_record(ledger.seq + 1, harness.now.wall, entry).unwrap(),
+        )
+        .unwrap_err();
     assert!(error.reason.contains("point of no return"), "{error}");
     assert_eq!(ledger, *harness.engine.ledger());
 }
@@ -130,7 +134,7 @@ fn in_flight_apply_finishes_before_compensation() {
     let apply = harness.calls.last().unwrap().call;
     harness.applied_steps.insert("b".into());
     let outcome = CallOutcome::Applied(Applied::Accepted { evidence: "at last".into() });
-    harness.send_event(Event::Outcome { call: apply, outcome });
+    harness.send_event(EngineEvent::Outcome { call: apply, outcome, blocker: None });
     harness.run_for(5);
     assert_eq!(harness.changes(), "a b -b -a");
     assert_eq!(harness.result(), Some(RunResult::Aborted));
@@ -256,7 +260,7 @@ fn failed_at_c(suspend: &dyn Fn(&mut Harness)) -> Harness {
     harness.run_for(15);
     let call = harness.calls.last().unwrap().call;
     suspend(&mut harness);
-    harness.send_event(Event::Outcome { call, outcome: refused(false) });
+    harness.send_event(EngineEvent::Outcome { call, outcome: refused(false), blocker: None });
     harness.run_for(60);
     harness
 }
@@ -266,7 +270,7 @@ fn automatic_compensation_waits_for_resume() {
     let mut harness = failed_at_c(&|harness| {
         harness.command(Command::Pause).unwrap();
     });
-    assert!(harness.latest_run().aborting.is_some());
+    assert!(harness.latest_run().abort.is_some());
     assert_eq!((harness.result(), harness.changes().as_str()), (None, "a b c"));
     harness.command(Command::Resume).unwrap();
     harness.run_for(5);
@@ -285,7 +289,7 @@ fn operator_abort_compensates_while_paused() {
 
 #[test]
 fn shutdown_defers_compensation_until_restart() {
-    let mut harness = failed_at_c(&|harness| harness.send_event(Event::Ending));
+    let mut harness = failed_at_c(&|harness| harness.send_event(EngineEvent::Ending));
     assert_eq!((harness.result(), harness.changes().as_str()), (None, "a b c"));
     harness.restart(harness.durable.len());
     harness.run_for(5);
@@ -301,7 +305,7 @@ fn abort_with_unknown_outcome(script: impl FnOnce(&mut Harness)) -> Harness {
     harness.run_for(13);
     let call = harness.calls.iter().rfind(|call| call.phase == Phase::Apply).expect("an apply").call;
     harness.command(ABORT).unwrap();
-    harness.send_event(Event::Outcome { call, outcome: unknown() });
+    harness.send_event(EngineEvent::Outcome { call, outcome: unknown(), blocker: None });
     harness
 }
 
@@ -374,9 +378,9 @@ fn hanging_compensation_times_out_by_scheduled_wake_up() {
     while harness.result().is_none() {
         let wake = harness.engine.next_wake().filter(|wake| *wake <= end).expect("a wake-up");
         harness.set_time(wake);
-        harness.send_event(Event::Tick);
+        harness.send_event(EngineEvent::Tick);
     }
-    let cancelled = |call: &StepCall| harness.effects.contains(&Effect::Cancel(call.call));
+    let cancelled = |call: &StepCall| harness.effects.contains(&EngineEffect::Cancel(call.call));
     assert!(cancelled(&observe_call), "a look is cut off");
     let compensation = harness.calls.iter().find(|call| call.phase == Phase::Compensate);
     assert!(compensation.is_none_or(|call| !cancelled(call)), "what changes something is not");
@@ -390,17 +394,18 @@ fn abort_cancels_observation_and_lets_apply_time_out() {
     harness.run_for(13);
     let observe_call = harness.calls.last().unwrap().call;
     harness.command(ABORT).unwrap();
-    assert!(harness.effects.contains(&Effect::Cancel(observe_call)));
+    assert!(harness.effects.contains(&EngineEffect::Cancel(observe_call)));
     assert_eq!(harness.result(), Some(RunResult::Aborted));
     let mut harness = Harness::settled(chain_settings());
     harness.script_replies("a", Phase::Apply, [Reply::Hang]);
     harness.start_outage();
     harness.run_for(13);
     let apply = harness.calls.last().unwrap().clone();
-    let sent = harness.durable.iter().rfind(|record| matches!(record.entry, Entry::StepIntent { .. })).unwrap().at;
+    let sent =
+        harness.durable.iter().rfind(|record| matches!(record.entry, JournalEntry::StepIntent { .. })).unwrap().at;
     harness.command(ABORT).unwrap();
     let timed_out_after = |harness: &Harness| {
-        let applied = harness.durable.iter().find(|record| matches!(record.entry, Entry::StepApplied { .. }));
+        let applied = harness.durable.iter().find(|record| matches!(record.entry, JournalEntry::StepApplied { .. }));
         applied.map(|record| record.at.since(sent))
     };
     for _ in 0..100 {
@@ -409,7 +414,7 @@ fn abort_cancels_observation_and_lets_apply_time_out() {
         }
         let wake = harness.engine.next_wake().expect("a wake-up");
         harness.set_time(wake);
-        harness.send_event(Event::Tick);
+        harness.send_event(EngineEvent::Tick);
     }
     assert_eq!(timed_out_after(&harness), Some(apply.timeout + std::time::Duration::from_secs(5)));
 }
@@ -430,7 +435,7 @@ fn long_running_action_gets_step_timeout_and_is_cancelled_by_abort() {
     assert_eq!(apply.phase, Phase::Apply);
     assert!(apply.timeout > std::time::Duration::from_secs(7000), "{:?}", apply.timeout);
     harness.command(ABORT).unwrap();
-    assert!(harness.effects.contains(&Effect::Cancel(apply.call)), "it goes on after the abort");
+    assert!(harness.effects.contains(&EngineEffect::Cancel(apply.call)), "it goes on after the abort");
     harness.run_for(60);
     assert_eq!(harness.result(), Some(RunResult::Aborted));
 }

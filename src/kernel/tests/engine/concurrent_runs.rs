@@ -69,7 +69,7 @@ fn restart_resumes_all_runs_and_new_leader_assigns_new_epochs() {
     let mut successor = Harness::follower(service_settings(&SERVICE_NAMES, |_| {}));
     successor.replicate(&before);
     successor.fail_probes(&SERVICE_NAMES);
-    successor.send_event(failoverd_kernel::Event::Leads { term: Term(7) });
+    successor.send_event(failoverd_kernel::EngineEvent::Leads { term: Term(7) });
     let epochs: Vec<u64> = successor.runs().iter().map(|run| run.epoch.0).collect();
     assert_eq!(epochs, [4, 5, 6]);
     successor.run_for(10);

@@ -8,7 +8,7 @@ use failoverd_kernel::journal::state::grants::Grants;
 use failoverd_kernel::journal::state::ledger::Ledger;
 use failoverd_kernel::journal::state::run::StepState;
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Command, Event};
+use failoverd_kernel::{Command, EngineEvent};
 
 use crate::harness::{Harness, Reply};
 use crate::settings::*;
@@ -58,7 +58,7 @@ fn inject_fault(harness: &mut Harness, rng: &mut Rng) {
             let _refused =
                 harness.command(Command::StepRetry { run: None, all: true, step: format!("promote-{name}").into() });
         }
-        _ => harness.send_event(Event::Stalled { by: std::time::Duration::from_secs(2) }),
+        _ => harness.send_event(EngineEvent::Stalled { by: std::time::Duration::from_secs(2) }),
     }
 }
 
@@ -66,9 +66,9 @@ fn inject_fault(harness: &mut Harness, rng: &mut Rng) {
 fn check_invariants(seed: u64, harness: &Harness) {
     let (mut ledger, mut grants, mut granted) = (Ledger::default(), Grants::default(), BTreeSet::new());
     for record in &harness.durable {
-        ledger.apply(record).unwrap_or_else(|illegal| panic!("seed {seed}: {illegal}"));
-        grants.apply(&record.entry);
-        if let Entry::RunStarted { epoch, .. } = &record.entry {
+        ledger.apply_record(record).unwrap_or_else(|illegal| panic!("seed {seed}: {illegal}"));
+        grants.track(&record.entry);
+        if let JournalEntry::RunStarted { epoch, .. } = &record.entry {
             assert!(granted.insert(*epoch), "seed {seed}: epoch {epoch} is granted twice");
         }
         let (mut services, mut changed) = (BTreeSet::new(), BTreeMap::new());

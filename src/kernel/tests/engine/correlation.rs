@@ -52,7 +52,7 @@ fn most_specific_scenario_acts_and_records_reason() {
     assert_eq!(executed_scenarios(&harness), [DATABASE]);
     assert_eq!(hold_reason(&harness, REGIONAL), explained_by(DATABASE, Preference::MoreSpecific, &["db"]));
     let choice = harness.durable.iter().find_map(|record| match &record.entry {
-        Entry::Decided { decision: Decision::Act, choice, .. } => choice.clone(),
+        JournalEntry::Decided { decision: PolicyDecision::Act, choice, .. } => choice.clone(),
         _ => None,
     });
     let over = vec![(REGIONAL.into(), Preference::MoreSpecific)];
@@ -340,7 +340,7 @@ fn probe_healthy_at_outage_start_is_not_in_doubt() {
         let observations =
             [("api", up()), ("cache", up()), ("standby", up()), ("queue", up()), ("db", failing_probe())];
         for (probe, observation) in observations.into_iter().skip(if second == 1 { 0 } else { 4 }) {
-            harness.send_event(failoverd_kernel::Event::Observed { probe: probe.into(), started, observation });
+            harness.send_event(failoverd_kernel::EngineEvent::Observed { probe: probe.into(), started, observation });
         }
     }
     assert_eq!(executed_scenarios(&harness), [DATABASE]);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::commands::approve_with_loss;
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Command, Event};
+use failoverd_kernel::{Command, EngineEvent};
 
 use crate::harness::Harness;
 use crate::settings::*;
@@ -91,7 +91,11 @@ fn loss_after_failed_attempt(cause: CauseKind, duration: Duration) -> Duration {
     harness.run_for(5);
     let started = harness.now.mono + Duration::from_millis(1);
     harness.set_time(started + duration);
-    harness.send_event(Event::Observed { probe: "db".into(), started, observation: Observation::down(cause, "") });
+    harness.send_event(EngineEvent::Observed {
+        probe: "db".into(),
+        started,
+        observation: Observation::down(cause, ""),
+    });
     harness.start_outage();
     harness.run_for(30);
     harness.latest_run().predicted_loss.expect("a prediction").get()
@@ -158,8 +162,8 @@ fn approver_can_accept_loss_in_seconds() {
     }
     harness.command(approve_with_loss(&harness, Some(110))).unwrap();
     assert_eq!(harness.result(), Some(RunResult::Done));
-    let Trigger::Approved { allow_data_loss, .. } = &harness.latest_run().trigger else {
-        panic!("{:?}", harness.latest_run().trigger)
+    let Purpose::Approved { allow_data_loss, .. } = &harness.latest_run().purpose else {
+        panic!("{:?}", harness.latest_run().purpose)
     };
     assert_eq!(*allow_data_loss, Some(secs(110)));
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Effect, Event};
+use failoverd_kernel::{EngineEffect, EngineEvent};
 
 use crate::harness::Harness;
 use crate::settings::*;
@@ -69,10 +69,10 @@ fn stale_votes_expire() {
     assert_eq!(harness.decision(), "hold:confirming");
     // No observation arrives for longer than `max_age`.
     harness.set_time(harness.now.mono + Duration::from_secs(6));
-    harness.send_event(Event::Tick);
+    harness.send_event(EngineEvent::Tick);
     assert_eq!(harness.decision(), "hold:inconclusive");
     harness.set_time(harness.now.mono + Duration::from_secs(20));
-    harness.send_event(Event::Tick);
+    harness.send_event(EngineEvent::Tick);
     assert!(harness.runs().is_empty(), "what was seen half a minute ago trips nothing");
     harness.run_for(1);
     assert_eq!(harness.decision(), "hold:confirming", "renewed by the first look, without a tick");
@@ -112,9 +112,9 @@ fn anchors_are_probed_on_first_failure() {
     harness.effects.clear();
     harness.start_outage();
     harness.run_for(1);
-    let was_requested = |name: &str| harness.effects.iter().any(|e| *e == Effect::ProbeNow(name.into()));
+    let was_requested = |name: &str| harness.effects.iter().any(|e| *e == EngineEffect::ProbeNow(name.into()));
     assert!(was_requested("dns1") && was_requested("dns2"));
-    assert!(harness.effects.contains(&Effect::Pace { probe: "api".into(), fast: true }));
+    assert!(harness.effects.contains(&EngineEffect::Pace { probe: "api".into(), fast: true }));
 }
 
 /// The target fails once while the anchors still respond, and then the daemon's own link breaks. The series of failures
@@ -142,7 +142,7 @@ fn late_anchor_response_settles_verdict_immediately() {
     assert_eq!(harness.decision(), "none", "down, but are we isolated?");
     let started = harness.now.mono + Duration::from_millis(1);
     harness.set_time(started + Duration::from_millis(1));
-    harness.send_event(Event::Observed { probe: "dns1".into(), started, observation: up() });
+    harness.send_event(EngineEvent::Observed { probe: "dns1".into(), started, observation: up() });
     assert_eq!(harness.decision(), "hold:confirming");
 }
 
@@ -152,9 +152,17 @@ fn late_and_repeated_observations_change_nothing() {
     let now = harness.now.mono;
     for _ in 0..10 {
         for probe in PRIMARY_PROBES {
-            harness.send_event(Event::Observed { probe: probe.into(), started: now, observation: failing_probe() });
+            harness.send_event(EngineEvent::Observed {
+                probe: probe.into(),
+                started: now,
+                observation: failing_probe(),
+            });
             let before = now.minus(Duration::from_secs(3));
-            harness.send_event(Event::Observed { probe: probe.into(), started: before, observation: failing_probe() });
+            harness.send_event(EngineEvent::Observed {
+                probe: probe.into(),
+                started: before,
+                observation: failing_probe(),
+            });
         }
     }
     harness.run_for(30);
@@ -164,7 +172,7 @@ fn late_and_repeated_observations_change_nothing() {
 #[test]
 fn observation_of_unconfigured_probe_is_dropped() {
     let mut harness = Harness::settled(settings());
-    harness.send_event(Event::Observed {
+    harness.send_event(EngineEvent::Observed {
         probe: "gone".into(),
         started: harness.now.mono,
         observation: failing_probe(),

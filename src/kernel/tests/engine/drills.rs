@@ -4,7 +4,7 @@ use crate::commands::failover;
 use failoverd_kernel::journal::state::run::{DrillResult, RunLedger, StepState};
 use failoverd_kernel::model::*;
 use failoverd_kernel::report::matrix::Compliance;
-use failoverd_kernel::{Command, Effect};
+use failoverd_kernel::{Command, EngineEffect};
 
 use crate::harness::{Harness, Reply};
 use crate::settings::*;
@@ -194,7 +194,7 @@ fn preempted_drill_is_cleaned_up_after_restart() {
     let mut harness = start_hanging_drill(with_drill(|_| {}));
     harness.script_replies("promote", Phase::Compensate, [Reply::Hang]);
     harness.start_outage();
-    while harness.count_entries(|entry| matches!(entry, Entry::RunSetAside { .. })) == 0 {
+    while harness.count_entries(|entry| matches!(entry, JournalEntry::RunSetAside { .. })) == 0 {
         harness.advance();
     }
     harness.restart(harness.durable.len());
@@ -427,7 +427,7 @@ fn scheduled_drill_is_announced_and_started() {
     assert!(drill_subjects(&harness)[0].starts_with("a drill of regional on staging begins at 5 Jan 00:05:00 UTC"));
     harness.run_for(40);
     assert_eq!(verdict(&harness), Some(DrillVerdict::Passed));
-    assert_eq!(drill_run(&harness).trigger.to_string(), "drill on staging by schedule");
+    assert_eq!(drill_run(&harness).purpose.to_string(), "drill on staging by schedule");
     assert_eq!(drill_run(&harness).started.to_string(), "2026-01-05T00:05:00.000Z");
     let view = harness.engine.plan_evidence(harness.now);
     assert_eq!(view.drills[0].next.unwrap().to_string(), "2026-01-12T00:05:00.000Z");
@@ -466,7 +466,7 @@ fn drill_missed_during_downtime_is_reported_and_skipped() {
     harness.run_for(130);
     assert_eq!(drill_run(&harness).started.to_string(), "2026-01-05T00:12:00.000Z", "the next one is held");
     harness.restart(harness.durable.len());
-    assert_eq!(harness.count_entries(|entry| matches!(entry, Entry::DrillMissed { .. })), 1, "told once");
+    assert_eq!(harness.count_entries(|entry| matches!(entry, JournalEntry::DrillMissed { .. })), 1, "told once");
 }
 
 #[test]
@@ -517,7 +517,7 @@ fn run_slow_drill(harness: &mut Harness, seconds: u64) {
     // Complete the hanging call.
     let call = harness.calls.iter().rev().find(|call| call.step.as_str() == "promote").expect("a call").call;
     let outcome = CallOutcome::Verified(Verified::yes("at last"));
-    harness.send_event(failoverd_kernel::Event::Outcome { call, outcome });
+    harness.send_event(failoverd_kernel::EngineEvent::Outcome { call, outcome, blocker: None });
     harness.run_for(5);
     assert!(harness.latest_run().ended.is_some(), "{:?}", harness.latest_run().judged);
 }
@@ -586,13 +586,13 @@ fn drill_compensation_intent_is_journaled_first() {
     harness.run_for(3);
     for step in ["fence", "scale", "promote", "route"] {
         let intent = harness.effects.iter().position(|effect| {
-            let Effect::Journal(records) = effect else { return false };
-            records
-                .iter()
-                .any(|r| matches!(&r.entry, Entry::CompensationIntent { step: named, .. } if named.as_str() == step))
+            let EngineEffect::Journal(records) = effect else { return false };
+            records.iter().any(
+                |r| matches!(&r.entry, JournalEntry::CompensationIntent { step: named, .. } if named.as_str() == step),
+            )
         });
         let call = harness.effects.iter().position(
-            |effect| matches!(effect, Effect::Call(c) if c.phase == Phase::Compensate && c.step.as_str() == step),
+            |effect| matches!(effect, EngineEffect::Call(c) if c.phase == Phase::Compensate && c.step.as_str() == step),
         );
         assert!(intent.is_some() && intent < call, "{step}: intent at {intent:?}, call at {call:?}");
     }

@@ -111,7 +111,8 @@ fn restart_neither_repeats_nor_skips_levels() {
     // that level.
     let mut harness = Harness::in_outage(with_severity(|_| {}), 10);
     let opened =
-        harness.durable.iter().position(|record| matches!(record.entry, Entry::IncidentOpened { .. })).unwrap() + 1;
+        harness.durable.iter().position(|record| matches!(record.entry, JournalEntry::IncidentOpened { .. })).unwrap()
+            + 1;
     harness.restart(opened);
     harness.run_for(5);
     assert_eq!(escalations(&harness), [(0, "pager".to_owned())]);
@@ -183,7 +184,7 @@ fn updates_missed_during_downtime_are_sent_once_and_counted() {
     let records = harness.durable.len();
     harness.restart(records);
     let entry = harness.durable.iter().find_map(|record| match &record.entry {
-        Entry::StatusUpdated { late, missed, .. } => Some((late.get().as_secs() / 60, *missed)),
+        JournalEntry::StatusUpdated { late, missed, .. } => Some((late.get().as_secs() / 60, *missed)),
         _ => None,
     });
     assert_eq!(entry, Some((20, 2)));

@@ -3,9 +3,9 @@
 use failoverd_kernel::model::*;
 use failoverd_kernel::plan::with_target_scenarios;
 use failoverd_kernel::report::event::EventContext;
-use failoverd_kernel::report::incident::{ChainedRecord, Report};
+use failoverd_kernel::report::incident::{ChainLink, Report};
 use failoverd_kernel::report::view::Page;
-use failoverd_kernel::{Command, Effect, Engine, Event};
+use failoverd_kernel::{Command, Engine, EngineEffect, EngineEvent};
 
 use crate::harness::Harness;
 use crate::settings::*;
@@ -58,7 +58,7 @@ fn expired_vote_evaluates_its_scenario() {
     let mut harness = Harness::settled(settings);
     assert_eq!(harness.engine.ledger().open_incidents().count(), 0);
     harness.set_time(harness.now.mono + std::time::Duration::from_secs(6));
-    harness.send_event(Event::Tick);
+    harness.send_event(EngineEvent::Tick);
     assert!(harness.engine.ledger().open_incident(&"other-0".into()).is_some());
 }
 
@@ -73,8 +73,8 @@ fn region_of(names: &[&str], mode: Mode) -> Harness {
 
 fn send_queued(harness: &mut Harness, command: Command) {
     harness.effects.clear();
-    harness.send_event(Event::QueuedCommand { by: "ann".into(), role: access::Role::Approver, command });
-    assert!(harness.effects.iter().any(|effect| matches!(effect, Effect::Reply(Ok(_)))), "{:?}", harness.effects);
+    harness.send_event(EngineEvent::QueuedCommand { by: "ann".into(), role: access::Role::Approver, command });
+    assert!(harness.effects.iter().any(|effect| matches!(effect, EngineEffect::Reply(Ok(_)))), "{:?}", harness.effects);
 }
 
 #[test]
@@ -84,10 +84,10 @@ fn queued_failovers_are_recorded_at_once_and_share_one_evaluation() {
     for name in ["a", "b", "c"] {
         send_queued(&mut harness, Command::Failover { scenario: name.into(), allow_data_loss: None });
     }
-    assert_eq!(harness.count_entries(|entry| matches!(entry, Entry::RunStarted { .. })), 3);
+    assert_eq!(harness.count_entries(|entry| matches!(entry, JournalEntry::RunStarted { .. })), 3);
     assert_eq!(harness.engine.scenario_evaluations(), before);
     assert!(harness.engine.is_pending() && harness.calls.is_empty());
-    harness.send_event(Event::Tick);
+    harness.send_event(EngineEvent::Tick);
     assert_eq!(harness.runs().iter().filter(|run| matches!(run.ended, Some((RunResult::Done, _)))).count(), 3);
 }
 
@@ -139,20 +139,20 @@ fn event_reports_equal_single_ones_but_for_the_commands_of_other_services() {
     for name in ["a", "b", "c"] {
         harness.command(Command::Failover { scenario: name.into(), allow_data_loss: None }).unwrap();
     }
-    let chained = |record: &Record| ChainedRecord { record: record.clone(), checksum: String::new() };
+    let chained = |record: &JournalRecord| ChainLink::new(record.clone(), String::new());
     let ledger = harness.engine.ledger();
     let [a, b, c] = ["a", "b", "c"].map(|name| ledger.open_incident(&name.into()).unwrap().id.clone());
     let page = Page { before: Some(c.to_string()), limit: Some(2), open: false };
     let event = EventContext::from_ledger(ledger, &b, &page).unwrap();
-    let relevant = harness.durable.iter().filter(|record| event.is_relevant(&record.entry));
-    let reports = event.reports(relevant.map(chained).collect());
+    let relevant = harness.durable.iter().filter(|record| event.needs(&record.entry));
+    let reports = event.build_reports(relevant.map(chained).collect());
     assert_eq!(reports.iter().map(|report| &report.id).collect::<Vec<_>>(), [&b, &a]);
 
     let context = harness.engine.report_data(&b).unwrap();
     let names_other = |command: &str| command.contains("failover") && !command.contains("\"b\"");
-    let is_foreign = |record: &&Record| matches!(&record.entry, Entry::Command { command, .. } if names_other(command));
+    let is_foreign = |record: &&JournalRecord| matches!(&record.entry, JournalEntry::Command { command, .. } if names_other(command));
     let own = harness.durable.iter().filter(|record| context.records().contains(&record.seq) && !is_foreign(record));
-    assert_eq!(reports[0], Report::new(&context, &own.map(chained).collect::<Vec<_>>()).unwrap());
+    assert_eq!(reports[0], Report::from_context(&context, &own.map(chained).collect::<Vec<_>>()).unwrap());
 }
 
 #[test]
@@ -163,17 +163,20 @@ fn one_evaluation_starts_at_most_a_thousand_runs() {
         settings.scenarios.iter_mut().for_each(|scenario| scenario.confirm_for = HumanDuration::ZERO);
     });
     let at = |second: u64| Now { mono: MonoTime(second * 1_000_000_000), wall: WallTime(1_767_571_200_000) };
-    let mut engine = Engine::new(settings, &[], at(0)).unwrap();
+    let mut engine = Engine::from_records(settings, &[], at(0)).unwrap();
     for second in 1..=3 {
         let down = names.iter().map(|name| (name.as_str(), failing_probe()));
         for (probe, observation) in down.chain([("standby", up())]) {
-            engine.ingest(at(second), Event::Observed { probe: probe.into(), started: at(second).mono, observation });
+            engine.defer(
+                at(second),
+                EngineEvent::Observed { probe: probe.into(), started: at(second).mono, observation },
+            );
         }
     }
-    let _effects = engine.handle(at(3), Event::Tick);
+    let _effects = engine.process(at(3), EngineEvent::Tick);
     assert_eq!(engine.ledger().active_runs().count(), 1_000);
     let next = Now { mono: engine.next_wake().unwrap(), ..at(3) };
     assert!(next.mono.since(at(3).mono) <= std::time::Duration::from_millis(1));
-    let _effects = engine.handle(next, Event::Tick);
+    let _effects = engine.process(next, EngineEvent::Tick);
     assert_eq!(engine.ledger().active_runs().count(), 1_010);
 }

@@ -45,7 +45,7 @@ fn extent_distinguishes_services_zone_and_region() {
         let incident = &harness.engine.incidents()[0];
         assert_eq!(incident.extent.as_ref().unwrap().to_string(), expected);
         assert!(incident.timeline.iter().any(|line| line.text == format!("extent: {expected}")), "{incident:?}");
-        let replayed = failoverd_kernel::journal::state::ledger::Ledger::replay(&harness.durable).unwrap();
+        let replayed = failoverd_kernel::journal::state::ledger::Ledger::from_records(&harness.durable).unwrap();
         assert_eq!(&replayed, harness.engine.ledger());
     }
 }
@@ -75,7 +75,8 @@ fn region_probed_in_one_zone_is_reported_as_zone() {
 #[test]
 fn extent_only_grows_and_flapping_does_not_fill_journal() {
     let (mut harness, _) = observe_extent(zoned_settings(), &["api", "db"], &[]);
-    let extent_records = |harness: &Harness| harness.count_entries(|entry| matches!(entry, Entry::ExtentSeen { .. }));
+    let extent_records =
+        |harness: &Harness| harness.count_entries(|entry| matches!(entry, JournalEntry::ExtentSeen { .. }));
     let opened = harness.notices_of(NoticeKind::IncidentOpened)[0].subject.clone();
     assert!(opened.contains("; ") && opened.contains("down"), "{opened}");
     let before = extent_records(&harness);

@@ -2,7 +2,7 @@
 
 use crate::commands::failover_with_loss;
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Command, Event};
+use failoverd_kernel::{Command, EngineEvent};
 
 use crate::harness::{Harness, Reply};
 use crate::settings::*;
@@ -94,7 +94,7 @@ fn loss_is_measured_when_old_primary_returns() {
     let [loss] = run.measured.as_slice() else { panic!("{:?}", run.measured) };
     assert_eq!(loss.writes, Writes { bytes: Some(4_000), transactions: Some(6) });
     assert_eq!(loss.time, Some(HumanDuration::secs(3)));
-    assert_eq!(harness.count_entries(|entry| matches!(entry, Entry::LossMeasured { .. })), 1, "once");
+    assert_eq!(harness.count_entries(|entry| matches!(entry, JournalEntry::LossMeasured { .. })), 1, "once");
 }
 
 #[test]
@@ -116,8 +116,8 @@ fn failback_over_stranded_writes_requires_discard() {
     harness.command(failback(true)).unwrap();
     harness.run_for(5);
     assert_eq!((harness.result(), harness.latest_run().plan.name.as_str()), (Some(RunResult::Done), "back"));
-    let Trigger::Failback { discards, .. } = &harness.latest_run().trigger else {
-        panic!("{:?}", harness.latest_run().trigger)
+    let Purpose::Failback { discards, .. } = &harness.latest_run().purpose else {
+        panic!("{:?}", harness.latest_run().purpose)
     };
     assert_eq!(discards[0].writes.transactions, Some(6), "what was given up is in the journal");
     let refusal = harness.command(failback(true)).unwrap_err();
@@ -136,7 +136,7 @@ fn rejoined_primary_has_no_stranded_writes() {
     let mut harness = failed_over(Some(standby(8_500, 90)));
     let answer = harness.command(failback(false)).unwrap();
     assert!(answer.text.contains("db is already a replica of standby"), "{}", answer.text);
-    assert_eq!(harness.count_entries(|entry| matches!(entry, Entry::LossMeasured { .. })), 0);
+    assert_eq!(harness.count_entries(|entry| matches!(entry, JournalEntry::LossMeasured { .. })), 0);
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn failback_is_never_automatic() {
 }
 
 fn loss_records(harness: &Harness) -> usize {
-    harness.count_entries(|entry| matches!(entry, Entry::LossMeasured { .. }))
+    harness.count_entries(|entry| matches!(entry, JournalEntry::LossMeasured { .. }))
 }
 
 /// During a failback the old primary is a primary again and has newer writes. These are not a loss.
@@ -238,7 +238,7 @@ fn old_primary_without_fresh_facts_is_not_compared() {
             harness.set_time(harness.now.mono + std::time::Duration::from_secs(8));
             for probe in ["api", "cache"] {
                 let started = harness.now.mono;
-                harness.send_event(Event::Observed { probe: probe.into(), started, observation: up() });
+                harness.send_event(EngineEvent::Observed { probe: probe.into(), started, observation: up() });
             }
         }
         let refusal = harness.command(failback(false)).unwrap_err();
@@ -307,7 +307,7 @@ fn automatic_failback_waits_for_uninterrupted_health() {
     harness.run_for(25);
     assert_eq!(harness.runs().len(), 1);
     harness.run_for(15);
-    assert_eq!(harness.latest_run().trigger.to_string(), "automatic failback");
+    assert_eq!(harness.latest_run().purpose.to_string(), "automatic failback");
     harness.run_for(120);
     assert_eq!((harness.runs().len(), harness.result()), (2, Some(RunResult::Done)));
     for kind in [NoticeKind::RunStarted, NoticeKind::RunEnded] {
@@ -338,5 +338,5 @@ fn automatic_failback_waits_for_the_end_of_maintenance() {
     harness.run_for(110);
     assert_eq!(harness.runs().len(), 1);
     harness.run_for(50);
-    assert_eq!(harness.latest_run().trigger.to_string(), "automatic failback");
+    assert_eq!(harness.latest_run().purpose.to_string(), "automatic failback");
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use failoverd_kernel::journal::state::ledger::Ledger;
 use failoverd_kernel::journal::state::run::{RunLedger, StepState};
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Answer, Command, Effect, Engine, Event, Refusal, StepDownReason};
+use failoverd_kernel::{Answer, Command, Engine, EngineEffect, EngineEvent, Refusal, StepDownReason};
 
 use crate::settings::*;
 use crate::support::{START_WALL_MS, now_at};
@@ -26,18 +26,18 @@ pub enum Reply {
 pub struct Harness {
     pub engine: Engine,
     pub now: Now,
-    pub durable: Vec<Record>,
+    pub durable: Vec<JournalRecord>,
     pub notices: Vec<Notice>,
-    pub effects: Vec<Effect>,
+    pub effects: Vec<EngineEffect>,
     /// Every call that was made, in order.
     pub calls: Vec<StepCall>,
     /// The steps whose change is currently applied.
     pub applied_steps: BTreeSet<StepName>,
-    /// True if `Effect::ProbeNow` triggers a probe attempt.
+    /// True if `EngineEffect::ProbeNow` triggers a probe attempt.
     pub serves_probe_now: bool,
     /// Offset of the wall clock, in milliseconds. Positive is forward.
     pub clock_offset_ms: i64,
-    pending: VecDeque<Effect>,
+    pending: VecDeque<EngineEffect>,
     bad_since: BTreeMap<(VantageId, ProbeName), MonoTime>,
     dispatching: bool,
     observations: BTreeMap<ProbeName, Observation>,
@@ -49,7 +49,7 @@ impl Harness {
     /// Creates a newly started daemon. All probes are up, and the standby lags by 100 ms.
     pub fn new(settings: Settings) -> Self {
         let now = now_at(0);
-        let engine = Engine::new(settings.clone(), &[], now).unwrap();
+        let engine = Engine::from_records(settings.clone(), &[], now).unwrap();
         let observations = settings.probes.iter().map(|probe| (probe.name.clone(), up())).collect();
         let mut harness = Self {
             engine,
@@ -69,7 +69,7 @@ impl Harness {
             settings,
         };
         harness.set_observation("standby", lagging(Duration::from_millis(100)));
-        let effects = harness.engine.begin(now, "test");
+        let effects = harness.engine.start(now, "test");
         harness.dispatch(effects);
         harness
     }
@@ -77,12 +77,12 @@ impl Harness {
     /// Creates a cluster member that is not the leader.
     pub fn follower(settings: Settings) -> Self {
         let mut harness = Self::new(settings.clone());
-        harness.engine = Engine::new(settings, &[], harness.now).unwrap();
+        harness.engine = Engine::from_records(settings, &[], harness.now).unwrap();
         harness.durable.clear();
         harness.effects.clear();
         harness.notices.clear();
         harness.engine.join();
-        let effects = harness.engine.begin(harness.now, "test");
+        let effects = harness.engine.start(harness.now, "test");
         harness.dispatch(effects);
         harness
     }
@@ -90,8 +90,8 @@ impl Harness {
     /// Gives up leadership, keeping only the first `durable_len` journal records.
     pub fn step_down(&mut self, durable_len: usize) {
         self.durable.truncate(durable_len);
-        let ledger = Ledger::replay(&self.durable).unwrap();
-        let effects = self.engine.step_down(
+        let ledger = Ledger::from_records(&self.durable).unwrap();
+        let effects = self.engine.resign(
             self.now,
             ledger,
             &StepDownReason::Lost { why: "the lease was not renewed in time".into() },
@@ -101,9 +101,9 @@ impl Harness {
     }
 
     /// Delivers records replicated from another leader.
-    pub fn replicate(&mut self, records: &[Record]) {
+    pub fn replicate(&mut self, records: &[JournalRecord]) {
         self.durable.extend(records.iter().cloned());
-        self.send_event(Event::Replicated { records: records.to_vec(), within: None });
+        self.send_event(EngineEvent::Replicated { records: records.to_vec(), within: None });
     }
 
     /// Creates a daemon and runs it for twenty healthy seconds.
@@ -124,8 +124,8 @@ impl Harness {
     /// Restarts the daemon from at most the first `records` durable records.
     pub fn restart(&mut self, records: usize) {
         self.durable.truncate(records);
-        self.engine = Engine::new(self.settings.clone(), &self.durable, self.now).unwrap();
-        let effects = self.engine.begin(self.now, "test");
+        self.engine = Engine::from_records(self.settings.clone(), &self.durable, self.now).unwrap();
+        let effects = self.engine.start(self.now, "test");
         self.dispatch(effects);
     }
 
@@ -191,7 +191,7 @@ impl Harness {
         match self.engine.next_wake().filter(|wake| *wake < second && *wake > self.now.mono) {
             Some(wake) => {
                 self.set_time(wake);
-                self.send_event(Event::Tick);
+                self.send_event(EngineEvent::Tick);
             }
             None => {
                 self.set_time(second);
@@ -201,7 +201,7 @@ impl Harness {
                     self.run_probe(&probe.name, started);
                 }
                 if self.engine.next_wake().is_some_and(|wake| wake <= self.now.mono) {
-                    self.send_event(Event::Tick);
+                    self.send_event(EngineEvent::Tick);
                 }
             }
         }
@@ -209,7 +209,7 @@ impl Harness {
 
     fn run_probe(&mut self, probe: &ProbeName, started: MonoTime) {
         let observation = self.observations[probe].clone();
-        self.send_event(Event::Observed { probe: probe.clone(), started, observation });
+        self.send_event(EngineEvent::Observed { probe: probe.clone(), started, observation });
     }
 
     pub fn vote(&mut self, vantage: &str, domain: &str, probe: &str, health: Health) {
@@ -221,7 +221,7 @@ impl Harness {
                 None
             }
         };
-        self.send_event(Event::PeerVote {
+        self.send_event(EngineEvent::PeerVote {
             vantage: vantage.into(),
             domain: domain.into(),
             probe: probe.into(),
@@ -240,8 +240,8 @@ impl Harness {
         assert!(jump < Duration::from_secs(1000), "a jump by {jump:?}");
     }
 
-    pub fn send_event(&mut self, event: Event) {
-        let effects = self.engine.handle(self.now, event);
+    pub fn send_event(&mut self, event: EngineEvent) {
+        let effects = self.engine.process(self.now, event);
         self.dispatch(effects);
     }
 
@@ -250,7 +250,7 @@ impl Harness {
             self.observations.entry(probe.name.clone()).or_insert_with(up);
         }
         self.settings = settings.clone();
-        self.send_event(Event::Reload(Box::new(settings)));
+        self.send_event(EngineEvent::Reload(Box::new(settings)));
     }
 
     pub fn command(&mut self, command: Command) -> Result<Answer, Refusal> {
@@ -262,23 +262,27 @@ impl Harness {
     }
 
     pub fn command_as(&mut self, by: &str, role: access::Role, command: Command) -> Result<Answer, Refusal> {
-        let effects = self.engine.handle(self.now, Event::Command { by: by.into(), role, command });
+        let effects = self.engine.process(self.now, EngineEvent::Command { by: by.into(), role, command });
         let reply = effects.iter().find_map(|effect| match effect {
-            Effect::Reply(reply) => Some(reply.clone()),
+            EngineEffect::Reply(reply) => Some(reply.clone()),
             _ => None,
         });
         self.dispatch(effects);
         reply.expect("a reply to every command")
     }
 
-    pub fn dispatch(&mut self, effects: Vec<Effect>) {
+    pub fn dispatch(&mut self, effects: Vec<EngineEffect>) {
         for effect in effects {
             self.effects.push(effect.clone());
             match effect {
-                Effect::Journal(records) => self.durable.extend(records),
-                Effect::Notify(notice) => self.notices.push(notice),
-                Effect::ProbeNow(_) | Effect::Call(_) => self.pending.push_back(effect),
-                Effect::Cancel(_) | Effect::Pace { .. } | Effect::Reply(_) | Effect::HandOver { .. } => {}
+                EngineEffect::Journal(records) => self.durable.extend(records),
+                EngineEffect::Notify(notice) => self.notices.push(notice),
+                EngineEffect::ProbeNow(_) | EngineEffect::Call(_) => self.pending.push_back(effect),
+                EngineEffect::Cancel(_)
+                | EngineEffect::Pace { .. }
+                | EngineEffect::Reply(_)
+                | EngineEffect::HandOver { .. } => {}
+                other => unreachable!("the harness cannot execute {other:?}"),
             }
         }
         assert_eq!(self.durable.len() as u64, self.engine.ledger().seq, "a record that was not handed out");
@@ -287,8 +291,8 @@ impl Harness {
         }
         while let Some(effect) = self.pending.pop_front() {
             match effect {
-                Effect::Call(call) => self.dispatch_call(*call),
-                Effect::ProbeNow(probe) if self.serves_probe_now => {
+                EngineEffect::Call(call) => self.dispatch_call(*call),
+                EngineEffect::ProbeNow(probe) if self.serves_probe_now => {
                     let started = self.now.mono;
                     self.set_time(started + Duration::from_millis(1));
                     self.run_probe(&probe, started);
@@ -311,7 +315,7 @@ impl Harness {
             }
             None => self.perform(&call),
         };
-        self.send_event(Event::Outcome { call: call.call, outcome });
+        self.send_event(EngineEvent::Outcome { call: call.call, outcome, blocker: None });
     }
 
     /// Performs the call as a well-behaved target would.
@@ -335,8 +339,8 @@ impl Harness {
 }
 
 /// Returns the steps whose change is applied. Steps with only an intent are included if `happened` is true.
-pub fn applied_steps(records: &[Record], happened: bool) -> BTreeSet<StepName> {
-    let ledger = Ledger::replay(records).unwrap();
+pub fn applied_steps(records: &[JournalRecord], happened: bool) -> BTreeSet<StepName> {
+    let ledger = Ledger::from_records(records).unwrap();
     let Some(run) = ledger.runs.values().next() else { return Default::default() };
     let is_applied = |state: &StepState| match state {
         StepState::Pending => false,
@@ -437,7 +441,7 @@ impl Harness {
         self.notices.iter().filter(|notice| notice.kind == kind).collect()
     }
 
-    pub fn count_entries(&self, predicate: impl Fn(&Entry) -> bool) -> usize {
+    pub fn count_entries(&self, predicate: impl Fn(&JournalEntry) -> bool) -> usize {
         self.durable.iter().filter(|record| predicate(&record.entry)).count()
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::commands::{approve_incident, failover};
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Command, Event};
+use failoverd_kernel::{Command, EngineEvent};
 
 use crate::harness::{Harness, Reply};
 use crate::settings::*;
@@ -21,7 +21,7 @@ fn outage_is_confirmed_before_failover() {
     harness.run_for(2);
     assert_eq!(harness.result(), Some(RunResult::Done));
     assert_eq!(harness.changes(), "fence scale promote route tell");
-    assert_eq!(harness.latest_run().trigger, Trigger::Automatic);
+    assert_eq!(harness.latest_run().purpose, Purpose::Automatic);
     assert_eq!(harness.decision(), "hold:already_run");
     harness.end_outage();
     harness.run_for(5);
@@ -154,7 +154,7 @@ fn no_plan() {
 fn state_in_doubt_starts_nothing_and_pages_once() {
     let mut harness = Harness::settled(settings());
     for _ in 0..3 {
-        harness.send_event(Event::StateInDoubt { what: "fsync failed".into() });
+        harness.send_event(EngineEvent::StateInDoubt { what: "fsync failed".into() });
     }
     harness.start_outage();
     harness.run_for(60);
@@ -171,10 +171,10 @@ fn state_in_doubt_stops_further_changes_of_run() {
     harness.start_outage();
     harness.run_for(20);
     assert_eq!(harness.changes(), "fence scale");
-    harness.send_event(Event::StateInDoubt { what: "fsync failed".into() });
+    harness.send_event(EngineEvent::StateInDoubt { what: "fsync failed".into() });
     let verify = harness.calls.iter().rfind(|call| call.step.as_str() == "fence").unwrap().call;
     let outcome = CallOutcome::Verified(Verified::yes("stopped"));
-    harness.send_event(Event::Outcome { call: verify, outcome });
+    harness.send_event(EngineEvent::Outcome { call: verify, outcome, blocker: None });
     harness.run_for(60);
     assert_eq!(harness.changes(), "fence scale", "promote is not begun");
     assert!(harness.command(failover(REGIONAL)).is_err());
@@ -183,7 +183,7 @@ fn state_in_doubt_stops_further_changes_of_run() {
 #[test]
 fn tilt_drops_the_votes_and_waits() {
     let mut harness = Harness::in_outage(settings(), 8);
-    harness.send_event(Event::Stalled { by: std::time::Duration::from_secs(7) });
+    harness.send_event(EngineEvent::Stalled { by: std::time::Duration::from_secs(7) });
     assert_eq!(harness.decision(), "hold:tilt");
     harness.run_for(9);
     assert_eq!(harness.decision(), "hold:tilt");

@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Command, Effect, Event, Membership, StepDownReason};
+use failoverd_kernel::{Command, EngineEffect, EngineEvent, Membership, StepDownReason};
 
 use crate::harness::{Harness, Reply, applied_steps};
 use crate::settings::*;
 
-fn elected(term: u64) -> Event {
-    Event::Leads { term: Term(term) }
+fn elected(term: u64) -> EngineEvent {
+    EngineEvent::Leads { term: Term(term) }
 }
 
 /// Returns a follower that observed the whole outage and has replicated `records` from the leader.
-fn follower_in_outage(records: &[Record]) -> Harness {
+fn follower_in_outage(records: &[JournalRecord]) -> Harness {
     let mut harness = Harness::follower(settings());
     harness.run_for(20);
     harness.start_outage();
@@ -29,9 +29,9 @@ fn takeover_at_any_record_reaches_same_result() {
     for happened in [true, false] {
         for record_count in 0..=undisturbed.durable.len() {
             let records = &undisturbed.durable[..record_count];
-            let had_ended = records.iter().any(|record| matches!(record.entry, Entry::RunEnded { .. }));
+            let had_ended = records.iter().any(|record| matches!(record.entry, JournalEntry::RunEnded { .. }));
             let was_active =
-                !had_ended && records.iter().any(|record| matches!(record.entry, Entry::RunStarted { .. }));
+                !had_ended && records.iter().any(|record| matches!(record.entry, JournalEntry::RunStarted { .. }));
             let mut harness = follower_in_outage(records);
             harness.applied_steps = applied_steps(records, happened);
             let promoted_before = harness.applied_steps.contains(&"promote".into());
@@ -59,7 +59,8 @@ fn follower_acts_immediately_when_elected() {
     harness.run_for(20);
     harness.start_outage();
     harness.run_for(40);
-    let changed = harness.effects.iter().any(|effect| matches!(effect, Effect::Journal(_) | Effect::Notify(_)));
+    let changed =
+        harness.effects.iter().any(|effect| matches!(effect, EngineEffect::Journal(_) | EngineEffect::Notify(_)));
     assert!(!changed, "it tells nobody and writes nothing");
     harness.send_event(elected(3));
     // The member confirmed the condition as a follower, so the run starts immediately.
@@ -81,7 +82,7 @@ fn follower_refuses_commands_and_names_leader() {
     let refusal = harness.command(Command::Pause).unwrap_err();
     assert_eq!(refusal.code, "not_leading");
     assert!(refusal.message.contains("there is no leader"), "{refusal}");
-    harness.send_event(Event::Follows { leader: Some("other".into()) });
+    harness.send_event(EngineEvent::Follows { leader: Some("other".into()) });
     let refusal = harness.command(Command::Pause).unwrap_err();
     assert!(refusal.message.contains("other is the leader"), "{refusal}");
     assert!(harness.durable.is_empty());
@@ -99,8 +100,7 @@ fn step_down_drops_uncommitted_records_and_allows_reelection() {
     harness.script_always("promote", Phase::Apply, &Reply::Hang);
     harness.start_outage();
     harness.run_for(40);
-    let is_promote_intent =
-        |record: &Record| matches!(&record.entry, Entry::StepIntent { step, .. } if step.as_str() == "promote");
+    let is_promote_intent = |record: &JournalRecord| matches!(&record.entry, JournalEntry::StepIntent { step, .. } if step.as_str() == "promote");
     let intent_index = harness.durable.iter().position(is_promote_intent).expect("an intent to promote");
     // The intent was not written before the lease expired.
     harness.calls.clear();
@@ -172,13 +172,13 @@ fn hand_over_is_refused_during_apply() {
     harness.run_for(20);
     assert_eq!(harness.command(hand_over(Some("nobody"))).unwrap_err().code, "not_found");
     assert!(harness.command(hand_over(Some("here"))).unwrap().text.contains("leads already"));
-    assert!(!harness.effects.iter().any(|effect| matches!(effect, Effect::HandOver { .. })));
+    assert!(!harness.effects.iter().any(|effect| matches!(effect, EngineEffect::HandOver { .. })));
     harness.command(hand_over(Some("other"))).unwrap();
     assert!(
         harness
             .effects
             .iter()
-            .any(|effect| matches!(effect, Effect::HandOver { to: Some(_), why: StepDownReason::ByHand }))
+            .any(|effect| matches!(effect, EngineEffect::HandOver { to: Some(_), why: StepDownReason::ByHand }))
     );
     let mut harness = Harness::follower(settings());
     harness.send_event(elected(1));
@@ -192,7 +192,7 @@ fn hand_over_is_refused_during_apply() {
 
 /// Counts the hand-overs that the leader requested because it lost visibility.
 fn blind_handovers(harness: &Harness) -> usize {
-    let blind = Effect::HandOver { to: None, why: StepDownReason::Blind };
+    let blind = EngineEffect::HandOver { to: None, why: StepDownReason::Blind };
     harness.effects.iter().filter(|effect| **effect == blind).count()
 }
 
@@ -296,7 +296,7 @@ fn blind_leader_waits_for_apply_outcome() {
 fn store_loss_and_recovery_are_notified_once() {
     let mut harness = Harness::follower(settings());
     for error in [Some("no answer"), Some("refused"), None, None] {
-        harness.send_event(Event::StoreReached { trouble: error.map(str::to_owned) });
+        harness.send_event(EngineEvent::StoreReached { trouble: error.map(str::to_owned) });
     }
     let notices: Vec<(Importance, &str)> =
         harness.notices.iter().map(|notices| (notices.importance, &*notices.subject)).collect();
@@ -324,7 +324,7 @@ fn non_increasing_term_puts_state_in_doubt() {
 #[test]
 fn takeover_of_active_run_advances_ledger_epoch() {
     let undisturbed = Harness::in_outage(settings(), 40);
-    let started = undisturbed.durable.iter().position(|record| matches!(record.entry, Entry::RunStarted { .. }));
+    let started = undisturbed.durable.iter().position(|record| matches!(record.entry, JournalEntry::RunStarted { .. }));
     let mut harness = follower_in_outage(&undisturbed.durable[..=started.unwrap()]);
     harness.send_event(elected(5));
     harness.run_for(60);

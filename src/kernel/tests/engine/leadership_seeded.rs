@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use crate::commands::failover;
 use crate::settings::*;
-use failoverd_kernel::journal::cluster::adopt::{adopt, next_term, pause_record};
+use failoverd_kernel::journal::cluster::adopt::{merge, next_term, standalone_pause};
 use failoverd_kernel::journal::cluster::campaign::verify_journal;
 use failoverd_kernel::journal::cluster::peers::{PeerStatus, Peers};
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Command, Engine, Event};
+use failoverd_kernel::{Command, Engine, EngineEvent};
 
 use crate::harness::Harness;
 use crate::support::rng::Rng;
@@ -37,8 +37,8 @@ enum Mutation {
 struct Member {
     harness: Harness,
     peers: Peers,
-    replica: Vec<Record>,
-    standalone_records: Vec<Record>,
+    replica: Vec<JournalRecord>,
+    standalone_records: Vec<JournalRecord>,
     can_lead: bool,
     is_down: bool,
     /// True if the member reaches its peers but not the store.
@@ -63,21 +63,23 @@ impl Member {
         }
     }
 
-    fn catch_up(&mut self, store: &[Record]) {
+    fn catch_up(&mut self, store: &[JournalRecord]) {
         let Some(new_records) = store.strip_prefix(&self.replica[..]) else { return };
         self.replica = store.to_vec();
-        self.peers.on_copied(store.len() as u64, new_records);
+        self.peers.on_replicated(store.len() as u64, new_records);
         if self.is_follower() {
             self.harness.durable.extend_from_slice(new_records);
-            self.harness
-                .send_event(Event::Replicated { records: new_records.to_vec(), within: Some(Duration::from_secs(1)) });
+            self.harness.send_event(EngineEvent::Replicated {
+                records: new_records.to_vec(),
+                within: Some(Duration::from_secs(1)),
+            });
         }
     }
 
     fn rebase(&mut self) {
         let ledger = self.harness.engine.ledger();
-        self.standalone_records = adopt(ledger.clone(), &self.replica, &self.standalone_records)
-            .unwrap_or_else(|_| vec![pause_record(ledger.seq, self.harness.now.wall)]);
+        self.standalone_records = merge(ledger.clone(), &self.replica, &self.standalone_records)
+            .unwrap_or_else(|_| vec![standalone_pause(ledger.seq, self.harness.now.wall)]);
     }
 }
 
@@ -91,7 +93,7 @@ enum EtcdState {
 struct World {
     members: [Member; 3],
     is_restored: bool,
-    store: Vec<Record>,
+    store: Vec<JournalRecord>,
     etcd: EtcdState,
     mutation: Mutation,
     /// The epochs of the runs started by any member.
@@ -146,12 +148,12 @@ impl World {
         action(&mut member.harness);
         let new_records = member.harness.durable[before..].to_vec();
         for record in &new_records {
-            let Entry::RunStarted { trigger, epoch, .. } = &record.entry else { continue };
+            let JournalEntry::RunStarted { purpose, epoch, .. } = &record.entry else { continue };
             // The operator was warned that the uninformed members may have failed over already.
-            let was_warned = trigger.is_manual() && !member.uninformed.is_empty();
+            let was_warned = purpose.is_manual() && !member.uninformed.is_empty();
             if !self.is_authorized
                 && !was_warned
-                && ((!trigger.is_manual() && !self.runs.is_empty()) || self.runs.contains(epoch))
+                && ((!purpose.is_manual() && !self.runs.is_empty()) || self.runs.contains(epoch))
             {
                 return Err(format!("{} runs it again under epoch {epoch}, after {:?}", NAMES[index], self.runs));
             }
@@ -205,7 +207,7 @@ impl World {
             && is_proven
             && member.replica == self.store
             && (is_standalone || member.peers.standalone_peer().is_none());
-        member.harness.send_event(Event::StoreReached { trouble: (!member.can_lead).then(String::new) });
+        member.harness.send_event(EngineEvent::StoreReached { trouble: (!member.can_lead).then(String::new) });
         let yields = !is_standalone && member.peers.yield_reason(member.harness.now).is_some();
         if leader == Some(index) && (!member.can_lead || yields) {
             self.coverage.insert(if yields { "a wrong clock yields" } else { "stepped down" });
@@ -227,11 +229,11 @@ impl World {
         }
         if !member.peers.unaccounted().is_empty() && self.mutation != Mutation::Pause {
             self.coverage.insert("paused");
-            self.store.push(pause_record(self.store.len() as u64, member.harness.now.wall));
+            self.store.push(standalone_pause(self.store.len() as u64, member.harness.now.wall));
             member.catch_up(&self.store);
         }
         self.drive_member(index, |harness| {
-            harness.send_event(Event::Leads { term: next_term(harness.engine.ledger()) })
+            harness.send_event(EngineEvent::Leads { term: next_term(harness.engine.ledger()) })
         })
     }
 
@@ -251,7 +253,7 @@ impl World {
         self.is_authorized |= !member.peers.unaccounted().is_empty();
         member.rebase();
         member.harness.replicate(&member.standalone_records);
-        self.drive_member(index, |harness| harness.send_event(Event::LeadsApart { by: "ann".into() }))?;
+        self.drive_member(index, |harness| harness.send_event(EngineEvent::LeadsApart { by: "ann".into() }))?;
         self.exchange_status();
         self.exchange_status();
         let member = &mut self.members[index];
@@ -305,7 +307,7 @@ impl World {
         }
         let member = &mut self.members[index];
         member.is_down = false;
-        member.harness.engine = Engine::new(settings(index), &member.replica, member.harness.now).unwrap();
+        member.harness.engine = Engine::from_records(settings(index), &member.replica, member.harness.now).unwrap();
         member.harness.engine.join();
         (member.peers, member.can_lead) = (peers(index, member.peers.awaited()), false);
         self.exchange_status();
@@ -383,7 +385,10 @@ fn run_seed(seed: u64, mutation: Mutation) -> Result<BTreeSet<&'static str>, Str
             "seed {seed}"
         );
         assert!(
-            world.store.iter().any(|record| matches!(record.entry, Entry::RunEnded { result: RunResult::Done, .. })),
+            world
+                .store
+                .iter()
+                .any(|record| matches!(record.entry, JournalEntry::RunEnded { result: RunResult::Done, .. })),
             "seed {seed}"
         );
     }

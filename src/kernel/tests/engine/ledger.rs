@@ -30,43 +30,54 @@ impl LedgerFixture {
         Self::from_harness(&harness)
     }
 
-    fn apply(&mut self, entry: Entry) -> Result<(), String> {
-        let record = Record { seq: self.ledger.seq + 1, at: self.at, entry };
-        self.ledger.apply(&record).map_err(|illegal| illegal.reason)
+    fn apply(&mut self, entry: JournalEntry) -> Result<(), String> {
+        let record = failoverd_kernel::journal::encoding::new_record(self.ledger.seq + 1, self.at, entry).unwrap();
+        self.ledger.apply_record(&record).map_err(|illegal| illegal.reason)
     }
 
-    fn assert_accepts(&mut self, entry: Entry) {
+    fn assert_accepts(&mut self, entry: JournalEntry) {
         self.apply(entry.clone()).unwrap_or_else(|reason| panic!("{entry:?}: {reason}"));
     }
 
     /// Asserts that the entry is rejected without changing the ledger, and returns the reason.
     #[track_caller]
-    fn assert_rejects(&mut self, entry: Entry) -> String {
+    fn assert_rejects(&mut self, entry: JournalEntry) -> String {
         let before = self.ledger.clone();
         let reason = self.apply(entry.clone()).expect_err(&format!("{entry:?}"));
         assert_eq!(self.ledger, before);
         reason
     }
 
-    fn run_aborting(&self) -> Entry {
-        Entry::RunAborting { run: self.run.clone(), by: "ann".into(), compensate: true }
+    fn run_aborting(&self) -> JournalEntry {
+        JournalEntry::RunAborting {
+            run: self.run.clone(),
+            cause: AbortCause::Operator { by: "ann".into() },
+            compensate: true,
+        }
     }
 
-    fn compensation_intent(&self, step: &str, epoch: u64) -> Entry {
-        Entry::CompensationIntent { run: self.run.clone(), step: step.into(), epoch: Epoch(epoch) }
+    fn compensation_intent(&self, step: &str, epoch: u64) -> JournalEntry {
+        JournalEntry::CompensationIntent { run: self.run.clone(), step: step.into(), epoch: Epoch(epoch) }
     }
 
-    fn step_stopped(&self, step: &str) -> Entry {
-        Entry::StepParked { run: self.run.clone(), step: step.into(), reason: "".into(), guard: None, recheck: None }
+    fn step_stopped(&self, step: &str) -> JournalEntry {
+        JournalEntry::StepParked {
+            run: self.run.clone(),
+            step: step.into(),
+            reason: "".into(),
+            guard: None,
+            recheck: None,
+            newer_epoch: None,
+        }
     }
 
-    fn run_ended(&self, result: RunResult) -> Entry {
-        Entry::RunEnded { run: self.run.clone(), result }
+    fn run_ended(&self, result: RunResult) -> JournalEntry {
+        JournalEntry::RunEnded { run: self.run.clone(), result }
     }
 
-    fn step_ended(&self, step: &str, took: Duration) -> Entry {
+    fn step_ended(&self, step: &str, took: Duration) -> JournalEntry {
         let end = StepEnd::Done { evidence: String::new(), already: false, outputs: Outputs::new() };
-        Entry::StepEnded { run: self.run.clone(), step: step.into(), end, took }
+        JournalEntry::StepEnded { run: self.run.clone(), step: step.into(), end, took }
     }
 }
 
@@ -103,7 +114,7 @@ fn compensation_requires_abort() {
     fixture.assert_rejects(fixture.compensation_intent("promote", 1));
     fixture.assert_accepts(fixture.compensation_intent("fence", 1));
     let outcome = Applied::Refused { reason: "locked".into(), again: false };
-    fixture.assert_accepts(Entry::CompensationEnded { run: fixture.run.clone(), step: "fence".into(), outcome });
+    fixture.assert_accepts(JournalEntry::CompensationEnded { run: fixture.run.clone(), step: "fence".into(), outcome });
     fixture.assert_rejects(fixture.step_stopped("fence"));
     fixture.assert_rejects(fixture.step_stopped("promote"));
 }
@@ -112,12 +123,18 @@ fn compensation_requires_abort() {
 fn outcome_must_match_intended_attempt() {
     let mut fixture = LedgerFixture::before_promotion();
     let (run, step, before) = (fixture.run.clone(), StepName::from("promote"), serde_json::Value::Null);
-    let intent =
-        Entry::StepIntent { run: run.clone(), step: step.clone(), attempt: 1, epoch: Epoch(1), promotes: None, before };
+    let intent = JournalEntry::StepIntent {
+        run: run.clone(),
+        step: step.clone(),
+        attempt: 1,
+        epoch: Epoch(1),
+        promotes: None,
+        before,
+    };
     fixture.assert_accepts(intent);
     let applied = |attempt| {
         let outcome = Applied::Unknown { reason: "".into() };
-        Entry::StepApplied { run: run.clone(), step: step.clone(), attempt, outcome }
+        JournalEntry::StepApplied { run: run.clone(), step: step.clone(), attempt, outcome }
     };
     fixture.assert_rejects(applied(2));
     fixture.assert_accepts(applied(1));
@@ -137,7 +154,11 @@ fn new_loss_measurement_replaces_that_of_same_pair() {
     let mut measure = |old: &str, bytes| {
         let writes = Writes { bytes: Some(bytes), ..Writes::default() };
         let divergence = Divergence { old: old.into(), new: "standby".into(), writes, time: None, seen: WallTime(0) };
-        fixture.assert_accepts(Entry::LossMeasured { run: fixture.run.clone(), divergence, underpredicted: false });
+        fixture.assert_accepts(JournalEntry::LossMeasured {
+            run: fixture.run.clone(),
+            divergence,
+            underpredicted: false,
+        });
         let measured = &fixture.ledger.runs[&fixture.run].measured;
         measured.iter().map(|loss| (loss.old.to_string(), loss.writes.bytes.unwrap())).collect::<Vec<_>>()
     };
@@ -149,7 +170,7 @@ fn new_loss_measurement_replaces_that_of_same_pair() {
 #[test]
 fn new_leader_gets_next_epoch_only_with_active_run() {
     let mut fixture = LedgerFixture::before_promotion();
-    let leader_changed = |term, epoch: Option<u64>| Entry::LeaderChanged {
+    let leader_changed = |term, epoch: Option<u64>| JournalEntry::LeaderChanged {
         member: "there".into(),
         term: Term(term),
         epoch: epoch.map(Epoch),
@@ -171,11 +192,11 @@ fn latest_hundred_step_durations_are_retained() {
     let plan = small_plan("regional", "fence", EffectKind::Fence);
     let harness = Harness::in_outage(settings_with(|s| s.plans = vec![plan.clone()]), 40);
     assert_eq!(harness.result(), Some(RunResult::Done));
-    let start = harness.durable.iter().find(|record| matches!(record.entry, Entry::RunStarted { .. })).unwrap();
+    let start = harness.durable.iter().find(|record| matches!(record.entry, JournalEntry::RunStarted { .. })).unwrap();
     let mut fixture = LedgerFixture::from_harness(&harness);
     for number in 2..=102 {
         let mut entry = start.entry.clone();
-        let Entry::RunStarted { run, epoch, incident, .. } = &mut entry else { unreachable!() };
+        let JournalEntry::RunStarted { run, epoch, incident, .. } = &mut entry else { unreachable!() };
         (*run, *epoch, *incident) = (RunId::new(format!("RUN-{number}")), Epoch(number), None);
         fixture.run = run.clone();
         fixture.assert_accepts(entry);
@@ -191,25 +212,17 @@ fn latest_hundred_step_durations_are_retained() {
     assert_eq!(measured, Some(Duration::from_secs(97)), "the 95th of 3 to 102");
 }
 
-fn stored_change(kind: &str, json: &str) -> Entry {
-    Entry::Command { by: "failoverd".into(), command: json.into(), result: format!("{kind} recorded") }
-}
-
-#[test]
-fn change_that_does_not_parse_is_illegal() {
-    let mut fixture = LedgerFixture::before_promotion();
-    for kind in ["roles", "maintenance", "event", "token"] {
-        let reason = fixture.assert_rejects(stored_change(kind, r#"{"unknown":1}"#));
-        assert!(reason.contains("cannot be read"), "{reason}");
-    }
-}
-
 #[test]
 fn skipped_epochs_stay_foreign_in_a_snapshot() {
     let mut fixture = LedgerFixture::before_promotion();
-    fixture.assert_accepts(stored_change("roles", r#"{"epochs_skipped":{"through":4}}"#));
-    fixture.assert_accepts(stored_change("roles", r#"{"epochs_skipped":{"through":3}}"#));
-    fixture.assert_accepts(Entry::LeaderChanged { member: "b".into(), term: Term(1), epoch: Some(Epoch(5)), more: 0 });
+    fixture.assert_accepts(JournalEntry::EpochsSkipped { through: Epoch(4) });
+    fixture.assert_accepts(JournalEntry::EpochsSkipped { through: Epoch(3) });
+    fixture.assert_accepts(JournalEntry::LeaderChanged {
+        member: "b".into(),
+        term: Term(1),
+        epoch: Some(Epoch(5)),
+        more: 0,
+    });
     let ledger: Ledger = serde_json::from_str(&serde_json::to_string(&fixture.ledger).unwrap()).unwrap();
     assert_eq!((0..9).filter(|epoch| ledger.has_granted(Epoch(*epoch))).collect::<Vec<_>>(), [0, 1, 5]);
 }

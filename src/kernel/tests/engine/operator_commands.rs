@@ -120,7 +120,7 @@ fn pause_finishes_running_step_and_starts_no_other() {
     harness.command(Command::Pause).unwrap();
     let verify = harness.calls.iter().rfind(|call| call.step.as_str() == "fence").unwrap().call;
     let outcome = CallOutcome::Verified(Verified::yes("stopped"));
-    harness.send_event(failoverd_kernel::Event::Outcome { call: verify, outcome });
+    harness.send_event(failoverd_kernel::EngineEvent::Outcome { call: verify, outcome, blocker: None });
     harness.run_for(30);
     assert_eq!(harness.changes(), "fence scale");
     assert!(matches!(harness.step_state("fence"), failoverd_kernel::journal::state::run::StepState::Ended(_)));
@@ -183,7 +183,7 @@ fn check_that_expires_during_pause_is_repeated_on_resume() {
         harness.command(Command::Pause).unwrap();
         harness.run_for(10);
         let Reply::Return(outcome) = reply else { panic!("a word") };
-        harness.send_event(failoverd_kernel::Event::Outcome { call, outcome });
+        harness.send_event(failoverd_kernel::EngineEvent::Outcome { call, outcome, blocker: None });
         harness.run_for(60);
         assert!(!harness.is_stopped("promote"), "{phase:?}: {:?}", harness.step_state("promote"));
         harness.command(Command::Resume).unwrap();
@@ -219,12 +219,13 @@ fn timed_out_approval_step_can_still_be_approved() {
 #[test]
 fn executed_and_refused_commands_are_journaled() {
     let mut harness = stopped_at("fence");
-    let before = harness.count_entries(|entry| matches!(entry, Entry::Command { .. }));
+    let before = harness.count_entries(|entry| matches!(entry, JournalEntry::Command { .. }));
     for command in [Command::Pause, Command::Resume, retry("nothing"), Command::Abort { run: None, all: false }] {
         let _ = harness.command(command);
     }
-    assert_eq!(harness.count_entries(|entry| matches!(entry, Entry::Command { .. })), before + 4);
-    let is_refused = |entry: &Entry| matches!(entry, Entry::Command { result, .. } if result.starts_with("refused"));
+    assert_eq!(harness.count_entries(|entry| matches!(entry, JournalEntry::Command { .. })), before + 4);
+    let is_refused =
+        |entry: &JournalEntry| matches!(entry, JournalEntry::Command { result, .. } if result.starts_with("refused"));
     assert_eq!(harness.count_entries(is_refused), 1);
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::commands::failover;
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Command, Event};
+use failoverd_kernel::{Command, EngineEvent};
 
 use crate::harness::{Harness, Reply};
 use crate::settings::*;
@@ -20,8 +20,8 @@ fn start_precheck(settings: Settings) -> Harness {
     harness
 }
 
-fn abort_reason(harness: &Harness) -> &str {
-    harness.latest_run().aborting.as_ref().map_or("", |(by, _)| by)
+fn abort_reason(harness: &Harness) -> String {
+    harness.latest_run().abort.as_ref().map(|abort| abort.cause.to_string()).unwrap_or_default()
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn attempts_started_before_precheck_are_ignored() {
     let mut harness = start_precheck(settings());
     for probe in PRIMARY_PROBES {
         let started = harness.now.mono.minus(Duration::from_millis(1));
-        harness.send_event(Event::Observed { probe: probe.into(), started, observation: failing_probe() });
+        harness.send_event(EngineEvent::Observed { probe: probe.into(), started, observation: failing_probe() });
     }
     assert_eq!(harness.changes(), "");
     harness.run_for(2);
@@ -87,7 +87,7 @@ fn precheck_without_observations_aborts_run() {
     let mut harness = start_precheck(settings());
     for _ in 0..8 {
         harness.set_time(harness.now.mono + Duration::from_millis(400));
-        harness.send_event(Event::Tick);
+        harness.send_event(EngineEvent::Tick);
     }
     assert_eq!((harness.result(), harness.changes().as_str()), (Some(RunResult::Aborted), ""));
 }
@@ -107,7 +107,7 @@ fn precheck_fails_while_anchors_are_down() {
 #[test]
 fn stall_during_precheck_aborts_run() {
     let mut harness = start_precheck(settings());
-    harness.send_event(Event::Stalled { by: Duration::from_secs(30) });
+    harness.send_event(EngineEvent::Stalled { by: Duration::from_secs(30) });
     harness.run_for(5);
     assert_eq!((harness.result(), harness.changes().as_str()), (Some(RunResult::Aborted), ""));
 }
@@ -281,7 +281,7 @@ fn recovery_between_precheck_and_change_aborts_run() {
         harness.clear_script(step.as_str(), Phase::Observe);
     }
     for call in pending {
-        harness.send_event(Event::Outcome { call, outcome: not_done() });
+        harness.send_event(EngineEvent::Outcome { call, outcome: not_done(), blocker: None });
     }
     harness.run_for(40);
     assert_eq!(harness.changes(), "", "it is back: nothing is changed");
@@ -306,14 +306,14 @@ fn pass_precheck(settings: Settings, drive_precheck: impl FnOnce(&mut Harness)) 
 
 fn complete_calls(harness: &mut Harness, pending: Vec<CallId>) {
     for call in pending {
-        harness.send_event(Event::Outcome { call, outcome: not_done() });
+        harness.send_event(EngineEvent::Outcome { call, outcome: not_done(), blocker: None });
     }
 }
 
 #[test]
 fn late_response_to_earlier_attempt_repeats_precheck() {
     let observe = |harness: &mut Harness, probe: &str, start: MonoTime, observation: Observation| {
-        harness.send_event(Event::Observed { probe: probe.into(), started: start, observation });
+        harness.send_event(EngineEvent::Observed { probe: probe.into(), started: start, observation });
     };
     let mut up_started = MonoTime::ZERO;
     let (mut harness, pending) = pass_precheck(settings(), |harness| {
@@ -377,7 +377,7 @@ fn local_response_repeats_precheck_passed_by_peers() {
     });
     let now = harness.now.mono;
     for probe in PRIMARY_PROBES {
-        harness.send_event(Event::Observed { probe: probe.into(), started: now, observation: up() });
+        harness.send_event(EngineEvent::Observed { probe: probe.into(), started: now, observation: up() });
     }
     complete_calls(&mut harness, pending);
     assert_eq!(harness.changes(), "", "it is looked again first");
@@ -394,7 +394,7 @@ fn precheck_times_out_by_scheduled_wake_up() {
     while harness.result().is_none() {
         let wake = harness.engine.next_wake().expect("the look has an end");
         harness.set_time(wake.max(harness.now.mono));
-        harness.send_event(Event::Tick);
+        harness.send_event(EngineEvent::Tick);
         assert!(harness.now.mono.since(start) < Duration::from_secs(10), "{:?}", harness.latest_run());
     }
     assert_eq!(harness.now.mono.since(start), Duration::from_secs(2), "a probe's timeout of 1 s, and 1 s more");
@@ -409,7 +409,7 @@ fn further_down_observations_do_not_repeat_precheck() {
     let now = harness.now.mono + Duration::from_millis(1);
     harness.set_time(now);
     for probe in PRIMARY_PROBES {
-        harness.send_event(Event::Observed { probe: probe.into(), started: now, observation: failing_probe() });
+        harness.send_event(EngineEvent::Observed { probe: probe.into(), started: now, observation: failing_probe() });
     }
     complete_calls(&mut harness, pending);
     assert!(!harness.changes().is_empty(), "{:?}", harness.latest_run());
@@ -426,7 +426,7 @@ fn confirm_primary_down(harness: &mut Harness) {
     }
     let now = harness.now.mono;
     for probe in PRIMARY_PROBES {
-        harness.send_event(Event::Observed { probe: probe.into(), started: now, observation: failing_probe() });
+        harness.send_event(EngineEvent::Observed { probe: probe.into(), started: now, observation: failing_probe() });
     }
 }
 
@@ -447,7 +447,7 @@ fn healthy_response_repeats_precheck_immediately() {
     let (mut harness, pending) = pass_precheck(settings(), confirm_primary_down);
     let now = harness.now.mono + Duration::from_millis(1);
     harness.set_time(now);
-    harness.send_event(Event::Observed { probe: "api".into(), started: now, observation: up() });
+    harness.send_event(EngineEvent::Observed { probe: "api".into(), started: now, observation: up() });
     complete_calls(&mut harness, pending);
     assert!(is_in_precheck(&harness), "{:?}", harness.latest_run());
 }
@@ -473,7 +473,11 @@ fn anchor_failure_after_precheck_repeats_it() {
         for _ in 0..3 {
             let now = harness.now.mono + Duration::from_millis(1);
             harness.set_time(now);
-            harness.send_event(Event::Observed { probe: "dns".into(), started: now, observation: failing_probe() });
+            harness.send_event(EngineEvent::Observed {
+                probe: "dns".into(),
+                started: now,
+                observation: failing_probe(),
+            });
         }
     };
     for (anchor_fails, changes) in [(false, true), (true, false)] {
@@ -481,7 +485,7 @@ fn anchor_failure_after_precheck_repeats_it() {
             confirm_primary_down(harness);
             let now = harness.now.mono + Duration::from_millis(1);
             harness.set_time(now);
-            harness.send_event(Event::Observed { probe: "dns".into(), started: now, observation: up() });
+            harness.send_event(EngineEvent::Observed { probe: "dns".into(), started: now, observation: up() });
         });
         if anchor_fails {
             fail_anchor(&mut harness);

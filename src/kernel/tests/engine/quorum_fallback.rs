@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::commands::{approve, failover};
-use failoverd_kernel::Event;
+use failoverd_kernel::EngineEvent;
 use failoverd_kernel::model::*;
 
 use crate::harness::Harness;
@@ -70,8 +70,8 @@ fn lost_witness_requires_explicit_approval() {
         harness.command(approve(&harness)).unwrap();
         harness.run_for(2);
         assert_eq!(harness.result(), Some(RunResult::Done), "{mode}");
-        let Trigger::Approved { without_quorum: Some(reason), .. } = &harness.latest_run().trigger else {
-            panic!("{:?}", harness.latest_run().trigger)
+        let Purpose::Approved { without_quorum: Some(reason), .. } = &harness.latest_run().purpose else {
+            panic!("{:?}", harness.latest_run().purpose)
         };
         assert!(reason.contains("may have gone down with it"));
     }
@@ -160,7 +160,7 @@ fn precheck_applies_fallback_rule() {
     for (probe, observation) in
         [("dns", up()), ("api", failing_probe()), ("db", failing_probe()), ("cache", failing_probe())]
     {
-        harness.send_event(Event::Observed { probe: probe.into(), started, observation });
+        harness.send_event(EngineEvent::Observed { probe: probe.into(), started, observation });
     }
     assert_eq!(harness.changes(), "");
     harness.run_for(5);
@@ -177,7 +177,7 @@ fn restored_quorum_reconfirms_and_acts_automatically() {
     run_with_witness(&mut harness, 5, "east", "us-east-1", Health::Down);
     assert_eq!((harness.decision().as_str(), harness.runs().len()), ("hold:confirming", 0));
     run_with_witness(&mut harness, 10, "east", "us-east-1", Health::Down);
-    assert_eq!((harness.result(), &harness.latest_run().trigger), (Some(RunResult::Done), &Trigger::Automatic));
+    assert_eq!((harness.result(), &harness.latest_run().purpose), (Some(RunResult::Done), &Purpose::Automatic));
 }
 
 #[test]
@@ -295,7 +295,7 @@ fn remaining_vantages_need_fresh_down_votes() {
     for _ in 0..8 {
         harness.set_time(harness.now.mono + Duration::from_secs(1));
         let started = harness.now.mono;
-        harness.send_event(Event::Observed { probe: "dns".into(), started, observation: up() });
+        harness.send_event(EngineEvent::Observed { probe: "dns".into(), started, observation: up() });
     }
     assert_eq!(harness.decision(), "hold:inconclusive");
 }
@@ -304,7 +304,7 @@ fn remaining_vantages_need_fresh_down_votes() {
 fn no_approval_request_during_tilt() {
     let mut harness = region_lost(two_regions(|_| {}), 30);
     assert_eq!(harness.decision(), "ask_approval");
-    harness.send_event(Event::Stalled { by: Duration::from_secs(30) });
+    harness.send_event(EngineEvent::Stalled { by: Duration::from_secs(30) });
     let tilt_end = harness.engine.status(harness.now).tilt_until.expect("a tilt");
     while harness.now.wall < tilt_end {
         assert_eq!(harness.decision(), "hold:tilt");

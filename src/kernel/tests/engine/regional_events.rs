@@ -5,7 +5,7 @@ use std::time::Duration;
 use failoverd_kernel::journal::state::ledger::Ledger;
 use failoverd_kernel::model::*;
 use failoverd_kernel::report::view::{MemberState, PlanReadinessView, RequestView, RequestedLoss, StopKind};
-use failoverd_kernel::{Command, Engine, Event};
+use failoverd_kernel::{Command, Engine, EngineEvent};
 
 use crate::commands::approve_incident;
 use crate::harness::{Harness, Reply};
@@ -132,7 +132,7 @@ fn approval_outlasts_slow_waves_a_restart_and_a_snapshot() {
     let stored: Ledger = serde_json::from_str(&serde_json::to_string(harness.engine.ledger()).unwrap()).unwrap();
     assert_eq!(&stored, harness.engine.ledger());
     harness.engine = Engine::from_ledger(harness.engine.settings().clone(), stored, None, harness.now);
-    let effects = harness.engine.begin(harness.now, "test");
+    let effects = harness.engine.start(harness.now, "test");
     harness.dispatch(effects);
     harness.run_for(500);
     assert_eq!((started(&harness), pages(&harness).len()), (CHAIN.to_vec(), 1));
@@ -147,7 +147,7 @@ fn approval_survives_a_change_of_leader() {
     successor.fail_probes(&CHAIN);
     successor.run_for(15);
     successor.replicate(&harness.durable);
-    successor.send_event(Event::Leads { term: Term(7) });
+    successor.send_event(EngineEvent::Leads { term: Term(7) });
     successor.run_for(200);
     assert_eq!(started(&successor).last(), Some(&"ship"));
 }
@@ -277,7 +277,7 @@ fn loss_is_accepted_only_where_it_is_above_the_rpo_and_up_to_the_allowance() {
     };
     allow(&mut harness, 120, false);
     assert_eq!(started(&harness), ["auth"]);
-    assert!(matches!(harness.runs()[0].trigger, Trigger::Approved { allow_data_loss: None, .. }));
+    assert!(matches!(harness.runs()[0].purpose, Purpose::Approved { allow_data_loss: None, .. }));
     allow(&mut harness, 400, false);
     assert_eq!(
         (started(&harness), request(&harness).services[0].loss),

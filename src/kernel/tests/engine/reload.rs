@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::commands::failover;
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Command, Effect, Event};
+use failoverd_kernel::{Command, EngineEffect, EngineEvent};
 
 use crate::harness::{Harness, Reply};
 use crate::settings::*;
@@ -22,7 +22,7 @@ fn a_running_plan_does_not_change() {
     }));
     let verify = harness.calls.iter().rfind(|call| call.step.as_str() == "fence").unwrap().call;
     let outcome = CallOutcome::Verified(Verified::yes("stopped"));
-    harness.send_event(Event::Outcome { call: verify, outcome });
+    harness.send_event(EngineEvent::Outcome { call: verify, outcome, blocker: None });
     harness.run_for(5);
     assert_eq!(harness.changes(), "fence scale promote route tell");
     assert_eq!((&harness.latest_run().plan_hash, &harness.latest_run().plan), (&hash, &plan));
@@ -113,14 +113,14 @@ fn fast_interval_ends_with_its_cause() {
     let raise_doubt = |harness: &mut Harness| {
         harness.set_observation("api", failing_probe());
         harness.run_for(1);
-        assert!(harness.effects.contains(&Effect::Pace { probe: "api".into(), fast: true }));
+        assert!(harness.effects.contains(&EngineEffect::Pace { probe: "api".into(), fast: true }));
         harness.effects.clear();
     };
-    let normal_pace = Effect::Pace { probe: "api".into(), fast: false };
+    let normal_pace = EngineEffect::Pace { probe: "api".into(), fast: false };
 
     let mut harness = Harness::settled(settings());
     raise_doubt(&mut harness);
-    harness.send_event(Event::Stalled { by: Duration::from_secs(3) });
+    harness.send_event(EngineEvent::Stalled { by: Duration::from_secs(3) });
     assert!(harness.effects.contains(&normal_pace), "the tilt dropped the doubt");
 
     let mut harness = Harness::settled(settings());
@@ -150,7 +150,7 @@ fn removed_scenario_stops_acting_and_closes_incident() {
     assert!(closed.closed.is_some() && reason.contains("no longer in the configuration"), "{reason}");
     harness.run_for(60);
     assert!(harness.runs().is_empty());
-    let closings = harness.count_entries(|entry| matches!(entry, Entry::IncidentClosed { .. }));
+    let closings = harness.count_entries(|entry| matches!(entry, JournalEntry::IncidentClosed { .. }));
     assert_eq!((closings, harness.notices_of(NoticeKind::IncidentClosed).len()), (1, 1));
     assert_eq!(harness.engine.next_wake().map(|wake| wake > harness.now.mono), Some(true));
 }
@@ -167,7 +167,7 @@ fn incident_of_removed_scenario_stays_open_until_run_ends() {
     assert!(harness.result().is_none() && harness.engine.ledger().incidents[&incident].closed.is_none());
     let verify = harness.calls.iter().rfind(|call| call.step.as_str() == "fence").unwrap().call;
     let outcome = CallOutcome::Verified(Verified::yes("stopped"));
-    harness.send_event(Event::Outcome { call: verify, outcome });
+    harness.send_event(EngineEvent::Outcome { call: verify, outcome, blocker: None });
     harness.run_for(5);
     assert_eq!(harness.result(), Some(RunResult::Done));
     assert!(harness.engine.ledger().incidents[&incident].closed.is_some());

@@ -115,10 +115,16 @@ fn precheck_applies_replica_veto() {
     harness.set_time(started + Duration::from_millis(1));
     for probe in ["standby", "api", "db", "cache"] {
         let observation = if probe == "standby" { streaming_standby(Duration::ZERO) } else { failing_probe() };
-        harness.send_event(failoverd_kernel::Event::Observed { probe: probe.into(), started, observation });
+        harness.send_event(failoverd_kernel::EngineEvent::Observed { probe: probe.into(), started, observation });
     }
     assert_eq!((harness.result(), harness.changes().as_str()), (Some(RunResult::Aborted), ""));
-    assert!(harness.latest_run().aborting.as_ref().is_some_and(|(reason, _)| reason.contains("standby received data")));
+    assert!(
+        harness
+            .latest_run()
+            .abort
+            .as_ref()
+            .is_some_and(|abort| abort.cause.to_string().contains("standby received data"))
+    );
 }
 
 /// A link that loses most packets lets an attempt through now and then.

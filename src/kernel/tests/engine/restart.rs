@@ -42,7 +42,7 @@ fn restart_at_any_record_reaches_same_result() {
             harness.run_for(60);
             let opened = harness.durable[..record_count]
                 .iter()
-                .any(|record| matches!(record.entry, Entry::IncidentOpened { .. }));
+                .any(|record| matches!(record.entry, JournalEntry::IncidentOpened { .. }));
             if !opened {
                 // The lag from before the outage was not journaled, so the daemon holds and reports that reason.
                 assert!(harness.runs().is_empty(), "record {record_count}");
@@ -68,7 +68,8 @@ fn restart_at_any_record_reaches_same_result() {
 fn recorded_replication_state_expires() {
     for (downtime_secs, decision) in [(40, "act"), (70, "hold:lag_unknown")] {
         let mut harness = Harness::in_outage(settings(), 40);
-        let opened = harness.durable.iter().position(|record| matches!(record.entry, Entry::IncidentOpened { .. }));
+        let opened =
+            harness.durable.iter().position(|record| matches!(record.entry, JournalEntry::IncidentOpened { .. }));
         harness.durable.truncate(opened.unwrap() + 1);
         harness.now.mono = harness.now.mono + Duration::from_secs(downtime_secs - 40);
         harness.now.wall = harness.now.wall + Duration::from_secs(downtime_secs - 40);
@@ -96,7 +97,7 @@ fn zero_rpo_incident() -> Harness {
 }
 
 fn replication_updates(harness: &Harness) -> usize {
-    harness.count_entries(|entry| matches!(entry, Entry::ReplicationSeen { .. }))
+    harness.count_entries(|entry| matches!(entry, JournalEntry::ReplicationSeen { .. }))
 }
 
 #[test]
@@ -106,7 +107,7 @@ fn primary_up_at_incident_open_may_have_lost_writes() {
         let mut harness = zero_rpo_incident();
         assert_eq!(replication_updates(&harness), 0);
         for record in &mut harness.durable {
-            let Entry::IncidentOpened { replication, .. } = &mut record.entry else { continue };
+            let JournalEntry::IncidentOpened { replication, .. } = &mut record.entry else { continue };
             assert!(!replication[0].synchronous && replication[0].down_since.is_none());
             replication[0].synchronous = is_old_record;
         }
@@ -207,21 +208,21 @@ fn future_dated_replication_state_is_ignored() {
 #[test]
 fn the_ledger_replays_to_the_same_bytes() {
     let harness = Harness::in_outage(settings(), 40);
-    let replayed = Ledger::replay(&harness.durable).unwrap();
+    let replayed = Ledger::from_records(&harness.durable).unwrap();
     let bytes = serde_json::to_string(harness.engine.ledger()).unwrap();
     assert_eq!(serde_json::to_string(&replayed).unwrap(), bytes);
     let parsed: Ledger = serde_json::from_str(&bytes).unwrap();
     assert_eq!(serde_json::to_string(&parsed).unwrap(), bytes);
     for record in &harness.durable {
         let text = serde_json::to_string(record).unwrap();
-        assert_eq!(serde_json::from_str::<Record>(&text).unwrap(), *record);
+        assert_eq!(serde_json::from_str::<JournalRecord>(&text).unwrap(), *record);
     }
 }
 
 #[test]
 fn journal_with_gap_or_reordering_is_rejected() {
     let harness = Harness::in_outage(settings(), 40);
-    let open_engine = |records: &[Record]| Engine::new(settings(), records, harness.now).map(|_| ());
+    let open_engine = |records: &[JournalRecord]| Engine::from_records(settings(), records, harness.now).map(|_| ());
     assert!(open_engine(&harness.durable).is_ok());
     for index in 1..harness.durable.len() - 1 {
         let mut with_gap = harness.durable.clone();

@@ -2,7 +2,7 @@
 
 use failoverd_kernel::journal::state::run::StepState;
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Command, Effect, Event};
+use failoverd_kernel::{Command, EngineEffect, EngineEvent};
 
 use crate::harness::{Harness, Reply};
 use crate::settings::*;
@@ -28,7 +28,7 @@ fn not_yet() -> Reply {
 }
 
 fn attempts(harness: &Harness, name: &str) -> usize {
-    harness.count_entries(|entry| matches!(entry, Entry::StepIntent { step, .. } if step.as_str() == name))
+    harness.count_entries(|entry| matches!(entry, JournalEntry::StepIntent { step, .. } if step.as_str() == name))
 }
 
 fn pages(harness: &Harness, kind: NoticeKind) -> Vec<String> {
@@ -170,7 +170,7 @@ fn fence_of_unreachable_primary_fails_fast() {
         let failed = harness
             .durable
             .iter()
-            .find(|record| matches!(&record.entry, Entry::StepEnded { step, .. } | Entry::StepParked { step, .. } if step.as_str() == "fence"));
+            .find(|record| matches!(&record.entry, JournalEntry::StepEnded { step, .. } | JournalEntry::StepParked { step, .. } if step.as_str() == "fence"));
         assert_eq!(failed.unwrap().at.since(harness.latest_run().started).as_secs(), 5);
         assert_eq!(harness.result(), (on_error == OnError::Continue).then_some(RunResult::Done));
     }
@@ -204,11 +204,20 @@ fn verification_reports_progress_and_can_be_interrupted() {
     {
         let mut harness = run_with_failing_step("route", Phase::Verify, &Reply::Hang, 40);
         let call = harness.calls.last().unwrap().call;
-        harness.send_event(Event::Outcome { call, outcome: CallOutcome::Progress { evidence: "PENDING".into() } });
+        harness.send_event(EngineEvent::Outcome {
+            call,
+            outcome: CallOutcome::Progress { evidence: "PENDING".into() },
+            blocker: None,
+        });
         assert_eq!(step_detail(&harness, "route"), "PENDING");
         harness.clear_script("route", Phase::Verify);
         harness.command(command).unwrap();
-        assert!(harness.effects.iter().any(|effect| matches!(effect, Effect::Cancel(cancelled) if *cancelled == call)));
+        assert!(
+            harness
+                .effects
+                .iter()
+                .any(|effect| matches!(effect, EngineEffect::Cancel(cancelled) if *cancelled == call))
+        );
         harness.run_for(10);
         assert_eq!((harness.result(), attempts(&harness, "route")), (Some(RunResult::Done), 1));
     }
@@ -267,5 +276,5 @@ fn lost_work_that_must_not_be_repeated_does_not_resume_its_step() {
     harness.script_always("route", Phase::Verify, &Reply::Return(lost));
     harness.run_for(60);
     assert!(harness.is_stopped("route"));
-    assert_eq!(harness.count_entries(|entry| matches!(entry, Entry::StepUnparked { .. })), 0);
+    assert_eq!(harness.count_entries(|entry| matches!(entry, JournalEntry::StepUnparked { .. })), 0);
 }

@@ -17,7 +17,7 @@ fn with_backups() -> Harness {
 }
 
 fn backups(harness: &Harness) -> usize {
-    harness.runs().iter().filter(|run| run.trigger.to_string() == "on schedule").count()
+    harness.runs().iter().filter(|run| run.purpose.to_string() == "on schedule").count()
 }
 
 fn pages(harness: &Harness) -> Vec<&str> {
@@ -55,7 +55,7 @@ fn failover_and_backups_do_not_wait_for_each_other() {
     harness.run_for(300);
     harness.start_outage();
     harness.run_for(60);
-    assert_eq!((&harness.latest_run().trigger, harness.result()), (&Trigger::Automatic, Some(RunResult::Done)));
+    assert_eq!((&harness.latest_run().purpose, harness.result()), (&Purpose::Automatic, Some(RunResult::Done)));
     harness.run_for(300);
     assert_eq!(backups(&harness), 2);
 }

@@ -38,11 +38,11 @@ fn alert_only_decision_is_graded_after_incident_closes() {
     assert_eq!((recorded.grade, recorded.note.as_deref()), (Grade::Wrong, Some("a deploy")), "the later one holds");
     assert_eq!((card.graded, card.right, card.precision), (1, 0, Some(0.0)));
     assert_eq!(
-        harness.count_entries(|entry| matches!(entry, Entry::IncidentGraded { .. })),
+        harness.count_entries(|entry| matches!(entry, JournalEntry::IncidentGraded { .. })),
         2,
         "both are in the audit"
     );
-    assert_eq!(harness.count_entries(|entry| matches!(entry, Entry::Command { .. })), 3);
+    assert_eq!(harness.count_entries(|entry| matches!(entry, JournalEntry::Command { .. })), 3);
 }
 
 #[test]

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use crate::commands::failover;
-use failoverd_kernel::journal::cluster::adopt::{Conflict, adopt};
+use failoverd_kernel::journal::cluster::adopt::{Conflict, merge};
 use failoverd_kernel::journal::cluster::peers::{PeerStatus, Peers};
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Command, Event};
+use failoverd_kernel::{Command, EngineEvent};
 
 use crate::harness::Harness;
 use crate::settings::*;
@@ -15,7 +15,7 @@ fn without_store(settings: Settings) -> Harness {
     let mut harness = Harness::follower(settings);
     harness.run_for(20);
     assert_eq!(harness.command(Command::LeadWithoutCluster).unwrap_err().code, "not_now");
-    harness.send_event(Event::StoreReached { trouble: Some("no answer".into()) });
+    harness.send_event(EngineEvent::StoreReached { trouble: Some("no answer".into()) });
     harness.start_outage();
     harness
 }
@@ -27,7 +27,7 @@ fn standalone(settings: Settings) -> Harness {
         "role"
     );
     harness.command(Command::LeadWithoutCluster).unwrap();
-    harness.send_event(Event::LeadsApart { by: "ann".into() });
+    harness.send_event(EngineEvent::LeadsApart { by: "ann".into() });
     harness.run_for(60);
     harness
 }
@@ -60,7 +60,7 @@ fn run_without_quorum_is_not_repeated_when_quorum_returns() {
     let mut next = without_store(slow_plan_settings());
     next.run_for(30);
     next.replicate(&harness.durable);
-    next.send_event(Event::Leads { term: Term(9) });
+    next.send_event(EngineEvent::Leads { term: Term(9) });
     next.run_for(60);
     assert_eq!((next.runs().len(), next.decision().as_str()), (1, "hold:already_run"));
 }
@@ -71,8 +71,12 @@ fn standalone_records_are_adopted_once_unless_both_sides_acted() {
     harness.command(failover(REGIONAL)).unwrap();
     harness.run_for(30);
     let standalone_records = harness.durable;
-    let adopt_after = |journal: &[Record]| {
-        adopt(failoverd_kernel::journal::state::ledger::Ledger::replay(journal).unwrap(), journal, &standalone_records)
+    let adopt_after = |journal: &[JournalRecord]| {
+        merge(
+            failoverd_kernel::journal::state::ledger::Ledger::from_records(journal).unwrap(),
+            journal,
+            &standalone_records,
+        )
     };
     for prefix_len in 0..=standalone_records.len() {
         assert_eq!(adopt_after(&standalone_records[..prefix_len]).unwrap(), standalone_records[prefix_len..]);
@@ -93,7 +97,7 @@ fn wait_step_continues_under_next_leader() {
     let mut next = Harness::follower(slow_plan_settings());
     next.replicate(&first.durable);
     next.run_for(15);
-    next.send_event(Event::Leads { term: Term(2) });
+    next.send_event(EngineEvent::Leads { term: Term(2) });
     next.run_for(4);
     assert_eq!(next.result(), None);
     next.run_for(2);
@@ -108,9 +112,9 @@ fn approval_deadline_survives_clock_skew_between_leaders() {
     next.clock_offset_ms = 86_400_000;
     next.run_for(40);
     next.durable.clone_from(&first.durable);
-    next.send_event(Event::Replicated { records: first.durable, within: Some(Duration::from_secs(1)) });
+    next.send_event(EngineEvent::Replicated { records: first.durable, within: Some(Duration::from_secs(1)) });
     for term in [2, 3] {
-        next.send_event(Event::Leads { term: Term(term) });
+        next.send_event(EngineEvent::Leads { term: Term(term) });
         next.run_for(5);
         assert_eq!(next.decision(), "ask_approval");
         next.step_down(usize::MAX);

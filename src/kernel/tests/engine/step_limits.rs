@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::commands::failover;
 use failoverd_kernel::journal::state::run::StepState;
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Command, Event};
+use failoverd_kernel::{Command, EngineEvent};
 
 use crate::harness::{Harness, Reply};
 use crate::settings::*;
@@ -68,7 +68,7 @@ fn outcome_after_abort_is_only_journaled() {
             harness.command(Command::Abort { run: None, all: false }).unwrap();
             assert_eq!(harness.result(), None, "the apply is waited for");
             let calls = harness.calls.len();
-            harness.send_event(Event::Outcome { call, outcome: outcome.clone() });
+            harness.send_event(EngineEvent::Outcome { call, outcome: outcome.clone(), blocker: None });
             assert!(harness.calls[calls..].iter().all(|call| call.phase != Phase::Verify), "{outcome:?}");
             harness.run_for(10);
             assert_eq!(harness.engine.status(harness.now).in_doubt, None, "{outcome:?}");
@@ -82,7 +82,7 @@ fn outcome_after_abort_is_only_journaled() {
         harness.calls.iter().find(|call| call.phase == Phase::Apply && call.step.as_str() == "fence").unwrap().call;
     harness.command(Command::Abort { run: None, all: false }).unwrap();
     let outcome = CallOutcome::Applied(Applied::Accepted { evidence: "late".into() });
-    harness.send_event(Event::Outcome { call, outcome });
+    harness.send_event(EngineEvent::Outcome { call, outcome, blocker: None });
     harness.run_for(10);
     assert_eq!(harness.phases("fence"), "observe apply compensate");
 }
@@ -198,7 +198,7 @@ fn timed_out_step_is_not_applied() {
     let mut harness = Harness::settled(settings_with(|s| s.plans[0].steps[0].timeout = HumanDuration::millis(100)));
     harness.serves_probe_now = false;
     harness.start_outage();
-    while harness.count_entries(|entry| matches!(entry, Entry::StepParked { .. })) == 0 {
+    while harness.count_entries(|entry| matches!(entry, JournalEntry::StepParked { .. })) == 0 {
         harness.advance();
     }
     assert_eq!(stop_reason(&harness, "fence"), "timed out");
@@ -212,7 +212,11 @@ fn outcome_of_wrong_phase_is_not_retried_immediately() {
     start_manual_failover(&mut harness);
     let call = harness.calls.iter().find(|call| call.step.as_str() == "fence").unwrap().call;
     harness.set_time(harness.now.mono + Duration::from_secs(2));
-    harness.send_event(Event::Outcome { call, outcome: CallOutcome::Verified(Verified::yes("it works")) });
+    harness.send_event(EngineEvent::Outcome {
+        call,
+        outcome: CallOutcome::Verified(Verified::yes("it works")),
+        blocker: None,
+    });
     assert_eq!(harness.phases("fence"), "observe");
     harness.run_for(1);
     assert_eq!(harness.phases("fence"), "observe observe");
@@ -227,7 +231,7 @@ fn observation_that_has_used_up_the_timeout_is_the_last() {
         let call = harness.calls.iter().find(|call| call.step.as_str() == "fence").unwrap().call;
         harness.set_time(harness.now.mono + Duration::from_millis(took_ms));
         let outcome = CallOutcome::Observed(Observed::Unknown { reason: "no connection in time".into() });
-        harness.send_event(Event::Outcome { call, outcome });
+        harness.send_event(EngineEvent::Outcome { call, outcome, blocker: None });
         harness.run_for(1);
         assert_eq!(harness.phases("fence"), phases);
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::commands::failover;
 use failoverd_kernel::journal::state::run::StepState;
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Command, Effect, Event};
+use failoverd_kernel::{Command, EngineEffect, EngineEvent};
 
 use crate::harness::{Harness, Reply};
 use crate::settings::*;
@@ -85,14 +85,16 @@ fn existing_promotion_is_point_of_no_return() {
 fn the_intent_comes_before_the_call_in_the_effects() {
     let harness = run_plan(|_| {});
     let position_of =
-        |predicate: &dyn Fn(&Effect) -> bool| harness.effects.iter().position(predicate).expect("an effect");
+        |predicate: &dyn Fn(&EngineEffect) -> bool| harness.effects.iter().position(predicate).expect("an effect");
     for step in ["fence", "promote", "scale", "route", "tell"] {
         let intent = position_of(&|effect| {
-            let Effect::Journal(records) = effect else { return false };
-            records.iter().any(|r| matches!(&r.entry, Entry::StepIntent { step: named, .. } if named.as_str() == step))
+            let EngineEffect::Journal(records) = effect else { return false };
+            records
+                .iter()
+                .any(|r| matches!(&r.entry, JournalEntry::StepIntent { step: named, .. } if named.as_str() == step))
         });
         let call = position_of(
-            &|effect| matches!(effect, Effect::Call(call) if call.phase == Phase::Apply && call.step.as_str() == step),
+            &|effect| matches!(effect, EngineEffect::Call(call) if call.phase == Phase::Apply && call.step.as_str() == step),
         );
         assert!(intent < call, "{step}");
     }
@@ -148,7 +150,7 @@ fn hanging_apply_becomes_unknown_outcome() {
     let (hung_call, timeout) = (call.call, call.timeout);
     harness.run_for(timeout.as_secs() + 6);
     assert_eq!(harness.phases("promote"), "observe apply observe observe apply verify");
-    assert!(!harness.effects.contains(&Effect::Cancel(hung_call)), "what changes something is not cut off");
+    assert!(!harness.effects.contains(&EngineEffect::Cancel(hung_call)), "what changes something is not cut off");
     assert_eq!(harness.result(), Some(RunResult::Done));
 }
 
@@ -161,7 +163,7 @@ fn hanging_apply_times_out_by_scheduled_wake_up() {
     let end = harness.now.mono + call.timeout + Duration::from_secs(6);
     while let Some(wake) = harness.engine.next_wake().filter(|wake| *wake <= end) {
         harness.set_time(wake);
-        harness.send_event(Event::Tick);
+        harness.send_event(EngineEvent::Tick);
     }
     assert_eq!(harness.phases("promote"), "observe apply observe observe apply verify");
 }
@@ -172,8 +174,8 @@ fn late_and_repeated_outcomes_are_dropped() {
         run_plan(|harness| harness.script_replies("promote", Phase::Observe, [Reply::Return(not_done())]));
     let (calls, records) = (harness.calls.len(), harness.durable.len());
     for call in harness.calls.clone() {
-        harness.send_event(Event::Outcome { call: call.call, outcome: unknown() });
-        harness.send_event(Event::Outcome { call: CallId(999_999), outcome: refused(false) });
+        harness.send_event(EngineEvent::Outcome { call: call.call, outcome: unknown(), blocker: None });
+        harness.send_event(EngineEvent::Outcome { call: CallId(999_999), outcome: refused(false), blocker: None });
     }
     harness.run_for(5);
     assert_eq!((harness.calls.len(), harness.durable.len()), (calls, records));
@@ -185,7 +187,7 @@ fn a_duplicate_in_the_middle_of_the_step_is_dropped() {
     let apply =
         harness.calls.iter().rfind(|call| call.phase == Phase::Apply && call.step.as_str() == "promote").unwrap();
     let (call, records) = (apply.call, harness.durable.len());
-    harness.send_event(Event::Outcome { call, outcome: refused(false) });
+    harness.send_event(EngineEvent::Outcome { call, outcome: refused(false), blocker: None });
     assert_eq!(harness.durable.len(), records);
 }
 
@@ -202,7 +204,7 @@ fn refusals_retry_with_bounded_jittered_backoff() {
     let times: Vec<WallTime> = harness
         .durable
         .iter()
-        .filter(|record| matches!(&record.entry, Entry::StepIntent { step, .. } if step.as_str() == "fence"))
+        .filter(|record| matches!(&record.entry, JournalEntry::StepIntent { step, .. } if step.as_str() == "fence"))
         .map(|record| record.at)
         .collect();
     assert_eq!(times.len(), 6, "as many attempts as were allowed");
@@ -331,7 +333,8 @@ fn verify_probe_runs_probe_at_end_of_hold() {
     // The probe runs once a second, and the hold starts between two attempts.
     assert!((10_000..10_100).contains(&hold_ms(&harness)), "{} ms", hold_ms(&harness));
     assert_eq!(harness.result(), Some(RunResult::Done));
-    let probe_requests = harness.effects.iter().filter(|effect| **effect == Effect::ProbeNow("backup".into())).count();
+    let probe_requests =
+        harness.effects.iter().filter(|effect| **effect == EngineEffect::ProbeNow("backup".into())).count();
     assert_eq!(probe_requests, 2, "at its beginning and at its end");
 }
 
@@ -359,8 +362,8 @@ fn verify_probe_timeout_stops_run() {
 #[test]
 fn probe_returns_to_normal_interval_when_step_ends() {
     let paces = |harness: &Harness| -> Vec<bool> {
-        let backup_pace = |effect: &Effect| match effect {
-            Effect::Pace { probe, fast } if probe.as_str() == "backup" => Some(*fast),
+        let backup_pace = |effect: &EngineEffect| match effect {
+            EngineEffect::Pace { probe, fast } if probe.as_str() == "backup" => Some(*fast),
             _ => None,
         };
         harness.effects.iter().filter_map(backup_pace).collect()

@@ -2,7 +2,7 @@
 
 use crate::commands::failover;
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Command, Effect, Event};
+use failoverd_kernel::{Command, EngineEffect, EngineEvent};
 
 use crate::harness::{Harness, Reply};
 use crate::settings::*;
@@ -18,14 +18,14 @@ fn timer_times_out_hanging_apply() {
     while harness.phases("fence") == "observe apply" {
         let wake = harness.engine.next_wake().expect("somebody has to give it up");
         harness.set_time(wake);
-        harness.send_event(Event::Tick);
+        harness.send_event(EngineEvent::Tick);
         assert!(harness.now.mono.since(start).as_secs() < 60, "{}", harness.phases("fence"));
     }
     assert_eq!(harness.now.mono.since(start).as_secs(), 35, "30 s for the call, and 5 s more");
     // The backoff before the second attempt.
     while harness.result().is_none() {
         harness.set_time(harness.engine.next_wake().expect("the run goes on"));
-        harness.send_event(Event::Tick);
+        harness.send_event(EngineEvent::Tick);
         assert!(harness.now.mono.since(start).as_secs() < 40, "{}", harness.phases("fence"));
     }
     assert_eq!(harness.result(), Some(RunResult::Done));
@@ -50,7 +50,7 @@ fn timer_expires_witness_vote() {
         let wake = harness.engine.next_wake().expect("an expiry").min(expires + std::time::Duration::from_nanos(1));
         harness.set_time(wake);
         if harness.engine.next_wake() == Some(wake) {
-            harness.send_event(Event::Tick);
+            harness.send_event(EngineEvent::Tick);
         }
     }
     assert_eq!(harness.decision(), "hold:inconclusive");
@@ -66,7 +66,7 @@ fn timer_reports_missing_verdicts() {
         }
         let wake = harness.engine.next_wake().expect("it has to be told");
         harness.set_time(wake.max(harness.now.mono));
-        harness.send_event(Event::Tick);
+        harness.send_event(EngineEvent::Tick);
         assert!(wakes < 100, "{wake:?}");
     }
 }
@@ -77,7 +77,7 @@ fn timer_reports_missing_verdicts() {
 fn timer_hands_over_leadership_when_probes_hang() {
     for last_observation in [up(), failing_probe()] {
         let mut harness = Harness::follower(settings());
-        harness.send_event(Event::Leads { term: Term(1) });
+        harness.send_event(EngineEvent::Leads { term: Term(1) });
         harness.command(Command::Pause).unwrap();
         for probe in ["api", "db", "cache", "standby"] {
             harness.set_observation(probe, last_observation.clone());
@@ -85,12 +85,12 @@ fn timer_hands_over_leadership_when_probes_hang() {
         harness.run_for(20);
         let (start, mut gaps) = (harness.now.mono, Vec::new());
         let handed_over =
-            |harness: &Harness| harness.effects.iter().any(|effect| matches!(effect, Effect::HandOver { .. }));
+            |harness: &Harness| harness.effects.iter().any(|effect| matches!(effect, EngineEffect::HandOver { .. }));
         while !handed_over(&harness) {
             let wake = harness.engine.next_wake().expect("it has to be looked at again");
             gaps.push(wake.since(harness.now.mono).as_millis());
             harness.set_time(wake);
-            harness.send_event(Event::Tick);
+            harness.send_event(EngineEvent::Tick);
             assert!(gaps.len() < 100 && harness.now.mono.since(start).as_secs() < 120, "{gaps:?}");
         }
         let gaps: Vec<u128> = gaps.into_iter().filter(|gap| *gap > 0).collect();

@@ -28,8 +28,8 @@ fn same_approver_counts_once_across_auth_methods() {
     assert_eq!((view.needed, view.given), (2, vec!["ann".to_owned()]));
     let answer = harness.command_by("bob (uid 1001)", approve_with_loss(&harness, None)).unwrap();
     assert!(answer.run.is_some(), "{}", answer.text);
-    let Trigger::Approved { by, .. } = &harness.latest_run().trigger else {
-        panic!("{:?}", harness.latest_run().trigger)
+    let Purpose::Approved { by, .. } = &harness.latest_run().purpose else {
+        panic!("{:?}", harness.latest_run().purpose)
     };
     assert_eq!(by, "ann and bob (uid 1001)");
 }
@@ -81,12 +81,12 @@ fn accepted_loss_is_minimum_of_both_approvals() {
     harness.command_by("bob", approve_with_loss(&harness, None)).unwrap();
     assert_eq!(harness.decision(), "hold:lag_above_rpo", "bob allowed nothing");
     harness.command_by("bob", approve_with_loss(&harness, Some(110))).unwrap();
-    let Trigger::Approved { allow_data_loss, .. } = &harness.latest_run().trigger else {
-        panic!("{:?}", harness.latest_run().trigger)
+    let Purpose::Approved { allow_data_loss, .. } = &harness.latest_run().purpose else {
+        panic!("{:?}", harness.latest_run().purpose)
     };
     assert_eq!(*allow_data_loss, Some(std::time::Duration::from_secs(110)));
     let recorded_loss = harness.durable.iter().rev().find_map(|record| match &record.entry {
-        Entry::ApprovalAnswered { predicted, .. } => predicted.clone(),
+        JournalEntry::ApprovalAnswered { predicted, .. } => predicted.clone(),
         _ => None,
     });
     assert!(
@@ -108,10 +108,10 @@ fn manual_failover_needs_two_identical_commands() {
     assert_eq!(harness.command_by("signal SIGUSR1", failover(None)).unwrap_err().code, "guard");
     let answer = harness.command_by("bob", failover(None)).unwrap();
     assert!(answer.run.is_some(), "{}", answer.text);
-    let Trigger::Manual { by, .. } = &harness.latest_run().trigger else {
-        panic!("{:?}", harness.latest_run().trigger)
+    let Purpose::Manual { by, .. } = &harness.latest_run().purpose else {
+        panic!("{:?}", harness.latest_run().purpose)
     };
-    assert_eq!(by, "ann and bob");
+    assert_eq!(by.to_string(), "ann and bob");
 }
 
 #[test]
@@ -229,7 +229,7 @@ fn personal_token_is_its_person() {
     assert!(harness.runs().is_empty());
     approve_as(&mut harness, "bob");
     assert!(
-        matches!(&harness.latest_run().trigger, Trigger::Approved { by, .. } if by == "ann (token laptop) and bob")
+        matches!(&harness.latest_run().purpose, Purpose::Approved { by, .. } if by == "ann (token laptop) and bob")
     );
 }
 

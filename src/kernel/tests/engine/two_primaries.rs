@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Command, Event};
+use failoverd_kernel::{Command, EngineEvent};
 
 use crate::harness::Harness;
 use crate::settings::*;
@@ -69,7 +69,11 @@ fn notices_after_promotion(old: Facts) -> Vec<(Importance, String)> {
     harness.set_observation("standby", up_with(primary(8_000, 45)));
     let started = harness.now.mono + Duration::from_millis(100);
     harness.set_time(started);
-    harness.send_event(Event::Observed { probe: "standby".into(), started, observation: up_with(primary(8_000, 45)) });
+    harness.send_event(EngineEvent::Observed {
+        probe: "standby".into(),
+        started,
+        observation: up_with(primary(8_000, 45)),
+    });
     harness.run_for(3);
     split_engine_notices(&harness)
 }
@@ -115,7 +119,8 @@ fn underpredicted_loss_pages() {
                 .iter()
                 .all(|notices| notices.importance == Importance::Page && notices.subject.contains("2000 trans"))
         );
-        let measured = harness.count_entries(|entry| matches!(entry, Entry::LossMeasured { underpredicted: true, .. }));
+        let measured =
+            harness.count_entries(|entry| matches!(entry, JournalEntry::LossMeasured { underpredicted: true, .. }));
         assert_eq!(measured, pages);
     }
 }
@@ -143,7 +148,7 @@ fn returned_primary_is_fenced_if_plan_is_configured() {
         assert_eq!(harness.runs().len(), runs, "{mode}");
         if let [_, fenced] = harness.runs().as_slice() {
             assert!(fenced.plan.name.as_str() == "fence" && !fenced.counts(), "{fenced:?}");
-            assert_eq!(fenced.trigger, Trigger::TwoPrimaries { old: "db".into() });
+            assert_eq!(fenced.purpose, Purpose::TwoPrimaries { old: "db".into() });
         }
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use failoverd_kernel::model::*;
 use failoverd_kernel::report::view::ProbeView;
-use failoverd_kernel::{Effect, Event};
+use failoverd_kernel::{EngineEffect, EngineEvent};
 
 use crate::harness::Harness;
 use crate::settings::*;
@@ -80,10 +80,16 @@ fn window_cause_can_be_configured_as_down() {
     harness.set_observation("api", slow());
     harness.run_for(60);
     assert_eq!(harness.result(), Some(RunResult::Done), "{:?}", window_state(&harness));
-    let was_requested =
-        |name: &str| harness.effects.iter().any(|e| matches!(e, Effect::ProbeNow(probe) if probe.as_str() == name));
+    let was_requested = |name: &str| {
+        harness.effects.iter().any(|e| matches!(e, EngineEffect::ProbeNow(probe) if probe.as_str() == name))
+    };
     assert!(was_requested("api") && was_requested("cache") && !was_requested(WINDOW_PROBE), "nobody can ask a window");
-    assert!(!harness.effects.iter().any(|e| matches!(e, Effect::Pace { probe, .. } if probe.as_str() == WINDOW_PROBE)));
+    assert!(
+        !harness
+            .effects
+            .iter()
+            .any(|e| matches!(e, EngineEffect::Pace { probe, .. } if probe.as_str() == WINDOW_PROBE))
+    );
 }
 
 #[test]
@@ -146,13 +152,13 @@ fn stall_resets_window() {
     harness.set_observation("api", slow());
     harness.run_for(40);
     assert!(window_view(&harness).degraded);
-    harness.send_event(Event::Stalled { by: Duration::from_secs(3) });
+    harness.send_event(EngineEvent::Stalled { by: Duration::from_secs(3) });
     let stall_time = harness.now.mono.minus(Duration::from_secs(1));
     harness.set_observation("api", up());
     // These attempts were in flight during the stall, which caused their latency.
     for step in 0..30 {
         let started = stall_time + Duration::from_millis(step);
-        harness.send_event(Event::Observed { probe: "api".into(), started, observation: slow() });
+        harness.send_event(EngineEvent::Observed { probe: "api".into(), started, observation: slow() });
     }
     harness.run_for(9);
     assert!(window_view(&harness).why.contains("stalled: restarted"), "{:?}", window_state(&harness));
@@ -168,7 +174,7 @@ fn window_vote_expires_when_sources_stop() {
     let wake = harness.engine.next_wake().expect("an expiry");
     assert!(wake > last + Duration::from_secs(2), "{wake:?}: nothing is due sooner than a vote expires");
     harness.set_time(last + Duration::from_secs(6));
-    harness.send_event(Event::Tick);
+    harness.send_event(EngineEvent::Tick);
     assert_eq!((window_view(&harness).health, window_view(&harness).why.as_str()), (Health::Unknown, "votes expired"));
 }
 
@@ -203,7 +209,7 @@ fn overtaken_attempt_counts_in_window() {
     for second in 0..30 {
         harness.run_for(1);
         let started = harness.now.mono.minus(Duration::from_millis(400 + second));
-        harness.send_event(Event::Observed { probe: "api".into(), started, observation: slow() });
+        harness.send_event(EngineEvent::Observed { probe: "api".into(), started, observation: slow() });
     }
     assert!(window_view(&harness).degraded, "{:?}", window_state(&harness));
 }
@@ -215,7 +221,7 @@ fn window_verdict_requires_quorum() {
     let mut harness = Harness::settled(settings);
     harness.set_observation("api", slow());
     harness.run_for(40);
-    let vote = |harness: &Harness, degraded| Event::PeerVote {
+    let vote = |harness: &Harness, degraded| EngineEvent::PeerVote {
         vantage: "eu".into(),
         domain: "eu".into(),
         probe: WINDOW_PROBE.into(),

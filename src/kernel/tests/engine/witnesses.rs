@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use failoverd_kernel::Event;
+use failoverd_kernel::EngineEvent;
 use failoverd_kernel::model::*;
 
 use crate::harness::Harness;
@@ -101,7 +101,7 @@ fn a_vote_from_the_future_expires_like_any_other() {
     let mut harness = Harness::settled(quorum_of_two());
     harness.start_outage();
     for probe in PRIMARY_PROBES {
-        harness.send_event(Event::PeerVote {
+        harness.send_event(EngineEvent::PeerVote {
             vantage: "w1".into(),
             domain: "b".into(),
             probe: probe.into(),
@@ -124,7 +124,7 @@ fn late_votes_do_not_replace_newer_ones() {
     harness.start_outage();
     run_with_votes(&mut harness, 1, &[("w1", "b", Health::Up)]);
     for probe in PRIMARY_PROBES {
-        harness.send_event(Event::PeerVote {
+        harness.send_event(EngineEvent::PeerVote {
             vantage: "w1".into(),
             domain: "b".into(),
             probe: probe.into(),
@@ -144,7 +144,7 @@ fn a_tilt_drops_the_witnesses_votes_too() {
     let mut harness = Harness::settled(quorum_of_two());
     harness.start_outage();
     run_with_votes(&mut harness, 8, &[("w1", "b", Health::Down)]);
-    harness.send_event(Event::Stalled { by: Duration::from_secs(3) });
+    harness.send_event(EngineEvent::Stalled { by: Duration::from_secs(3) });
     harness.run_for(14);
     assert_eq!(harness.decision(), "hold:inconclusive", "ours is back, theirs is not");
 }
@@ -159,7 +159,7 @@ fn witness_quorum_can_pass_precheck() {
     }
     harness.set_observation("standby", lagging(Duration::ZERO));
     run_with_votes(&mut harness, 40, &[("w1", "b", Health::Down), ("w2", "c", Health::Down)]);
-    assert_eq!(harness.result(), Some(RunResult::Done), "{:?}", harness.latest_run().aborting);
+    assert_eq!(harness.result(), Some(RunResult::Done), "{:?}", harness.latest_run().abort);
 }
 
 /// Their votes still count for a verdict but are too old for the precheck.
@@ -234,7 +234,7 @@ fn votes_of_witnesses_do_not_outlive_a_short_tilt() {
     harness.start_outage();
     run_with_votes(&mut harness, 8, &[("w1", "b", Health::Down)]);
     assert_eq!(harness.decision(), "hold:confirming");
-    harness.send_event(Event::Stalled { by: Duration::from_secs(3) });
+    harness.send_event(EngineEvent::Stalled { by: Duration::from_secs(3) });
     harness.run_for(5);
     assert_eq!(harness.decision(), "hold:inconclusive", "ours is back, theirs is from before the stall");
 }

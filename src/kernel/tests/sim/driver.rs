@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Effect, Engine, Event, StepDownReason};
+use failoverd_kernel::{Engine, EngineEffect, EngineEvent, StepDownReason};
 
 use crate::check::GroundTruth;
 use crate::member::Shell;
@@ -14,7 +14,7 @@ use crate::trace::{Violation, ensure};
 
 impl Sim {
     /// Delivers an event to the engine and executes its effects.
-    pub fn deliver_event(&mut self, event: Event) -> Result<(), Violation> {
+    pub fn deliver_event(&mut self, event: EngineEvent) -> Result<(), Violation> {
         let now = self.local_time();
         let node = &self.nodes[self.current];
         if node.engine.is_none() {
@@ -29,12 +29,12 @@ impl Sim {
         self.trace.record(self.now, event_kind(&event), || description);
         let node = &mut self.nodes[self.current];
         node.checker.on_event(now, &event);
-        let in_precheck = matches!(&event, Event::Observed { probe, .. } if PRIMARY_PROBES.contains(&probe.as_str()))
+        let in_precheck = matches!(&event, EngineEvent::Observed { probe, .. } if PRIMARY_PROBES.contains(&probe.as_str()))
             && node.checker.durable_ledger.active_runs().next().is_some();
-        let is_command = matches!(event, Event::Command { .. });
+        let is_command = matches!(event, EngineEvent::Command { .. });
         let Some(event) = self.mutation.mutate_event(event, in_precheck) else { return Ok(()) };
         let Some(engine) = &mut self.nodes[self.current].engine else { return Ok(()) };
-        let effects = engine.handle(now, event);
+        let effects = engine.process(now, event);
         if let Some(digests) = &mut self.digests {
             digests.record(&effects, || engine.checkpoint(now, "sim"));
         }
@@ -48,14 +48,14 @@ impl Sim {
     }
 
     /// Checks S13: a deciding daemon journals every command before it replies.
-    fn check_command_journaled(&mut self, effects: &[Effect]) -> Result<(), Violation> {
-        let reply = effects.iter().position(|effect| matches!(effect, Effect::Reply(_)));
-        let is_command_record = |effect: &Effect| {
-            matches!(effect, Effect::Journal(records)
-                if records.iter().any(|record| matches!(record.entry, Entry::Command { .. })))
+    fn check_command_journaled(&mut self, effects: &[EngineEffect]) -> Result<(), Violation> {
+        let reply = effects.iter().position(|effect| matches!(effect, EngineEffect::Reply(_)));
+        let is_command_record = |effect: &EngineEffect| {
+            matches!(effect, EngineEffect::Journal(records)
+                if records.iter().any(|record| matches!(record.entry, JournalEntry::Command { .. })))
         };
         let before = &effects[..reply.unwrap_or(effects.len())];
-        let refused = matches!(reply.map(|index| &effects[index]), Some(Effect::Reply(Err(reason))) if reason.code == "not_leading");
+        let refused = matches!(reply.map(|index| &effects[index]), Some(EngineEffect::Reply(Err(reason))) if reason.code == "not_leading");
         if refused {
             self.trace.count("command: not leading");
         }
@@ -65,7 +65,7 @@ impl Sim {
     }
 
     /// Replaces the engine with one restored from its checkpoint, as a replay does.
-    fn restore_from_checkpoint(&mut self, effects: &[Effect]) {
+    fn restore_from_checkpoint(&mut self, effects: &[EngineEffect]) {
         if self.nodes[self.current].shell.is_some() {
             return;
         }
@@ -73,24 +73,25 @@ impl Sim {
         let json = serde_json::to_vec(&engine.checkpoint(now, "sim")).expect("it has JSON");
         let mut records = self.durable.clone();
         for effect in effects {
-            if let Effect::Journal(new) = effect {
+            if let EngineEffect::Journal(new) = effect {
                 records.extend(new.iter().cloned());
             }
         }
         let checkpoint = serde_json::from_slice(&json).expect("it is read again");
-        self.nodes[self.current].engine = Some(Engine::restore(checkpoint, &records).expect("the journal follows"));
+        self.nodes[self.current].engine =
+            Some(Engine::from_checkpoint(checkpoint, &records).expect("the journal follows"));
     }
 
-    fn dispatch(&mut self, mut effects: Vec<Effect>) -> Result<(), Violation> {
+    fn dispatch(&mut self, mut effects: Vec<EngineEffect>) -> Result<(), Violation> {
         self.mutation.mutate_effects(&mut effects);
         let (now, truth) = (self.local_time(), self.ground_truth());
         for effect in &effects {
             let check = &mut self.nodes[self.current].checker;
             match effect {
-                Effect::Journal(records) => {
+                EngineEffect::Journal(records) => {
                     records.iter().try_for_each(|record| check.check_record(now, record, truth))?;
                 }
-                Effect::Call(call) => check.check_call_decision(now, call)?,
+                EngineEffect::Call(call) => check.check_call_decision(now, call)?,
                 _ => {}
             }
         }
@@ -99,14 +100,14 @@ impl Sim {
         }
         let mut written = false;
         for effect in effects {
-            let is_external = matches!(effect, Effect::Journal(_) | Effect::Call(_));
+            let is_external = matches!(effect, EngineEffect::Journal(_) | EngineEffect::Call(_));
             if is_external && self.now < FAULTS_END_MS && self.rng.chance(self.faults.crash / 4) {
                 self.crash("crash between effects");
                 return Ok(());
             }
             match effect {
-                Effect::Journal(records) if !self.write_to_disk(&records)? => return Ok(()),
-                Effect::Journal(_) => written = true,
+                EngineEffect::Journal(records) if !self.write_to_disk(&records)? => return Ok(()),
+                EngineEffect::Journal(_) => written = true,
                 effect => self.dispatch_one(effect)?,
             }
         }
@@ -117,7 +118,7 @@ impl Sim {
     }
 
     /// Writes records to a single daemon's disk. If the write fails, the daemon exits and false is returned.
-    fn write_to_disk(&mut self, records: &[Record]) -> Result<bool, Violation> {
+    fn write_to_disk(&mut self, records: &[JournalRecord]) -> Result<bool, Violation> {
         let fails = self.now < FAULTS_END_MS && self.rng.chance(self.faults.disk);
         let is_persisted = !fails || self.rng.chance(400);
         if is_persisted {
@@ -137,10 +138,10 @@ impl Sim {
     }
 
     /// Adds a record to the durable journal. The daemon may not know yet that it is durable.
-    pub fn commit_record(&mut self, record: Record) -> Result<(), Violation> {
+    pub fn commit_record(&mut self, record: JournalRecord) -> Result<(), Violation> {
         self.trace.record(self.now, "journal", || format!("{:?}", record.entry));
         self.count_record(&record);
-        self.ledger.apply(&record).map_err(|illegal| Violation::new("S12", illegal.to_string()))?;
+        self.ledger.apply_record(&record).map_err(|illegal| Violation::new("S12", illegal.to_string()))?;
         self.durable.push(record);
         let active: Vec<&ServiceName> = self.ledger.active_runs().map(|run| &run.service).collect();
         if active.len() > 1 {
@@ -154,9 +155,9 @@ impl Sim {
         ensure(services.len() == active.len(), "S1", || format!("several runs of one service are active: {active:?}"))
     }
 
-    pub fn dispatch_one(&mut self, effect: Effect) -> Result<(), Violation> {
+    pub fn dispatch_one(&mut self, effect: EngineEffect) -> Result<(), Violation> {
         match effect {
-            Effect::Call(call) => {
+            EngineEffect::Call(call) => {
                 let name = self.nodes[self.current].name;
                 self.trace.record(self.now, "call", || {
                     format!("{name}: {:?} {} attempt {} epoch {}", call.phase, call.step, call.attempt, call.epoch)
@@ -169,21 +170,22 @@ impl Sim {
                 self.nodes[self.current].checker.check_call(&call)?;
                 self.start_call(call);
             }
-            Effect::Notify(notice) => {
+            EngineEffect::Notify(notice) => {
                 self.trace.record(self.now, "notice", || notice.subject.clone());
                 self.nodes[self.current].checker.on_notice(&notice);
                 if notice.importance == Importance::Page {
                     self.follow_advice(&notice.subject);
                 }
             }
-            Effect::ProbeNow(probe) => self.run_probe(&probe),
-            Effect::Cancel(call) => self.trace.record(self.now, "cancel", || format!("{call:?}")),
-            Effect::HandOver { why: reason, .. } => {
+            EngineEffect::ProbeNow(probe) => self.run_probe(&probe),
+            EngineEffect::Cancel(call) => self.trace.record(self.now, "cancel", || format!("{call:?}")),
+            EngineEffect::HandOver { why: reason, .. } => {
                 self.trace.count(if reason == StepDownReason::Blind { "handed over blind" } else { "handed over" });
                 self.resign();
                 return self.step_down("handed over");
             }
-            Effect::Journal(_) | Effect::Pace { .. } | Effect::Reply(_) => {}
+            EngineEffect::Journal(_) | EngineEffect::Pace { .. } | EngineEffect::Reply(_) => {}
+            other => unreachable!("the simulator cannot execute {other:?}"),
         }
         Ok(())
     }
@@ -249,7 +251,7 @@ impl Sim {
             self.trace.record(self.now, "wakes", || reason);
         }
         let rate = self.nodes[node].clock.rate;
-        self.deliver_event(Event::Stalled { by: Duration::from_millis((self.now - since) * rate / 1_000) })?;
+        self.deliver_event(EngineEvent::Stalled { by: Duration::from_millis((self.now - since) * rate / 1_000) })?;
         self.end_pause()
     }
 
@@ -260,7 +262,7 @@ impl Sim {
         }
         self.trace.count("ending");
         let incarnation = self.nodes[self.current].incarnation;
-        self.deliver_event(Event::Ending)?;
+        self.deliver_event(EngineEvent::Ending)?;
         if incarnation == self.nodes[self.current].incarnation {
             let wait = self.rng.between(500, 10_000);
             self.schedule_after(wait, SimEvent::Exit(incarnation));
@@ -284,7 +286,7 @@ impl Sim {
             return Ok(());
         }
         let settings = self.mutation.mutate_settings(node.settings.clone());
-        let engine = Engine::new(settings, &self.durable, now);
+        let engine = Engine::from_records(settings, &self.durable, now);
         let mut engine = engine.map_err(|illegal| Violation::new("S12", illegal.to_string()))?;
         let incarnation = node.incarnation;
         self.trace.record(self.now, "begin", || format!("life {incarnation} from record {}", self.durable.len()));
@@ -292,20 +294,22 @@ impl Sim {
         if self.case.synchronous_until.is_some() {
             self.trace.count("commits wait");
         }
-        let effects = engine.begin(now, "sim");
+        let effects = engine.start(now, "sim");
         node.engine = Some(engine);
         self.dispatch(effects)?;
         self.end_pause()
     }
 
     /// Formats an event as one line. Returns an empty string if the event does not change a probe's health.
-    fn describe_event(&mut self, event: &Event) -> String {
+    fn describe_event(&mut self, event: &EngineEvent) -> String {
         let node = &mut self.nodes[self.current];
         let (source, health, started_at) = match event {
-            Event::Observed { probe, started, observation } => (probe.to_string(), observation.health(), started),
-            Event::PeerVote { vantage, probe, health, seen, .. } => (format!("{vantage}: {probe}"), *health, seen),
-            Event::Follows { .. } => return String::new(),
-            Event::Replicated { records, .. } => return format!("{}: {} records", node.name, records.len()),
+            EngineEvent::Observed { probe, started, observation } => (probe.to_string(), observation.health(), started),
+            EngineEvent::PeerVote { vantage, probe, health, seen, .. } => {
+                (format!("{vantage}: {probe}"), *health, seen)
+            }
+            EngineEvent::Follows { .. } => return String::new(),
+            EngineEvent::Replicated { records, .. } => return format!("{}: {} records", node.name, records.len()),
             other => return format!("{}: {other:?}", node.name),
         };
         if node.traced_health.insert(source.clone(), health) == Some(health) {
@@ -314,42 +318,48 @@ impl Sim {
         format!("{}: {source} is {health}, began {:.3}", node.name, started_at.0 as f64 / 1e9)
     }
 
-    fn count_record(&mut self, record: &Record) {
+    fn count_record(&mut self, record: &JournalRecord) {
         let label = match &record.entry {
-            Entry::RunStarted { trigger: Trigger::Automatic, scenario, .. } if scenario.as_str() == NARROW => {
+            JournalEntry::RunStarted { purpose: Purpose::Automatic, scenario, .. } if scenario.as_str() == NARROW => {
                 "run: narrow"
             }
-            Entry::RunStarted { trigger: Trigger::Automatic, .. } => "run: automatic",
-            Entry::RunStarted { trigger: Trigger::Approved { without_quorum: Some(_), .. }, .. } => {
+            JournalEntry::RunStarted { purpose: Purpose::Automatic, .. } => "run: automatic",
+            JournalEntry::RunStarted { purpose: Purpose::Approved { without_quorum: Some(_), .. }, .. } => {
                 "run: approved without a quorum"
             }
-            Entry::RunStarted { trigger: Trigger::Approved { .. }, .. } => "run: approved",
-            Entry::RunStarted { trigger: Trigger::NoAnswer, .. } => "run: no answer",
-            Entry::RunStarted { trigger: Trigger::Manual { .. }, .. } => "run: manual",
-            Entry::LeaderChanged { epoch: Some(_), more: 1.., .. } => "several runs taken over",
-            Entry::LeaderChanged { epoch: Some(_), .. } => "run taken over by another leader",
-            Entry::Decided { decision: Decision::Hold(HoldReason::Flapping { .. }), .. } => "held for flapping",
-            Entry::Decided { decision: Decision::Hold(HoldReason::NoQuorum { .. }), .. } => "held for want of a quorum",
-            Entry::RunEnded { result: RunResult::Done, .. } => "run done",
-            Entry::RunEnded { result: RunResult::Aborted, .. } => "run aborted",
-            Entry::RunAborting { compensate: false, .. } => "last look in vain",
-            Entry::Decided { decision: Decision::Hold(HoldReason::ExplainedBy { .. }), .. } => "held: explained",
-            Entry::Decided { decision: Decision::Hold(HoldReason::Correlating { .. }), .. } => "held: correlating",
-            Entry::Decided { decision: Decision::Hold(HoldReason::LowerLayersFirst { .. }), .. } => {
+            JournalEntry::RunStarted { purpose: Purpose::Approved { .. }, .. } => "run: approved",
+            JournalEntry::RunStarted { purpose: Purpose::NoAnswer, .. } => "run: no answer",
+            JournalEntry::RunStarted { purpose: Purpose::Manual { .. }, .. } => "run: manual",
+            JournalEntry::LeaderChanged { epoch: Some(_), more: 1.., .. } => "several runs taken over",
+            JournalEntry::LeaderChanged { epoch: Some(_), .. } => "run taken over by another leader",
+            JournalEntry::Decided { decision: PolicyDecision::Hold(Hold::Flapping { .. }), .. } => "held for flapping",
+            JournalEntry::Decided { decision: PolicyDecision::Hold(Hold::NoQuorum { .. }), .. } => {
+                "held for want of a quorum"
+            }
+            JournalEntry::RunEnded { result: RunResult::Done, .. } => "run done",
+            JournalEntry::RunEnded { result: RunResult::Aborted, .. } => "run aborted",
+            JournalEntry::RunAborting { compensate: false, .. } => "last look in vain",
+            JournalEntry::Decided { decision: PolicyDecision::Hold(Hold::ExplainedBy { .. }), .. } => "held: explained",
+            JournalEntry::Decided { decision: PolicyDecision::Hold(Hold::Correlating { .. }), .. } => {
+                "held: correlating"
+            }
+            JournalEntry::Decided { decision: PolicyDecision::Hold(Hold::LowerLayersFirst { .. }), .. } => {
                 "held: lower layers"
             }
-            Entry::Decided { decision: Decision::Hold(HoldReason::AfterService { .. }), .. } => "held: after a service",
-            Entry::Decided { decision: Decision::Hold(HoldReason::ServiceStuck { .. }), .. } => {
+            JournalEntry::Decided { decision: PolicyDecision::Hold(Hold::AfterService { .. }), .. } => {
+                "held: after a service"
+            }
+            JournalEntry::Decided { decision: PolicyDecision::Hold(Hold::ServiceStuck { .. }), .. } => {
                 "held: a service is stuck"
             }
-            Entry::Decided { decision: Decision::Hold(HoldReason::TooManyAtOnce { .. }), .. } => {
+            JournalEntry::Decided { decision: PolicyDecision::Hold(Hold::TooManyAtOnce { .. }), .. } => {
                 "held: too many at once"
             }
-            Entry::ExtentSeen { .. } => "extent grew",
-            Entry::StepParked { .. } => "step parked",
-            Entry::ReplicationSeen { .. } => "replication seen anew",
-            Entry::CompensationEnded { .. } => "step undone",
-            Entry::StepIntent { step, .. } => {
+            JournalEntry::ExtentSeen { .. } => "extent grew",
+            JournalEntry::StepParked { .. } => "step parked",
+            JournalEntry::ReplicationSeen { .. } => "replication seen anew",
+            JournalEntry::CompensationEnded { .. } => "step undone",
+            JournalEntry::StepIntent { step, .. } => {
                 if !step.as_str().ends_with("tell") {
                     self.first_intent.get_or_insert(self.now);
                 }
@@ -361,23 +371,24 @@ impl Sim {
     }
 }
 
-fn event_kind(event: &Event) -> &'static str {
+fn event_kind(event: &EngineEvent) -> &'static str {
     match event {
-        Event::Observed { .. } => "observed",
-        Event::PeerVote { .. } => "vote",
-        Event::Ballot { .. } => "ballot",
-        Event::Tick => "tick",
-        Event::Outcome { .. } => "outcome",
-        Event::Command { .. } | Event::QueuedCommand { .. } => "command",
-        Event::Stalled { .. } => "stalled",
-        Event::Reload(_) => "reload",
-        Event::StateInDoubt { .. } => "doubt",
-        Event::Refused { .. } => "refused",
-        Event::Ending => "ending",
-        Event::Leads { .. } | Event::LeadsApart { .. } => "leads",
-        Event::Follows { .. } => "follows",
-        Event::Replicated { .. } => "replicated",
-        Event::StoreReached { .. } => "store reached",
-        Event::JournalReadable { .. } => "journal readable",
+        EngineEvent::Observed { .. } => "observed",
+        EngineEvent::PeerVote { .. } => "vote",
+        EngineEvent::Ballot { .. } => "ballot",
+        EngineEvent::Tick => "tick",
+        EngineEvent::Outcome { .. } => "outcome",
+        EngineEvent::Command { .. } | EngineEvent::QueuedCommand { .. } => "command",
+        EngineEvent::Stalled { .. } => "stalled",
+        EngineEvent::Reload(_) => "reload",
+        EngineEvent::StateInDoubt { .. } => "doubt",
+        EngineEvent::Refused { .. } => "refused",
+        EngineEvent::Ending => "ending",
+        EngineEvent::Leads { .. } | EngineEvent::LeadsApart { .. } => "leads",
+        EngineEvent::Follows { .. } => "follows",
+        EngineEvent::Replicated { .. } => "replicated",
+        EngineEvent::StoreReached { .. } => "store reached",
+        EngineEvent::JournalReadable { .. } => "journal readable",
+        other => unreachable!("the simulator sends no {other:?}"),
     }
 }

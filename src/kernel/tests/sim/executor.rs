@@ -1,6 +1,6 @@
 //! The executor's test double: performs calls on the simulated world and delivers their outcomes.
 
-use failoverd_kernel::Event;
+use failoverd_kernel::EngineEvent;
 use failoverd_kernel::model::*;
 
 use crate::sim::{Sim, SimEvent};
@@ -29,7 +29,7 @@ impl Sim {
     }
 
     fn schedule_outcome(&mut self, wait: u64, call: CallId, outcome: CallOutcome) {
-        let event = Event::Outcome { call, outcome };
+        let event = EngineEvent::Outcome { call, outcome, blocker: None };
         let incarnation = self.nodes[self.current].incarnation;
         if self.rng.chance(self.faults.call / 4) {
             self.trace.count("outcome twice");

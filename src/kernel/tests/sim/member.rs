@@ -8,7 +8,7 @@ use failoverd_kernel::journal::cluster::adopt::next_term;
 use failoverd_kernel::journal::cluster::campaign::may_campaign;
 use failoverd_kernel::journal::cluster::lease::Lease;
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Effect, Engine, Event, StepDownReason};
+use failoverd_kernel::{Engine, EngineEffect, EngineEvent, StepDownReason};
 
 use crate::sim::{Sim, SimEvent};
 use crate::store::{LEASE_TTL_MS, Operation, Request, Response, Snapshot};
@@ -28,7 +28,7 @@ pub struct Shell {
     /// True once the engine has been notified that it is the leader.
     pub is_leader: bool,
     /// The engine's effects, in order, that are waiting for a journal write.
-    pending_effects: VecDeque<Effect>,
+    pending_effects: VecDeque<EngineEffect>,
     append: Option<(Operation, MonoTime)>,
     pending_requests: BTreeMap<u64, (RequestKind, MonoTime)>,
     /// The time at which the lease was known to be acquired. A read sent after it returns the whole journal.
@@ -94,7 +94,7 @@ impl Shell {
 
     /// Returns true if no journal write is pending.
     fn has_no_pending_write(&self) -> bool {
-        self.append.is_none() && !self.pending_effects.iter().any(|effect| matches!(effect, Effect::Journal(_)))
+        self.append.is_none() && !self.pending_effects.iter().any(|effect| matches!(effect, EngineEffect::Journal(_)))
     }
 
     fn is_awaiting(&self, kind: RequestKind, now: MonoTime) -> bool {
@@ -243,7 +243,7 @@ impl Sim {
                 self.follow_advice(reason);
             }
             self.trace.count("store out of reach");
-            self.deliver_event(Event::StoreReached { trouble: store_error })?;
+            self.deliver_event(EngineEvent::StoreReached { trouble: store_error })?;
         }
         let Some(shell) = self.shell() else { return Ok(()) };
         let Some((_, lease)) = shell.grant else {
@@ -319,7 +319,7 @@ impl Sim {
                 self.resign();
                 return self.step_down(&format!("it is full: {}", crate::store_faults::REMEDY));
             }
-            Response::Held { by } => return self.deliver_event(Event::Follows { leader: Some(by.into()) }),
+            Response::Held { by } => return self.deliver_event(EngineEvent::Follows { leader: Some(by.into()) }),
             Response::Renewed => {
                 if let Some((term, _)) = shell.grant {
                     shell.lease.on_renewed(term, sent);
@@ -358,7 +358,12 @@ impl Sim {
     }
 
     /// Handles the result of a journal read, which holds the whole journal or its new records.
-    fn on_journal_read(&mut self, records: Vec<Record>, snapshot: &Snapshot, sent: MonoTime) -> Result<(), Violation> {
+    fn on_journal_read(
+        &mut self,
+        records: Vec<JournalRecord>,
+        snapshot: &Snapshot,
+        sent: MonoTime,
+    ) -> Result<(), Violation> {
         let (now, has_store_faults) = (self.local_time(), self.case.store_faults.is_some());
         if self.nodes[self.current].engine.is_none() {
             return self.boot_member(&records);
@@ -379,13 +384,13 @@ impl Sim {
         }
         let leaderless = shell.free_since.map_or(Duration::ZERO, |since| now.mono.since(since));
         let max_age = shell.caught_up_at.replace(sent).filter(|_| has_store_faults).map(|at| now.mono.since(at));
-        let records: Vec<Record> = records.into_iter().filter(|record| record.seq > known_seq).collect();
+        let records: Vec<JournalRecord> = records.into_iter().filter(|record| record.seq > known_seq).collect();
         // This read has the whole journal, since no other member can have appended after the lease was acquired.
         let term = shell.grant.map(|(term, _)| term).filter(|_| shell.lease.may_act(now.mono).is_ok());
         let takes_over = term.filter(|_| sent >= shell.acquired_at);
         if !records.is_empty() {
             self.nodes[self.current].checker.on_replicated(now, &records, max_age)?;
-            self.deliver_event(Event::Replicated { records, within: max_age })?;
+            self.deliver_event(EngineEvent::Replicated { records, within: max_age })?;
             self.check_ledger_if_idle()?;
         }
         let Some(term) = takes_over else {
@@ -397,7 +402,7 @@ impl Sim {
             if let Some(shell) = self.shell() {
                 (shell.is_complete, shell.unproven) = (completeness == Ok(true), completeness.err());
             }
-            return self.deliver_event(Event::Follows { leader: snapshot.leader.map(Into::into) });
+            return self.deliver_event(EngineEvent::Follows { leader: snapshot.leader.map(Into::into) });
         };
         let term = term.max(next_term(&self.nodes[self.current].checker.durable_ledger));
         if let Some(shell) = self.shell() {
@@ -405,15 +410,15 @@ impl Sim {
         }
         self.trace.count("took over");
         self.nodes[self.current].checker.on_elected(now);
-        self.deliver_event(Event::Leads { term })?;
+        self.deliver_event(EngineEvent::Leads { term })?;
         self.end_pause()
     }
 
     /// Starts a new incarnation as a follower, from the whole journal.
-    fn boot_member(&mut self, records: &[Record]) -> Result<(), Violation> {
+    fn boot_member(&mut self, records: &[JournalRecord]) -> Result<(), Violation> {
         let now = self.local_time();
         let settings = self.mutation.mutate_settings(self.nodes[self.current].settings.clone());
-        let engine = Engine::new(settings, records, now);
+        let engine = Engine::from_records(settings, records, now);
         let mut engine = engine.map_err(|illegal| Violation::new("S12", illegal.to_string()))?;
         engine.join();
         let (incarnation, name) = (self.nodes[self.current].incarnation, self.nodes[self.current].name);
@@ -422,14 +427,14 @@ impl Sim {
         let node = &mut self.nodes[self.current];
         node.checker.load_journal(records)?;
         node.checker.on_start(now);
-        let effects = engine.begin(now, "sim");
+        let effects = engine.start(now, "sim");
         node.engine = Some(engine);
         self.enqueue_effects(effects)?;
-        self.deliver_event(Event::JournalReadable { format: self.case.journal_format })
+        self.deliver_event(EngineEvent::JournalReadable { format: self.case.journal_format })
     }
 
     /// Queues the engine's effects. Each is executed in order, once the records before it are durable (S2).
-    pub fn enqueue_effects(&mut self, effects: Vec<Effect>) -> Result<(), Violation> {
+    pub fn enqueue_effects(&mut self, effects: Vec<EngineEffect>) -> Result<(), Violation> {
         if let Some(shell) = self.shell() {
             shell.pending_effects.extend(effects);
         }
@@ -445,8 +450,8 @@ impl Sim {
                 return Ok(());
             }
             let Some(effect) = shell.pending_effects.pop_front() else { break };
-            let is_external = matches!(effect, Effect::Journal(_) | Effect::Call(_));
-            if let Effect::Journal(records) = effect {
+            let is_external = matches!(effect, EngineEffect::Journal(_) | EngineEffect::Call(_));
+            if let EngineEffect::Journal(records) = effect {
                 let Some((term, _)) = shell.grant else {
                     return Err(Violation::new("S3", "one that does not lead writes".to_owned()));
                 };
@@ -487,16 +492,13 @@ impl Sim {
         if !std::mem::replace(&mut shell.is_leader, false) {
             return Ok(());
         }
-        let effects = engine.step_down(
-            now,
-            node.checker.durable_ledger.clone(),
-            &StepDownReason::Lost { why: reason.to_owned() },
-        );
+        let effects =
+            engine.resign(now, node.checker.durable_ledger.clone(), &StepDownReason::Lost { why: reason.to_owned() });
         node.checker.on_step_down(now);
         self.trace.record(self.now, "steps down", || format!("{name}: {reason}"));
         self.trace.count("stepped down");
         for effect in effects {
-            ensure(!matches!(effect, Effect::Journal(_) | Effect::Call(_)), "S3", || {
+            ensure(!matches!(effect, EngineEffect::Journal(_) | EngineEffect::Call(_)), "S3", || {
                 format!("{name} steps down, and wants {effect:?}")
             })?;
             self.dispatch_one(effect)?;

@@ -1,7 +1,7 @@
 //! Mutations of the engine's inputs and effects. The checker must detect each one.
 
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Effect, Event};
+use failoverd_kernel::{EngineEffect, EngineEvent};
 
 use crate::setup::{Case, NARROW, OutagePattern};
 
@@ -140,31 +140,31 @@ impl Mutation {
 
     /// Returns the event that the engine receives in place of `event`, or `None` to drop it. `in_precheck` is true if a
     /// run is active and the event is an observation of the primary.
-    pub fn mutate_event(self, event: Event, in_precheck: bool) -> Option<Event> {
+    pub fn mutate_event(self, event: EngineEvent, in_precheck: bool) -> Option<EngineEvent> {
         match (self, event) {
-            (Self::NoTilt, Event::Stalled { .. }) | (Self::NoDoubt, Event::StateInDoubt { .. }) => None,
-            (Self::IgnoreFailures, Event::Observed { observation: Observation::Down { .. }, .. }) => None,
-            (Self::NoPrecheck, Event::Observed { probe, started, .. }) if in_precheck => {
+            (Self::NoTilt, EngineEvent::Stalled { .. }) | (Self::NoDoubt, EngineEvent::StateInDoubt { .. }) => None,
+            (Self::IgnoreFailures, EngineEvent::Observed { observation: Observation::Down { .. }, .. }) => None,
+            (Self::NoPrecheck, EngineEvent::Observed { probe, started, .. }) if in_precheck => {
                 let observation = Observation::down(CauseKind::Timeout, "");
-                Some(Event::Observed { probe, started, observation })
+                Some(EngineEvent::Observed { probe, started, observation })
             }
-            (_, Event::Reload(settings)) => Some(Event::Reload(Box::new(self.mutate_settings(*settings)))),
+            (_, EngineEvent::Reload(settings)) => Some(EngineEvent::Reload(Box::new(self.mutate_settings(*settings)))),
             (_, event) => Some(event),
         }
     }
 
     /// Rewrites the engine's effects before they are executed.
-    pub fn mutate_effects(self, effects: &mut Vec<Effect>) {
+    pub fn mutate_effects(self, effects: &mut Vec<EngineEffect>) {
         match self {
             Self::LoseIntents => effects.retain_mut(|effect| {
-                let Effect::Journal(records) = effect else { return true };
-                records.retain(|record| !matches!(record.entry, Entry::StepIntent { .. }));
+                let EngineEffect::Journal(records) = effect else { return true };
+                records.retain(|record| !matches!(record.entry, JournalEntry::StepIntent { .. }));
                 !records.is_empty()
             }),
             Self::ForgedEvidence => effects.iter_mut().for_each(|effect| {
-                let Effect::Journal(records) = effect else { return };
+                let EngineEffect::Journal(records) = effect else { return };
                 for record in records {
-                    if let Entry::IncidentOpened { replication, outage_start, .. } = &mut record.entry {
+                    if let JournalEntry::IncidentOpened { replication, outage_start, .. } = &mut record.entry {
                         for state in replication {
                             (state.synchronous, state.down_since) = (true, Some(*outage_start));
                         }
@@ -172,12 +172,12 @@ impl Mutation {
                 }
             }),
             // Calls do not wait for the slow journal.
-            Self::CallBeforeIntent => effects.sort_by_key(|effect| !matches!(effect, Effect::Call(_))),
-            Self::NoPages => effects.retain(|effect| !matches!(effect, Effect::Notify(_))),
+            Self::CallBeforeIntent => effects.sort_by_key(|effect| !matches!(effect, EngineEffect::Call(_))),
+            Self::NoPages => effects.retain(|effect| !matches!(effect, EngineEffect::Notify(_))),
             _ => {}
         }
         for effect in effects {
-            let Effect::Call(call) = effect else { continue };
+            let EngineEffect::Call(call) = effect else { continue };
             match self {
                 Self::StaleEpoch => call.epoch = Epoch(call.epoch.0.saturating_sub(1)),
                 Self::BlindRetry if call.phase == Phase::Observe && call.attempt > 0 => call.phase = Phase::Apply,

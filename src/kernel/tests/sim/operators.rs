@@ -2,7 +2,7 @@
 
 use failoverd_kernel::journal::state::run::StepState;
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Command, Event};
+use failoverd_kernel::{Command, EngineEvent};
 
 use crate::node::Node;
 use crate::setup::SCENARIO;
@@ -149,6 +149,6 @@ impl Sim {
             Command::TokenCreate { .. } | Command::TokenRevoke { .. } => "command: token",
             Command::SignIn | Command::SignOut { .. } => "command: session",
         });
-        self.deliver_event(Event::Command { by: by.to_owned(), role: access::Role::Approver, command })
+        self.deliver_event(EngineEvent::Command { by: by.to_owned(), role: access::Role::Approver, command })
     }
 }

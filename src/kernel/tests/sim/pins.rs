@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 use crate::mutation::Mutation;
 use crate::sim::Sim;
-use failoverd_kernel::{Checkpoint, Effect};
+use failoverd_kernel::{Checkpoint, EngineEffect};
 
 /// Only the optimized build of `make sim` runs all of them in reasonable time.
 const SEEDS: u64 = if cfg!(feature = "sabotage") { 1000 } else { 20 };
@@ -29,7 +29,7 @@ pub struct Digests {
 
 impl Digests {
     /// Adds the effects of one event, and sometimes the checkpoint after it.
-    pub fn record(&mut self, effects: &[Effect], checkpoint: impl FnOnce() -> Checkpoint) {
+    pub fn record(&mut self, effects: &[EngineEffect], checkpoint: impl FnOnce() -> Checkpoint) {
         self.events += 1;
         self.effects.update(serde_json::to_vec(effects).unwrap());
         if self.events.is_multiple_of(CHECKPOINT_INTERVAL) {

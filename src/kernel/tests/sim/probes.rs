@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use failoverd_kernel::Event;
+use failoverd_kernel::EngineEvent;
 use failoverd_kernel::model::*;
 
 use crate::setup::{ANCHOR, PRIMARY_PROBES, PROBE_INTERVAL_MS, Peer, STANDBY};
@@ -155,7 +155,7 @@ impl Sim {
         }
         let (incarnation, started) = (self.nodes[self.current].incarnation, self.local_time().mono);
         for copy in 0..copies {
-            let event = Event::Observed { probe: probe.clone(), started, observation: observation.clone() };
+            let event = EngineEvent::Observed { probe: probe.clone(), started, observation: observation.clone() };
             self.schedule_after(wait + copy * 700, SimEvent::Deliver(incarnation, Box::new(event)));
         }
     }
@@ -191,7 +191,7 @@ impl Sim {
             for node in 0..self.nodes.len() {
                 self.current = node;
                 let clock = self.nodes[node].clock;
-                self.send_vote(Event::PeerVote {
+                self.send_vote(EngineEvent::PeerVote {
                     vantage: vantage.into(),
                     domain: domain.into(),
                     probe: probe.into(),
@@ -205,7 +205,7 @@ impl Sim {
         }
     }
 
-    fn send_vote(&mut self, vote: Event) {
+    fn send_vote(&mut self, vote: EngineEvent) {
         let incarnation = self.nodes[self.current].incarnation;
         let mut wait = self.rng.between(5, 200);
         if self.is_silent() {

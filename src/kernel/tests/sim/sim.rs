@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use failoverd_kernel::journal::state::ledger::Ledger;
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Command, Event};
+use failoverd_kernel::{Command, EngineEvent};
 
 use crate::mutation::Mutation;
 use crate::node::{Clock, Node};
@@ -30,7 +30,7 @@ pub enum SimEvent {
     /// Runs a probe round of the given witness.
     WitnessRound(usize),
     /// Delivers an engine event to the given incarnation.
-    Deliver(u64, Box<Event>),
+    Deliver(u64, Box<EngineEvent>),
     /// Sends a change from the given incarnation.
     SendChange(u64, Box<StepCall>),
     /// Applies a change at its target. The change was sent by the given incarnation in the given term.
@@ -109,7 +109,7 @@ pub struct Sim {
     pub restored_at: u64,
     pub requests: u64,
     /// The durable journal.
-    pub durable: Vec<Record>,
+    pub durable: Vec<JournalRecord>,
     /// The ledger that results from the durable journal.
     pub ledger: Ledger,
     /// The changes in flight, by the incarnation and call that sent them.
@@ -260,7 +260,7 @@ impl Sim {
         }
         if let Some((_, node)) = wake.filter(|(wake, _)| *wake < next) {
             self.current = node;
-            self.deliver_event(Event::Tick)?;
+            self.deliver_event(EngineEvent::Tick)?;
         } else if let Some(Reverse(item)) = self.queue.pop() {
             self.handle_event(item.event)?;
         }
@@ -356,7 +356,7 @@ impl Sim {
                 let by = self.rng.between(1_000, 20_000);
                 self.trace.count("stall");
                 self.now += by;
-                return self.deliver_event(Event::Stalled { by: Duration::from_millis(by) });
+                return self.deliver_event(EngineEvent::Stalled { by: Duration::from_millis(by) });
             }
             SimEvent::Stall | SimEvent::Freeze => drop(self.freeze("frozen")),
             SimEvent::ClockJump => {
@@ -364,18 +364,18 @@ impl Sim {
                 let by = if self.rng.chance(500) { by } else { -by };
                 self.nodes[self.current].clock.wall_offset += by;
                 self.trace.count("clock jump");
-                return self.deliver_event(Event::Stalled { by: Duration::from_millis(by.unsigned_abs()) });
+                return self.deliver_event(EngineEvent::Stalled { by: Duration::from_millis(by.unsigned_abs()) });
             }
             SimEvent::Reload => {
                 self.trace.count("reload");
                 let node = &mut self.nodes[self.current];
                 std::mem::swap(&mut node.settings, &mut node.reload_settings);
                 let settings = node.settings.clone();
-                return self.deliver_event(Event::Reload(Box::new(settings)));
+                return self.deliver_event(EngineEvent::Reload(Box::new(settings)));
             }
             SimEvent::Doubt => {
                 self.trace.count("doubt");
-                return self.deliver_event(Event::StateInDoubt { what: "fsync failed".into() });
+                return self.deliver_event(EngineEvent::StateInDoubt { what: "fsync failed".into() });
             }
             SimEvent::Shutdown => return self.shut_down(),
             _ => {}
@@ -423,7 +423,8 @@ impl Sim {
 
     /// Checks S12: the journal replays to the same state, byte for byte.
     fn check_replay(&self) -> Result<(), Violation> {
-        let replayed = Ledger::replay(&self.durable).map_err(|illegal| Violation::new("S12", illegal.to_string()))?;
+        let replayed =
+            Ledger::from_records(&self.durable).map_err(|illegal| Violation::new("S12", illegal.to_string()))?;
         ensure(replayed == self.ledger, "S12", || "another state after a replay".into())?;
         let bytes = serde_json::to_vec(&replayed).unwrap();
         let parsed: Ledger =

@@ -25,7 +25,7 @@ pub enum Operation {
     Append {
         term: Term,
         after: u64,
-        records: Vec<Record>,
+        records: Vec<JournalRecord>,
     },
     /// Reads the journal after the given record.
     Read {
@@ -82,7 +82,7 @@ pub enum Response {
     /// The comparison failed, and the records are not in the journal.
     CompareFailed,
     Records {
-        records: Vec<Record>,
+        records: Vec<JournalRecord>,
         snapshot: Snapshot,
     },
     Done,
@@ -158,8 +158,8 @@ impl Store {
         now: u64,
         name: &'static str,
         request: &Request,
-        journal: &[Record],
-    ) -> (Response, Vec<Record>) {
+        journal: &[JournalRecord],
+    ) -> (Response, Vec<JournalRecord>) {
         let (held, journal) = (self.holder(now), &journal[..self.end as usize]);
         let has_stored_count = self.store_record_count(now, name, request);
         let response = match &request.operation {

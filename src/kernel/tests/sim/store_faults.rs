@@ -84,7 +84,7 @@ impl Sim {
         let retained = (0..3).map(|node| self.local_record_count(node)).fold(end, u64::max);
         self.durable.truncate(retained as usize);
         self.ledger =
-            failoverd_kernel::journal::state::ledger::Ledger::replay(&self.durable).expect("it replayed before");
+            failoverd_kernel::journal::state::ledger::Ledger::from_records(&self.durable).expect("it replayed before");
         self.snapshots.retain(|snapshot| snapshot.end <= retained);
     }
 
@@ -154,7 +154,7 @@ impl Sim {
 
     /// Commits records that the store has appended. If they conflict with a member's copy, a run could be executed
     /// twice (S1).
-    pub fn commit_appended(&mut self, records: Vec<Record>) -> Result<(), Violation> {
+    pub fn commit_appended(&mut self, records: Vec<JournalRecord>) -> Result<(), Violation> {
         for record in records {
             match self.durable.get(record.seq as usize - 1) {
                 None => self.commit_record(record)?,

@@ -125,8 +125,9 @@ impl Votes {
         }
     }
 
-    pub fn record_vote(&mut self, event: &failoverd_kernel::Event, now: MonoTime) {
-        let failoverd_kernel::Event::PeerVote { vantage, domain, probe, health, seen, first_bad, .. } = event else {
+    pub fn record_vote(&mut self, event: &failoverd_kernel::EngineEvent, now: MonoTime) {
+        let failoverd_kernel::EngineEvent::PeerVote { vantage, domain, probe, health, seen, first_bad, .. } = event
+        else {
             return;
         };
         let vote = WitnessVote {

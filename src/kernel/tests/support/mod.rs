@@ -5,7 +5,7 @@ pub mod rng;
 
 use std::collections::BTreeSet;
 
-use failoverd_kernel::Effect;
+use failoverd_kernel::EngineEffect;
 use failoverd_kernel::model::{MonoTime, Now, ProbeName, StepCall, WallTime};
 
 /// 2026-01-05T00:00:00Z
@@ -25,10 +25,10 @@ pub struct Requests {
 
 impl Requests {
     /// Queues a probe or a call, and ignores any other effect.
-    pub fn add(&mut self, effect: Effect) {
+    pub fn add(&mut self, effect: EngineEffect) {
         match effect {
-            Effect::ProbeNow(probe) => drop(self.probes.insert(probe)),
-            Effect::Call(call) => self.calls.push(*call),
+            EngineEffect::ProbeNow(probe) => drop(self.probes.insert(probe)),
+            EngineEffect::Call(call) => self.calls.push(*call),
             _ => {}
         }
     }

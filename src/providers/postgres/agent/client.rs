@@ -17,7 +17,7 @@ use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::{SecretText, text_file};
 use crate::sdk::failure::{Failure, FailureKind, find_cause, format_error_chain};
-use crate::sdk::traits::{ActionContext, ActionError, ActionResult, fenced_message};
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult};
 use kernel::model::Epoch;
 
 /// A `failoverd agent`. The daemon authenticates with the certificate of `[vantage_tls]`.
@@ -195,7 +195,7 @@ pub(crate) async fn change(
     match permit.spend(call(clients, agent, operation, deadline)).await {
         Ok(_) => Ok(()),
         Err(CallError::Rejected(Rejection::Overtaken(newest))) => {
-            Err(ActionError::Fenced(fenced_message("the server", newest, context.epoch.0)))
+            Err(ActionError::Fenced(context.refuse_as_overtaken("the server", newest)))
         }
         Err(error) => Err(ActionError::NotSent(error.into()).after_write()),
     }

@@ -9,7 +9,7 @@ use crate::postgres::client::Session;
 use crate::postgres::quote::{quote_identifier, quote_literal};
 use crate::sdk::action::phases::{READ_TIMEOUT, call_deadline};
 use crate::sdk::clients::Failure;
-use crate::sdk::traits::{ActionContext, ActionResult, fenced_message};
+use crate::sdk::traits::{ActionContext, ActionResult};
 use kernel::model::{Observed, Outputs, Verified};
 
 /// The relations of users, as `c`, with their schemas, as `n`.
@@ -64,7 +64,7 @@ impl Progress {
         let (comment, _) = fetch_comment(session, deadline).await?;
         let Some(marker) = RestoreMarker::parse(&comment, &marker_key(context)) else { return Ok(Self::NotStarted) };
         if marker.epoch > context.epoch.0 {
-            return Err(Failure::refused(fenced_message("this restore", marker.epoch, context.epoch.0)));
+            return Err(Failure::refused(context.refuse_as_overtaken("this restore", marker.epoch)));
         }
         Ok(match marker.finished_at {
             Some(at) => Self::Finished { at, summary: marker.note },

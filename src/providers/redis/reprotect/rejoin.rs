@@ -22,6 +22,7 @@ use crate::redis::client::{connect, execute, query};
 use crate::redis::readiness::Check;
 use crate::redis::replication::{Role, fetch_role, info_field};
 use crate::redis::{epoch, permissions, write_block};
+use crate::sdk::action::blocker::stalled;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, run_blocking};
 use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
@@ -364,7 +365,7 @@ fn sync_progress(info: &str) -> Verified {
     } else if number("master_sync_in_progress") == 1 {
         Verified::NotYet { evidence: format!("copying the master: {} bytes", number("master_sync_read_bytes")) }
     } else {
-        Verified::stalled("its link to the master is down", "the master's password is `masterauth` here")
+        stalled("its link to the master is down", "the master's password is `masterauth` here")
     }
 }
 

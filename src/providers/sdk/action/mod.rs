@@ -12,6 +12,8 @@
 //!   [`MAKES_SEVERAL_CHANGES`](crate::sdk::traits::TryAction::MAKES_SEVERAL_CHANGES).
 
 pub mod autoscaler;
+#[doc(hidden)]
+pub mod blocker;
 pub mod capacity_mirror;
 pub mod count;
 pub mod family;

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 
+use super::blocker::{stalled, take_blocker};
 use kernel::model::Verified;
 
 tokio::task_local! {
@@ -28,9 +29,11 @@ pub(crate) fn report(evidence: &str) {
     });
 }
 
-/// Reports work that the server keeps trying without progress, as [`Verified::stalled`] does.
+/// Reports work that the server keeps trying without progress, as [`stalled`] does for `verify`.
 pub(crate) fn report_stalled(reason: &str, evidence: &str) {
-    if let Verified::NotYet { evidence } = Verified::stalled(reason, evidence) {
+    if let Verified::NotYet { evidence } = stalled(reason, evidence) {
         report(&evidence);
     }
+    // A repeated stall is not sent, and must not be taken for that of the next report.
+    take_blocker();
 }

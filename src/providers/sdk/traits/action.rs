@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::authority::{Authority, Denied};
 use super::error::ActionError;
 use super::permit::Permit;
+use crate::sdk::action::blocker::note_newer_epoch;
 use kernel::model::{Applied, Epoch, Finding, Observed, RunId, StepName, Verified};
 
 pub(super) const CANNOT_BE_UNDONE: &str = "this action cannot be undone";
@@ -52,9 +53,15 @@ impl ActionContext {
     /// Returns [`ActionError::Fenced`] if it was.
     pub fn check_epoch(&self, subject: &str, stored_epoch: u64) -> Result<(), ActionError> {
         if self.is_overtaken_by(stored_epoch) {
-            return Err(ActionError::Fenced(fenced_message(subject, stored_epoch, self.epoch.0)));
+            return Err(ActionError::Fenced(self.refuse_as_overtaken(subject, stored_epoch)));
         }
         Ok(())
+    }
+
+    /// Tells the engine that `subject` stores this newer epoch, and returns the reason with which the call must fail.
+    pub(crate) fn refuse_as_overtaken(&self, subject: &str, stored_epoch: u64) -> String {
+        note_newer_epoch(stored_epoch);
+        fenced_message(subject, stored_epoch, self.epoch.0)
     }
 
     /// Returns the time remaining until the deadline.

@@ -1,8 +1,6 @@
-//! The traits of durable storage: the journal of records and the outbox of notices.
+//! Durable storage: the journal's errors, and the trait of the outbox of notices.
 
-use std::sync::{Mutex, PoisonError};
-
-use kernel::model::{AlertKey, IncidentId, Notice, Record};
+use kernel::model::{AlertKey, IncidentId, Notice};
 
 /// An error that makes the journal unusable.
 #[derive(Debug, thiserror::Error)]
@@ -41,58 +39,6 @@ pub enum JournalError {
         /// The cause of the failure.
         reason: String,
     },
-}
-
-/// A durable, append-only log with a single writer.
-pub trait Journal: Send {
-    /// Checks that the journal is still writable. Called between writes, so that a lost store is detected before an
-    /// incident needs it (S11).
-    ///
-    /// # Errors
-    /// Returns [`JournalError::Write`] with the reason.
-    fn sound(&self) -> Result<(), JournalError>;
-
-    /// Returns the sequence number and checksum of the newest record, or `None` if the journal is empty.
-    fn newest(&self) -> Option<(u64, String)>;
-
-    /// Appends the records atomically and in order. They are on disk when this returns `Ok`.
-    ///
-    /// # Errors
-    /// Returns [`JournalError::Write`], which must not be retried.
-    fn append(&mut self, records: &[Record]) -> Result<(), JournalError>;
-
-    /// Appends records and enqueues their notices, so that a crash cannot leave a record without its notice. A store
-    /// that cannot write both atomically writes the notices first: a duplicate notice is better than a lost one.
-    ///
-    /// # Errors
-    /// Returns [`JournalError::Write`], which must not be retried.
-    fn append_and_tell(
-        &mut self,
-        records: &[Record],
-        notices: &[AddressedNotice],
-        outbox: &Mutex<dyn Outbox>,
-    ) -> Result<(), JournalError> {
-        let mut outbox = outbox.lock().unwrap_or_else(PoisonError::into_inner);
-        notices.iter().try_for_each(|addressed| outbox.put(&addressed.routes, &addressed.notice))?;
-        drop(outbox);
-        self.append(records)
-    }
-
-    /// Stores records that another daemon wrote to the shared state, skipping those already present.
-    ///
-    /// # Errors
-    /// Returns [`JournalError::Write`], which must not be retried.
-    fn replicate(&mut self, records: &[Record]) -> Result<(), JournalError> {
-        let newest_seq = self.newest().map_or(0, |(seq, _)| seq);
-        let first_new = records.iter().position(|record| record.seq > newest_seq).unwrap_or(records.len());
-        self.append(&records[first_new..])
-    }
-
-    /// Returns all records in order.
-    ///
-    /// # Errors
-    /// Returns [`JournalError::Corrupt`] if a record before the tail is unreadable.
-    fn replay(&mut self) -> Result<Vec<Record>, JournalError>;
 }
 
 /// A notice and its receivers.

@@ -17,9 +17,12 @@ pub use action::{Action, ActionContext, ReadyContext, ReadyLimits, fenced_messag
 pub use any::{AnyAction, AnyNotifier, AnyProbe};
 pub use authority::{Authority, Denied};
 pub use error::{ActionError, ParameterError};
-pub use journal::{AddressedNotice, Delivery, Journal, JournalError, Outbox, OutboxItem, Undelivered};
+pub use journal::{AddressedNotice, Delivery, JournalError, Outbox, OutboxItem, Undelivered};
 pub(crate) use notifier::DEFAULT_DELIVERY_TIMEOUT;
 pub use notifier::{Notifier, SendError, SendErrorKind, Threads};
 pub use permit::Permit;
 pub use probe::Probe;
 pub use try_action::{ActionResult, TryAction};
+
+#[doc(hidden)]
+pub use crate::compat::journal::*;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-use kernel::model::{Entry, RunResult};
+use kernel::model::{JournalEntry, RunResult};
 use kernel::report::view::{StatusView, StepStateView};
 
 use crate::fleet::eventually;
@@ -56,7 +56,7 @@ async fn twenty_runs_survive_crash_without_duplicates() -> Result<()> {
     let _daemon = shop.start_unchecked().await?;
     wait_for_all_services(&shop).await?;
     let journal = shop.journal()?;
-    let started = journal.iter().filter(|record| matches!(record.entry, Entry::RunStarted { .. })).count();
+    let started = journal.iter().filter(|record| matches!(record.entry, JournalEntry::RunStarted { .. })).count();
     ensure!(started == SERVICES + 1, "{started} runs");
     let format: String = rusqlite::Connection::open(shop.state())?.query_row(
         "SELECT value FROM meta WHERE key = 'schema'",

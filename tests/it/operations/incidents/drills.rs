@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use failoverd::store::crash::VARIABLE;
-use kernel::model::{DrillVerdict, Entry, RunResult};
+use kernel::model::{DrillVerdict, JournalEntry, RunResult};
 use kernel::report::matrix::{Compliance, EvidenceView};
 use kernel::report::view::RunView;
 use rustix::process::Signal;
@@ -194,7 +194,7 @@ async fn drill_changes_only_substitutes_and_cleans_up_after_crash() -> Result<()
     ensure!(!fixture.postgres[1].is_in_recovery().await? && fixture.redis[1].role().await? == "master");
     ensure!(shop.hooks.request_count_for("/switch") == 1);
     let verdict_count =
-        shop.journal()?.iter().filter(|record| matches!(record.entry, Entry::DrillJudged { .. })).count();
+        shop.journal()?.iter().filter(|record| matches!(record.entry, JournalEntry::DrillJudged { .. })).count();
     ensure!(verdict_count == 3, "{verdict_count}");
     stop(&mut daemon).await
 }

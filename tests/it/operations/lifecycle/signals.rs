@@ -1,7 +1,7 @@
 //! Signal handling.
 
 use anyhow::Result;
-use kernel::model::{Applied, Entry, RunResult};
+use kernel::model::{Applied, JournalEntry, RunResult};
 use kernel::report::view::StepStateView;
 use rustix::process::Signal;
 
@@ -117,7 +117,7 @@ async fn term_during_step_resumes_after_restart() -> Result<()> {
     shop.hooks.release("/prepare");
     assert!(daemon.wait_exit(SOON).await?.success());
     let applied = shop.journal()?.into_iter().any(|record| {
-        matches!(record.entry, Entry::StepApplied { step, outcome, .. }
+        matches!(record.entry, JournalEntry::StepApplied { step, outcome, .. }
             if step.as_str() == "prepare" && matches!(outcome, Applied::Accepted { .. }))
     });
     assert!(applied, "the outcome was not written down");

@@ -55,13 +55,13 @@ fn ballot(nonce: &str, sequence: u64) -> Ballot {
     }
 }
 
-fn validate(validator: &mut BallotValidator, ballot: &Ballot) -> Result<AcceptedBallot, BallotRejection> {
-    validator.validate(at(11_000), ballot, &settings())
+fn validate(validator: &mut BallotValidator, ballot: &Ballot) -> Result<CountedBallot, BallotRejection> {
+    validator.count(at(11_000), ballot, &settings())
 }
 
-fn votes(accepted: AcceptedBallot) -> Vec<ReceivedVote> {
+fn votes(accepted: CountedBallot) -> Vec<ReceivedVote> {
     match accepted.event {
-        Event::Ballot { votes, .. } => votes,
+        EngineEvent::Ballot { votes, .. } => votes,
         other => panic!("{other:?}"),
     }
 }
@@ -99,7 +99,7 @@ fn rejects_wrong_vantage_domain_requester_or_nonce() {
 #[test]
 fn rejects_late_duplicate_and_replayed_ballots() {
     let mut validator = validator();
-    assert_eq!(validator.validate(at(13_001), &ballot("n1", 1), &settings()).err(), Some(BallotRejection::Late));
+    assert_eq!(validator.count(at(13_001), &ballot("n1", 1), &settings()).err(), Some(BallotRejection::Late));
     assert_eq!(validate(&mut validator, &ballot("n1", 2)).err(), Some(BallotRejection::Duplicate));
     validator.record_request(at(10_000), "n2".into());
     // A reused sequence number: an old ballot with a new nonce, if the signature allowed that.

@@ -10,7 +10,7 @@ use crate::event::{Answer, Command, Refusal};
 use crate::journal::queries::has_approval_request;
 use crate::journal::state::ledger::Ledger;
 use crate::model::access::{Role, is_same_person};
-use crate::model::{EffectKind, Entry, Mode, Now, OnNoAnswer, RunId, ScenarioSettings, Settings};
+use crate::model::{EffectKind, JournalEntry, Mode, Now, OnNoAnswer, RunId, ScenarioSettings, Settings};
 use crate::notify::context::Emitter;
 use crate::report::request_text::list_names;
 use crate::run::context::RunContext;
@@ -99,7 +99,7 @@ pub(crate) fn set_mode(
 ) -> Result<Answer, Refusal> {
     // An operator's choice must not override a configuration that later becomes more conservative.
     let bound = by.role() < Role::Approver && mode.is_some_and(|mode| mode >= cx.settings.mode);
-    cx.commit_or_refuse(now, Entry::ModeSet { mode, by: by.to_string(), bound })?;
+    cx.commit_or_refuse(now, JournalEntry::ModeSet { mode, by: by.to_string(), bound })?;
     let mut text = match mode {
         Some(mode) => {
             format!("mode is {mode} until it is set again; a scenario's own mode can only be stricter")
@@ -126,7 +126,7 @@ fn describe_active_runs(ledger: &Ledger) -> String {
     for run in ledger.active_runs() {
         let effects = [EffectKind::Fence, EffectKind::Promote, EffectKind::Route];
         let has_move = effects.into_iter().any(|effect| run.steps_with(effect).next().is_some());
-        if has_move && !run.has_begun_move() && !run.is_drill() && run.aborting.is_none() {
+        if has_move && !run.has_begun_move() && !run.is_drill() && run.abort.is_none() {
             stopping.push(run.id.as_str());
         } else {
             continuing.push(run.id.as_str());

@@ -2,11 +2,10 @@
 
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Refusal, RefusalCode, refuse};
-use crate::journal::changes::StateChange;
 use crate::model::access::{Role, user_name};
 use crate::model::text::is_hidden;
-use crate::model::token::{Token, TokenChange};
-use crate::model::{HumanDuration, Now, WallTime};
+use crate::model::token::Token;
+use crate::model::{HumanDuration, JournalEntry, Now, WallTime};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 
@@ -72,7 +71,8 @@ pub(crate) fn create_token(
     let holder = if program { "a program" } else { person.as_deref().unwrap_or(user_name(by.name())) };
     let text = format!("token {name} created for {holder}: role {role}, expires on {}", expires.day());
     let token = Token { name, role, owner: by.to_string(), person, program, created: now.wall, expires, hash };
-    change_tokens(cx, now, by, TokenChange::Created(token), text)
+    cx.commit_or_refuse(now, JournalEntry::TokenCreated { by: by.name().to_owned(), token })?;
+    Ok(Answer::new(text))
 }
 
 pub(crate) fn revoke_token(
@@ -85,7 +85,8 @@ pub(crate) fn revoke_token(
         return Err(refuse(RefusalCode::NotFound, "there is no token of this name: see `failoverd token list`"));
     }
     let text = format!("token {name} revoked");
-    change_tokens(cx, now, by, TokenChange::Revoked(name), text)
+    cx.commit_or_refuse(now, JournalEntry::TokenRevoked { by: by.name().to_owned(), name })?;
+    Ok(Answer::new(text))
 }
 
 pub(crate) fn sign_out(
@@ -100,16 +101,6 @@ pub(crate) fn sign_out(
         let message = format!("{MAX_ENDED_SESSIONS} ended sessions are stored already: revoke the token instead");
         return Err(refuse(RefusalCode::NotNow, message));
     }
-    change_tokens(cx, now, by, TokenChange::SignedOut { session, until }, "signed out".to_owned())
-}
-
-fn change_tokens(
-    cx: &mut RunContext<'_>,
-    now: Now,
-    by: Authorized<'_>,
-    change: TokenChange,
-    text: String,
-) -> Result<Answer, Refusal> {
-    cx.commit_or_refuse(now, StateChange::Token(change).to_entry(by.name()))?;
-    Ok(Answer::new(text))
+    cx.commit_or_refuse(now, JournalEntry::SignedOut { by: by.name().to_owned(), session, until })?;
+    Ok(Answer::new("signed out"))
 }

@@ -8,6 +8,7 @@ use crate::engine::commands::command_line::to_command_line;
 use crate::event::permissions::{ApprovalQuorum, Authorized, join_names};
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
 use crate::model::access::display_name;
+use crate::model::access::is_signal;
 use crate::model::{Alert, AlertKey, Importance, NoticeKind, Now, Plan, PlanHash, ScenarioSettings};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -52,7 +53,7 @@ pub(crate) fn collect_approval(
     if let Some(quorum) = ApprovalQuorum::try_new(caller, &[], required) {
         return Ok(Ok(quorum));
     }
-    if by.starts_with("signal ") {
+    if is_signal(by) {
         let message = format!(
             "{} needs {required} approvers, and a signal is not an approval: each of them types `{}`",
             change.description,

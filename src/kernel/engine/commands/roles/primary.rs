@@ -12,9 +12,8 @@ use crate::decide::roles::stored::{Leg, active_legs, store_abandoned};
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
-use crate::journal::state::run::RunLedger;
 use crate::journal::writer::require_recorded;
-use crate::model::{HumanDuration, Now, RegionName, Role, RunId, Trigger};
+use crate::model::{AbortCause, HumanDuration, Now, Purpose, RegionName, Role, RunId};
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::drive::drive;
@@ -40,7 +39,7 @@ pub(crate) fn reinstate(
         }
     }
     let stuck = stuck_run(inputs, now, service).map(|run| run.id.clone());
-    let running = inputs.ledger.active_run_of(service).filter(|run| run.is_reinstatement() && run.aborting.is_none());
+    let running = inputs.ledger.active_run_of(service).filter(|run| run.is_reinstatement() && run.abort.is_none());
     if let (Some(run), None) = (running, &stuck) {
         return Ok(Answer::for_run(format!("run {} is making {region} the primary already", run.id), run.id.clone()));
     }
@@ -66,8 +65,8 @@ pub(crate) fn reinstate(
             }
         }
     }
-    let trigger = Trigger::Manual { by, allow_data_loss: allowed_loss.map(HumanDuration::get) };
-    let run = run.start(cx, now, admitted, trigger);
+    let purpose = Purpose::Reinstate { by, allow_data_loss: allowed_loss.map(HumanDuration::get) };
+    let run = run.start(cx, now, admitted, purpose);
     let run = run.ok_or_else(|| refuse(RefusalCode::State, "the journal cannot be written; see `failoverd status`"))?;
     let cost = match rival {
         Some(rival) => format!("without the writes that only {} has", rival.pair.to),
@@ -134,7 +133,7 @@ pub(crate) fn replace_run(
     by: &str,
     chosen: &RegionName,
 ) -> Result<(), Refusal> {
-    if abandon(cx, now, run, RunLedger::superseded_because(&format!("{by} has chosen {chosen}"))) {
+    if abandon(cx, now, run, AbortCause::Superseded { reason: format!("{by} has chosen {chosen}") }) {
         drive(cx, now);
     }
     if cx.journal.ledger().is_active(run) {

@@ -12,9 +12,9 @@ use crate::engine::commands::access::two_person_rule::{collect_approval, plan_ch
 use crate::engine::commands::roles::lookup::{require_leg_to, require_legs};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
-use crate::journal::roles::{Consent, PendingReason, PendingRegion};
 use crate::journal::writer::require_recorded;
-use crate::model::{Arguments, Entry, Now, Plan, RunId};
+use crate::model::response::service_roles::{Consent, PendingReason, PendingRegion};
+use crate::model::{AbortCause, Arguments, JournalEntry, Now, Plan, Requester, RunId};
 use crate::notify::context::Emitter;
 use crate::report::view::StandbyState;
 use crate::run::context::RunContext;
@@ -47,7 +47,8 @@ pub(crate) fn reprotect(
         Err(pending) => return Ok(pending),
     };
     if let Some(run) = stopped_reprotect(cx.inputs(), leg) {
-        cx.commit_or_refuse(now, Entry::RunAborting { run, by: format!("{by} started it again"), compensate: false })?;
+        let cause = AbortCause::Restarted { operator: by.clone() };
+        cx.commit_or_refuse(now, JournalEntry::RunAborting { run, cause, compensate: false })?;
         drive(cx, now);
     }
     if let Some(run) = cx.journal.ledger().active_run_of(service) {
@@ -61,7 +62,7 @@ pub(crate) fn reprotect(
         require_recorded(store_pending(&mut cx.decide_context(), now, *other, Some(pending)))?;
     }
     let pending = authorized(cx.inputs(), now, leg);
-    let run = start_reprotect(cx, now, admitted, leg, pending, plan, by);
+    let run = start_reprotect(cx, now, admitted, leg, pending, plan, Requester::Operator { by });
     let run = run.ok_or_else(|| refuse(RefusalCode::State, "the journal cannot be written; see `failoverd status`"))?;
     let then: String = others.iter().flat_map(|other| [", then ", other.pair.to.as_str()]).collect();
     Ok(Answer::for_run(format!("run {run} started: {} becomes a standby of {}{then}", leg.pair.to, leg.pair.from), run))
@@ -100,7 +101,7 @@ fn is_rising(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
 /// Returns the service's reprotect run if it waits for an operator. The command replaces it.
 fn stopped_reprotect(inputs: Inputs<'_>, leg: Leg<'_>) -> Option<RunId> {
     let run = inputs.ledger.active_run_of(leg.service())?;
-    (run.is_reprotect() && run.is_parked() && run.aborting.is_none()).then(|| run.id.clone())
+    (run.is_reprotect() && run.is_parked() && run.abort.is_none()).then(|| run.id.clone())
 }
 
 /// Returns the plan if it may start now.

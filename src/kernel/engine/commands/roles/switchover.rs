@@ -8,7 +8,7 @@ use crate::engine::commands::access::two_person_rule::{ChangeRequest, collect_ap
 use crate::engine::commands::roles::lookup::{require_leg_to, require_legs};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
-use crate::model::{Now, RegionName, ServiceName, Settings};
+use crate::model::{Now, RegionName, Requester, ServiceName, Settings};
 use crate::run::context::RunContext;
 use crate::run::roles::switchover::{Switchover, check_switchover, request_switchovers, start_switchover};
 
@@ -35,7 +35,7 @@ pub(crate) fn switch_over(
                 Ok(approvers) => approvers.into_names(),
                 Err(pending) => return Ok(pending),
             };
-            let run = start_switchover(cx, now, switchover, by).ok_or_else(not_recorded)?;
+            let run = start_switchover(cx, now, switchover, Requester::Operator { by }).ok_or_else(not_recorded)?;
             let mut text = format!("run {run} started: {service} moves from {} to {}", leg.pair.from, leg.pair.to);
             let others = leg.moving_along(cx.settings, cx.inputs());
             if !others.is_empty() {
@@ -59,7 +59,7 @@ pub(crate) fn switch_over(
                 Err(pending) => return Ok(pending),
             };
             let legs: Vec<Leg<'_>> = moves.into_iter().map(|switchover| switchover.leg).collect();
-            request_switchovers(cx, now, &legs, &by).then_some(()).ok_or_else(not_recorded)?;
+            request_switchovers(cx, now, &legs, &Requester::Operator { by }).then_some(()).ok_or_else(not_recorded)?;
             let names: Vec<String> = legs.iter().map(|leg| format!("{} to {}", leg.service(), leg.pair.to)).collect();
             Ok(Answer::new(format!("moving out of {region}, dependencies first: {}", abbreviate(&names, ", "))))
         }

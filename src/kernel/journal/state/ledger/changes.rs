@@ -1,70 +1,90 @@
-//! Applies command records, and the changes that they hold, to the ledger.
+//! Applies commands, and the changes of roles, sizes, windows, events and sign-ins, to the ledger.
 
 use super::Ledger;
-use crate::journal::changes::{RoleChange, StateChange};
-use crate::journal::events::EventChange;
 use crate::journal::lookup::Group;
-use crate::journal::roles::ResizeChange;
-use crate::journal::state::error::RecordError;
-use crate::model::{Entry, RunId, WallTime};
+use crate::model::{
+    Epoch, EventChange, IncidentId, JournalEntry, PendingResize, PlanName, RunId, ScenarioName, ServiceName,
+    ServiceRoles, WallTime,
+};
 
 impl Ledger {
-    pub(super) fn apply_command(&mut self, at: WallTime, by: &str, entry: &Entry) -> Result<(), RecordError> {
-        match StateChange::decode(entry).map_err(RecordError::UnreadableChange)? {
-            Some(StateChange::Roles(change)) => self.change_roles(at, change),
-            Some(StateChange::Sizes(change)) => self.change_resizes(change),
-            Some(StateChange::Maintenance(change)) => self.maintenance.apply(at, change),
-            Some(StateChange::Event(change)) => self.change_event(at, by, change),
-            Some(StateChange::Token(change)) => self.sign_ins.apply(&mut self.tokens, at, change),
-            None => {}
+    /// Applies a command, or an entry for which [`JournalEntry::is_state_change`] is true. None of them is ever illegal.
+    pub(super) fn apply_change(&mut self, at: WallTime, entry: &JournalEntry) {
+        match entry {
+            JournalEntry::RolesChanged { service, roles } => self.change_roles(service, roles),
+            JournalEntry::ResizesChanged { service, pending } => self.change_resizes(service, pending),
+            JournalEntry::IncidentRetargeted { incident, scenario, plan } => {
+                self.retarget(at, incident, scenario, plan)
+            }
+            JournalEntry::StrandedWritesChecked { incident, summary } => self.add_stranded(at, incident, summary),
+            JournalEntry::TargetReset { role } => drop(self.targets.0.remove(role)),
+            JournalEntry::EpochsSkipped { through } => self.skip_epochs(*through),
+            JournalEntry::MaintenanceStarted { window, .. } => self.maintenance.start(at, window.clone()),
+            JournalEntry::MaintenanceEnded { scope, .. } => self.maintenance.end(at, scope.clone()),
+            JournalEntry::EventChanged { by, event, change } => self.change_event(at, by, event, change),
+            JournalEntry::TokenCreated { token, .. } => {
+                self.tokens.retain(|_, existing| at < existing.expires);
+                self.tokens.insert(token.name.clone(), token.clone());
+            }
+            JournalEntry::TokenRevoked { name, .. } => drop(self.tokens.remove(name)),
+            JournalEntry::SignedOut { session, until, .. } => self.sign_ins.sign_out(at, session.clone(), *until),
+            _ => {}
         }
-        self.sign_ins.record_name(by);
-        Ok(())
+        if let JournalEntry::Command { by, .. }
+        | JournalEntry::MaintenanceStarted { by, .. }
+        | JournalEntry::MaintenanceEnded { by, .. }
+        | JournalEntry::EventChanged { by, .. }
+        | JournalEntry::TokenCreated { by, .. }
+        | JournalEntry::TokenRevoked { by, .. }
+        | JournalEntry::SignedOut { by, .. } = entry
+        {
+            self.sign_ins.record_name(by);
+        }
     }
 
-    fn change_resizes(&mut self, ResizeChange { service, pending }: ResizeChange) {
+    fn change_roles(&mut self, service: &ServiceName, roles: &ServiceRoles) {
+        let mover = roles.moved_by.as_ref().filter(|run| self.unfinished.contains(*run));
+        if let Some(run) = mover.and_then(|run| self.runs.get_mut(run)) {
+            run.has_moved_roles = true;
+        }
+        self.roles.insert(service.clone(), roles.clone());
+    }
+
+    fn change_resizes(&mut self, service: &ServiceName, pending: &[PendingResize]) {
         if pending.is_empty() {
-            self.resizes.remove(&service);
+            self.resizes.remove(service);
         } else {
-            self.resizes.insert(service, pending);
+            self.resizes.insert(service.clone(), pending.to_vec());
         }
     }
 
-    fn change_event(&mut self, at: WallTime, by: &str, EventChange { event, change }: EventChange) {
+    fn retarget(&mut self, at: WallTime, id: &IncidentId, scenario: &ScenarioName, plan: &Option<PlanName>) {
+        let is_free = !self.open_by_scenario.contains_key(scenario);
+        let incident = self.incidents.get_mut(id).filter(|incident| is_free && incident.closed.is_none());
+        let Some(incident) = incident else { return };
+        incident.push_timeline(at, format!("another target was chosen: scenario {scenario}"));
+        incident.objectives.iter_mut().for_each(|objectives| objectives.plan.clone_from(plan));
+        self.open_by_scenario.remove(&std::mem::replace(&mut incident.scenario, scenario.clone()));
+        self.open_by_scenario.insert(scenario.clone(), id.clone());
+    }
+
+    fn add_stranded(&mut self, at: WallTime, id: &IncidentId, summary: &String) {
+        let incident = self.incidents.get_mut(id);
+        let Some(incident) = incident.filter(|incident| !incident.stranded.contains(summary)) else { return };
+        incident.push_timeline(at, summary.clone());
+        incident.stranded.push(summary.clone());
+    }
+
+    fn skip_epochs(&mut self, through: Epoch) {
+        if through > self.epoch {
+            self.skipped_epochs.push(self.epoch.next()..=through);
+            self.epoch = through;
+        }
+    }
+
+    fn change_event(&mut self, at: WallTime, by: &str, event: &IncidentId, change: &EventChange) {
         let runs = self.open_in(&Group::Event(event.clone())).filter_map(|incident| incident.run.clone());
         let running: Vec<RunId> = runs.filter(|run| self.is_active(run)).collect();
-        self.events.entry(event).or_default().apply(self.seq + 1, at, by, change, running);
-    }
-
-    fn change_roles(&mut self, at: WallTime, change: RoleChange) {
-        match change {
-            RoleChange::Roles { service, roles } => {
-                let mover = roles.moved_by.as_ref().filter(|run| self.unfinished.contains(*run));
-                mover.and_then(|run| self.runs.get_mut(run)).into_iter().for_each(|run| run.has_moved_roles = true);
-                self.roles.insert(service, *roles);
-            }
-            RoleChange::Retargeted { incident: id, scenario, plan } => {
-                let is_free = !self.open_by_scenario.contains_key(&scenario);
-                let incident = self.incidents.get_mut(&id).filter(|incident| is_free && incident.closed.is_none());
-                let Some(incident) = incident else { return };
-                incident.push_timeline(at, format!("another target was chosen: scenario {scenario}"));
-                incident.objectives.iter_mut().for_each(|objectives| objectives.plan.clone_from(&plan));
-                self.open_by_scenario.remove(&std::mem::replace(&mut incident.scenario, scenario.clone()));
-                self.open_by_scenario.insert(scenario, id);
-            }
-            RoleChange::EpochsSkipped { through } => {
-                if through > self.epoch {
-                    self.skipped_epochs.push(self.epoch.next()..=through);
-                    self.epoch = through;
-                }
-            }
-            RoleChange::TargetReset { role } => drop(self.targets.0.remove(&role)),
-            RoleChange::Stranded { incident, summary } => {
-                let incident = self.incidents.get_mut(&incident);
-                let Some(incident) = incident.filter(|incident| !incident.stranded.contains(&summary)) else { return };
-                incident.push_timeline(at, summary.clone());
-                incident.stranded.push(summary);
-            }
-        }
+        self.events.entry(event.clone()).or_default().apply(self.seq + 1, at, by, change.clone(), running);
     }
 }

@@ -9,7 +9,7 @@ use failoverd_kernel::journal::state::grants::Grants;
 use failoverd_kernel::journal::state::ledger::Ledger;
 use failoverd_kernel::journal::state::run::{RunLedger, StepState};
 use failoverd_kernel::model::*;
-use failoverd_kernel::{Command, Event};
+use failoverd_kernel::{Command, EngineEvent};
 
 use crate::setup::{NARROW, PRIMARY_PROBES};
 use crate::trace::{Violation, ensure};
@@ -125,42 +125,50 @@ impl Checker {
     }
 
     /// Loads the journal with which a cluster member starts.
-    pub fn load_journal(&mut self, records: &[Record]) -> Result<(), Violation> {
+    pub fn load_journal(&mut self, records: &[JournalRecord]) -> Result<(), Violation> {
         self.durable_ledger = Ledger::default();
         self.grants = Grants::default();
         self.apply_records(records)
     }
 
-    fn apply_records(&mut self, records: &[Record]) -> Result<(), Violation> {
+    fn apply_records(&mut self, records: &[JournalRecord]) -> Result<(), Violation> {
         for record in records {
             match &record.entry {
-                Entry::RunStarted { run, plan, .. } => {
+                JournalEntry::RunStarted { run, plan, .. } => {
                     self.plans.insert(run.clone(), (**plan).clone());
                 }
                 // Another daemon made this call, so its outcome must be observed.
-                Entry::StepIntent { run, step, .. } => {
+                JournalEntry::StepIntent { run, step, .. } => {
                     self.call_states.insert((run.clone(), step.clone()), (CallId(u64::MAX), Certainty::InDoubt));
                 }
-                Entry::CompensationIntent { run, step, .. } => {
+                JournalEntry::CompensationIntent { run, step, .. } => {
                     self.call_states.insert((run.clone(), step.clone()), (CallId(u64::MAX), Certainty::InDoubt));
                 }
-                Entry::StepApplied {
-                    run, step, outcome: Applied::Accepted { .. } | Applied::Refused { .. }, ..
+                JournalEntry::StepApplied {
+                    run,
+                    step,
+                    outcome: Applied::Accepted { .. } | Applied::Refused { .. },
+                    ..
                 }
-                | Entry::StepEnded { run, step, end: StepEnd::Done { .. }, .. } => {
+                | JournalEntry::StepEnded { run, step, end: StepEnd::Done { .. }, .. } => {
                     self.call_states.insert((run.clone(), step.clone()), (CallId(u64::MAX), Certainty::Resolved));
                 }
                 _ => {}
             }
-            self.durable_ledger.apply(record).map_err(|illegal| Violation::new("S12", illegal.to_string()))?;
-            self.grants.apply(&record.entry);
+            self.durable_ledger.apply_record(record).map_err(|illegal| Violation::new("S12", illegal.to_string()))?;
+            self.grants.track(&record.entry);
         }
         self.highest_epoch = self.highest_epoch.max(self.durable_ledger.epoch);
         Ok(())
     }
 
     /// Applies records replicated from the leader. None is older than `within`, regardless of the writer's clock.
-    pub fn on_replicated(&mut self, now: Now, records: &[Record], max_age: Option<Duration>) -> Result<(), Violation> {
+    pub fn on_replicated(
+        &mut self,
+        now: Now,
+        records: &[JournalRecord],
+        max_age: Option<Duration>,
+    ) -> Result<(), Violation> {
         for record in records {
             let wall = max_age.map_or(now.wall, |max_age| record.at + now.wall.since(record.at).min(max_age));
             self.record_ages(Now { wall, ..now }, record);
@@ -217,39 +225,40 @@ impl Checker {
     }
 
     /// Records an event that is about to be delivered to the engine.
-    pub fn on_event(&mut self, now: Now, event: &Event) {
+    pub fn on_event(&mut self, now: Now, event: &EngineEvent) {
         self.is_manual_command =
-            matches!(event, Event::Command { command: Command::Failover { .. } | Command::Execute { .. }, .. });
+            matches!(event, EngineEvent::Command { command: Command::Failover { .. } | Command::Execute { .. }, .. });
         match event {
-            Event::Observed { probe, started, observation } => {
+            EngineEvent::Observed { probe, started, observation } => {
                 if let Some(settings) = self.settings.probe(probe).cloned() {
                     self.votes.record_observation(&settings, *started, observation);
                 }
             }
-            Event::PeerVote { .. } => self.votes.record_vote(event, now.mono),
-            Event::Ballot { .. } => panic!("the peers here vote one by one"),
-            Event::Stalled { .. } => self.votes.record_stall(now.mono + self.settings.tilt_for.get()),
-            Event::StateInDoubt { .. } => self.in_doubt = true,
-            Event::Reload(settings) => self.settings = (**settings).clone(),
-            Event::Outcome { call, outcome } => self.on_outcome(*call, outcome),
-            Event::Command { command: Command::StepRetry { step, .. }, .. } => {
+            EngineEvent::PeerVote { .. } => self.votes.record_vote(event, now.mono),
+            EngineEvent::Ballot { .. } => panic!("the peers here vote one by one"),
+            EngineEvent::Stalled { .. } => self.votes.record_stall(now.mono + self.settings.tilt_for.get()),
+            EngineEvent::StateInDoubt { .. } => self.in_doubt = true,
+            EngineEvent::Reload(settings) => self.settings = (**settings).clone(),
+            EngineEvent::Outcome { call, outcome, .. } => self.on_outcome(*call, outcome),
+            EngineEvent::Command { command: Command::StepRetry { step, .. }, .. } => {
                 self.retried.insert(step.clone());
             }
-            Event::Command { command: Command::RetrySteps { steps }, .. } => {
+            EngineEvent::Command { command: Command::RetrySteps { steps }, .. } => {
                 self.retried.extend(steps.iter().map(|retried| retried.step.clone()));
             }
             // A daemon that is shutting down starts nothing, like one whose state is in doubt.
-            Event::Ending => (self.in_doubt, self.shutting_down) = (true, true),
-            Event::Tick
-            | Event::Command { .. }
-            | Event::QueuedCommand { .. }
-            | Event::Refused { .. }
-            | Event::Leads { .. }
-            | Event::Follows { .. }
-            | Event::Replicated { .. }
-            | Event::LeadsApart { .. }
-            | Event::StoreReached { .. }
-            | Event::JournalReadable { .. } => {}
+            EngineEvent::Ending => (self.in_doubt, self.shutting_down) = (true, true),
+            EngineEvent::Tick
+            | EngineEvent::Command { .. }
+            | EngineEvent::QueuedCommand { .. }
+            | EngineEvent::Refused { .. }
+            | EngineEvent::Leads { .. }
+            | EngineEvent::Follows { .. }
+            | EngineEvent::Replicated { .. }
+            | EngineEvent::LeadsApart { .. }
+            | EngineEvent::StoreReached { .. }
+            | EngineEvent::JournalReadable { .. } => {}
+            other => unreachable!("the checker does not know {other:?}"),
         }
         self.votes.update_confirmation(&self.settings, now.mono);
     }
@@ -284,38 +293,43 @@ impl Checker {
     }
 
     /// Checks a record that the engine has decided to write.
-    pub fn check_record(&mut self, now: Now, record: &Record, truth: GroundTruth) -> Result<(), Violation> {
+    pub fn check_record(&mut self, now: Now, record: &JournalRecord, truth: GroundTruth) -> Result<(), Violation> {
         match &record.entry {
-            Entry::RunStarted { .. } => self.check_run_start(now, &record.entry, truth)?,
-            Entry::RunTakenUp { epoch, .. } => self.check_epoch_grant(*epoch)?,
-            Entry::LeaderChanged { member, epoch, .. } => match (self.decided_ledger.active_runs().next(), epoch) {
-                (Some(run), None) => {
-                    return Err(Violation::new("S3", format!("{member} takes {} over under its old epoch", run.id)));
+            JournalEntry::RunStarted { .. } => self.check_run_start(now, &record.entry, truth)?,
+            JournalEntry::RunTakenUp { epoch, .. } => self.check_epoch_grant(*epoch)?,
+            JournalEntry::LeaderChanged { member, epoch, .. } => {
+                match (self.decided_ledger.active_runs().next(), epoch) {
+                    (Some(run), None) => {
+                        return Err(Violation::new(
+                            "S3",
+                            format!("{member} takes {} over under its old epoch", run.id),
+                        ));
+                    }
+                    (_, epoch) => epoch.map_or(Ok(()), |epoch| self.check_epoch_grant(epoch))?,
                 }
-                (_, epoch) => epoch.map_or(Ok(()), |epoch| self.check_epoch_grant(epoch))?,
-            },
-            Entry::IncidentOpened { replication, .. } | Entry::ReplicationSeen { replication, .. } => {
+            }
+            JournalEntry::IncidentOpened { replication, .. } | JournalEntry::ReplicationSeen { replication, .. } => {
                 replication.iter().try_for_each(|state| self.check_evidence(now, state))?;
             }
             _ => {}
         }
         self.record_ages(now, record);
-        self.decided_ledger.apply(record).map_err(|illegal| Violation::new("S12", illegal.to_string()))
+        self.decided_ledger.apply_record(record).map_err(|illegal| Violation::new("S12", illegal.to_string()))
     }
 
     fn check_epoch_grant(&self, epoch: Epoch) -> Result<(), Violation> {
         ensure(epoch > self.highest_epoch, "S3", || format!("{epoch} is granted after {}", self.highest_epoch))
     }
 
-    fn record_ages(&mut self, now: Now, record: &Record) {
+    fn record_ages(&mut self, now: Now, record: &JournalRecord) {
         match &record.entry {
-            Entry::IncidentOpened { incident, outage_start, .. } => {
+            JournalEntry::IncidentOpened { incident, outage_start, .. } => {
                 self.outage_ages.insert(incident.clone(), Age::measure(now, *outage_start));
             }
-            Entry::RunStarted { run, .. } => {
+            JournalEntry::RunStarted { run, .. } => {
                 self.run_ages.insert(run.clone(), (Age::measure(now, now.wall), None));
             }
-            Entry::RunEnded { run, .. } => {
+            JournalEntry::RunEnded { run, .. } => {
                 self.run_ages.entry(run.clone()).and_modify(|(_, end)| *end = Some(Age::measure(now, now.wall)));
             }
             _ => {}
@@ -323,12 +337,12 @@ impl Checker {
     }
 
     /// Records that the daemon knows one of its own records to be durable.
-    pub fn on_durable(&mut self, record: &Record) -> Result<(), Violation> {
-        if let Entry::RunStarted { run, plan, .. } = &record.entry {
+    pub fn on_durable(&mut self, record: &JournalRecord) -> Result<(), Violation> {
+        if let JournalEntry::RunStarted { run, plan, .. } = &record.entry {
             self.plans.insert(run.clone(), (**plan).clone());
         }
-        self.durable_ledger.apply(record).map_err(|illegal| Violation::new("S12", illegal.to_string()))?;
-        self.grants.apply(&record.entry);
+        self.durable_ledger.apply_record(record).map_err(|illegal| Violation::new("S12", illegal.to_string()))?;
+        self.grants.track(&record.entry);
         self.highest_epoch = self.highest_epoch.max(self.durable_ledger.epoch);
         Ok(())
     }
@@ -416,7 +430,7 @@ impl Checker {
         let is_first = run.intended.iter().find(is_change).is_some_and(|index| run.plan.steps[*index].name == *step);
         let is_only_attempt = run.intended.iter().filter(is_change).count() == 1
             && run.index(step).is_some_and(|i| run.steps[i].attempts == 1);
-        if !is_first || !is_only_attempt || matches!(run.trigger, Trigger::Manual { .. }) {
+        if !is_first || !is_only_attempt || matches!(run.purpose, Purpose::Manual { .. }) {
             return Ok(());
         }
         // The scenario may have been reloaded since. Every broad scenario requires at least two of three probes.
@@ -461,6 +475,6 @@ impl Checker {
         let is_stopped = |index: usize| matches!(run.steps[index].state, StepState::Parked { .. });
         let is_runnable = |index: usize| !run.steps[index].is_finished() && !is_stopped(index) && run.is_ready(index);
         let steps = 0..run.steps.len();
-        run.aborting.is_none() && steps.clone().any(is_stopped) && !steps.clone().any(is_runnable)
+        run.abort.is_none() && steps.clone().any(is_stopped) && !steps.clone().any(is_runnable)
     }
 }

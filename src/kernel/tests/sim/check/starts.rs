@@ -13,8 +13,13 @@ use crate::trace::{Violation, ensure};
 const MAX_EVENT_APPROVAL_AGE: Duration = Duration::from_secs(3600);
 
 impl Checker {
-    pub(super) fn check_run_start(&mut self, now: Now, entry: &Entry, truth: GroundTruth) -> Result<(), Violation> {
-        let Entry::RunStarted { run, incident, scenario, epoch, trigger, plan_hash, .. } = entry else {
+    pub(super) fn check_run_start(
+        &mut self,
+        now: Now,
+        entry: &JournalEntry,
+        truth: GroundTruth,
+    ) -> Result<(), Violation> {
+        let JournalEntry::RunStarted { run, incident, scenario, epoch, purpose, plan_hash, .. } = entry else {
             return Ok(());
         };
         ensure(*epoch > self.highest_epoch, "S3", || {
@@ -26,12 +31,12 @@ impl Checker {
         self.run_start_times.insert(run.clone(), now.mono);
         let daemon_mode = self.decided_ledger.mode.as_ref().map_or(self.settings.mode, |(mode, _)| *mode);
         ensure(daemon_mode != Mode::AlertOnly, "S4", || format!("{run} started although it may only alert"))?;
-        if let Trigger::Manual { .. } = trigger {
+        if let Purpose::Manual { .. } = purpose {
             return ensure(self.is_manual_command, "S4", || format!("{run} says by hand, and nobody asked for it"));
         }
         let settings = self.settings.scenario(scenario).ok_or(Violation::new("S4", "of no scenario"))?.clone();
         // S4: an approval replaces only the vantages that failed with the region.
-        let without_quorum = matches!(trigger, Trigger::Approved { without_quorum: Some(_), .. });
+        let without_quorum = matches!(purpose, Purpose::Approved { without_quorum: Some(_), .. });
         let met_for = self.votes.met_for(scenario, without_quorum, now.mono);
         ensure(met_for.is_some(), "S4", || format!("{run} started without a quorum of fresh votes"))?;
         let confirmed = met_for >= Some(settings.confirm_for.get())
@@ -39,15 +44,15 @@ impl Checker {
         ensure(confirmed, "S4", || format!("{run} started after {met_for:?} of {}", settings.confirm_for))?;
         self.check_correlation(now, run, &settings, met_for.unwrap_or_default())?;
         self.check_grace(now, run, incident.as_ref(), &settings)?;
-        self.check_trigger(now, trigger, incident.as_ref(), *epoch, plan_hash, &settings, daemon_mode)?;
-        self.check_loss(now, run, trigger, &settings, truth)?;
+        self.check_trigger(now, purpose, incident.as_ref(), *epoch, plan_hash, &settings, daemon_mode)?;
+        self.check_loss(now, run, purpose, &settings, truth)?;
         // The limits restrain only the moves that nobody has approved.
-        if matches!(trigger, Trigger::Approved { .. }) { Ok(()) } else { self.check_limits(now, run, &settings) }
+        if matches!(purpose, Purpose::Approved { .. }) { Ok(()) } else { self.check_limits(now, run, &settings) }
     }
 
     /// Checks that no narrow plan starts while another scenario explains more failures, or explains the same ones more
     /// specifically, or while the outage is spreading. `met_for` is how long the condition has been met, by the
-    /// vantages that count for the run's trigger.
+    /// vantages that count for the run's purpose.
     fn check_correlation(
         &self,
         now: Now,
@@ -99,7 +104,7 @@ impl Checker {
     fn check_trigger(
         &self,
         now: Now,
-        trigger: &Trigger,
+        purpose: &Purpose,
         incident: Option<&IncidentId>,
         epoch: Epoch,
         plan_hash: &PlanHash,
@@ -108,8 +113,8 @@ impl Checker {
     ) -> Result<(), Violation> {
         let incident = incident.and_then(|id| self.decided_ledger.incidents.get(id));
         let answer = incident.and_then(|incident| incident.answered.as_ref());
-        match trigger {
-            Trigger::Approved { by, .. } => {
+        match purpose {
+            Purpose::Approved { by, .. } => {
                 // An approval expires with the next run of its service. Other services' runs do not affect it.
                 let service_runs = self.decided_ledger.runs.values().filter(|run| run.service == settings.service);
                 let newest = service_runs.map(|run| run.epoch).max().unwrap_or_default();
@@ -124,7 +129,7 @@ impl Checker {
                 });
                 ensure(is_bound, "S4", || format!("not what was approved: {answer:?}"))
             }
-            Trigger::NoAnswer => {
+            Purpose::NoAnswer => {
                 // An approval request stays open even if the mode has been relaxed since.
                 let is_open = incident
                     .and_then(|incident| incident.asked.as_ref())
@@ -138,16 +143,17 @@ impl Checker {
                     "no answer, and it was to hold".into()
                 })
             }
-            Trigger::Automatic => {
+            Purpose::Automatic => {
                 let auto = daemon_mode.max(settings.mode) == Mode::Auto;
                 ensure(auto && answer.is_none_or(|answer| answer.approved), "S4", || "automatic, and not to be".into())
             }
-            Trigger::Manual { .. }
-            | Trigger::Switchover { .. }
-            | Trigger::Reprotect { .. }
-            | Trigger::Failback { .. }
-            | Trigger::TwoPrimaries { .. }
-            | Trigger::Drill { .. } => Ok(()),
+            Purpose::Manual { .. }
+            | Purpose::Switchover { .. }
+            | Purpose::Reprotect { .. }
+            | Purpose::Failback { .. }
+            | Purpose::TwoPrimaries { .. }
+            | Purpose::Drill { .. } => Ok(()),
+            other => ensure(false, "S4", || format!("nothing in this world starts a run for {other:?}")),
         }
     }
 
@@ -183,13 +189,13 @@ impl Checker {
         &self,
         now: Now,
         run: &RunId,
-        trigger: &Trigger,
+        purpose: &Purpose,
         settings: &ScenarioSettings,
         truth: GroundTruth,
     ) -> Result<(), Violation> {
         let Some(rpo) = settings.rpo.map(HumanDuration::get) else { return Ok(()) };
         let mut max_loss = rpo;
-        if let Trigger::Approved { allow_data_loss: Some(allowed), .. } = trigger {
+        if let Purpose::Approved { allow_data_loss: Some(allowed), .. } = purpose {
             let answer =
                 self.decided_ledger.open_incident(&settings.name).and_then(|incident| incident.answered.as_ref());
             if answer.is_some_and(|answer| answer.loss_shown == LossShown::Unknown) {
@@ -217,7 +223,7 @@ impl Checker {
         };
         // A run that its precheck ended has moved nothing if it only sent a notification.
         let has_only_notified = |run: &&RunLedger| {
-            matches!(run.aborting, Some((_, false)))
+            matches!(run.abort, Some(Abort { compensate: false, .. }))
                 && run.intended.iter().all(|index| run.plan.steps[*index].name.as_str().ends_with("tell"))
         };
         let counted_runs = || {

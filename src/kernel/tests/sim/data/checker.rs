@@ -39,26 +39,26 @@ struct Authorization {
     accepts_all: bool,
 }
 
-fn find_authorization(run: &RunId, records: &[Record]) -> Authorization {
+fn find_authorization(run: &RunId, records: &[JournalRecord]) -> Authorization {
     let mut authorization =
         Authorization { started: WallTime(0), is_failback: false, allowed_loss_ms: 0, accepts_all: false };
     for record in records {
         match &record.entry {
-            Entry::RunStarted { run: id, trigger, predicted_loss, .. } if id == run => {
-                let allowed = match trigger {
-                    Trigger::Failback { allow_data_loss, .. } | Trigger::Manual { allow_data_loss, .. } => {
+            JournalEntry::RunStarted { run: id, purpose, predicted_loss, .. } if id == run => {
+                let allowed = match purpose {
+                    Purpose::Failback { allow_data_loss, .. } | Purpose::Manual { allow_data_loss, .. } => {
                         *allow_data_loss
                     }
                     _ => None,
                 };
                 authorization = Authorization {
                     started: record.at,
-                    is_failback: matches!(trigger, Trigger::Failback { .. }),
+                    is_failback: matches!(purpose, Purpose::Failback { .. }),
                     allowed_loss_ms: allowed.map_or(0, |allowed| allowed.as_millis() as u64),
                     accepts_all: allowed.is_some() && predicted_loss.is_none(),
                 };
             }
-            Entry::StepUnparked { run: id, accepted: true, .. } if id == run => authorization.accepts_all = true,
+            JournalEntry::StepUnparked { run: id, accepted: true, .. } if id == run => authorization.accepts_all = true,
             _ => {}
         }
     }
@@ -95,7 +95,12 @@ impl DataChecker {
     }
 
     /// Checks a change that is about to be applied.
-    pub fn check_change(&mut self, world: &mut World, call: &StepCall, records: &[Record]) -> Result<(), Violation> {
+    pub fn check_change(
+        &mut self,
+        world: &mut World,
+        call: &StepCall,
+        records: &[JournalRecord],
+    ) -> Result<(), Violation> {
         let authorization = find_authorization(&call.run, records);
         let (run, (verb, side)) = (&call.run, verb_and_side(call));
         if verb == "fence"
@@ -178,20 +183,20 @@ impl DataChecker {
 }
 
 /// Checks that only failovers count against the limit and start the cool-down.
-pub fn check_limits(records: &[Record]) -> Result<(), Violation> {
+pub fn check_limits(records: &[JournalRecord]) -> Result<(), Violation> {
     let mut failovers: Vec<(&RunId, Option<WallTime>)> = Vec::new();
     for record in records {
         match &record.entry {
-            Entry::RunStarted { run, trigger: Trigger::Automatic, .. } => failovers.push((run, None)),
-            Entry::RunEnded { run, .. } => {
+            JournalEntry::RunStarted { run, purpose: Purpose::Automatic, .. } => failovers.push((run, None)),
+            JournalEntry::RunEnded { run, .. } => {
                 failovers.iter_mut().filter(|(id, _)| *id == run).for_each(|(_, end)| *end = Some(record.at));
             }
-            Entry::Decided { decision: Decision::Hold(HoldReason::FailoverLimit { .. }), .. } => {
+            JournalEntry::Decided { decision: PolicyDecision::Hold(Hold::FailoverLimit { .. }), .. } => {
                 ensure(failovers.len() >= FAILOVER_LIMIT, "S10", || {
                     format!("the limit holds after {} failovers", failovers.len())
                 })?;
             }
-            Entry::Decided { decision: Decision::Hold(HoldReason::CoolDown { .. }), .. } => {
+            JournalEntry::Decided { decision: PolicyDecision::Hold(Hold::CoolDown { .. }), .. } => {
                 let ended = failovers.iter().filter_map(|(_, end)| *end).max();
                 let is_recent = ended.is_some_and(|end| record.at.since(end).as_secs() <= COOL_DOWN_SECS);
                 ensure(is_recent, "S10", || "a cool-down holds without a failover".to_owned())?;

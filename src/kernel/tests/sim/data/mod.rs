@@ -12,7 +12,7 @@ mod world;
 use std::collections::BTreeSet;
 
 use failoverd_kernel::Command;
-use failoverd_kernel::model::{Entry, Role, RunResult, Trigger};
+use failoverd_kernel::model::{JournalEntry, Purpose, Role, RunResult};
 
 use self::setup::Setup;
 use self::simulation::Simulation;
@@ -115,11 +115,13 @@ fn random_event(sim: &mut Simulation, rng: &mut Rng, setup: Setup) -> String {
 /// Returns the transitions that a simulation covered.
 fn coverage(sim: &Simulation) -> BTreeSet<String> {
     let ended = |run| sim.engine.ledger().runs[run].ended.map(|(result, _)| result);
-    let transition = |entry: &Entry| match entry {
-        Entry::StepParked { guard: Some(stop), .. } => Some(format!("{:?}", stop.reason)),
-        Entry::StepUnparked { accepted: true, .. } => Some("overruled".to_owned()),
-        Entry::StepUnparked { by, .. } if by == "failoverd" => Some("resumed".to_owned()),
-        Entry::RunStarted { trigger: Trigger::TwoPrimaries { .. }, service, .. } => Some(format!("fence of {service}")),
+    let transition = |entry: &JournalEntry| match entry {
+        JournalEntry::StepParked { guard: Some(stop), .. } => Some(format!("{:?}", stop.reason)),
+        JournalEntry::StepUnparked { accepted: true, .. } => Some("overruled".to_owned()),
+        JournalEntry::StepUnparked { by, .. } if by == "failoverd" => Some("resumed".to_owned()),
+        JournalEntry::RunStarted { purpose: Purpose::TwoPrimaries { .. }, service, .. } => {
+            Some(format!("fence of {service}"))
+        }
         _ => None,
     };
     let mut covered: BTreeSet<String> = sim.records.iter().filter_map(|record| transition(&record.entry)).collect();

@@ -4,7 +4,7 @@ use failoverd_kernel::journal::state::run::{RunLedger, StepState};
 use failoverd_kernel::model::*;
 use failoverd_kernel::report::protection::{Announcer, Reason};
 use failoverd_kernel::report::view::StatusView;
-use failoverd_kernel::{Answer, Command, Effect, Engine, Event, Refusal};
+use failoverd_kernel::{Answer, Command, Engine, EngineEffect, EngineEvent, Refusal};
 
 use super::checker::DataChecker;
 use super::setup::{SCENARIO, Setup};
@@ -19,7 +19,7 @@ pub struct Simulation {
     pub world: World,
     pub engine: Engine,
     pub notices: Vec<Notice>,
-    pub records: Vec<Record>,
+    pub records: Vec<JournalRecord>,
     /// The first violated promise.
     pub violation: Option<Violation>,
     /// An action kind and the region that fails when a step of that kind is applied.
@@ -32,7 +32,7 @@ pub struct Simulation {
 
 impl Simulation {
     pub fn new(setup: Setup, world: World) -> Self {
-        let engine = Engine::new(setup.settings(), &[], now_at(0)).expect("no record");
+        let engine = Engine::from_records(setup.settings(), &[], now_at(0)).expect("no record");
         let mut sim = Self {
             world,
             engine,
@@ -55,11 +55,11 @@ impl Simulation {
 
     /// Crashes the daemon and restarts it from its journal.
     pub fn restart(&mut self) {
-        self.engine = Engine::new(self.setup.settings(), &self.records, self.now()).expect("its own records");
+        self.engine = Engine::from_records(self.setup.settings(), &self.records, self.now()).expect("its own records");
         self.announcer = Announcer::default();
         self.requests.calls.clear();
         self.checker.on_restart(self.world.now);
-        let effects = self.engine.begin(self.now(), "test");
+        let effects = self.engine.start(self.now(), "test");
         self.dispatch(effects);
     }
 
@@ -81,19 +81,19 @@ impl Simulation {
                 "db" => self.world.probe_database(EAST, Some(Role::Primary)),
                 _ => self.world.probe_database(WEST, self.setup.expects_replica.then_some(Role::Replica)),
             };
-            self.send_event(Event::Observed { probe: probe.into(), started: self.now().mono, observation });
+            self.send_event(EngineEvent::Observed { probe: probe.into(), started: self.now().mono, observation });
         }
         // A call takes one tick, so that the world can change between two phases.
         for call in std::mem::take(&mut self.requests.calls) {
             self.perform_call(&call);
         }
         if self.engine.next_wake().is_some_and(|wake| wake <= self.now().mono) {
-            self.send_event(Event::Tick);
+            self.send_event(EngineEvent::Tick);
         }
         if self.world.now.is_multiple_of(2_000) {
             let status = self.status();
             let notices = self.announcer.update(self.now(), &status.protection, Importance::Info);
-            self.dispatch(notices.into_iter().map(Effect::Notify).collect());
+            self.dispatch(notices.into_iter().map(EngineEffect::Notify).collect());
             let checked = self.checker.check_state(&self.world, &status);
             self.violation = self.violation.take().or(checked.err());
         }
@@ -110,24 +110,24 @@ impl Simulation {
         {
             self.world.set_region(side, false);
         }
-        self.send_event(Event::Outcome { call: call.call, outcome });
+        self.send_event(EngineEvent::Outcome { call: call.call, outcome, blocker: None });
     }
 
-    fn send_event(&mut self, event: Event) {
-        let effects = self.engine.handle(self.now(), event);
+    fn send_event(&mut self, event: EngineEvent) {
+        let effects = self.engine.process(self.now(), event);
         self.dispatch(effects);
     }
 
-    fn dispatch(&mut self, effects: Vec<Effect>) -> Option<Result<Answer, Refusal>> {
+    fn dispatch(&mut self, effects: Vec<EngineEffect>) -> Option<Result<Answer, Refusal>> {
         let mut reply = None;
         for effect in effects {
             match effect {
-                Effect::Journal(records) => self.records.extend(records),
-                Effect::Notify(notice) => {
+                EngineEffect::Journal(records) => self.records.extend(records),
+                EngineEffect::Notify(notice) => {
                     self.checker.on_notice(self.world.now, &notice);
                     self.notices.push(notice);
                 }
-                Effect::Reply(answer) => reply = Some(answer),
+                EngineEffect::Reply(answer) => reply = Some(answer),
                 other => self.requests.add(other),
             }
         }
@@ -135,8 +135,8 @@ impl Simulation {
     }
 
     pub fn command_by(&mut self, by: &str, command: Command) -> Result<Answer, Refusal> {
-        let event = Event::Command { by: by.into(), role: access::Role::Approver, command };
-        let effects = self.engine.handle(self.now(), event);
+        let event = EngineEvent::Command { by: by.into(), role: access::Role::Approver, command };
+        let effects = self.engine.process(self.now(), event);
         self.dispatch(effects).expect("a reply to every command")
     }
 

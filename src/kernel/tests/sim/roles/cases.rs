@@ -2,7 +2,7 @@
 
 use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
-use failoverd_kernel::report::incident::{ChainedRecord, Report};
+use failoverd_kernel::report::incident::{ChainLink, Report};
 use failoverd_kernel::report::protection::Reason;
 
 use super::setup::Setup;
@@ -100,9 +100,9 @@ fn stranded_writes_are_in_the_page_and_the_report() {
     sim.expect_protected(B);
     let sentence = "Writes that only a had: 1 writes, saved to the archive";
     assert_eq!(sim.pages(sentence), 1, "{}", sim.trace());
-    let chain = |record: &Record| ChainedRecord { record: record.clone(), checksum: String::new() };
-    let journal: Vec<ChainedRecord> = sim.records.iter().map(chain).collect();
-    let report = Report::from_journal(&journal, &sim.incident()).expect("a valid journal").expect("a report");
+    let chain = |record: &JournalRecord| ChainLink::new(record.clone(), String::new());
+    let journal: Vec<ChainLink> = sim.records.iter().map(chain).collect();
+    let report = Report::from_links(&journal, &sim.incident()).expect("a valid journal").expect("a report");
     assert!(report.summary.iter().any(|line| line.contains(sentence)), "{:?}", report.summary);
     assert!(report.timeline.iter().any(|(_, line)| line.starts_with("measured: ")), "{:?}", report.timeline);
     sim.fail_over(B, A);
@@ -499,12 +499,4 @@ fn partial_move_by_hand_is_reported_and_left_alone() {
     sim.expect(15, |sim| sim.pages("traffic goes to b") == 1);
     sim.world.services[SHOP].traffic = A;
     sim.expect_protected(A);
-}
-
-#[test]
-fn earlier_releases_read_new_runs_as_manual_ones() {
-    let trigger = Trigger::Switchover { by: "ann".into() };
-    let stored = serde_json::to_value(&trigger).expect("JSON");
-    assert_eq!(stored, serde_json::json!({ "manual": { "by": "ann", "purpose": "switchover" } }));
-    assert_eq!(serde_json::from_value::<Trigger>(stored).expect("a trigger"), trigger);
 }

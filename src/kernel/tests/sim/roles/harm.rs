@@ -3,7 +3,7 @@
 
 use failoverd_kernel::Command;
 use failoverd_kernel::model::sabotage::Harm;
-use failoverd_kernel::model::{Mode, Record};
+use failoverd_kernel::model::{JournalRecord, Mode};
 
 use super::commands::{execute, start_maintenance};
 use super::setup::{CHORES, Setup};
@@ -67,7 +67,7 @@ fn move_by_hand_behind_a_partition_is_adopted() {
 }
 
 /// Fails over to the second region and back. Returns a backup of the state from between the two.
-fn fail_over_twice(sim: &mut Simulation) -> Vec<Record> {
+fn fail_over_twice(sim: &mut Simulation) -> Vec<JournalRecord> {
     fail_over_from(sim, 0);
     let backup = sim.records.clone();
     sim.world.restart(0);

@@ -21,7 +21,7 @@ mod world;
 
 use failoverd_kernel::Command;
 use failoverd_kernel::journal::state::run::StepState;
-use failoverd_kernel::model::{Entry, RunKind, RunResult, Trigger};
+use failoverd_kernel::model::{JournalEntry, Purpose, RunKind, RunResult};
 
 use self::setup::{REGIONS, SERVICES, Setup, Standby};
 use self::simulation::Simulation;
@@ -178,18 +178,18 @@ const REQUIRED_COVERAGE: [&str; 8] = [
 
 fn coverage(sim: &Simulation) -> Vec<&'static str> {
     let ends = sim.records.iter().filter_map(|record| match &record.entry {
-        Entry::RunEnded { run, result } => Some((&sim.ledger().runs[run], *result)),
+        JournalEntry::RunEnded { run, result } => Some((&sim.ledger().runs[run], *result)),
         _ => None,
     });
-    let names = ends.filter_map(|(run, result)| match (&run.trigger, result) {
-        (Trigger::Automatic, RunResult::Done) if run.kind == RunKind::Graceful => Some("switchover in an outage"),
-        (Trigger::Automatic, RunResult::Aborted) if run.kind == RunKind::Graceful => Some("given-up switchover"),
-        (Trigger::Automatic, RunResult::Done) => Some("failover"),
-        (Trigger::Switchover { .. }, RunResult::Done) => Some("switchover"),
-        (Trigger::Switchover { .. }, RunResult::Aborted) => Some("undone switchover"),
-        (Trigger::TwoPrimaries { .. }, RunResult::Done) => Some("fence"),
-        (Trigger::Reprotect { .. }, RunResult::Done) => Some("reprotect"),
-        (Trigger::Reprotect { .. }, RunResult::Aborted) => Some("cancelled reprotect"),
+    let names = ends.filter_map(|(run, result)| match (&run.purpose, result) {
+        (Purpose::Automatic, RunResult::Done) if run.kind == RunKind::Graceful => Some("switchover in an outage"),
+        (Purpose::Automatic, RunResult::Aborted) if run.kind == RunKind::Graceful => Some("given-up switchover"),
+        (Purpose::Automatic, RunResult::Done) => Some("failover"),
+        (Purpose::Switchover { .. }, RunResult::Done) => Some("switchover"),
+        (Purpose::Switchover { .. }, RunResult::Aborted) => Some("undone switchover"),
+        (Purpose::TwoPrimaries { .. }, RunResult::Done) => Some("fence"),
+        (Purpose::Reprotect { .. }, RunResult::Done) => Some("reprotect"),
+        (Purpose::Reprotect { .. }, RunResult::Aborted) => Some("cancelled reprotect"),
         _ => None,
     });
     names.collect()

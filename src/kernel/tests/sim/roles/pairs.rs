@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use failoverd_kernel::Command;
-use failoverd_kernel::model::{Entry, Importance, Mode};
+use failoverd_kernel::model::{Importance, JournalEntry, Mode};
 
 use super::cases::{A, B, SHOP};
 use super::commands::recommended_commands;
@@ -90,7 +90,8 @@ fn boundaries(setup: Setup, first: First) -> Vec<u64> {
     for _ in 0..100 {
         let known = sim.records.len();
         sim.tick();
-        let is_boundary = |entry: &Entry| matches!(entry, Entry::StepIntent { .. } | Entry::StepEnded { .. });
+        let is_boundary =
+            |entry: &JournalEntry| matches!(entry, JournalEntry::StepIntent { .. } | JournalEntry::StepEnded { .. });
         if sim.records[known..].iter().any(|record| is_boundary(&record.entry)) {
             times.push(sim.time);
         }

@@ -80,32 +80,30 @@ fn is_move(run: &RunLedger) -> bool {
     run.plan.steps.iter().any(|step| step.name.as_str() == "route")
 }
 
-fn is_lifting_fence(trigger: &Trigger) -> bool {
-    matches!(trigger, Trigger::Manual { by, .. } if by == "failoverd, to lift its fence")
-}
-
-fn is_automatic(trigger: &Trigger) -> bool {
-    match trigger {
-        Trigger::Automatic | Trigger::TwoPrimaries { .. } => true,
-        Trigger::Reprotect { by } => by == "failoverd",
-        _ => is_lifting_fence(trigger),
-    }
+fn is_automatic(purpose: &Purpose) -> bool {
+    matches!(
+        purpose,
+        Purpose::Automatic
+            | Purpose::TwoPrimaries { .. }
+            | Purpose::Reprotect { by: Requester::Daemon }
+            | Purpose::LiftFence
+    )
 }
 
 impl Scene<'_> {
     /// No run starts in mode alert-only, and none starts by itself during maintenance.
-    pub fn check_start(self, record: &Record) -> Result<(), Violation> {
-        let Entry::RunStarted { run, scenario, trigger, .. } = &record.entry else { return Ok(()) };
+    pub fn check_start(self, record: &JournalRecord) -> Result<(), Violation> {
+        let JournalEntry::RunStarted { run, scenario, purpose, .. } = &record.entry else { return Ok(()) };
         let (ledger, settings) = (self.engine.ledger(), self.engine.settings());
         let mode = ledger.mode.as_ref().map_or(settings.mode, |(mode, _)| *mode);
         ensure(mode != Mode::AlertOnly, "admit", || format!("{run} starts in mode alert-only"))?;
-        let Some(scenario) = settings.scenario(scenario).filter(|_| is_automatic(trigger)) else { return Ok(()) };
+        let Some(scenario) = settings.scenario(scenario).filter(|_| is_automatic(purpose)) else { return Ok(()) };
         // A service follows a move of its shared database that began before the window.
         let last_move = ledger.runs.newest(None).find(|other| other.id < *run && is_move(other));
         let is_led = self.setup.shares_database
             && last_move.is_some_and(|lead| lead.service != scenario.service)
             && self.world.services[0].traffic != self.world.services[1].traffic;
-        if is_led && *trigger == Trigger::Automatic {
+        if is_led && *purpose == Purpose::Automatic {
             return Ok(());
         }
         ensure(!self.is_in_maintenance(&scenario.service), "admit", || format!("{run} starts during maintenance"))
@@ -294,7 +292,7 @@ impl Referee {
         if ["grow", "shrink"].contains(&verb) || self.surprised_at.is_some_and(|at| scene.time <= at + RACE_MS) {
             return Ok(());
         }
-        ensure(!self.have_daemons_met || !is_automatic(&run.trigger), "marks", || {
+        ensure(!self.have_daemons_met || !is_automatic(&run.purpose), "marks", || {
             format!("{} of the {:?} daemon sends {verb} although there is another daemon", run.id, scene.daemon)
         })?;
         match verb {
@@ -308,13 +306,13 @@ impl Referee {
     fn check_promotion(&mut self, scene: Scene<'_>, call: &StepCall, run: &RunLedger) -> Result<(), Violation> {
         let (world, [service, region, source]) = (scene.world, addressed(call));
         let is_undisturbed = Duration::from_millis(scene.time - self.disturbed_at) >= scene.now.wall.since(run.started);
-        if world.shares_database && is_undisturbed && matches!(run.trigger, Trigger::Switchover { .. }) {
+        if world.shares_database && is_undisturbed && matches!(run.purpose, Purpose::Switchover { .. }) {
             self.shared_switchover = Some((scene.time, source));
         }
         let describe = || format!("{} loses {} writes", run.id, world.only_in(service, source, region).len());
         if self.overruled.contains(&run.id) {
             Ok(())
-        } else if is_lifting_fence(&run.trigger) {
+        } else if run.purpose == Purpose::LiftFence {
             let is_fuller = |other: usize| {
                 self.fuller_copies.contains(&(service, other)) && world.server(service, other).source == Some(region)
             };
@@ -331,7 +329,7 @@ impl Referee {
             ensure(world.only_in(service, source, region).is_empty() || has_lost_fence, "S17", describe)
         } else {
             // No probe shows what a region acknowledges behind a partition.
-            let is_promised = run.trigger == Trigger::Automatic && world.reaches(scene.daemon, source);
+            let is_promised = run.purpose == Purpose::Automatic && world.reaches(scene.daemon, source);
             ensure(!is_promised || scene.is_within_rpo(service, source, region), "S5", describe)
         }
     }
@@ -339,7 +337,7 @@ impl Referee {
     /// Outside a move, neither the side that serves nor the fuller copy is fenced or overwritten.
     fn check_demotion(&self, scene: Scene<'_>, call: &StepCall, run: &RunLedger) -> Result<(), Violation> {
         let (world, [service, region, source]) = (scene.world, addressed(call));
-        if matches!(run.trigger, Trigger::Reprotect { .. }) && !is_automatic(&run.trigger) {
+        if matches!(run.purpose, Purpose::Reprotect { .. }) && !is_automatic(&run.purpose) {
             // That command is how an operator chooses between two sides.
             return Ok(());
         }
@@ -360,7 +358,11 @@ impl Referee {
                 && (scene.is_within_rpo(service, region, source)
                     || world.has_manager
                     || self.overruled.contains(&moving.id)
-                    || matches!(moving.trigger, Trigger::Manual { allow_data_loss: Some(_), .. }))
+                    || matches!(
+                        moving.purpose,
+                        Purpose::Manual { allow_data_loss: Some(_), .. }
+                            | Purpose::Reinstate { allow_data_loss: Some(_), .. }
+                    ))
         };
         let finishes_move = call.step.as_str() == "fence" && scene.engine.ledger().active_runs().any(may_finish);
         ensure(!is_only_side || finishes_move, "S19", || {

@@ -7,7 +7,7 @@ use super::referee::{Referee, Scene, check_no_doubt};
 use failoverd_kernel::journal::state::ledger::Ledger;
 use failoverd_kernel::model::*;
 use failoverd_kernel::report::view::{StandbyState, StatusView};
-use failoverd_kernel::{Answer, Command, Effect, Engine, Event, Refusal};
+use failoverd_kernel::{Answer, Command, Engine, EngineEffect, EngineEvent, Refusal};
 
 use super::setup::{REGIONS, Setup, Standby, probe_name};
 use super::world::{Daemon, Provider, Status, TICK_MS, World};
@@ -20,7 +20,7 @@ pub struct Simulation {
     /// The time in milliseconds.
     pub time: u64,
     pub notices: Vec<Notice>,
-    pub records: Vec<Record>,
+    pub records: Vec<JournalRecord>,
     /// The first violated promise.
     pub violation: Option<Violation>,
     engines: Vec<Engine>,
@@ -77,8 +77,9 @@ impl Simulation {
     /// Creates an engine from the journal as it is stored.
     fn new_engine(&self, member: usize) -> Engine {
         let stored = serde_json::to_string(&self.records).expect("JSON");
-        let records: Vec<Record> = serde_json::from_str(&stored).expect("the same");
-        let mut engine = Engine::new(self.setup.settings(member), &records, self.now()).expect("its own records");
+        let records: Vec<JournalRecord> = serde_json::from_str(&stored).expect("the same");
+        let mut engine =
+            Engine::from_records(self.setup.settings(member), &records, self.now()).expect("its own records");
         if self.setup.is_cluster {
             engine.join();
         }
@@ -88,7 +89,7 @@ impl Simulation {
     /// Returns a copy of the world and its daemons, without a second daemon and with a new referee.
     pub fn fork(&self) -> Self {
         let copy = |engine: &Engine| {
-            Engine::restore(engine.checkpoint(self.now(), "test"), &self.records).expect("its own records")
+            Engine::from_checkpoint(engine.checkpoint(self.now(), "test"), &self.records).expect("its own records")
         };
         Self {
             world: self.world.clone(),
@@ -112,7 +113,7 @@ impl Simulation {
         self.lose_calls();
         self.engines[self.leader] = self.new_engine(self.leader);
         let now = self.now();
-        let effects = self.engines[self.leader].begin(now, "test");
+        let effects = self.engines[self.leader].start(now, "test");
         self.dispatch(effects);
         if self.setup.is_cluster {
             self.elect_other();
@@ -120,7 +121,7 @@ impl Simulation {
     }
 
     /// Restarts every member from a backup of the journal. An empty one is a lost state.
-    pub fn restore_state(&mut self, backup: &[Record]) {
+    pub fn restore_state(&mut self, backup: &[JournalRecord]) {
         self.lose_calls();
         self.records = backup.to_vec();
         self.referee.record_lost_state();
@@ -134,14 +135,14 @@ impl Simulation {
         self.referee.record_rename();
         if self.setup.is_cluster {
             let (now, follower) = (self.now(), 1 - self.leader);
-            drop(self.engines[follower].handle(now, Event::Reload(Box::new(self.setup.settings(follower)))));
+            drop(self.engines[follower].process(now, EngineEvent::Reload(Box::new(self.setup.settings(follower)))));
         }
         self.reload(|_| {});
     }
 
     pub fn start_second_daemon(&mut self) {
-        let mut engine = Engine::new(self.setup.settings(2), &[], self.now()).expect("no records");
-        drop(engine.begin(self.now(), "test"));
+        let mut engine = Engine::from_records(self.setup.settings(2), &[], self.now()).expect("no records");
+        drop(engine.start(self.now(), "test"));
         self.second = Some(SecondDaemon { engine, requests: Requests::default() });
     }
 
@@ -156,8 +157,8 @@ impl Simulation {
     /// Passes the lead to the other member of the cluster.
     pub fn hand_over(&mut self) {
         self.lose_calls();
-        let (now, ledger) = (self.now(), Ledger::replay(&self.records).expect("its own records"));
-        drop(self.engines[self.leader].step_down(now, ledger, &StepDownReason::ByHand));
+        let (now, ledger) = (self.now(), Ledger::from_records(&self.records).expect("its own records"));
+        drop(self.engines[self.leader].resign(now, ledger, &StepDownReason::ByHand));
         self.elect_other();
     }
 
@@ -171,14 +172,14 @@ impl Simulation {
 
     fn elect_other(&mut self) {
         (self.leader, self.term) = (1 - self.leader, self.term + 1);
-        self.send(Event::JournalReadable { format: 3 });
-        self.send(Event::Leads { term: Term(self.term) });
+        self.send(EngineEvent::JournalReadable { format: 3 });
+        self.send(EngineEvent::Leads { term: Term(self.term) });
     }
 
     pub fn reload(&mut self, change: impl FnOnce(&mut Settings)) {
         let mut settings = self.setup.settings(self.leader);
         change(&mut settings);
-        self.send(Event::Reload(Box::new(settings)));
+        self.send(EngineEvent::Reload(Box::new(settings)));
     }
 
     pub fn run_for(&mut self, seconds: u64) {
@@ -199,27 +200,27 @@ impl Simulation {
         self.world.advance(self.time);
         let (now, requested) = (self.now(), std::mem::take(&mut self.requests.probes));
         for event in self.probe(Daemon::First, &requested) {
-            self.engines.iter_mut().for_each(|engine| engine.ingest(now, event.clone()));
+            self.engines.iter_mut().for_each(|engine| engine.defer(now, event.clone()));
         }
         // A call takes one step of time, so that the world can change between two phases.
         let calls = std::mem::take(&mut self.requests.calls);
         for member in 0..self.engines.len() {
             let engine = &mut self.engines[member];
             if engine.is_pending() || engine.next_wake().is_some_and(|wake| wake <= now.mono) {
-                let effects = engine.handle(now, Event::Tick);
+                let effects = engine.process(now, EngineEvent::Tick);
                 self.dispatch(if member == self.leader { effects } else { Vec::new() });
             }
         }
         for call in calls {
             let outcome = self.perform(Daemon::First, &call);
-            self.send(Event::Outcome { call: call.call, outcome });
+            self.send(outcome);
         }
         self.tick_second_daemon();
         self.judge(Daemon::First, Referee::check_state);
     }
 
     /// Runs the probes that are due or requested.
-    fn probe(&mut self, daemon: Daemon, requested: &BTreeSet<ProbeName>) -> Vec<Event> {
+    fn probe(&mut self, daemon: Daemon, requested: &BTreeSet<ProbeName>) -> Vec<EngineEvent> {
         let mut events = Vec::new();
         if requested.is_empty() && !self.time.is_multiple_of(1_000) {
             return events;
@@ -229,7 +230,7 @@ impl Simulation {
             let interval = if kind == "traffic" { self.setup.traffic_interval_secs } else { 1 };
             if self.time.is_multiple_of(interval * 1_000) || requested.contains(&probe) {
                 let observation = self.world.probe(daemon, kind, service, region);
-                events.push(Event::Observed { probe, started: self.now().mono, observation });
+                events.push(EngineEvent::Observed { probe, started: self.now().mono, observation });
             }
         }
         events
@@ -241,11 +242,11 @@ impl Simulation {
         let Requests { probes: requested, calls } = std::mem::take(&mut second.requests);
         let mut events = self.probe(Daemon::Second, &requested);
         for call in calls {
-            events.push(Event::Outcome { call: call.call, outcome: self.perform(Daemon::Second, &call) });
+            events.push(self.perform(Daemon::Second, &call));
         }
         let Some(second) = &mut self.second else { return };
-        events.into_iter().for_each(|event| second.engine.ingest(now, event));
-        second.engine.handle(now, Event::Tick).into_iter().for_each(|effect| second.requests.add(effect));
+        events.into_iter().for_each(|event| second.engine.defer(now, event));
+        second.engine.process(now, EngineEvent::Tick).into_iter().for_each(|effect| second.requests.add(effect));
     }
 
     fn judge(&mut self, daemon: Daemon, check: impl FnOnce(&mut Referee, Scene<'_>) -> Result<(), Violation>) {
@@ -274,37 +275,41 @@ impl Simulation {
         self.violation = self.violation.clone().or(result.err().map(at_time));
     }
 
-    fn perform(&mut self, daemon: Daemon, call: &StepCall) -> CallOutcome {
+    fn perform(&mut self, daemon: Daemon, call: &StepCall) -> EngineEvent {
         if call.phase == Phase::Apply && self.world.is_delivered(daemon, call) {
             self.judge(daemon, |referee, scene| referee.check_change(scene, call));
         }
-        self.world.perform(daemon, call)
+        let outcome = self.world.perform(daemon, call);
+        EngineEvent::Outcome { call: call.call, outcome, blocker: self.world.blocker.take() }
     }
 
-    fn send(&mut self, event: Event) -> Option<Result<Answer, Refusal>> {
+    fn send(&mut self, event: EngineEvent) -> Option<Result<Answer, Refusal>> {
         let now = self.now();
-        let effects = self.engines[self.leader].handle(now, event);
+        let effects = self.engines[self.leader].process(now, event);
         self.dispatch(effects)
     }
 
-    fn dispatch(&mut self, effects: Vec<Effect>) -> Option<Result<Answer, Refusal>> {
+    fn dispatch(&mut self, effects: Vec<EngineEffect>) -> Option<Result<Answer, Refusal>> {
         let (now, mut reply) = (self.now(), None);
         for effect in effects {
             match effect {
-                Effect::Journal(records) => {
+                EngineEffect::Journal(records) => {
                     self.judge(Daemon::First, |_, scene| {
                         records.iter().try_for_each(|record| scene.check_start(record))
                     });
                     self.records.extend(records.iter().cloned());
                     if self.setup.is_cluster {
-                        drop(self.engines[1 - self.leader].handle(now, Event::Replicated { records, within: None }));
+                        drop(
+                            self.engines[1 - self.leader]
+                                .process(now, EngineEvent::Replicated { records, within: None }),
+                        );
                     }
                 }
-                Effect::Notify(notice) => {
+                EngineEffect::Notify(notice) => {
                     self.record(check_no_doubt(&notice));
                     self.notices.push(notice);
                 }
-                Effect::Reply(answer) => reply = Some(answer),
+                EngineEffect::Reply(answer) => reply = Some(answer),
                 other => self.requests.add(other),
             }
         }
@@ -312,7 +317,7 @@ impl Simulation {
     }
 
     pub fn command_by(&mut self, by: &str, command: Command) -> Result<Answer, Refusal> {
-        let event = Event::Command { by: by.into(), role: access::Role::Approver, command: command.clone() };
+        let event = EngineEvent::Command { by: by.into(), role: access::Role::Approver, command: command.clone() };
         let answer = self.send(event).expect("a reply")?;
         self.referee.record_command(self.time, &command, &answer);
         Ok(answer)

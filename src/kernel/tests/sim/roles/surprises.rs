@@ -4,7 +4,7 @@
 //! `SIM_SEED=17 cargo test --package failoverd-kernel --test sim surprises -- --nocapture` runs one seed.
 
 use failoverd_kernel::Command;
-use failoverd_kernel::model::{Importance, Record};
+use failoverd_kernel::model::{Importance, JournalRecord};
 
 use super::commands::{every_command, recommended_commands, start_maintenance};
 use super::setup::{REGIONS, Setup, Standby};
@@ -74,7 +74,7 @@ pub(super) struct History {
     pub(super) sim: Simulation,
     rng: Rng,
     /// The journal as it was before each fault.
-    backups: Vec<Vec<Record>>,
+    backups: Vec<Vec<JournalRecord>>,
     injected: Vec<Fault>,
     log: Vec<String>,
 }

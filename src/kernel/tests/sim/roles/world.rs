@@ -114,6 +114,8 @@ pub struct World {
     pub has_pilot_lights: bool,
     /// True if a growth is reported as stalled.
     pub is_short_of_capacity: bool,
+    /// What the last call has found in its way.
+    pub blocker: Option<Blocker>,
     pub provider: Option<Provider>,
     pub partition: Option<Partition>,
     /// True if all services use the first one's servers. Each keeps its own traffic and compute.
@@ -154,6 +156,7 @@ impl World {
             is_broken: vec![false; regions],
             has_pilot_lights: false,
             is_short_of_capacity: false,
+            blocker: None,
             provider: None,
             partition: None,
             shares_database: false,
@@ -483,6 +486,7 @@ impl World {
             (Phase::Observe, _) => CallOutcome::Observed(Observed::NotDone { evidence, before: json!("before") }),
             (Phase::Verify, _) if verb == "grow" && self.is_short_of_capacity => {
                 let Verified::NotYet { evidence } = Verified::stalled("no capacity", "9 of 10") else { unreachable!() };
+                self.blocker = Some(Blocker::Stalled);
                 CallOutcome::Progress { evidence }
             }
             (Phase::Verify, _) if self.unfinished == Some(verb) => CallOutcome::Verified(Verified::Lost { reason }),
@@ -500,6 +504,7 @@ impl World {
             _ if call.epoch < held => {
                 let reason =
                     format!("fenced by epoch {held}: it was written under it, and this run has epoch {}", call.epoch);
+                self.blocker = Some(Blocker::NewerEpoch(held));
                 CallOutcome::Applied(Applied::Refused { reason, again: false })
             }
             (Phase::Apply, _)

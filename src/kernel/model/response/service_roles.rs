@@ -1,18 +1,18 @@
-//! The stored roles of a service's regions.
+//! The stored roles of a service's regions, and the changes of size that it still needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use crate::model::response::saved_copy::SavedCopy;
-use crate::model::{Epoch, IncidentId, PlanName, RegionName, RegionPair, RunId, ServiceName, Sizing, WallTime};
-
-/// The actor that is recorded for what the daemon does by itself.
-pub(crate) const DAEMON_ACTOR: &str = "failoverd";
+use crate::model::serde_helpers::with_text_in_by;
+use crate::model::{
+    Epoch, IncidentId, PlanName, RegionName, RegionPair, Requester, RunId, ServiceName, Sizing, WallTime,
+};
 
 /// The active region of a service, and the work that its other regions need.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct ServiceRoles {
+pub struct ServiceRoles {
     pub(crate) active: RegionName,
     /// The time of the last move.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -112,12 +112,12 @@ pub(crate) enum PendingReason {
     #[default]
     Lost,
     /// It was promoted, and then an operator or the daemon chose to stay in the active region.
-    #[serde(skip)]
     Abandoned,
 }
 
 /// What operators have said about the reprotect of a region.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub(crate) enum Consent {
     /// Nothing, so it starts only in mode `auto`.
     #[default]
@@ -141,10 +141,10 @@ impl Consent {
 
 /// A region that has yet to become a standby of the active region.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(from = "StoredPending", into = "StoredPending")]
 pub(crate) struct PendingRegion {
     pub(crate) reason: PendingReason,
     /// The failover that left this region, and may have stranded writes there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) failover: Option<RunId>,
     /// True if its databases have missed an unknown amount of the active region's writes.
     pub(crate) is_stale: bool,
@@ -166,50 +166,12 @@ impl PendingRegion {
     }
 }
 
-/// A [`PendingRegion`] in the form that every release reads.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
-struct StoredPending {
-    reason: PendingReason,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    failover: Option<RunId>,
-    is_stale: bool,
-    needs_run: bool,
-    is_authorized: bool,
-    is_held: bool,
-    is_away: bool,
-    fences: u32,
-    attempts: u32,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    is_abandoned: bool,
-}
-
-impl From<StoredPending> for PendingRegion {
-    fn from(stored: StoredPending) -> Self {
-        let StoredPending { failover, is_stale, needs_run, is_away, fences, attempts, .. } = stored;
-        let reason = if stored.is_abandoned { PendingReason::Abandoned } else { stored.reason };
-        let consent = if stored.is_authorized { Consent::Given } else { Consent::ByMode };
-        let consent = if stored.is_held { consent.after_abort() } else { consent };
-        Self { reason, failover, is_stale, needs_run, consent, is_away, fences, attempts }
-    }
-}
-
-impl From<PendingRegion> for StoredPending {
-    fn from(pending: PendingRegion) -> Self {
-        let PendingRegion { reason, failover, is_stale, needs_run, consent, is_away, fences, attempts } = pending;
-        let is_abandoned = reason == PendingReason::Abandoned;
-        let reason = if is_abandoned { PendingReason::Lost } else { reason };
-        let is_authorized = matches!(consent, Consent::Given | Consent::Withdrawn);
-        let is_held = matches!(consent, Consent::Refused | Consent::Withdrawn);
-        Self { reason, failover, is_stale, needs_run, is_authorized, is_held, is_away, fences, attempts, is_abandoned }
-    }
-}
-
 /// A switchover that has been accepted but not started.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct SwitchoverRequest {
     pub(crate) to: RegionName,
-    pub(crate) by: String,
+    #[serde(flatten, serialize_with = "with_text_in_by")]
+    pub(crate) by: Requester,
     pub(crate) at: WallTime,
     /// The dependencies that were requested with it, each with the region that it must reach first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -218,7 +180,7 @@ pub(crate) struct SwitchoverRequest {
 
 /// A change of a region's size that has yet to be made.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct PendingResize {
+pub struct PendingResize {
     pub(crate) sizing: Sizing,
     /// The plan that has its steps.
     pub(crate) plan: PlanName,
@@ -234,11 +196,4 @@ impl PendingResize {
     pub(crate) fn new(sizing: Sizing, plan: PlanName) -> Self {
         Self { sizing, plan, routed_since: None, failures: 0, failed_at: None, has_paged: false }
     }
-}
-
-/// Replaces the pending resizes of a service.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct ResizeChange {
-    pub(crate) service: ServiceName,
-    pub(crate) pending: Vec<PendingResize>,
 }

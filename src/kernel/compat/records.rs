@@ -1,0 +1,284 @@
+//! The released functions that take or return a record, an event or an effect. Each converts between the released view
+//! and the working type, and calls the function that has taken its place.
+
+use serde::{Deserialize, Serialize};
+
+use crate::detect::voting::ballot::{BallotRejection, BallotValidator};
+use crate::engine::Engine;
+use crate::engine::recording::checkpoint::Checkpoint;
+use crate::engine::recording::codec::{RecordingFrame, Writer, read_frames};
+use crate::engine::recording::replay::{ReplayReport, replay};
+use crate::event::EngineEffect;
+use crate::journal::cluster::adopt::{Conflict, merge, standalone_pause};
+use crate::journal::cluster::peers::Peers;
+use crate::journal::encoding::kind_and_details;
+use crate::journal::legacy::entry::{Entry, Record};
+use crate::journal::legacy::events::{Effect, Event};
+use crate::journal::legacy::translate::decode;
+use crate::journal::state::grants::Grants;
+use crate::journal::state::ledger::{IllegalRecord, Ledger};
+use crate::model::{
+    Ballot, IncidentId, JournalEntry, JournalRecord, MonoTime, Now, ProbeName, Settings, StepDownReason, WallTime,
+};
+use crate::report::event::EventContext;
+use crate::report::incident::{ChainLink, Report, incident_ids};
+use crate::report::incident_context::IncidentContext;
+use crate::report::scope::IncidentScope;
+use crate::run::parameters::ActionFacts;
+
+fn to_record(record: &Record) -> Result<JournalRecord, IllegalRecord> {
+    JournalRecord::try_from(record.clone()).map_err(|error| IllegalRecord::unreadable(record.seq, &error))
+}
+
+fn to_records(records: &[Record]) -> Result<Vec<JournalRecord>, IllegalRecord> {
+    records.iter().map(to_record).collect()
+}
+
+/// For the functions that cannot fail. To them, a change that does not parse is a plain command.
+fn to_entry(entry: &Entry) -> JournalEntry {
+    decode(entry.clone()).unwrap_or_else(|_| entry.clone().into())
+}
+
+#[doc(hidden)]
+impl Record {
+    pub fn decode_or_command(&self) -> JournalRecord {
+        let legacy_json = serde_json::to_string(&self.entry).unwrap_or_default().into();
+        JournalRecord { seq: self.seq, at: self.at, entry: to_entry(&self.entry), legacy_json }
+    }
+}
+
+fn to_links(journal: &[ChainedRecord]) -> Vec<ChainLink> {
+    journal.iter().map(|chained| ChainLink::new(chained.record.decode_or_command(), chained.checksum.clone())).collect()
+}
+
+fn to_effects(effects: Vec<EngineEffect>) -> Vec<Effect> {
+    effects.into_iter().map(Into::into).collect()
+}
+
+#[doc(hidden)]
+impl Entry {
+    pub fn kind_and_details(&self) -> (String, String) {
+        kind_and_details(&Record { seq: 0, at: WallTime(0), entry: self.clone() }.decode_or_command())
+    }
+}
+
+#[doc(hidden)]
+impl Engine {
+    #[deprecated = "use `from_records`"]
+    pub fn new(settings: Settings, records: &[Record], now: Now) -> Result<Self, IllegalRecord> {
+        Self::from_records(settings, &to_records(records)?, now)
+    }
+
+    #[deprecated = "use `from_checkpoint`"]
+    pub fn restore(checkpoint: Checkpoint, records: &[Record]) -> Result<Self, IllegalRecord> {
+        Self::from_checkpoint(checkpoint, &to_records(records)?)
+    }
+
+    #[deprecated = "use `start`"]
+    #[must_use]
+    pub fn begin(&mut self, now: Now, version: &str) -> Vec<Effect> {
+        to_effects(self.start(now, version))
+    }
+
+    #[deprecated = "use `defer`"]
+    pub fn ingest(&mut self, now: Now, event: Event) {
+        self.defer(now, event.into());
+    }
+
+    #[deprecated = "use `process`"]
+    #[must_use]
+    pub fn handle(&mut self, now: Now, event: Event) -> Vec<Effect> {
+        to_effects(self.process(now, event.into()))
+    }
+
+    #[deprecated = "use `resign`"]
+    #[must_use]
+    pub fn step_down(&mut self, now: Now, journal: Ledger, reason: &StepDownReason) -> Vec<Effect> {
+        to_effects(self.resign(now, journal, reason))
+    }
+}
+
+#[doc(hidden)]
+impl Ledger {
+    #[deprecated = "use `from_records`"]
+    pub fn replay<'a>(records: impl IntoIterator<Item = &'a Record>) -> Result<Self, IllegalRecord> {
+        let mut ledger = Self::default();
+        records.into_iter().try_for_each(|record| ledger.apply(record))?;
+        Ok(ledger)
+    }
+
+    #[deprecated = "use `apply_record`"]
+    pub fn apply(&mut self, record: &Record) -> Result<(), IllegalRecord> {
+        self.apply_record(&to_record(record)?)
+    }
+}
+
+#[doc(hidden)]
+impl Grants {
+    #[deprecated = "use `track`"]
+    pub fn apply(&mut self, entry: &Entry) {
+        self.track(&to_entry(entry));
+    }
+
+    #[deprecated = "no longer part of the API"]
+    pub fn needs_second_format(&self, entry: &Entry) -> bool {
+        self.needs_concurrent_runs(&to_entry(entry))
+    }
+}
+
+#[deprecated = "no longer part of the API"]
+pub fn needs_third_format(entry: &Entry) -> bool {
+    matches!(to_entry(entry), JournalEntry::EpochsSkipped { .. })
+}
+
+#[doc(hidden)]
+impl Peers {
+    #[deprecated = "use `on_replicated`"]
+    pub fn on_copied(&mut self, records: u64, new: &[Record]) {
+        self.on_replicated(records, &Vec::from_iter(new.iter().map(Record::decode_or_command)));
+    }
+}
+
+#[deprecated = "use `merge`"]
+pub fn adopt(ledger: Ledger, journal: &[Record], local: &[Record]) -> Result<Vec<Record>, Conflict> {
+    let (Ok(journal), Ok(local)) = (to_records(journal), to_records(local)) else { return Err(Conflict) };
+    Ok(merge(ledger, &journal, &local)?.into_iter().map(Into::into).collect())
+}
+
+#[deprecated = "no longer part of the API"]
+pub fn pause_record(last_seq: u64, at: WallTime) -> Record {
+    standalone_pause(last_seq, at).into()
+}
+
+#[deprecated = "use `CountedBallot`"]
+#[derive(Clone, Debug, PartialEq)]
+pub struct AcceptedBallot {
+    pub event: Event,
+    pub refused: Vec<BallotRejection>,
+    pub change: u64,
+}
+
+#[doc(hidden)]
+impl BallotValidator {
+    #[deprecated = "use `count`"]
+    pub fn validate(
+        &mut self,
+        now: MonoTime,
+        ballot: &Ballot,
+        settings: &Settings,
+    ) -> Result<AcceptedBallot, BallotRejection> {
+        let counted = self.count(now, ballot, settings)?;
+        Ok(AcceptedBallot { event: counted.event.into(), refused: counted.refused, change: counted.change })
+    }
+}
+
+#[deprecated = "use `RecordingFrame`"]
+#[derive(Clone, Debug, PartialEq)]
+pub enum Frame {
+    Input(Now, Event),
+    TakenIn(Now, Event),
+    Output(Vec<u8>),
+}
+
+#[doc(hidden)]
+impl Writer {
+    #[deprecated = "use `write_event`"]
+    pub fn input(&mut self, now: Now, event: &Event, probe_index: impl Fn(&ProbeName) -> Option<usize>) {
+        self.write_event(now, &event.clone().into(), probe_index);
+    }
+
+    #[deprecated = "use `write_deferred_event`"]
+    pub fn ingested_input(&mut self, now: Now, event: &Event, probe_index: impl Fn(&ProbeName) -> Option<usize>) {
+        self.write_deferred_event(now, &event.clone().into(), probe_index);
+    }
+
+    #[deprecated = "use `write_effects`"]
+    pub fn output(&mut self, effects: &[Effect]) {
+        self.write_output(effects);
+    }
+}
+
+#[deprecated = "use `read_frames`"]
+pub fn read(from: Now, bytes: &[u8], name: impl Fn(usize) -> Option<ProbeName>) -> Result<Vec<Frame>, String> {
+    let to_view = |frame| match frame {
+        RecordingFrame::Input(now, event) => Frame::Input(now, event.into()),
+        RecordingFrame::TakenIn(now, event) => Frame::TakenIn(now, event.into()),
+        RecordingFrame::Output(json) => Frame::Output(json),
+    };
+    Ok(read_frames(from, bytes, name)?.into_iter().map(to_view).collect())
+}
+
+#[deprecated = "use `replay`"]
+pub fn play(
+    checkpoint: Checkpoint,
+    frames: &[Frame],
+    journal: &[Record],
+    facts: ActionFacts,
+) -> Result<ReplayReport, IllegalRecord> {
+    let from_view = |frame| match frame {
+        Frame::Input(now, event) => RecordingFrame::Input(now, event.into()),
+        Frame::TakenIn(now, event) => RecordingFrame::TakenIn(now, event.into()),
+        Frame::Output(json) => RecordingFrame::Output(json),
+    };
+    let frames: Vec<RecordingFrame> = frames.iter().cloned().map(from_view).collect();
+    replay(checkpoint, &frames, &to_records(journal)?, facts)
+}
+
+#[deprecated = "use `ChainLink`"]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ChainedRecord {
+    pub record: Record,
+    pub checksum: String,
+}
+
+#[deprecated = "use `incident_ids`"]
+pub fn incidents(journal: &[ChainedRecord]) -> Vec<IncidentId> {
+    incident_ids(&to_links(journal))
+}
+
+#[doc(hidden)]
+impl Report {
+    #[deprecated = "use `from_links`"]
+    pub fn from_journal(journal: &[ChainedRecord], id: &IncidentId) -> Result<Option<Self>, IllegalRecord> {
+        Self::from_links(&to_links(journal), id)
+    }
+
+    #[deprecated = "use `from_context`"]
+    pub fn new(context: &IncidentContext, journal: &[ChainedRecord]) -> Option<Self> {
+        Self::from_context(context, &to_links(journal))
+    }
+}
+
+#[doc(hidden)]
+impl IncidentScope {
+    #[deprecated = "use `from_links`"]
+    pub fn from_journal(journal: &[ChainedRecord], id: &IncidentId) -> Option<Self> {
+        Self::from_links(&to_links(journal), id)
+    }
+
+    #[deprecated = "use `includes`"]
+    pub fn owns(&self, entry: &Entry) -> bool {
+        self.includes(&to_entry(entry))
+    }
+}
+
+#[doc(hidden)]
+impl IncidentContext {
+    #[deprecated = "use `needs`"]
+    pub fn is_relevant(&self, entry: &Entry) -> bool {
+        self.needs(&to_entry(entry))
+    }
+}
+
+#[doc(hidden)]
+impl EventContext {
+    #[deprecated = "use `needs`"]
+    pub fn is_relevant(&self, entry: &Entry) -> bool {
+        self.needs(&to_entry(entry))
+    }
+
+    #[deprecated = "use `build_reports`"]
+    pub fn reports(&self, journal: Vec<ChainedRecord>) -> Vec<Report> {
+        self.build_reports(to_links(&journal))
+    }
+}

@@ -1,0 +1,72 @@
+//! The stored form of a record.
+
+use std::borrow::Cow;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use crate::journal::legacy;
+use crate::model::{JournalEntry, JournalFormat, JournalRecord, WallTime};
+
+/// Returns the record that holds `entry`.
+///
+/// # Errors
+/// Fails if the entry cannot be written as JSON.
+pub fn new_record(seq: u64, at: WallTime, entry: JournalEntry) -> Result<JournalRecord, serde_json::Error> {
+    legacy::record::encode(seq, at, entry)
+}
+
+/// Reads a record from the stored JSON of its entry.
+///
+/// # Errors
+/// Fails if this release does not know the entry.
+pub fn parse_record(seq: u64, at: WallTime, json: &str) -> Result<JournalRecord, serde_json::Error> {
+    legacy::record::parse(seq, at, json)
+}
+
+/// Returns the JSON of the record's entry, which the store keeps and the audit chain covers.
+///
+/// # Errors
+/// Fails if the entry cannot be written as JSON.
+pub fn stored_json(record: &JournalRecord) -> Result<Cow<'_, str>, serde_json::Error> {
+    Ok(Cow::Borrowed(&record.legacy_json))
+}
+
+/// Returns the oldest format in which a reader understands the record by itself.
+pub fn required_format(record: &JournalRecord) -> JournalFormat {
+    match record.entry {
+        JournalEntry::EpochsSkipped { .. } => JournalFormat::SkippedEpochs,
+        _ => JournalFormat::SerialRuns,
+    }
+}
+
+/// Returns the kind of a record as it is stored, and its other fields as JSON. The JSON is empty if there are none.
+pub fn kind_and_details(record: &JournalRecord) -> (String, String) {
+    let stored = stored_json(record).and_then(|json| serde_json::from_slice(json.as_bytes()));
+    let Ok(Value::Object(mut fields)) = stored else { return Default::default() };
+    let kind = fields.remove("kind").and_then(|kind| kind.as_str().map(str::to_owned)).unwrap_or_default();
+    (kind, if fields.is_empty() { String::new() } else { Value::Object(fields).to_string() })
+}
+
+/// A record outside the store's table: in a recording, in a member's standalone file, or in `audit list --json`.
+#[derive(Serialize, Deserialize)]
+struct Envelope {
+    seq: u64,
+    at: WallTime,
+    entry: Box<RawValue>,
+}
+
+impl Serialize for JournalRecord {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let entry = stored_json(self).and_then(|json| RawValue::from_string(json.into_owned()));
+        Envelope { seq: self.seq, at: self.at, entry: entry.map_err(ser::Error::custom)? }.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for JournalRecord {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let Envelope { seq, at, entry } = Envelope::deserialize(deserializer)?;
+        parse_record(seq, at, entry.get()).map_err(de::Error::custom)
+    }
+}

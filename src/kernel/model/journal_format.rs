@@ -1,0 +1,26 @@
+//! The versions of the journal's format.
+
+/// A version of the journal's format. Each adds records that earlier releases cannot replay.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[doc(hidden)]
+#[non_exhaustive]
+pub enum JournalFormat {
+    /// One run at a time.
+    SerialRuns = 1,
+    /// Runs side by side, and the pause of one run.
+    ConcurrentRuns = 2,
+    /// Epochs that this journal never granted.
+    #[default]
+    SkippedEpochs = 3,
+}
+
+impl JournalFormat {
+    /// Returns the newest known format that a reader of format `number` can replay.
+    pub(crate) fn readable_by(number: u32) -> Self {
+        match number {
+            0 | 1 => Self::SerialRuns,
+            2 => Self::ConcurrentRuns,
+            _ => Self::SkippedEpochs,
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! Tells the executor what a call has found in its way. The results of an action are released types that hold only
+//! text, and the engine must not decide from a text that may quote a server.
+
+use std::cell::Cell;
+
+use kernel::model::{Blocker, Epoch, Verified};
+
+tokio::task_local! {
+    static BLOCKER: Cell<Option<Blocker>>;
+}
+
+/// Runs one call. Within it, [`take_blocker`] returns what its action has found.
+pub async fn with_blockers<T>(call: impl Future<Output = T>) -> T {
+    BLOCKER.scope(Cell::new(None), call).await
+}
+
+/// Returns what the action has found since the last time that this was called.
+pub fn take_blocker() -> Option<Blocker> {
+    BLOCKER.try_with(Cell::take).ok().flatten()
+}
+
+fn note(blocker: Blocker) {
+    let _outside_of_a_run = BLOCKER.try_with(|found| found.set(Some(blocker)));
+}
+
+/// Notes that the provider keeps trying without progress, and returns the result of `verify` that says so.
+pub(crate) fn stalled(reason: &str, evidence: &str) -> Verified {
+    note(Blocker::Stalled);
+    Verified::stalled(reason, evidence)
+}
+
+/// Notes that the target holds a newer epoch than the call.
+pub(crate) fn note_newer_epoch(stored_epoch: u64) {
+    note(Blocker::NewerEpoch(Epoch(stored_epoch)));
+}
