@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use failoverd::store::SqliteState;
 use failoverd::store::journal::JournalStore;
-use kernel::model::{Hold, HumanDuration, IncidentId, JournalEntry, Objectives, PolicyDecision, Severity, WallTime};
+use kernel::model::{
+    Hold, HumanDuration, IncidentId, JournalEntry, JournalRecord, Objectives, PolicyDecision, Severity, WallTime,
+};
 use tokio::net::TcpListener;
 
 use crate::detection::cores::cpu_time;
@@ -144,7 +146,7 @@ fn write_journal(path: &Path, records: u64) -> Result<IncidentId> {
     let (mut day, mut daily_seq) = (String::new(), 0);
     let mut append = |at: i64, entry: JournalEntry, is_last: bool| {
         seq += 1;
-        batch.push(kernel::journal::encoding::new_record(seq, WallTime(at), entry).unwrap());
+        batch.push(JournalRecord::new(seq, WallTime(at), entry));
         if batch.len() >= BATCH_SIZE || is_last {
             journal.append(&std::mem::take(&mut batch))?;
         }

@@ -209,10 +209,7 @@ fn entries(cause: &str) -> Vec<(i64, JournalEntry)> {
 pub(super) fn report(cause: &str) -> Report {
     let record = |(index, (at, entry)): (usize, (i64, JournalEntry))| {
         let seq = index as u64 + 1;
-        ChainLink::new(
-            kernel::journal::encoding::new_record(seq, WallTime(T0 + at), entry).unwrap(),
-            format!("{:064x}", seq * 0x1234_5678_9abc),
-        )
+        ChainLink::new(JournalRecord::new(seq, WallTime(T0 + at), entry), format!("{:064x}", seq * 0x1234_5678_9abc))
     };
     let journal: Vec<ChainLink> = entries(cause).into_iter().enumerate().map(record).collect();
     Report::from_links(&journal, &"INC-20261120-001".into()).expect("it follows").expect("it is there")

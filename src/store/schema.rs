@@ -9,6 +9,7 @@ use std::time::Duration;
 use rusqlite::wal::CheckpointMode;
 use rusqlite::{Connection, ErrorCode, OpenFlags};
 
+use kernel::model::JournalFormat;
 use providers::sdk::traits::JournalError;
 
 /// SQLite application ID of a state database: "fail" in ASCII.
@@ -18,13 +19,15 @@ const APPLICATION_ID: i32 = 0x6661_696c;
 const INITIAL_VERSION: i64 = 1;
 /// Schema version set by the first record that an older release cannot read
 /// ([`kernel::journal::state::grants::Grants::needs_concurrent_runs`]).
-pub(super) const VERSION_CONCURRENT_RUNS: i64 = 2;
+const VERSION_CONCURRENT_RUNS: i64 = 2;
 /// Schema version of a database whose oldest records are archived.
 pub(super) const VERSION_ARCHIVE: i64 = 3;
 /// Schema version set by the first record that skips epochs.
-pub(super) const VERSION_SKIPPED_EPOCHS: i64 = 4;
+const VERSION_SKIPPED_EPOCHS: i64 = 4;
+/// Schema version set by the first record in journal format 4.
+const VERSION_TYPED_RECORDS: i64 = 5;
 /// The newest schema version that this release can read.
-const MAX_VERSION: i64 = VERSION_SKIPPED_EPOCHS;
+const MAX_VERSION: i64 = VERSION_TYPED_RECORDS;
 /// The database is vacuumed at startup if its free pages exceed both this number and its used pages.
 const VACUUM_MIN_FREE_PAGES: i64 = 10_000;
 
@@ -242,7 +245,17 @@ pub(super) fn open(path: &Path) -> Result<Connection, JournalError> {
 /// Raises the schema version, so that an older release reports a version mismatch instead of an illegal record.
 pub(super) fn raise_version(connection: &Connection, version: i64) -> rusqlite::Result<()> {
     let sql = "UPDATE meta SET value = ?1 WHERE key = 'schema' AND CAST(value AS INTEGER) < ?2";
-    connection.execute(sql, rusqlite::params![version.to_string(), version]).map(drop)
+    connection.prepare_cached(sql)?.execute(rusqlite::params![version.to_string(), version]).map(drop)
+}
+
+/// Returns the oldest schema version whose readers know this journal format.
+pub(super) fn version_for(format: JournalFormat) -> i64 {
+    match format {
+        JournalFormat::SerialRuns => INITIAL_VERSION,
+        JournalFormat::ConcurrentRuns => VERSION_CONCURRENT_RUNS,
+        JournalFormat::SkippedEpochs => VERSION_SKIPPED_EPOCHS,
+        _ => VERSION_TYPED_RECORDS,
+    }
 }
 
 /// Reclaims the space that archived records occupied. The cost is proportional to the remaining data.

@@ -16,7 +16,6 @@ use super::shared::{Shared, Store};
 use super::{read, schema};
 use crate::store::journal::JournalStore;
 use crate::sync::lock;
-use kernel::journal::encoding::required_format;
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::{Epoch, JournalFormat, JournalRecord, WallTime};
 use providers::sdk::traits::{AddressedNotice, Authority, Denied, JournalError, Outbox};
@@ -180,17 +179,15 @@ impl Shared {
             }
         }
         let mut grants = lock(&self.grants).clone();
-        let mut needs_new_schema = false;
+        let mut format = JournalFormat::SerialRuns;
         for record in records {
-            needs_new_schema |= grants.needs_concurrent_runs(&record.entry);
+            if grants.needs_concurrent_runs(&record.entry) {
+                format = format.max(JournalFormat::ConcurrentRuns);
+            }
+            format = format.max(record.format());
             grants.track(&record.entry);
         }
-        if needs_new_schema {
-            schema::raise_version(&transaction, schema::VERSION_CONCURRENT_RUNS).map_err(to_error)?;
-        }
-        if records.iter().any(|record| required_format(record) == JournalFormat::SkippedEpochs) {
-            schema::raise_version(&transaction, schema::VERSION_SKIPPED_EPOCHS).map_err(to_error)?;
-        }
+        schema::raise_version(&transaction, schema::version_for(format)).map_err(to_error)?;
         outbox::insert(&transaction, &notices).map_err(to_error)?;
         transaction.commit().map_err(to_error)?;
         self.highest_epoch.store(tail.highest_epoch.0, Ordering::SeqCst);

@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 use anyhow::{Context, Result};
 use failoverd::store::SqliteState;
 use failoverd::store::journal::JournalStore;
-use kernel::model::{JournalEntry, WallTime};
+use kernel::model::{JournalEntry, JournalRecord, WallTime};
 
 struct Harness {
     dir: tempfile::TempDir,
@@ -36,8 +36,7 @@ impl Harness {
         journal.replay()?;
         for seq in 1..=records {
             let entry = JournalEntry::Command { by: author.into(), command: "pause".into(), result: "done".into() };
-            journal
-                .append(&[kernel::journal::encoding::new_record(seq, WallTime(1_785_381_164_000), entry).unwrap()])?;
+            journal.append(&[JournalRecord::new(seq, WallTime(1_785_381_164_000), entry)])?;
         }
         Ok(())
     }

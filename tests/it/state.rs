@@ -57,7 +57,7 @@ fn record(seq: u64, size: usize) -> JournalRecord {
     } else {
         JournalEntry::StepUnparked { run, step, by: padding, accepted: false }
     };
-    kernel::journal::encoding::new_record(seq, WallTime(i64::try_from(seq).unwrap()), entry).unwrap()
+    JournalRecord::new(seq, WallTime(i64::try_from(seq).unwrap()), entry)
 }
 
 struct ChildWriter {

@@ -9,7 +9,7 @@ use failoverd::daemon::systemd::Systemd;
 use failoverd::daemon::telemetry::logging;
 use failoverd::store::SqliteState;
 use failoverd::store::journal::JournalStore;
-use kernel::model::{JournalEntry, WallTime};
+use kernel::model::{JournalEntry, JournalRecord, WallTime};
 
 /// The maximum accepted exposure score, in tenths (0 is best, 100 worst). The remaining exposure is essential: the
 /// network, Unix sockets, and callers that keep their identity. `operations::security::sandbox` tests that all of these work in
@@ -110,7 +110,7 @@ fn child() {
     let (mut journal, ..) = state.split();
     let seq = journal.replay().unwrap().len() as u64 + 1;
     let entry = JournalEntry::DaemonStarted { version: "test".into() };
-    journal.append(&[kernel::journal::encoding::new_record(seq, WallTime(1), entry).unwrap()]).unwrap();
+    journal.append(&[JournalRecord::new(seq, WallTime(1), entry)]).unwrap();
     let socket = Path::new(&runtime_dir).join("failoverd.sock");
     let _ = std::fs::remove_file(&socket);
     let _listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();

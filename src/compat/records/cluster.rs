@@ -8,7 +8,7 @@ use crate::store::etcd::{
     Cluster, ClusterEvent, EtcdAuthority, EtcdJournal, EtcdSettings, ForwardedRequest, MemberInfo, join,
 };
 use crate::store::{SqliteAuthority, SqliteJournal};
-use kernel::model::{Record, Term, VantageId};
+use kernel::model::{JournalFormat, Record, Term, VantageId};
 
 #[deprecated = "use `ClusterEvent`"]
 #[derive(Debug)]
@@ -50,5 +50,7 @@ pub fn start(
     let forward =
         move || while receiver.blocking_recv().is_some_and(|event| events.blocking_send(event.into()).is_ok()) {};
     std::thread::Builder::new().name("etcd events".into()).spawn(forward)?;
-    join(settings, local_member, replica, sender)
+    // The caller copies records as views, so the cluster must keep to the format that those hold without loss.
+    let schema = local_member.schema.min(JournalFormat::SkippedEpochs as u32);
+    join(settings, MemberInfo { schema, ..local_member }, replica, sender)
 }

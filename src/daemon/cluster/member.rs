@@ -33,6 +33,8 @@ pub(crate) struct ClusterMember {
     elected_term: Term,
     /// A term won while a standalone change was in flight. It is assumed once that call has finished.
     deferred_term: Option<Term>,
+    /// The journal format that the engine was last told to be readable.
+    readable_format: Option<u32>,
     clock_warnings: ClockWarnings,
     drift_detector: DriftDetector,
 }
@@ -44,6 +46,7 @@ impl ClusterMember {
             cluster,
             elected_term: Term(0),
             deferred_term: None,
+            readable_format: None,
             clock_warnings: ClockWarnings::default(),
             drift_detector: DriftDetector::default(),
         }
@@ -96,10 +99,14 @@ impl ClusterMember {
                 driver.feed(EngineEvent::Follows { leader })
             }
             ClusterEvent::Members(live_members) => {
-                let previous = self.roster.borrow().common_schema();
                 self.roster.send_modify(|roster| roster.set_live_members(live_members));
-                let format = self.roster.borrow().common_schema().filter(|format| Some(*format) != previous);
-                format.map_or(Ok(()), |format| driver.feed(EngineEvent::JournalReadable { format }))
+                let format = self.roster.borrow().common_schema();
+                match format {
+                    Some(format) if self.readable_format.replace(format) != Some(format) => {
+                        driver.feed(EngineEvent::JournalReadable { format })
+                    }
+                    _ => Ok(()),
+                }
             }
             ClusterEvent::PutBack { first, last } => driver.page(format!(
                 "the state store had been set back to an older copy: {} restored records {first} to {last} of the \

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::config_drift;
 use crate::store::etcd::{MemberInfo, PeerState};
 use kernel::Membership;
-use kernel::model::VantageId;
+use kernel::model::{JournalFormat, VantageId};
 use kernel::report::view::{MemberView, MembershipView};
 
 /// Maximum number of distinct reasons paged during one store outage.
@@ -29,9 +29,13 @@ impl Roster {
         self.live_members = members;
     }
 
-    /// Returns the newest journal format that all live members can read.
+    /// Returns the newest journal format that the cluster may write: one that all live members can read. The first typed
+    /// record locks out every older release, so that format also waits for the members that are away.
     pub(super) fn common_schema(&self) -> Option<u32> {
-        self.live_members.iter().map(|info| info.schema).min()
+        let common = self.live_members.iter().map(|info| info.schema).min()?;
+        let is_live = |name: &VantageId| self.live_members.iter().any(|info| info.name == *name);
+        let are_all_live = self.peers.query(|peers, _| peers.names().all(is_live));
+        Some(if are_all_live { common } else { common.min(JournalFormat::SkippedEpochs as u32) })
     }
 
     /// Records the store's error, or its recovery. Returns true for an additional reason, which has its own remedy: an

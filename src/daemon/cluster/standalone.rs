@@ -80,7 +80,9 @@ fn rebase(
     let mut standalone = cluster.standalone_journal();
     let (records, saved_path) = match merge(ledger.clone(), journal, standalone.unmerged()) {
         Ok(records) => (records, None),
-        Err(Conflict) => (vec![standalone_pause(ledger.seq, at)], Some(standalone.save_copy(at)?)),
+        Err(Conflict) => {
+            (vec![standalone_pause(driver.engine().journal_format(), ledger.seq, at)], Some(standalone.save_copy(at)?))
+        }
     };
     standalone.set_unmerged(records.clone())?;
     drop(standalone);
@@ -115,7 +117,7 @@ pub(super) fn pause_if_unaccounted(cluster: &Cluster, driver: &mut EngineDriver)
         "paused: {unaccounted} led without the cluster, and what it did is not known. Start it, or check by hand what was \
          failed over; then `failoverd resume`"
     ))?;
-    let pause = standalone_pause(driver.engine().ledger().seq, driver.now().wall);
+    let pause = standalone_pause(driver.engine().journal_format(), driver.engine().ledger().seq, driver.now().wall);
     append_before_leading(cluster, driver, vec![pause])
 }
 

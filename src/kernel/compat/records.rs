@@ -17,8 +17,10 @@ use crate::journal::legacy::events::{Effect, Event};
 use crate::journal::legacy::translate::decode;
 use crate::journal::state::grants::Grants;
 use crate::journal::state::ledger::{IllegalRecord, Ledger};
+use crate::model::record::StoredEntry;
 use crate::model::{
-    Ballot, IncidentId, JournalEntry, JournalRecord, MonoTime, Now, ProbeName, Settings, StepDownReason, WallTime,
+    Ballot, IncidentId, JournalEntry, JournalFormat, JournalRecord, MonoTime, Now, ProbeName, Settings, StepDownReason,
+    WallTime,
 };
 use crate::report::event::EventContext;
 use crate::report::incident::{ChainLink, Report, incident_ids};
@@ -42,8 +44,8 @@ fn to_entry(entry: &Entry) -> JournalEntry {
 #[doc(hidden)]
 impl Record {
     pub fn decode_or_command(&self) -> JournalRecord {
-        let legacy_json = serde_json::to_string(&self.entry).unwrap_or_default().into();
-        JournalRecord { seq: self.seq, at: self.at, entry: to_entry(&self.entry), legacy_json }
+        let stored = StoredEntry::Legacy(serde_json::to_string(&self.entry).unwrap_or_default().into());
+        JournalRecord { seq: self.seq, at: self.at, entry: to_entry(&self.entry), stored }
     }
 }
 
@@ -64,6 +66,12 @@ impl Entry {
 
 #[doc(hidden)]
 impl Engine {
+    /// The caller stores what it gets as [`Record`]s, so the engine must write the format that they hold without loss.
+    fn with_released_format(&mut self) -> &mut Self {
+        self.set_readable_format(self.readable_format().min(JournalFormat::SkippedEpochs));
+        self
+    }
+
     #[deprecated = "use `from_records`"]
     pub fn new(settings: Settings, records: &[Record], now: Now) -> Result<Self, IllegalRecord> {
         Self::from_records(settings, &to_records(records)?, now)
@@ -77,18 +85,18 @@ impl Engine {
     #[deprecated = "use `start`"]
     #[must_use]
     pub fn begin(&mut self, now: Now, version: &str) -> Vec<Effect> {
-        to_effects(self.start(now, version))
+        to_effects(self.with_released_format().start(now, version))
     }
 
     #[deprecated = "use `defer`"]
     pub fn ingest(&mut self, now: Now, event: Event) {
-        self.defer(now, event.into());
+        self.with_released_format().defer(now, event.into());
     }
 
     #[deprecated = "use `process`"]
     #[must_use]
     pub fn handle(&mut self, now: Now, event: Event) -> Vec<Effect> {
-        to_effects(self.process(now, event.into()))
+        to_effects(self.with_released_format().process(now, event.into()))
     }
 
     #[deprecated = "use `resign`"]
@@ -147,7 +155,7 @@ pub fn adopt(ledger: Ledger, journal: &[Record], local: &[Record]) -> Result<Vec
 
 #[deprecated = "no longer part of the API"]
 pub fn pause_record(last_seq: u64, at: WallTime) -> Record {
-    standalone_pause(last_seq, at).into()
+    standalone_pause(JournalFormat::SerialRuns, last_seq, at).into()
 }
 
 #[deprecated = "use `CountedBallot`"]
@@ -221,7 +229,7 @@ pub fn play(
         Frame::Output(json) => RecordingFrame::Output(json),
     };
     let frames: Vec<RecordingFrame> = frames.iter().cloned().map(from_view).collect();
-    replay(checkpoint, &frames, &to_records(journal)?, facts)
+    replay(checkpoint.in_legacy_format(), &frames, &to_records(journal)?, facts)
 }
 
 #[deprecated = "use `ChainLink`"]

@@ -299,6 +299,23 @@ impl Engine {
         self.journal.ledger()
     }
 
+    /// Returns the format of the next record. A cluster keeps to an earlier one until all members read the newest.
+    #[doc(hidden)]
+    pub fn journal_format(&self) -> JournalFormat {
+        self.journal.format(&self.status)
+    }
+
+    /// Like [`EngineEvent::JournalReadable`], without an evaluation.
+    #[doc(hidden)]
+    pub fn set_readable_format(&mut self, format: JournalFormat) {
+        self.status.set_readable_format(format);
+    }
+
+    /// Returns the newest format that every member can read.
+    pub(crate) fn readable_format(&self) -> JournalFormat {
+        self.status.readable_format()
+    }
+
     /// Returns the current settings.
     pub fn settings(&self) -> &Settings {
         &self.settings

@@ -135,7 +135,7 @@ pub enum EngineEvent {
     },
     /// Cluster only: the newest journal format that every member can read.
     JournalReadable {
-        /// The format version. Concurrent runs require version 2.
+        /// The format version. Concurrent runs require version 2, skipped epochs 3, and typed records 4.
         format: u32,
     },
     /// Storage, lease or clock is in doubt: start nothing new.

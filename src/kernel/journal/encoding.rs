@@ -7,14 +7,33 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::journal::legacy;
+use crate::model::record::StoredEntry;
 use crate::model::{JournalEntry, JournalFormat, JournalRecord, WallTime};
 
-/// Returns the record that holds `entry`.
-///
-/// # Errors
-/// Fails if the entry cannot be written as JSON.
-pub fn new_record(seq: u64, at: WallTime, entry: JournalEntry) -> Result<JournalRecord, serde_json::Error> {
-    legacy::record::encode(seq, at, entry)
+/// An entry of the current format. Its number tells it from an earlier one, whose texts must be interpreted.
+#[derive(Serialize)]
+struct Numbered<'a> {
+    #[serde(flatten)]
+    entry: &'a JournalEntry,
+    format: u32,
+}
+
+#[derive(Deserialize)]
+struct FormatNumber {
+    format: Option<u32>,
+}
+
+/// Returns the record that holds `entry` in a journal of this format.
+pub(crate) fn encode_record(
+    format: JournalFormat,
+    seq: u64,
+    at: WallTime,
+    entry: JournalEntry,
+) -> Result<JournalRecord, serde_json::Error> {
+    match format {
+        JournalFormat::Typed => Ok(JournalRecord::new(seq, at, entry)),
+        _ => legacy::record::encode(seq, at, entry),
+    }
 }
 
 /// Reads a record from the stored JSON of its entry.
@@ -22,7 +41,15 @@ pub fn new_record(seq: u64, at: WallTime, entry: JournalEntry) -> Result<Journal
 /// # Errors
 /// Fails if this release does not know the entry.
 pub fn parse_record(seq: u64, at: WallTime, json: &str) -> Result<JournalRecord, serde_json::Error> {
-    legacy::record::parse(seq, at, json)
+    let FormatNumber { format } = serde_json::from_slice(json.as_bytes())?;
+    match format {
+        None => legacy::record::parse(seq, at, json),
+        Some(number) if number == JournalFormat::Typed as u32 => {
+            let entry = serde_json::from_slice(json.as_bytes())?;
+            Ok(JournalRecord { seq, at, entry, stored: StoredEntry::Typed(json.into()) })
+        }
+        Some(number) => Err(de::Error::custom(format_args!("it is in journal format {number}"))),
+    }
 }
 
 /// Returns the JSON of the record's entry, which the store keeps and the audit chain covers.
@@ -30,14 +57,12 @@ pub fn parse_record(seq: u64, at: WallTime, json: &str) -> Result<JournalRecord,
 /// # Errors
 /// Fails if the entry cannot be written as JSON.
 pub fn stored_json(record: &JournalRecord) -> Result<Cow<'_, str>, serde_json::Error> {
-    Ok(Cow::Borrowed(&record.legacy_json))
-}
-
-/// Returns the oldest format in which a reader understands the record by itself.
-pub fn required_format(record: &JournalRecord) -> JournalFormat {
-    match record.entry {
-        JournalEntry::EpochsSkipped { .. } => JournalFormat::SkippedEpochs,
-        _ => JournalFormat::SerialRuns,
+    match &record.stored {
+        StoredEntry::Typed(json) | StoredEntry::Legacy(json) => Ok(Cow::Borrowed(json)),
+        StoredEntry::NotYet => {
+            serde_json::to_string(&Numbered { entry: &record.entry, format: JournalFormat::Typed as u32 })
+                .map(Cow::Owned)
+        }
     }
 }
 
@@ -45,6 +70,7 @@ pub fn required_format(record: &JournalRecord) -> JournalFormat {
 pub fn kind_and_details(record: &JournalRecord) -> (String, String) {
     let stored = stored_json(record).and_then(|json| serde_json::from_slice(json.as_bytes()));
     let Ok(Value::Object(mut fields)) = stored else { return Default::default() };
+    fields.remove("format");
     let kind = fields.remove("kind").and_then(|kind| kind.as_str().map(str::to_owned)).unwrap_or_default();
     (kind, if fields.is_empty() { String::new() } else { Value::Object(fields).to_string() })
 }

@@ -3,13 +3,13 @@
 use crate::event::buffer::Effects;
 use crate::event::{Refusal, RefusalCode, refuse};
 use crate::journal::cluster::status::DaemonStatus;
-use crate::journal::encoding::new_record;
+use crate::journal::encoding::encode_record;
 use crate::journal::legacy;
 use crate::journal::state::ledger::{IllegalRecord, Ledger};
 use crate::journal::state::run::RunLedger;
 use crate::journal::times::MonotonicTimes;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{JournalEntry, JournalRecord, Now, RunId};
+use crate::model::{JournalEntry, JournalFormat, JournalRecord, Now, RunId};
 
 /// The origin of the records that are being committed. It decides what an illegal record leads to.
 #[derive(Debug)]
@@ -82,7 +82,7 @@ impl Journal {
             // Only the leader writes. The caller did not check for leadership first.
             return false;
         }
-        let Err(illegal) = self.append(effects, now, entry) else { return true };
+        let Err(illegal) = self.append(self.format(status), effects, now, entry) else { return true };
         match &mut self.origin {
             Origin::Engine => status.set_doubt(effects, now, illegal.to_string()),
             Origin::Command { refusal } => {
@@ -103,7 +103,7 @@ impl Journal {
         if status.is_follower() {
             return Err(refuse(RefusalCode::NotLeading, "this member is not the leader"));
         }
-        match self.append(effects, now, entry) {
+        match self.append(self.format(status), effects, now, entry) {
             Err(illegal) if is_caused(Harm::CommandsUnchecked) => {
                 status.set_doubt(effects, now, illegal.to_string());
                 Ok(())
@@ -112,10 +112,26 @@ impl Journal {
         }
     }
 
-    fn append(&mut self, effects: &mut Effects, now: Now, entry: JournalEntry) -> Result<(), IllegalRecord> {
-        for entry in legacy::abort::entries_before(&self.ledger, &entry).into_iter().chain([entry]) {
+    /// Returns the format of the next record.
+    pub(crate) fn format(&self, status: &DaemonStatus) -> JournalFormat {
+        if self.ledger.has_typed_records { JournalFormat::Typed } else { status.readable_format() }
+    }
+
+    fn append(
+        &mut self,
+        format: JournalFormat,
+        effects: &mut Effects,
+        now: Now,
+        entry: JournalEntry,
+    ) -> Result<(), IllegalRecord> {
+        let before = match format {
+            JournalFormat::Typed => Vec::new(),
+            _ => legacy::abort::entries_before(&self.ledger, &entry),
+        };
+        for entry in before.into_iter().chain([entry]) {
             let seq = self.ledger.seq + 1;
-            let record = new_record(seq, now.wall, entry).map_err(|error| IllegalRecord::unreadable(seq, &error))?;
+            let record =
+                encode_record(format, seq, now.wall, entry).map_err(|error| IllegalRecord::unreadable(seq, &error))?;
             self.apply(now, &record)?;
             effects.append_record(record);
         }

@@ -10,8 +10,10 @@ pub enum JournalFormat {
     /// Runs side by side, and the pause of one run.
     ConcurrentRuns = 2,
     /// Epochs that this journal never granted.
-    #[default]
     SkippedEpochs = 3,
+    /// Records that hold each fact in a field of its own. The earlier formats are those of `journal::legacy`.
+    #[default]
+    Typed = 4,
 }
 
 impl JournalFormat {
@@ -20,7 +22,8 @@ impl JournalFormat {
         match number {
             0 | 1 => Self::SerialRuns,
             2 => Self::ConcurrentRuns,
-            _ => Self::SkippedEpochs,
+            3 => Self::SkippedEpochs,
+            _ => Self::Typed,
         }
     }
 }

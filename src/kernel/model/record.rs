@@ -1,6 +1,7 @@
 //! A journal record: an entry with its place in the journal, and the form in which it is stored.
 
 use super::entry::JournalEntry;
+use super::journal_format::JournalFormat;
 use super::time::WallTime;
 
 #[doc(hidden)]
@@ -15,9 +16,34 @@ pub struct JournalRecord {
     pub at: WallTime,
     /// The content of the record. To change it, make a new record.
     pub entry: JournalEntry,
-    /// The JSON that stands for the entry in an earlier format. The audit chain covers these bytes, so every copy of
-    /// the record keeps them.
-    pub(crate) legacy_json: Box<str>,
+    pub(crate) stored: StoredEntry,
+}
+
+/// The JSON that stands for an entry in the store. The audit chain covers these bytes, so every copy of a record keeps
+/// them, whichever release wrote them.
+#[derive(Clone, Debug)]
+pub(crate) enum StoredEntry {
+    /// The record is new. It will be stored in the current format.
+    NotYet,
+    Typed(Box<str>),
+    Legacy(Box<str>),
+}
+
+impl JournalRecord {
+    /// Creates a record in the current format.
+    pub fn new(seq: u64, at: WallTime, entry: JournalEntry) -> Self {
+        Self { seq, at, entry, stored: StoredEntry::NotYet }
+    }
+
+    /// Returns the oldest format whose readers understand this record, apart from the runs that are active beside it.
+    #[doc(hidden)]
+    pub fn format(&self) -> JournalFormat {
+        match (&self.stored, &self.entry) {
+            (StoredEntry::NotYet | StoredEntry::Typed(_), _) => JournalFormat::Typed,
+            (StoredEntry::Legacy(_), JournalEntry::EpochsSkipped { .. }) => JournalFormat::SkippedEpochs,
+            (StoredEntry::Legacy(_), _) => JournalFormat::SerialRuns,
+        }
+    }
 }
 
 /// Two releases may spell the same entry differently, so the stored form is not compared.

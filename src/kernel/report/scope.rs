@@ -105,17 +105,12 @@ pub(crate) fn run_of(entry: &JournalEntry) -> Option<&RunId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{HumanDuration, Purpose, RunKind, RunResult, Severity, WallTime};
+    use crate::model::{HumanDuration, JournalRecord, Purpose, RunKind, RunResult, Severity, WallTime};
 
     /// Builds a journal in which every `per_instant` records share a timestamp.
     fn journal(entries: Vec<JournalEntry>, per_instant: i64) -> Vec<ChainLink> {
         let chained = |(number, entry): (usize, JournalEntry)| ChainLink {
-            record: crate::journal::encoding::new_record(
-                number as u64 + 1,
-                WallTime(number as i64 / per_instant),
-                entry,
-            )
-            .unwrap(),
+            record: JournalRecord::new(number as u64 + 1, WallTime(number as i64 / per_instant), entry),
             checksum: String::new(),
         };
         entries.into_iter().enumerate().map(chained).collect()

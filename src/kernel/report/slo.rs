@@ -179,7 +179,7 @@ mod tests {
             entries.extend(to.map(|to| (to, JournalEntry::IncidentClosed { incident, why: "over".into() })));
         }
         let record = |(index, (at, entry)): (usize, (i64, JournalEntry))| {
-            crate::journal::encoding::new_record(index as u64 + 1, WallTime(at * HOUR), entry).unwrap()
+            JournalRecord::new(index as u64 + 1, WallTime(at * HOUR), entry)
         };
         let records: Vec<JournalRecord> = entries.into_iter().enumerate().map(record).collect();
         Ledger::from_records(&records).expect("it follows")

@@ -1,6 +1,7 @@
 //! The election loop of a member. It renews the lease, observes the leader, replicates the leader's records, and
 //! campaigns when there is no leader.
 
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -58,6 +59,7 @@ pub fn join(
         keys: Keys::new(&settings.prefix),
         lease: Mutex::new(Lease::new(settings.ttl)),
         tail: Mutex::new((journal.tail(), 0)),
+        schema: AtomicU32::new(0),
         runtime: runtime.handle().clone(),
         display_url: format!("etcd://{}/{}", settings.endpoints.join(","), settings.prefix.trim_matches('/')),
         ttl: settings.ttl,
@@ -287,6 +289,7 @@ impl Elector {
         if !snapshot.members.contains(&local_info) {
             requests::register_member(&self.shared, &local_info, lease).await?;
         }
+        self.shared.schema.store(snapshot.schema.unwrap_or(0), Ordering::SeqCst);
         let supported = self.shared.local_member.schema;
         if let Some(journal) = snapshot.schema.filter(|journal| *journal > supported) {
             return Err(ElectionError::Schema { journal, supported });

@@ -1,6 +1,7 @@
 //! A member's journal, written first to etcd and then to the local replica.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::client::EtcdError;
@@ -172,7 +173,7 @@ fn build_append_txn(shared: &Shared, term: Term, tail_revision: i64, rows: &[Row
     let conditions = vec![Compare::created(keys.leader(), leader), Compare::modified(keys.tail(), tail_revision)];
     let seq = |row: &Row| u64::try_from(row.seq).unwrap_or(0);
     let mut writes: Vec<Op> = rows.iter().map(|row| Op::put(keys.record(seq(row)), encode_row(row))).collect();
-    writes.extend(schema_write(keys, rows));
+    writes.extend(schema_write(keys, shared.schema.load(Ordering::SeqCst), rows));
     writes.push(Op::put(keys.tail(), encode_tail(tail)));
     let reads = vec![Op::get(keys.tail()), Op::get(keys.leader())];
     Txn { when: conditions, then: writes, otherwise: reads }

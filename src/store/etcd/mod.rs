@@ -34,12 +34,8 @@ pub use elector::join;
 pub use journal::{EtcdAuthority, EtcdJournal};
 pub use messages::{ClusterEvent, ForwardedPayload, ForwardedRequest, MemberInfo, Reply};
 pub use peer_state::{MemberReport, PeerState};
+pub use replication::JOURNAL_SCHEMA;
 pub use standalone_journal::StandaloneJournal;
 
 #[doc(hidden)]
 pub use crate::compat::records::cluster::*;
-
-/// The journal schema version that this release reads and writes. A member that supports only an older version cannot
-/// lead once the journal has a newer one. The leader raises the version when every live member supports it, but to 3
-/// only with the first record that needs it.
-pub const JOURNAL_SCHEMA: u32 = 3;

@@ -53,7 +53,7 @@ pub(super) async fn restore_missing_records(
         let conditions = vec![Compare::created(keys.leader(), 0), Compare::modified(keys.tail(), revision)];
         let put_record = |row: &Row| Op::put(keys.record(u64::try_from(row.seq).unwrap_or(0)), encode_row(row));
         let mut writes: Vec<Op> = rows.iter().map(put_record).collect();
-        writes.extend(schema_write(keys, &rows));
+        writes.extend(schema_write(keys, snapshot.schema.unwrap_or(0), &rows));
         writes.push(Op::put(keys.tail(), encode_tail(&next)));
         // Requests brought back by the backup were executed long ago.
         writes.extend(snapshot.asked.iter().map(|request| Op::delete(keys.request(&request.id))));

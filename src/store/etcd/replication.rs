@@ -4,11 +4,12 @@ use super::client::keys::Keys;
 use super::client::wire::{KeyValue, Op, Txn};
 use super::client::{EtcdClient, EtcdError};
 use crate::store::chain::{Row, RowError, Tail, verify_row};
-use kernel::journal::encoding::{parse_record, required_format};
+use kernel::journal::encoding::parse_record;
 use kernel::model::{JournalFormat, JournalRecord, WallTime};
 
-/// The schema version that the first record with skipped epochs sets. Until then, a member can still be downgraded.
-pub(super) const SCHEMA_SKIPPED_EPOCHS: u32 = 3;
+/// The newest journal schema version that this release reads and writes. A member that supports only an older version
+/// cannot lead once the journal has a newer one. From 3 on, a version is set by the first record that needs it.
+pub const JOURNAL_SCHEMA: u32 = JournalFormat::Typed as u32;
 
 /// Number of rows read per request.
 const PAGE_SIZE: i64 = 100;
@@ -51,14 +52,16 @@ pub(super) fn encode_row(row: &Row) -> String {
     serde_json::json!({ "at": row.at, "entry": row.entry, "checksum": row.checksum }).to_string()
 }
 
-/// Returns the write that raises the schema version, if one of the rows needs that. It belongs in their transaction, so
-/// that an older member never reads them.
-pub(super) fn schema_write(keys: &Keys, rows: &[Row]) -> Option<Op> {
-    let skips_epochs = |row: &Row| {
-        parse_record(0, WallTime(row.at), &row.entry)
-            .is_ok_and(|record| required_format(&record) == JournalFormat::SkippedEpochs)
-    };
-    rows.iter().any(skips_epochs).then(|| Op::put(keys.schema(), SCHEMA_SKIPPED_EPOCHS.to_string()))
+/// Returns the write that raises the schema version above `current`, if one of the rows needs that. It belongs in their
+/// transaction, so that an older member never reads them.
+pub(super) fn schema_write(keys: &Keys, current: u32, rows: &[Row]) -> Option<Op> {
+    if current >= JOURNAL_SCHEMA {
+        return None;
+    }
+    let records = rows.iter().filter_map(|row| parse_record(0, WallTime(row.at), &row.entry).ok());
+    let needed =
+        records.map(|record| record.format()).max().filter(|format| *format >= JournalFormat::SkippedEpochs)?;
+    (needed as u32 > current).then(|| Op::put(keys.schema(), (needed as u32).to_string()))
 }
 
 fn decode_row(seq: u64, value: &[u8]) -> Result<Row, RowError> {

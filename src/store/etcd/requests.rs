@@ -6,11 +6,11 @@ use std::time::Duration;
 use super::client::EtcdError;
 use super::client::wire::{Compare, Op, Txn};
 use super::messages::{ForwardedRequest, MemberInfo, Reply};
-use super::replication::SCHEMA_SKIPPED_EPOCHS;
+use super::replication::JOURNAL_SCHEMA;
 use super::shared::{Shared, term_revision};
 use super::snapshot::ClusterSnapshot;
 use kernel::Refusal;
-use kernel::model::{Term, VantageId};
+use kernel::model::{JournalFormat, Term, VantageId};
 
 /// Time that a member waits for the reply to a forwarded command.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -56,8 +56,8 @@ pub(super) async fn resign(shared: &Shared, term: Term, successor: Option<&Vanta
 pub(super) async fn raise_schema(shared: &Shared, term: Term, snapshot: &ClusterSnapshot) -> Result<(), EtcdError> {
     let common = snapshot.members.iter().map(|member| member.schema).chain([shared.local_member.schema]).min();
     let Some(common) = common else { return Ok(()) };
-    // That version is set by the first record that needs it.
-    let common = if common == SCHEMA_SKIPPED_EPOCHS { common - 1 } else { common };
+    // The later versions of this release are set by the first record that needs them.
+    let common = if common <= JOURNAL_SCHEMA { common.min(JournalFormat::ConcurrentRuns as u32) } else { common };
     if snapshot.schema.is_some_and(|current| current >= common) {
         return Ok(());
     }

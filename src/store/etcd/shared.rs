@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Mutex;
+use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -25,6 +26,8 @@ pub(super) struct Shared {
     pub(super) lease: Mutex<Lease>,
     /// The end of the journal as known to this member, and the revision of the tail key.
     pub(super) tail: Mutex<(Tail, i64)>,
+    /// The schema version in etcd, as last read.
+    pub(super) schema: AtomicU32,
     pub(super) runtime: Handle,
     pub(super) display_url: String,
     pub(super) ttl: Duration,

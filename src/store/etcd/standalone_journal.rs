@@ -142,12 +142,16 @@ pub(super) fn write_atomically(path: &Path, contents: &[u8]) -> io::Result<()> {
 mod tests {
     use super::*;
     use kernel::journal::cluster::adopt::standalone_pause;
+    use kernel::model::JournalFormat;
 
     #[test]
     fn torn_write_is_dropped_and_corruption_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let replica_path = dir.path().join("member.db");
-        let records = [standalone_pause(0, WallTime(1)), standalone_pause(1, WallTime(2))];
+        let records = [
+            standalone_pause(JournalFormat::SerialRuns, 0, WallTime(1)),
+            standalone_pause(JournalFormat::Typed, 1, WallTime(2)),
+        ];
         let mut standalone = StandaloneJournal::open(&replica_path).unwrap();
         standalone.set_unmerged(Vec::new()).unwrap();
         standalone.append(&records).unwrap();
@@ -156,7 +160,7 @@ mod tests {
             std::fs::write(&standalone.path, &contents[..length]).unwrap();
             assert_eq!(
                 StandaloneJournal::open(&replica_path).unwrap().unmerged(),
-                &records[..length * 2 / contents.len()]
+                &records[..contents[..length].iter().filter(|byte| **byte == b'\n').count()]
             );
         }
         std::fs::write(&standalone.path, &contents[1..]).unwrap();

@@ -2,7 +2,7 @@
 
 use super::*;
 use kernel::journal::state::ledger::Ledger;
-use kernel::model::AbortCause;
+use kernel::model::{AbortCause, JournalRecord};
 
 const DAY_MILLIS: i64 = 86_400_000;
 
@@ -73,12 +73,7 @@ fn daily_records(count: i64) -> Vec<JournalRecord> {
         }
         entries.push((day, JournalEntry::IncidentClosed { incident, why: "it is up".into() }));
     }
-    (1..)
-        .zip(entries)
-        .map(|(seq, (day, entry))| {
-            kernel::journal::encoding::new_record(seq, WallTime(day * DAY_MILLIS), entry).unwrap()
-        })
-        .collect()
+    (1..).zip(entries).map(|(seq, (day, entry))| JournalRecord::new(seq, WallTime(day * DAY_MILLIS), entry)).collect()
 }
 
 impl TempStore {
@@ -185,9 +180,7 @@ fn foreign_archive(records: &[JournalRecord]) -> Vec<u8> {
     let fixture = TempStore::new();
     let shifted: Vec<JournalRecord> = records
         .iter()
-        .map(|record| {
-            kernel::journal::encoding::new_record(record.seq, WallTime(record.at.0 + 1), record.entry.clone()).unwrap()
-        })
+        .map(|record| JournalRecord::new(record.seq, WallTime(record.at.0 + 1), record.entry.clone()))
         .collect();
     fixture.open().0.append(&shifted).unwrap();
     fixture.archive(9);

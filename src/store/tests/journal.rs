@@ -82,14 +82,26 @@ fn external_checksum_detects_rewrite_and_truncation() {
 }
 
 #[test]
-fn first_skipped_epoch_raises_the_schema() {
-    let fixture = TempStore::with_records(1);
+fn first_record_of_a_newer_format_raises_the_schema() {
+    let fixture = TempStore::new();
     let (mut journal, ..) = fixture.open();
     let version = || -> String {
         let connection = schema::open_read_only(&fixture.path).unwrap();
         connection.query_row("SELECT value FROM meta WHERE key = 'schema'", [], |row| row.get(0)).unwrap()
     };
-    assert_eq!(version(), "1");
-    journal.append(&records(2, [kernel::model::JournalEntry::EpochsSkipped { through: Epoch(7) }])).unwrap();
-    assert_eq!(version(), "4");
+    let steps = [
+        (r#"{"kind":"paused","by":"ana"}"#, "1"),
+        (
+            r#"{"kind":"command","by":"failoverd","command":"{\"epochs_skipped\":{\"through\":7}}","result":"roles recorded"}"#,
+            "4",
+        ),
+        (r#"{"kind":"resumed","by":"ana","format":4}"#, "5"),
+        (r#"{"kind":"paused","by":"ana"}"#, "5"),
+    ];
+    for (seq, (json, expected)) in (1..).zip(steps) {
+        let record = kernel::journal::encoding::parse_record(seq, kernel::model::WallTime::default(), json).unwrap();
+        journal.append(&[record]).unwrap();
+        assert_eq!(version(), expected, "{json}");
+    }
+    assert_eq!(audit(&fixture.path).unwrap().head, journal.tail().checksum);
 }

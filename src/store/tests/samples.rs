@@ -350,10 +350,7 @@ pub(super) fn assert_kind_covered(entry: &JournalEntry) {
 
 pub(super) fn records(from: u64, entries: impl IntoIterator<Item = JournalEntry>) -> Vec<JournalRecord> {
     let at = |seq: u64| WallTime(1_767_225_600_000 + i64::try_from(seq).unwrap());
-    (from..)
-        .zip(entries)
-        .map(|(seq, entry)| kernel::journal::encoding::new_record(seq, at(seq), entry).unwrap())
-        .collect()
+    (from..).zip(entries).map(|(seq, entry)| JournalRecord::new(seq, at(seq), entry)).collect()
 }
 
 pub(super) fn paused_records(from: u64, count: usize) -> Vec<JournalRecord> {

@@ -180,7 +180,10 @@ async fn rolling_upgrade_raises_schema_once_all_members_support_it() -> Result<(
     let output = cluster.command(old, &["hand-over", MEMBER_NAMES[first]]).run(WAIT_TIMEOUT).await?;
     ensure!(output.status.success(), "{output:?}");
     ensure!(cluster.wait_for_leader().await? == first, "one of the later version leads");
-    ensure!(cluster.etcd.value("/shop/schema").await? == "2", "one that is there cannot read more");
+    ensure!(
+        cluster.etcd.value("/shop/schema").await? == JOURNAL_SCHEMA.to_string(),
+        "one that is there cannot read more"
+    );
     cluster.world.kill_primary();
     cluster
         .wait_for_status(first, "the incident", |status| {

@@ -293,7 +293,6 @@ async fn a_member_that_cannot_read_the_journal_does_not_lead() -> Result<()> {
     let mut cluster = start_cluster(&[]).await?;
     let leader = cluster.wait_for_leader().await?;
     let newer = JOURNAL_SCHEMA + 1;
-    ensure!(cluster.etcd.value("/shop/schema").await? == "2");
     cluster.etcd.ctl(&["put", "/shop/schema", &newer.to_string()]).await?;
     cluster.kill9(leader);
     let followers: Vec<usize> = (0..3).filter(|index| *index != leader).collect();

@@ -45,6 +45,9 @@ pub struct Checkpoint {
     /// The daemon's role in the cluster.
     #[serde(default)]
     membership: Membership,
+    /// True if every member could read [`JournalFormat::Typed`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    all_read_typed_records: bool,
     /// The in-memory state. `None` at process start.
     volatile: Option<VolatileState>,
 }
@@ -210,6 +213,11 @@ impl ScenarioSnapshot {
 }
 
 impl Checkpoint {
+    /// Makes the restored engine write an earlier format.
+    pub(crate) fn in_legacy_format(self) -> Self {
+        Self { all_read_typed_records: false, ..self }
+    }
+
     /// True if the checkpoint was taken at process start, so that [`Engine::start`] comes next.
     pub fn is_initial(&self) -> bool {
         self.volatile.is_none()
@@ -270,6 +278,7 @@ impl Engine {
             created_at: self.monitor.started(),
             settings: Arc::clone(&self.settings),
             membership: self.status.membership().clone(),
+            all_read_typed_records: self.status.readable_format() == JournalFormat::Typed,
             volatile: None,
         }
     }
@@ -281,6 +290,9 @@ impl Engine {
     pub fn from_checkpoint(checkpoint: Checkpoint, records: &[JournalRecord]) -> Result<Self, IllegalRecord> {
         let mut engine = Self::from_records(Settings::clone(&checkpoint.settings), records, checkpoint.created_at)?;
         engine.status.set_membership(checkpoint.membership);
+        let newest_format =
+            if checkpoint.all_read_typed_records { JournalFormat::Typed } else { JournalFormat::SkippedEpochs };
+        engine.status.set_readable_format(newest_format);
         let Some(saved) = checkpoint.volatile else { return Ok(engine) };
         let (states, notices) = saved.scenarios.into_iter().map(ScenarioSnapshot::into_parts).unzip();
         let pending = saved.pending_approval.into_iter().chain(saved.more_pending_approvals).collect();
@@ -295,7 +307,7 @@ impl Engine {
         engine.status.set_readable_format(match (saved.serial_runs_only, saved.cannot_skip_epochs) {
             (true, _) => JournalFormat::SerialRuns,
             (false, true) => JournalFormat::ConcurrentRuns,
-            (false, false) => JournalFormat::SkippedEpochs,
+            (false, false) => newest_format,
         });
         // These effects were emitted before the checkpoint.
         engine.effects.clear();

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use crate::event::{EngineEffect, EngineEvent};
+use crate::journal::legacy;
 use crate::model::{MonoTime, Now, Observation, ProbeName, WallTime};
 
 #[doc(hidden)]
@@ -13,10 +14,12 @@ use crate::model::{MonoTime, Now, Observation, ProbeName, WallTime};
 pub use crate::compat::records::{Frame, read};
 
 const TAG_PROBE_UP: u8 = 1;
-const TAG_EVENT: u8 = 2;
+/// An event as releases up to 0.2.0 recorded it.
+const TAG_LEGACY_EVENT: u8 = 2;
 const TAG_EFFECTS: u8 = 3;
 /// Prefixes an input that was ingested without an evaluation.
 const TAG_INGESTED: u8 = 4;
+const TAG_EVENT: u8 = 5;
 
 /// One entry of a recording.
 #[derive(Clone, Debug, PartialEq)]
@@ -169,6 +172,10 @@ impl Reader<'_> {
                     now,
                     EngineEvent::Observed { probe, started, observation: Observation::up(latency) },
                 ))
+            }
+            TAG_LEGACY_EVENT => {
+                let now = self.read_time()?;
+                Ok(RecordingFrame::Input(now, legacy::events::parse_event(self.read_json()?)?))
             }
             TAG_EVENT => {
                 let now = self.read_time()?;

@@ -1,9 +1,9 @@
 //! Merges the records that a member wrote in standalone mode into the cluster's journal.
 
 use super::peers::PAUSED_BY;
-use crate::journal::encoding::new_record;
+use crate::journal::encoding::encode_record;
 use crate::journal::state::ledger::Ledger;
-use crate::model::{JournalEntry, JournalRecord, Term, WallTime};
+use crate::model::{JournalEntry, JournalFormat, JournalRecord, Term, WallTime};
 
 #[doc(hidden)]
 #[allow(deprecated, reason = "the released path")]
@@ -13,11 +13,11 @@ pub use crate::compat::records::{adopt, pause_record};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Conflict;
 
-/// Returns the record that follows `ledger` and pauses all automation until an operator has checked the state.
+/// Returns the record that follows record `last_seq` and pauses all automation until an operator has checked the state.
 #[doc(hidden)]
-pub fn standalone_pause(last_seq: u64, at: WallTime) -> JournalRecord {
+pub fn standalone_pause(format: JournalFormat, last_seq: u64, at: WallTime) -> JournalRecord {
     let entry = JournalEntry::Paused { by: PAUSED_BY.to_owned(), after_standalone: true };
-    new_record(last_seq + 1, at, entry).expect("a pause is plain text")
+    encode_record(format, last_seq + 1, at, entry).expect("a pause is plain text")
 }
 
 /// Returns the records that append `local` to `journal`, which replays to `ledger`. Usually they are `local` unchanged.
@@ -68,7 +68,7 @@ pub fn merge(
         let record = if entry == record.entry {
             JournalRecord { seq: ledger.seq + 1, ..record.clone() }
         } else {
-            new_record(ledger.seq + 1, record.at, entry).map_err(|_| Conflict)?
+            encode_record(record.format(), ledger.seq + 1, record.at, entry).map_err(|_| Conflict)?
         };
         match ledger.apply_record(&record) {
             Ok(()) => adopted.push(record),

@@ -97,6 +97,12 @@ impl Peers {
         self.awaited.keys().cloned().collect()
     }
 
+    /// Returns the other configured members.
+    #[doc(hidden)]
+    pub fn names(&self) -> impl Iterator<Item = &VantageId> {
+        self.others.keys()
+    }
+
     /// Returns the peers that responded to the last poll.
     pub fn responding(&self) -> impl Iterator<Item = (&VantageId, &PeerStatus)> {
         self.others.iter().filter_map(|(name, peer)| Some((name, peer.status.as_ref()?)))

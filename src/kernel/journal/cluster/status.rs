@@ -49,6 +49,11 @@ impl DaemonStatus {
         self.readable_format >= JournalFormat::SkippedEpochs
     }
 
+    /// Returns the newest format that every member can read.
+    pub(crate) fn readable_format(&self) -> JournalFormat {
+        self.readable_format
+    }
+
     /// Records the newest format that every member can read.
     pub(crate) fn set_readable_format(&mut self, format: JournalFormat) {
         self.readable_format = format;

@@ -9,8 +9,8 @@ use super::messages::decode_blocker;
 use crate::event::{Answer, Command, EngineEffect, EngineEvent, ReceivedVote, Refusal};
 use crate::model::access::Role;
 use crate::model::{
-    Applied, CallId, CallOutcome, Cause, FailureDomain, Health, MonoTime, Notice, Observation, Observed, ProbeName,
-    Settings, StepCall, StepDownReason, Term, VantageId, Verified,
+    Applied, CallId, CallOutcome, Cause, FailureDomain, Health, JournalFormat, MonoTime, Notice, Observation, Observed,
+    ProbeName, Settings, StepCall, StepDownReason, Term, VantageId, Verified,
 };
 
 /// An input to the engine.
@@ -106,16 +106,19 @@ crate::released_view! {
         Follows { leader },
         LeadsApart { by },
         StoreReached { trouble },
-        JournalReadable { format },
         StateInDoubt { what },
     }
     to_view {
+        EngineEvent::JournalReadable { format } => Event::JournalReadable { format },
         EngineEvent::Outcome { call, outcome, blocker: _ } => Event::Outcome { call, outcome },
         EngineEvent::Replicated { records, within } => {
             Event::Replicated { records: records.into_iter().map(Into::into).collect(), within }
         }
     }
     from_view {
+        Event::JournalReadable { format } => {
+            EngineEvent::JournalReadable { format: format.min(JournalFormat::SkippedEpochs as u32) }
+        }
         Event::Outcome { call, outcome } => {
             EngineEvent::Outcome { call, blocker: message_of(&outcome).and_then(decode_blocker), outcome }
         }
@@ -124,6 +127,11 @@ crate::released_view! {
             Err(error) => EngineEvent::StateInDoubt { what: format!("a replicated record cannot be read: {error}") },
         },
     }
+}
+
+/// Reads an event of the recording formats 1 and 2.
+pub(crate) fn parse_event(json: &[u8]) -> Result<EngineEvent, serde_json::Error> {
+    serde_json::from_slice::<Event>(json).map(Into::into)
 }
 
 /// Returns the text of an outcome that may name a stall or a newer epoch.

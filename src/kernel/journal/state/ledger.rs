@@ -27,9 +27,9 @@ use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::serde_helpers::pairs;
 use crate::model::token::Token;
 use crate::model::{
-    ActionKind, Assignments, DrillTarget, Epoch, IncidentId, JournalEntry, JournalRecord, Mode, PendingResize,
-    PlanName, Purpose, RegionName, RunId, ScenarioName, ServiceName, ServiceRoles, StepEnd, StepName, Term, VantageId,
-    WallTime,
+    ActionKind, Assignments, DrillTarget, Epoch, IncidentId, JournalEntry, JournalFormat, JournalRecord, Mode,
+    PendingResize, PlanName, Purpose, RegionName, RunId, ScenarioName, ServiceName, ServiceRoles, StepEnd, StepName,
+    Term, VantageId, WallTime,
 };
 
 /// Maximum number of measured durations retained per step.
@@ -70,6 +70,9 @@ pub struct Ledger {
     /// The epochs up to `epoch` that this journal never granted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     skipped_epochs: Vec<RangeInclusive<Epoch>>,
+    /// True from the first record in [`JournalFormat::Typed`]. No release that lacks it can read the journal any more.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_typed_records: bool,
     /// The cluster's leader and its term.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<(VantageId, Term)>,
@@ -169,6 +172,7 @@ impl Ledger {
         self.apply_entry(record.at, &record.entry).map_err(illegal)?;
         self.track_events(record);
         self.seq = record.seq;
+        self.has_typed_records |= record.format() == JournalFormat::Typed;
         if self.seq.is_multiple_of(COMPACTION_INTERVAL) {
             self.compact();
         }

@@ -69,9 +69,8 @@ impl fmt::Display for AbortCause {
         match self {
             Self::Operator { by } | Self::Unclassified { by } => f.write_str(by),
             Self::Restarted { operator } => write!(f, "{operator} started it again"),
-            Self::StepFailed { step, reason } | Self::GivenUp { step, reason } => {
-                write!(f, "step {step} failed: {reason}")
-            }
+            Self::StepFailed { step, reason } => write!(f, "step {step} failed: {reason}"),
+            Self::GivenUp { step, reason } => write!(f, "given up at step {step}: {reason}"),
             Self::Superseded { reason } => write!(f, "superseded, because {reason}"),
             Self::PrecheckFailed { reason } | Self::GaveWay { reason } | Self::SharedMoveAborted { reason } => {
                 f.write_str(reason)

@@ -23,9 +23,7 @@ fn incident_id(number: u64) -> IncidentId {
 fn hourly_incidents() -> Vec<JournalRecord> {
     let mut records = Vec::new();
     let mut write = |at: i64, entry: JournalEntry| {
-        records.push(
-            failoverd_kernel::journal::encoding::new_record(records.len() as u64 + 1, WallTime(at), entry).unwrap(),
-        );
+        records.push(JournalRecord::new(records.len() as u64 + 1, WallTime(at), entry));
     };
     write(0, JournalEntry::DaemonStarted { version: "0.1.0".into() });
     for number in 0..INCIDENTS {
@@ -76,7 +74,7 @@ fn incident_1000_sorts_after_999_in_pages() {
             objectives: None,
             declared: None,
         };
-        failoverd_kernel::journal::encoding::new_record(seq, WallTime(0), entry).unwrap()
+        JournalRecord::new(seq, WallTime(0), entry)
     };
     let records = [opened_record(1, "INC-20260105-999", "one"), opened_record(2, "INC-20260105-1000", "two")];
     let engine = Engine::from_records(settings(), &records, Now { mono: MonoTime(1), wall: WallTime(1) }).unwrap();
@@ -103,14 +101,7 @@ fn compacted_incidents_remain_queryable() {
     let graded =
         JournalEntry::IncidentGraded { incident: incident_id(0), grade: Grade::Right, by: "ann".into(), note: None };
     ledger
-        .apply_record(
-            &failoverd_kernel::journal::encoding::new_record(
-                records.len() as u64 + 1,
-                WallTime(INCIDENTS as i64 * HOUR_MS),
-                graded,
-            )
-            .unwrap(),
-        )
+        .apply_record(&JournalRecord::new(records.len() as u64 + 1, WallTime(INCIDENTS as i64 * HOUR_MS), graded))
         .unwrap();
     let card = scorecard(&ledger, &Page { limit: Some(3), ..Page::default() });
     assert_eq!((card.incidents as u64, card.graded, card.right), (INCIDENTS / 2, 1, 1));
@@ -119,7 +110,6 @@ fn compacted_incidents_remain_queryable() {
     let oldest = scorecard(&ledger, &Page { before: Some(incident_id(2).to_string()), ..Page::default() });
     assert_eq!(oldest.rows[0].grade.as_ref().unwrap().by, "ann");
     // An illegal record is rejected even if the incident it conflicts with is compacted.
-    let duplicate =
-        failoverd_kernel::journal::encoding::new_record(ledger.seq + 1, WallTime(0), records[1].entry.clone()).unwrap();
+    let duplicate = JournalRecord::new(ledger.seq + 1, WallTime(0), records[1].entry.clone());
     assert!(ledger.apply_record(&duplicate).unwrap_err().reason.contains("exists"));
 }

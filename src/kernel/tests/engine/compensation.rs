@@ -93,11 +93,7 @@ fn the_ledger_refuses_an_abort_past_the_point_of_no_return() {
     let mut ledger = harness.engine.ledger().clone();
     let run = harness.latest_run().id.clone();
     let entry = JournalEntry::RunAborting { run, cause: AbortCause::Operator { by: "ann".into() }, compensate: true };
-    let error = ledger
-        .apply_record(
-            &failoverd_kernel::journal::encoding::new_record(ledger.seq + 1, harness.now.wall, entry).unwrap(),
-        )
-        .unwrap_err();
+    let error = ledger.apply_record(&JournalRecord::new(ledger.seq + 1, harness.now.wall, entry)).unwrap_err();
     assert!(error.reason.contains("point of no return"), "{error}");
     assert_eq!(ledger, *harness.engine.ledger());
 }

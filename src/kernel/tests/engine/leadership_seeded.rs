@@ -79,7 +79,7 @@ impl Member {
     fn rebase(&mut self) {
         let ledger = self.harness.engine.ledger();
         self.standalone_records = merge(ledger.clone(), &self.replica, &self.standalone_records)
-            .unwrap_or_else(|_| vec![standalone_pause(ledger.seq, self.harness.now.wall)]);
+            .unwrap_or_else(|_| vec![standalone_pause(JournalFormat::Typed, ledger.seq, self.harness.now.wall)]);
     }
 }
 
@@ -229,7 +229,7 @@ impl World {
         }
         if !member.peers.unaccounted().is_empty() && self.mutation != Mutation::Pause {
             self.coverage.insert("paused");
-            self.store.push(standalone_pause(self.store.len() as u64, member.harness.now.wall));
+            self.store.push(standalone_pause(JournalFormat::Typed, self.store.len() as u64, member.harness.now.wall));
             member.catch_up(&self.store);
         }
         self.drive_member(index, |harness| {

@@ -31,7 +31,7 @@ impl LedgerFixture {
     }
 
     fn apply(&mut self, entry: JournalEntry) -> Result<(), String> {
-        let record = failoverd_kernel::journal::encoding::new_record(self.ledger.seq + 1, self.at, entry).unwrap();
+        let record = JournalRecord::new(self.ledger.seq + 1, self.at, entry);
         self.ledger.apply_record(&record).map_err(|illegal| illegal.reason)
     }
 

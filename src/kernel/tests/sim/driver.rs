@@ -288,6 +288,9 @@ impl Sim {
         let settings = self.mutation.mutate_settings(node.settings.clone());
         let engine = Engine::from_records(settings, &self.durable, now);
         let mut engine = engine.map_err(|illegal| Violation::new("S12", illegal.to_string()))?;
+        if !self.case.is_upgraded {
+            engine.set_readable_format(JournalFormat::SkippedEpochs);
+        }
         let incarnation = node.incarnation;
         self.trace.record(self.now, "begin", || format!("life {incarnation} from record {}", self.durable.len()));
         node.checker.on_start(now);

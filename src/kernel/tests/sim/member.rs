@@ -430,7 +430,8 @@ impl Sim {
         let effects = engine.start(now, "sim");
         node.engine = Some(engine);
         self.enqueue_effects(effects)?;
-        self.deliver_event(EngineEvent::JournalReadable { format: self.case.journal_format })
+        let format = if self.case.is_upgraded { JournalFormat::Typed as u32 } else { self.case.journal_format };
+        self.deliver_event(EngineEvent::JournalReadable { format })
     }
 
     /// Queues the engine's effects. Each is executed in order, once the records before it are durable (S2).

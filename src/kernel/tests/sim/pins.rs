@@ -1,5 +1,7 @@
 //! Digests of what the engine emits and stores, so that a refactoring can show that it changed nothing.
 //!
+//! The seeds write the earlier journal formats, so these are also the bytes that older members of a cluster get.
+//!
 //! A change of behaviour changes them on purpose: accept the new ones with `INSTA_UPDATE=always make sim`.
 
 use std::collections::BTreeSet;
@@ -9,6 +11,7 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use crate::mutation::Mutation;
+use crate::setup::Case;
 use crate::sim::Sim;
 use failoverd_kernel::{Checkpoint, EngineEffect};
 
@@ -58,7 +61,7 @@ pub fn hex(digest: Sha256) -> String {
 #[test]
 fn effects_records_and_checkpoints_are_unchanged() {
     let simulations = crate::parallel(SEEDS, |seed| {
-        let mut sim = Sim::new(crate::setup::case(seed), Mutation::None, false);
+        let mut sim = Sim::new(Case { is_upgraded: false, ..crate::setup::case(seed) }, Mutation::None, false);
         sim.digests = Some(Digests::default());
         assert_eq!(sim.run(), Ok(()), "seed {seed}");
         (sim.digests.take().unwrap(), Sha256::digest(serde_json::to_vec(&sim.durable).unwrap()))

@@ -118,6 +118,8 @@ pub struct Case {
     pub witness_lies: bool,
     /// The newest journal format that all members can read. Format 1 allows only one run at a time.
     pub journal_format: u32,
+    /// True if the daemons may write typed records, whatever `journal_format` is.
+    pub is_upgraded: bool,
     /// The targets that cannot store an epoch.
     pub epochless_targets: Vec<&'static str>,
     pub store_faults: Option<StoreFaults>,
@@ -237,6 +239,7 @@ pub fn case(seed: u64) -> Case {
         leader_crash_at: None,
         witness_lies: false,
         journal_format: 2,
+        is_upgraded: true,
         epochless_targets: Vec::new(),
         store_faults: None,
     };
@@ -271,6 +274,7 @@ pub fn case(seed: u64) -> Case {
         add_second_service(&mut rng, &mut case);
     }
     case.store_faults = (case.members > 1 && !fault_free && rng.chance(400)).then(|| StoreFaults::draw(&mut rng));
+    case.is_upgraded = case.journal_format > 1 && !seed.is_multiple_of(4);
     case
 }
 

@@ -63,7 +63,7 @@ async fn twenty_runs_survive_crash_without_duplicates() -> Result<()> {
         [],
         |row| row.get(0),
     )?;
-    ensure!(format == "2", "an older version would not be told why it cannot read it: {format}");
+    ensure!(format == "5", "an older version would not be told why it cannot read it: {format}");
     Ok(())
 }
 

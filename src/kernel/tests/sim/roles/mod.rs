@@ -6,6 +6,7 @@
 mod benefit;
 mod cases;
 mod commands;
+mod formats;
 mod harm;
 mod managed;
 mod pairs;
@@ -51,6 +52,10 @@ struct Outcome {
 }
 
 fn run_seed(seed: u64) -> Outcome {
+    run_seed_upgraded_at(seed, 0)
+}
+
+fn run_seed_upgraded_at(seed: u64, upgraded_at_ms: u64) -> Outcome {
     let mut rng = Rng::new(seed);
     let setup = Setup {
         regions: if rng.chance(400) { 3 } else { 2 },
@@ -58,6 +63,7 @@ fn run_seed(seed: u64) -> Outcome {
         is_cluster: rng.chance(500),
         has_traffic_probes: rng.chance(500),
         standby: if rng.chance(500) { Standby::Running } else { Standby::Unchecked },
+        upgraded_at_ms,
         ..Setup::default()
     };
     let (mut sim, mut log) = (Simulation::new(setup), vec![format!("{setup:?}")]);

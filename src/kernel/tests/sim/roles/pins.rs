@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use sha2::{Digest, Sha256};
 
-use super::run_seed;
+use super::run_seed_upgraded_at;
 use super::surprises::History;
 use crate::pins::hex;
 
@@ -14,7 +14,7 @@ const SEEDS: u64 = if cfg!(feature = "sabotage") { 300 } else { 10 };
 #[test]
 fn records_and_notices_are_unchanged() {
     let histories = crate::parallel(SEEDS, |seed| {
-        [run_seed(seed).sim, History::play(seed).sim].map(|sim| {
+        [run_seed_upgraded_at(seed, u64::MAX).sim, History::play_upgraded_at(seed, u64::MAX).sim].map(|sim| {
             let records = Sha256::digest(serde_json::to_vec(&sim.records).unwrap());
             (records, Sha256::digest(serde_json::to_vec(&sim.notices).unwrap()))
         })

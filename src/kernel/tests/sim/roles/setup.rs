@@ -44,6 +44,8 @@ pub struct Setup {
     pub traffic_interval_secs: u64,
     /// True once the first service has another name, and with it its probes, scenarios and plans.
     pub is_renamed: bool,
+    /// The time from which every member can read typed records.
+    pub upgraded_at_ms: u64,
 }
 
 impl Default for Setup {
@@ -62,6 +64,7 @@ impl Default for Setup {
             shares_database: false,
             traffic_interval_secs: 1,
             is_renamed: false,
+            upgraded_at_ms: 0,
         }
     }
 }

@@ -74,12 +74,17 @@ impl Simulation {
         now_at(self.time)
     }
 
+    fn readable_format(&self) -> JournalFormat {
+        if self.time >= self.setup.upgraded_at_ms { JournalFormat::Typed } else { JournalFormat::SkippedEpochs }
+    }
+
     /// Creates an engine from the journal as it is stored.
     fn new_engine(&self, member: usize) -> Engine {
         let stored = serde_json::to_string(&self.records).expect("JSON");
         let records: Vec<JournalRecord> = serde_json::from_str(&stored).expect("the same");
         let mut engine =
             Engine::from_records(self.setup.settings(member), &records, self.now()).expect("its own records");
+        engine.set_readable_format(self.readable_format());
         if self.setup.is_cluster {
             engine.join();
         }
@@ -172,7 +177,7 @@ impl Simulation {
 
     fn elect_other(&mut self) {
         (self.leader, self.term) = (1 - self.leader, self.term + 1);
-        self.send(EngineEvent::JournalReadable { format: 3 });
+        self.send(EngineEvent::JournalReadable { format: self.readable_format() as u32 });
         self.send(EngineEvent::Leads { term: Term(self.term) });
     }
 
@@ -197,6 +202,9 @@ impl Simulation {
 
     pub fn tick(&mut self) {
         self.time += TICK_MS;
+        if self.time == self.setup.upgraded_at_ms {
+            self.engines[self.leader].set_readable_format(JournalFormat::Typed);
+        }
         self.world.advance(self.time);
         let (now, requested) = (self.now(), std::mem::take(&mut self.requests.probes));
         for event in self.probe(Daemon::First, &requested) {

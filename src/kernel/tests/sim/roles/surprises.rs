@@ -80,7 +80,11 @@ pub(super) struct History {
 }
 
 impl History {
-    pub(super) fn play(seed: u64) -> Self {
+    fn play(seed: u64) -> Self {
+        Self::play_upgraded_at(seed, 0)
+    }
+
+    pub(super) fn play_upgraded_at(seed: u64, upgraded_at_ms: u64) -> Self {
         let mut rng = Rng::new(seed);
         let services = if rng.chance(300) { 2 } else { 1 };
         let setup = Setup {
@@ -91,6 +95,7 @@ impl History {
             has_traffic_probes: rng.chance(750),
             traffic_interval_secs: *rng.pick(&[1, 5, 10]),
             standby: *rng.pick(&[Standby::Running, Standby::Unchecked]),
+            upgraded_at_ms,
             ..Setup::default()
         };
         let faults: Vec<Fault> = (0..3).map(|_| *rng.pick(&SURPRISES)).chain(ORDINARY).collect();

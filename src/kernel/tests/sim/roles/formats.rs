@@ -1,0 +1,61 @@
+//! The journal's format changes what the records say, and nothing that the daemon does.
+
+use std::collections::BTreeSet;
+
+use failoverd_kernel::journal::state::ledger::Ledger;
+use failoverd_kernel::model::{JournalEntry, JournalFormat, JournalRecord, StopReason, WallTime};
+
+use super::simulation::Simulation;
+use super::surprises::History;
+use crate::{SEEDS, env_number, parallel};
+
+/// Within the faults of most histories.
+const UPGRADE_MS: u64 = 60_000;
+
+/// Returns each start, change and end of a run, and each notice, with its time.
+fn deeds(sim: &Simulation) -> Vec<(WallTime, String)> {
+    let records = sim.records.iter().filter_map(|record| {
+        let deed = match &record.entry {
+            JournalEntry::RunStarted { run, purpose, plan, .. } => format!("{run} {purpose:?} {}", plan.name),
+            JournalEntry::StepIntent { run, step, epoch, .. } => format!("{run} applies {step} in {epoch}"),
+            JournalEntry::CompensationIntent { run, step, .. } => format!("{run} undoes {step}"),
+            JournalEntry::RunEnded { run, result } => format!("{run} {result}"),
+            _ => return None,
+        };
+        Some((record.at, deed))
+    });
+    let notices = sim.notices.iter().map(|notice| (notice.at, format!("{:?} {:?}", notice.kind, notice.importance)));
+    records.chain(notices).collect()
+}
+
+fn is_invented_stop(record: &JournalRecord) -> bool {
+    matches!(
+        &record.entry,
+        JournalEntry::StepParked { reason, guard: Some(stop), .. }
+            if stop.reason == StopReason::TargetDown && reason == "the move is given up"
+    )
+}
+
+#[test]
+fn same_faults_have_the_same_consequences_before_during_and_after_an_upgrade() {
+    let seeds = env_number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(50);
+    let findings = parallel(seeds, |seed| {
+        let [old, upgraded, new] = [u64::MAX, UPGRADE_MS, 0].map(|at| History::play_upgraded_at(seed, at).sim);
+        assert_eq!(deeds(&old), deeds(&new), "seed {seed}");
+        assert_eq!(deeds(&old), deeds(&upgraded), "seed {seed}");
+        assert!(!new.records.iter().any(is_invented_stop), "seed {seed}");
+
+        let stored: Vec<JournalRecord> =
+            serde_json::from_str(&serde_json::to_string(&upgraded.records).unwrap()).unwrap();
+        let ledger = Ledger::from_records(&stored).unwrap();
+        assert!(ledger == *upgraded.ledger(), "seed {seed}: the journal replays to another state");
+        let snapshot: Ledger = serde_json::from_str(&serde_json::to_string(&ledger).unwrap()).unwrap();
+        assert!(snapshot == ledger, "seed {seed}: the snapshot holds another state");
+
+        let is_typed: Vec<bool> = stored.iter().map(|record| record.format() == JournalFormat::Typed).collect();
+        assert!(is_typed.is_sorted(), "seed {seed}: an earlier format follows a typed record");
+        (BTreeSet::from_iter(is_typed).len() == 2, old.records.iter().any(is_invented_stop))
+    });
+    assert!(findings.iter().any(|(has_both_formats, _)| *has_both_formats));
+    assert!(seeds < 200 || findings.iter().any(|(_, has_invented_stop)| *has_invented_stop));
+}
