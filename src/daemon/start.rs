@@ -51,8 +51,9 @@ use crate::metrics::Metrics;
 use crate::readiness::{ReadinessConfig, baseline_path};
 use crate::store::{LockedStore, Replay, Replayed, SqliteState, history_path, inputs_path};
 use kernel::Engine;
-use kernel::plan::outlooks;
+use kernel::plan::{predict_regions, recovery_budgets};
 use kernel::report::protection::Announcer;
+use providers::registry::record_ttl;
 use providers::sdk::clients::Clients;
 
 /// Number of journal records between progress notifications to the service manager during startup.
@@ -149,7 +150,7 @@ async fn set_up(
     // If targets have roles, the probes wait: only the journal knows their servers.
     let early_probes = loaded.role_source.is_none().then(|| start_probes(loaded)).transpose()?;
     let metrics = Metrics::new().map_err(StartError::configuration)?;
-    metrics.set_regions(&outlooks(&loaded.settings));
+    metrics.set_regions(&predict_regions(&loaded.settings, &recovery_budgets(&loaded.settings), record_ttl));
     let systemd = Systemd::from_env();
     let (state, replayed, systemd) = tokio::task::spawn_blocking(move || read_journal(locked, systemd))
         .await

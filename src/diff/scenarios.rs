@@ -8,7 +8,8 @@ use super::changes::{Changes, Subject, by_name, changed_keys, describe_keys, lis
 use super::daemon::describe_mode;
 use kernel::model::time_format::format_span;
 use kernel::model::{Condition, HumanDuration, Mode, OnNoAnswer, ScenarioName, ScenarioSettings, Settings};
-use kernel::plan::{recovery_budgets, region_outlooks};
+use kernel::plan::{predict_regions, recovery_budgets};
+use providers::registry::record_ttl;
 
 /// Compares the scenarios. Returns the services that were added or removed as a whole.
 pub(super) fn compare<'a>(old: &'a Settings, new: &'a Settings, changes: &mut Changes) -> BTreeSet<&'a str> {
@@ -210,8 +211,8 @@ fn compare_times(old: &Settings, new: &Settings, changes: &mut Changes) {
         };
         changes.about(subject_of(scenario), RecoveryTime, risky, text);
     }
-    let regions = region_outlooks(old, &budgets_before);
-    for now in region_outlooks(new, &budgets_after) {
+    let regions = predict_regions(old, &budgets_before, record_ttl);
+    for now in predict_regions(new, &budgets_after, record_ttl) {
         let was = regions.iter().find(|was| was.region == now.region);
         if let Some(was) = was.filter(|was| was.back.to_string() != now.back.to_string()) {
             let text = format!("the time until all services are back {}", movement(was.back, now.back));

@@ -75,7 +75,10 @@ impl<'a> Player<'a> {
         let probes = settings.probes.iter().enumerate().filter(|(_, probe)| probe.window.is_none());
         let probes: Vec<usize> = probes.map(|(index, _)| index).collect();
         let mut driver = Driver::new(settings, boot.wall, Evaluation::Batched);
-        driver.set_action_facts(ActionFacts::new(|_| Vec::new(), providers::registry::touches));
+        driver.set_action_facts(
+            ActionFacts::new(|_| Vec::new(), providers::registry::touches)
+                .with_record_ttl(providers::registry::record_ttl),
+        );
         // All probes start together, so that each round is evaluated once.
         probes.into_iter().for_each(|probe| driver.schedule(probe, Duration::ZERO));
         driver.begin(&mut world);

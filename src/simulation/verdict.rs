@@ -14,8 +14,9 @@ use kernel::model::time_format::format_span;
 use kernel::model::{
     EffectKind, Health, Hold, PlanName, PolicyDecision, Purpose, RunId, ServiceName, StepEnd, StepName, WallTime,
 };
-use kernel::plan::resolver_time;
+use kernel::plan::cache_time;
 use kernel::report::protection::Protection;
+use providers::registry::record_ttl;
 
 /// The result of checking an expectation.
 #[derive(Clone, Debug)]
@@ -253,7 +254,7 @@ pub(super) fn recovery(
     let mut latest = None;
     for run in runs.filter(is_recovery) {
         let back = match restored_at(run, player.model) {
-            Ok(at) => at + resolver_time(&run.plan),
+            Ok(at) => at + cache_time(&run.plan, record_ttl),
             Err(reason) => return Recovery::Missing(format!("{service} is not back: {reason}")),
         };
         let (at, took) = (back.since(trace.origin), back.since(run.outage_start));

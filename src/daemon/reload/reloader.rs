@@ -26,8 +26,9 @@ use crate::daemon::tasks::row_counts::RowCounter;
 use crate::metrics::Metrics;
 use kernel::EngineEvent;
 use kernel::model::{Mode, Settings};
-use kernel::plan::{outlooks, with_target_scenarios};
+use kernel::plan::{predict_regions, recovery_budgets, with_target_scenarios};
 use providers::health_switch::client::Switches;
+use providers::registry::record_ttl;
 use providers::sdk::clients::Clients;
 use providers::sdk::config::diagnostics::diagnostic::ConfigDiagnostic;
 use providers::sdk::traits::JournalError;
@@ -108,7 +109,11 @@ impl Reloader {
         for warning in self.gate.reload(control::access_lists(&loaded.file)) {
             tracing::warn!("{warning}");
         }
-        driver.metrics().set_regions(&outlooks(&loaded.settings));
+        driver.metrics().set_regions(&predict_regions(
+            &loaded.settings,
+            &recovery_budgets(&loaded.settings),
+            record_ttl,
+        ));
         if StartupSettings::from_file(&loaded.file) != self.startup_settings {
             tracing::warn!(
                 "daemon.state, daemon.socket, metrics.listen, health_switch.listen, health_switch.directory, \

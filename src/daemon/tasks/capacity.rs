@@ -1,7 +1,7 @@
 //! Periodically measures what a run needs from a region that may be lost by then, such as the capacity that a step
 //! refers to with `like`.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,29 +9,32 @@ use futures::{FutureExt, StreamExt};
 use serde_json::json;
 use tokio_util::task::AbortOnDropHandle;
 
-use kernel::model::{ActionSpec, EffectKind, Settings, UNRESOLVED};
+use kernel::model::{ActionKind, ActionSpec, EffectKind, Parameter, Settings, UNRESOLVED};
 use providers::registry::{build, possible_actions};
 use providers::sdk::clients::Clients;
 
 const INTERVAL: Duration = Duration::from_secs(300);
 const MAX_CONCURRENCY: usize = 4;
-/// The kinds of action that measure something, besides those that scale.
-const MEASURING_KINDS: [&str; 3] = ["mysql.promote", "rds.promote_read_replica", "route53.upsert_alias"];
 
-fn measures(spec: &ActionSpec) -> bool {
-    spec.effect == EffectKind::Scale || MEASURING_KINDS.contains(&spec.kind.as_str())
+/// True if the action scales, or declares that it measures something else.
+fn measures(spec: &ActionSpec, parameters: &[Parameter], by_kind: &mut HashMap<ActionKind, bool>) -> bool {
+    // Thousands of steps have the same kind, and parsing each would delay the start.
+    let is_declared =
+        || possible_actions(spec, parameters).iter().flatten().any(|action| action.parameters().measures());
+    spec.effect == EffectKind::Scale || *by_kind.entry(spec.kind.clone()).or_insert_with(is_declared)
 }
 
 /// Starts measuring for these plans. Measuring stops when the handle is dropped.
 pub(crate) fn spawn_measurements(settings: &Settings, clients: &Arc<Clients>) -> AbortOnDropHandle<()> {
     let mut actions = Vec::new();
-    let mut known = HashSet::new();
+    let (mut known, mut by_kind) = (HashSet::new(), HashMap::new());
     // After the first start, a failover cannot grow its target until the region that it leaves has been measured.
     let initial =
         settings.scenarios.iter().filter(|scenario| scenario.regions.as_ref().is_none_or(|pair| pair.is_initial));
     let urgent = initial.filter_map(|scenario| settings.plan(scenario.plan.as_ref()?));
     for plan in urgent.chain(&settings.plans).chain(settings.drills.all.iter().map(|drill| &drill.plan)) {
-        for spec in plan.steps.iter().filter_map(|step| step.work.action()).filter(|spec| measures(spec)) {
+        let specs = plan.steps.iter().filter_map(|step| step.work.action());
+        for spec in specs.filter(|spec| measures(spec, &plan.parameters, &mut by_kind)) {
             let candidates = possible_actions(spec, &plan.parameters).unwrap_or_default();
             let resolved = candidates
                 .iter()

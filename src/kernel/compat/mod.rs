@@ -6,6 +6,7 @@
 pub(crate) mod journal;
 mod methods;
 pub(crate) mod model;
+pub(crate) mod predictions;
 pub(crate) mod records;
 mod renamed;
 
@@ -41,6 +42,7 @@ pub(crate) mod event {
     }
 }
 pub(crate) mod plan {
+    pub use super::predictions::{outlooks, region_outlooks, resolver_time, resolver_time_of};
     pub use crate::plan::recovery_schedule::{
         DelayedRecovery as Late, ScheduledRecovery as Back, delayed_recoveries as late_together,
         schedule_recoveries as back_together,
@@ -65,6 +67,7 @@ pub(crate) mod report {
         pub use crate::report::incident_context::IncidentContext as Known;
     }
     pub(crate) mod matrix {
+        pub use crate::compat::predictions::evidence;
         pub use crate::report::matrix::{Compliance as Standing, RecoveryTimes as Measured};
     }
     pub(crate) mod readiness {

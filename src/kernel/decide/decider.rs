@@ -14,9 +14,9 @@ use crate::model::{
     ServiceSettings, Settings, Severity,
 };
 use crate::notify::notifier::carry_over;
-use crate::plan::SharedDatabases;
 use crate::plan::correlation::{RelatedScenarios, related_scenarios};
 use crate::plan::service_index::ServiceIndex;
+use crate::plan::{RecordTtl, SharedDatabases};
 
 /// The decision state that is not in the journal.
 #[derive(Debug)]
@@ -31,6 +31,8 @@ pub(crate) struct Decider {
     services: ServiceIndex,
     /// The position of each severity's first scenario.
     severity_ranks: HashMap<Severity, usize>,
+    /// The source of the TTLs that predictions include.
+    pub(crate) record_ttl: RecordTtl,
     /// The open incidents found by `find_orphans`.
     pub(super) orphans: Vec<IncidentId>,
     /// The scenarios that require more approvals than they configure, because another scenario that changes the same
@@ -56,6 +58,7 @@ impl Decider {
             scenario_indexes: index_scenarios(&settings),
             services: ServiceIndex::new(&settings),
             severity_ranks: rank_severities(&settings),
+            record_ttl: crate::compat::predictions::released_ttl,
             orphans: Vec::new(),
             raised_approvals: HashMap::new(),
             pending_commands: Vec::new(),

@@ -80,6 +80,7 @@ impl Engine {
     ///
     /// # Errors
     /// Returns [`IllegalRecord`] for the first record that is invalid after those before it.
+    #[doc(hidden)]
     pub fn from_records(settings: Settings, records: &[JournalRecord], now: Now) -> Result<Self, IllegalRecord> {
         Ok(Self::from_ledger(settings, Ledger::from_records(records)?, records.last().map(|record| record.at), now))
     }
@@ -113,6 +114,7 @@ impl Engine {
 
     /// Sets the facts about actions. Without them, no parameter value that an operator supplies is rejected.
     pub fn set_action_facts(&mut self, facts: ActionFacts) {
+        self.decider.record_ttl = facts.record_ttl;
         self.runs.set_facts(facts);
         self.index_resources();
     }
@@ -129,6 +131,7 @@ impl Engine {
 
     /// Returns the first effects of a process: records its start and resumes the runs that a crash left.
     #[must_use]
+    #[doc(hidden)]
     pub fn start(&mut self, now: Now, version: &str) -> Vec<EngineEffect> {
         if self.status.is_follower() {
             self.evaluate_as_follower(now);
@@ -145,6 +148,7 @@ impl Engine {
 
     /// Applies an observation, a vote or a call outcome, and defers the evaluation to the next event. A thousand probes
     /// that fail at once are thus evaluated once.
+    #[doc(hidden)]
     pub fn defer(&mut self, now: Now, event: EngineEvent) {
         let needs_evaluation = self.apply_event(now, event);
         self.is_pending |= needs_evaluation || !self.effects.is_empty();
@@ -157,6 +161,7 @@ impl Engine {
 
     /// Handles an event and returns the effects to execute, in order.
     #[must_use]
+    #[doc(hidden)]
     pub fn process(&mut self, now: Now, event: EngineEvent) -> Vec<EngineEffect> {
         if matches!(event, EngineEvent::QueuedCommand { .. }) {
             self.defer(now, event);

@@ -21,11 +21,11 @@ pub use detection_time::{MAX_IN_FLIGHT, detection_budget};
 pub use failover_target::{home_region, left_region, shared_regions, target_region, with_target_scenarios};
 pub use recovery_schedule::{DelayedRecovery, ScheduledRecovery, delayed_recoveries, schedule_recoveries};
 pub use recovery_time::{
-    RecoveryBudget, default_estimate, precheck_budget, recovery_budget, recovery_budgets, resolver_time,
-    resolver_time_of,
+    RecordTtl, RecoveryBudget, cache_time, cache_time_of, default_estimate, precheck_budget, recovery_budget,
+    recovery_budgets,
 };
 pub(crate) use recovery_time::{indexed_recovery_budget, longest_ttl};
-pub use region::{RegionOutlook, TightestService, Wave, outlooks, region_outlooks};
+pub use region::{RegionOutlook, TightestService, Wave, predict_regions};
 pub use shared_databases::SharedDatabases;
 pub use step_graph::{CriticalPath, Cycle, ancestors, ancestors_by_distance, critical_path, topological_order};
 pub(crate) use step_graph::{StepGraph, critical_path_total};

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use crate::model::{HumanDuration, Plan, PlanName, ScenarioSettings, Settings, Step, Work};
+use crate::model::{
+    ActionSpec, EffectKind, HumanDuration, Parameter, Plan, PlanName, ScenarioSettings, Settings, Step, Work,
+};
 use crate::plan::correlation::{correlation_budget, indexed_correlation_budget};
 use crate::plan::detection_time::detection_budget;
 use crate::plan::service_index::ServiceIndex;
@@ -27,7 +29,7 @@ pub struct RecoveryBudget {
     pub plan: CriticalPath,
     /// The critical path multiplied by the policy's safety factor.
     pub plan_with_safety: Duration,
-    /// The time until the plan has ended. Clients may need [`resolver_time`] longer.
+    /// The time until the plan has ended. Clients may need [`cache_time`] longer.
     pub total: Duration,
 }
 
@@ -100,17 +102,16 @@ pub fn default_estimate(work: &Work, timeout: HumanDuration) -> HumanDuration {
     expected.min(timeout)
 }
 
-/// The actions that move traffic by changing what a name resolves to.
-const DNS_ACTIONS: [&str; 5] =
-    ["arc.routing_control", "cloudflare.dns", "dns.update", "route53.shift", "route53.upsert_alias"];
-/// The TTL that is assumed if a step names none. New records get it by default.
-const ASSUMED_TTL: Duration = Duration::from_secs(60);
+/// Returns the time for which resolvers keep a record that a routing action changes; `None` if it changes none. Only
+/// the action's provider knows that.
+#[doc(hidden)]
+pub type RecordTtl = fn(&ActionSpec, &[Parameter]) -> Option<Duration>;
 
 /// Returns the time after the end of a plan for which resolvers may still send clients to the old address.
 #[doc(hidden)]
-pub fn resolver_time(plan: &Plan) -> Duration {
+pub fn cache_time(plan: &Plan, record_ttl: RecordTtl) -> Duration {
     let remaining = |step: &Step| {
-        let ttl = record_ttl(step)?;
+        let ttl = ttl_of_step(plan, step, record_ttl)?;
         // The steps that follow the change use up some of the TTL.
         let earlier = ancestors(plan, &step.name);
         let changed_at = critical_path_total(plan, |other| {
@@ -122,23 +123,23 @@ pub fn resolver_time(plan: &Plan) -> Duration {
     plan.steps.iter().filter_map(remaining).max().unwrap_or_default()
 }
 
-/// Returns the [`resolver_time`] of a scenario's plan.
+/// Returns the [`cache_time`] of a scenario's plan.
 #[doc(hidden)]
-pub fn resolver_time_of(settings: &Settings, scenario: &ScenarioSettings) -> Duration {
-    scenario.plan.as_ref().and_then(|plan| settings.plan(plan)).map(resolver_time).unwrap_or_default()
+pub fn cache_time_of(settings: &Settings, scenario: &ScenarioSettings, record_ttl: RecordTtl) -> Duration {
+    scenario
+        .plan
+        .as_ref()
+        .and_then(|plan| settings.plan(plan))
+        .map(|plan| cache_time(plan, record_ttl))
+        .unwrap_or_default()
 }
 
 /// Returns the longest time for which resolvers keep a record that the plan changes.
-pub(crate) fn longest_ttl(plan: &Plan) -> Duration {
-    plan.steps.iter().filter_map(record_ttl).max().unwrap_or_default()
+pub(crate) fn longest_ttl(plan: &Plan, record_ttl: RecordTtl) -> Duration {
+    plan.steps.iter().filter_map(|step| ttl_of_step(plan, step, record_ttl)).max().unwrap_or_default()
 }
 
-fn record_ttl(step: &Step) -> Option<Duration> {
-    let spec = step.work.action().filter(|spec| DNS_ACTIONS.contains(&spec.kind.as_str()))?;
-    // The address of a proxied record does not change.
-    if step.terms.post_recovery || *spec.parameter("proxied") == true {
-        return None;
-    }
-    let ttl = spec.parameter("ttl").as_str().and_then(|ttl| ttl.parse().ok());
-    Some(ttl.map_or(ASSUMED_TTL, HumanDuration::get))
+fn ttl_of_step(plan: &Plan, step: &Step, record_ttl: RecordTtl) -> Option<Duration> {
+    let spec = step.work.action().filter(|spec| spec.effect == EffectKind::Route && !step.terms.post_recovery)?;
+    record_ttl(spec, &plan.parameters)
 }

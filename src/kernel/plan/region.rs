@@ -6,8 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{HumanDuration, RegionName, ScenarioName, ServiceName, Settings};
 use crate::plan::{
-    RecoveryBudget, ScheduledRecovery, home_region, recovery_budgets, resolver_time_of, schedule_recoveries,
-    shared_regions,
+    RecordTtl, RecoveryBudget, ScheduledRecovery, cache_time_of, home_region, schedule_recoveries, shared_regions,
 };
 
 /// The predicted recovery from the loss of a region.
@@ -48,7 +47,12 @@ pub struct TightestService {
 }
 
 /// Returns the outlook of each region with several monitored services.
-pub fn region_outlooks(settings: &Settings, budgets: &[Option<RecoveryBudget>]) -> Vec<RegionOutlook> {
+#[doc(hidden)]
+pub fn predict_regions(
+    settings: &Settings,
+    budgets: &[Option<RecoveryBudget>],
+    record_ttl: RecordTtl,
+) -> Vec<RegionOutlook> {
     let shared = shared_regions(settings);
     if shared.is_empty() {
         return Vec::new();
@@ -56,7 +60,7 @@ pub fn region_outlooks(settings: &Settings, budgets: &[Option<RecoveryBudget>]) 
     let recoveries: Vec<(Option<RegionName>, ScheduledRecovery<'_>)> = schedule_recoveries(settings, budgets)
         .into_iter()
         .map(|mut recovery| {
-            recovery.back = recovery.back.saturating_add(resolver_time_of(settings, recovery.scenario));
+            recovery.back = recovery.back.saturating_add(cache_time_of(settings, recovery.scenario, record_ttl));
             (home_region(settings, recovery.scenario), recovery)
         })
         .collect();
@@ -89,12 +93,4 @@ pub fn region_outlooks(settings: &Settings, budgets: &[Option<RecoveryBudget>]) 
         })
     };
     shared.into_iter().filter_map(outlook).collect()
-}
-
-/// Returns the region outlooks, computing the recovery budgets only if they are needed.
-pub fn outlooks(settings: &Settings) -> Vec<RegionOutlook> {
-    if shared_regions(settings).is_empty() {
-        return Vec::new();
-    }
-    region_outlooks(settings, &recovery_budgets(settings))
 }

@@ -16,7 +16,7 @@ use crate::model::{
     Severity, WallTime,
 };
 use crate::plan::service_index::ServiceIndex;
-use crate::plan::{RegionOutlook, outlooks};
+use crate::plan::{RecordTtl, RegionOutlook, predict_regions, recovery_budgets};
 
 #[doc(hidden)]
 pub use crate::compat::report::matrix::*;
@@ -167,7 +167,8 @@ pub struct DrillView {
 type RunOutcome<'a> = (&'a RunId, &'a Outcome);
 
 /// Builds the evidence view for all plans.
-pub fn evidence(settings: &Settings, ledger: &Ledger, now: WallTime) -> EvidenceView {
+#[doc(hidden)]
+pub fn build_evidence(settings: &Settings, ledger: &Ledger, now: WallTime, record_ttl: RecordTtl) -> EvidenceView {
     let budgets = budgets(settings, &ServiceIndex::new(settings), ledger, settings.scenarios.iter());
     let by_scenario: HashMap<_, _> = budgets.iter().map(|budget| (&budget.scenario, budget)).collect();
     let configured = settings.scenarios.iter().filter(|scenario| scenario.watches_after.is_none());
@@ -178,7 +179,7 @@ pub fn evidence(settings: &Settings, ledger: &Ledger, now: WallTime) -> Evidence
         at: now,
         rows: rows.collect(),
         drills: settings.drills.all.iter().map(|drill| drill_view(settings, ledger, drill, now)).collect(),
-        regions: outlooks(settings),
+        regions: predict_regions(settings, &recovery_budgets(settings), record_ttl),
         budgets,
     }
 }

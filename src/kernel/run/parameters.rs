@@ -7,11 +7,13 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+use crate::compat::predictions::released_ttl;
 use crate::model::execution::reference::{Reference, format_value};
 use crate::model::indexes::StepIndex;
 use crate::model::{
     ActionSpec, Arguments, EffectKind, InvalidValue, Parameter, Plan, ResourceKind, Step, StepGuard, Touch,
 };
+use crate::plan::RecordTtl;
 
 type ValidateFn = dyn Fn(&ActionSpec) -> Vec<InvalidValue> + Send + Sync;
 type TouchesFn = dyn Fn(&ActionSpec, &[Parameter]) -> BTreeSet<Touch> + Send + Sync;
@@ -22,6 +24,7 @@ type TouchesFn = dyn Fn(&ActionSpec, &[Parameter]) -> BTreeSet<Touch> + Send + S
 pub struct ActionFacts {
     validate: Arc<ValidateFn>,
     touches: Arc<TouchesFn>,
+    pub(crate) record_ttl: RecordTtl,
 }
 
 impl ActionFacts {
@@ -32,7 +35,14 @@ impl ActionFacts {
         validate: impl Fn(&ActionSpec) -> Vec<InvalidValue> + Send + Sync + 'static,
         touches: impl Fn(&ActionSpec, &[Parameter]) -> BTreeSet<Touch> + Send + Sync + 'static,
     ) -> Self {
-        Self { validate: Arc::new(validate), touches: Arc::new(touches) }
+        Self { validate: Arc::new(validate), touches: Arc::new(touches), record_ttl: released_ttl }
+    }
+
+    /// Sets the source of the TTLs that predictions include. Without it, only the released actions have one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_record_ttl(self, record_ttl: RecordTtl) -> Self {
+        Self { record_ttl, ..self }
     }
 
     /// Returns the resources that the action changes; none if it only reads.

@@ -2,6 +2,7 @@
 
 pub(crate) mod dns;
 mod part;
+mod router;
 mod settings;
 
 use std::sync::Arc;

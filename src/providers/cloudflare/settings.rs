@@ -8,13 +8,14 @@ use crate::dns::RouteRecordType;
 use crate::dns::settings::{validate_fqdn, validate_record_values, warn_long_ttl};
 use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
+use crate::sdk::action::router::moves_traffic;
 use crate::sdk::action::touches::record;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::secret_validators;
 use crate::sdk::config::validators::validate_nonzero;
 use crate::sdk::config::values::secret::SecretText;
-use kernel::model::{EffectKind, HumanDuration, Touch};
+use kernel::model::{HumanDuration, Touch};
 
 /// `cloudflare.dns` points a DNS record in a Cloudflare zone to another target. If there is no such record, it is
 /// created. Done when the API lists the new target. To check what clients see, add a `verify.probe` step, or a
@@ -69,7 +70,8 @@ impl RequiredPermissions for CloudflareDns {
 }
 
 impl Parameters for CloudflareDns {
-    metadata!(effect = EffectKind::Route, estimate = HumanDuration::secs(5));
+    moves_traffic!();
+    metadata!(estimate = HumanDuration::secs(5));
 
     fn target(&self) -> String {
         format!("Cloudflare record {} to {}", self.name, self.content)

@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use crate::sdk::traits::{AddressedNotice, JournalError, Outbox};
 use kernel::model::Record;
 
-#[deprecated = "use `failoverd::store::journal::JournalStore`"]
+#[cfg_attr(clippy, deprecated = "use `failoverd::store::journal::JournalStore`")]
 pub trait Journal: Send {
     fn sound(&self) -> Result<(), JournalError>;
     fn newest(&self) -> Option<(u64, String)>;

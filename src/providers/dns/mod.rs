@@ -4,6 +4,7 @@ mod part;
 pub(crate) mod probe;
 mod probe_settings;
 mod record;
+mod router;
 pub(crate) mod sentinel;
 pub(crate) mod settings;
 pub(crate) mod update;

@@ -11,6 +11,7 @@ use crate::Parameters;
 use crate::dns::RouteRecordType;
 use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
+use crate::sdk::action::router::moves_traffic;
 use crate::sdk::action::touches::record;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
@@ -163,7 +164,8 @@ impl RequiredPermissions for DnsUpdate {
 }
 
 impl Parameters for DnsUpdate {
-    metadata!(effect = EffectKind::Route, estimate = HumanDuration::secs(2));
+    moves_traffic!();
+    metadata!(estimate = HumanDuration::secs(2));
 
     fn target(&self) -> String {
         format!("DNS record {} at {} to {}", self.name, self.server, self.values.join(", "))

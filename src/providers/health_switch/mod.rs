@@ -3,6 +3,7 @@
 pub mod client;
 mod part;
 pub(crate) mod probe;
+mod router;
 mod set;
 mod settings;
 

@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 use crate::Parameters;
 use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
+use crate::sdk::action::router::moves_traffic;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
-use kernel::model::{EffectKind, HumanDuration, ResourceKind, Touch};
+use kernel::model::{HumanDuration, ResourceKind, Touch};
 
 /// `health_switch.set` turns a health switch on or off. failoverd answers the health checks of a DNS provider at
 /// `/health/NAME`: with 200 while the switch is on, and with 503 while it is off. The provider then moves the traffic
@@ -49,7 +50,8 @@ impl RequiredPermissions for HealthSwitchSet {
 }
 
 impl Parameters for HealthSwitchSet {
-    metadata!(effect = EffectKind::Route, estimate = HumanDuration::secs(1));
+    moves_traffic!();
+    metadata!(estimate = HumanDuration::secs(1));
 
     fn target(&self) -> String {
         format!("health switch {} to {}", self.name, if self.on { "on" } else { "off" })

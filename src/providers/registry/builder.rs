@@ -1,13 +1,16 @@
 //! Builds executable actions from step specifications.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use super::expansion::possible_actions;
 use crate::ActionConfig;
 use crate::registry::touches;
+use crate::sdk::action::router::ASSUMED_TTL;
 use crate::sdk::clients::Clients;
 use crate::sdk::traits::AnyAction;
 use kernel::ActionFacts;
-use kernel::model::{ActionKind, ActionSpec, InvalidValue};
+use kernel::model::{ActionKind, ActionSpec, InvalidValue, Parameter};
 
 /// An error building an action. `check` reports it before any run.
 #[derive(Debug, thiserror::Error)]
@@ -41,7 +44,17 @@ pub fn validate_spec(spec: &ActionSpec, clients: &Arc<Clients>) -> Vec<InvalidVa
 /// Returns the callbacks through which the engine validates actions and gets their touches.
 pub fn action_facts(clients: &Arc<Clients>) -> ActionFacts {
     let clients = Arc::clone(clients);
-    ActionFacts::new(move |spec| validate_spec(spec, &clients), touches)
+    ActionFacts::new(move |spec| validate_spec(spec, &clients), touches).with_record_ttl(record_ttl)
+}
+
+/// Returns the longest time for which resolvers keep a record that the action changes, as the action declares it.
+#[doc(hidden)]
+pub fn record_ttl(spec: &ActionSpec, parameters: &[Parameter]) -> Option<Duration> {
+    match possible_actions(spec, parameters) {
+        Ok(actions) => actions.iter().filter_map(|action| action.parameters().router()?.record_ttl()).max(),
+        // A TTL that is not known is not zero.
+        Err(_) => Some(ASSUMED_TTL),
+    }
 }
 
 /// Builds the action of a step. Performs no I/O.

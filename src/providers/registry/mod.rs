@@ -14,6 +14,8 @@ pub mod parts;
 pub mod probes;
 pub mod route_probe;
 
+#[doc(hidden)]
+pub use builder::record_ttl;
 pub use builder::{BuildError, action_facts, build, validate_spec};
 pub use dump_format::require_dump_formats;
 pub use expansion::{possible_actions, touches};

@@ -11,7 +11,7 @@ use crate::cli::render::history::matrix::{render_html, render_markdown, render_m
 use crate::cli::render::style::Style;
 use crate::config::LoadOptions;
 use crate::store;
-use kernel::report::matrix::{EvidenceView, evidence};
+use kernel::report::matrix::{EvidenceView, build_evidence};
 
 /// `failoverd matrix`.
 #[derive(Clone, Debug, Args)]
@@ -56,5 +56,5 @@ fn evidence_from_state(global: &Global, file: Option<&Path>) -> Result<EvidenceV
     let default_path = || loaded.file.local_state().unwrap_or_else(|| PathBuf::from(&loaded.file.daemon.state));
     let path = file.map_or_else(default_path, PathBuf::from);
     let ledger = store::read_ledger(&path)?;
-    Ok(evidence(&loaded.settings, &ledger, now()))
+    Ok(build_evidence(&loaded.settings, &ledger, now(), providers::registry::record_ttl))
 }

@@ -17,8 +17,9 @@ use crate::config::Loaded;
 use crate::readiness::locations::Locator;
 use kernel::model::time_format::format_span;
 use kernel::plan::layout::Shortfall;
-use kernel::plan::{left_region, recovery_budgets, region_outlooks, resolver_time_of};
+use kernel::plan::{cache_time_of, left_region, predict_regions, recovery_budgets};
 use providers::loader;
+use providers::registry::record_ttl;
 use providers::sdk::config::diagnostics::diagnostic::{Diagnostics, Level};
 use providers::sdk::config::diagnostics::report::file_diagnostic;
 use providers::sdk::config::text_file;
@@ -33,7 +34,7 @@ pub fn check(global: &Global, inspect: bool, explain: bool) -> Result<(), Failur
     let unknown_users = if inspect { unknown_names(&loaded) } else { Vec::new() };
     let settings = &loaded.settings;
     let budgets = recovery_budgets(settings);
-    let (objectives, regions) = (objectives(settings, &budgets), region_outlooks(settings, &budgets));
+    let (objectives, regions) = (objectives(settings, &budgets), predict_regions(settings, &budgets, record_ttl));
     let mut notes = Vec::from_iter(resolver_note(&loaded));
     notes.extend(aws_timing_notes(&loaded, &budgets));
     notes.extend(layout_notes(&loaded));
@@ -112,7 +113,7 @@ fn format_summary(loaded: &Loaded, style: &Style) -> String {
 }
 
 fn resolver_note(loaded: &Loaded) -> Option<String> {
-    let times = loaded.settings.scenarios.iter().map(|scenario| resolver_time_of(&loaded.settings, scenario));
+    let times = loaded.settings.scenarios.iter().map(|scenario| cache_time_of(&loaded.settings, scenario, record_ttl));
     let longest = times.max().filter(|time| !time.is_zero())?;
     Some(format!("PLAN includes up to {} in which resolvers keep the old answer.", format_span(longest)))
 }

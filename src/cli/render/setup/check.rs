@@ -10,7 +10,8 @@ use crate::cli::render::style::{Style, Tone, sanitize};
 use crate::cli::render::time::format_span;
 use kernel::model::{HumanDuration, LocalFailover, Mode, PlanName, ScenarioName, Settings, Severity, StepName};
 use kernel::plan::correlation_budgets;
-use kernel::plan::{RecoveryBudget, detection_budget, precheck_budget, resolver_time_of};
+use kernel::plan::{RecoveryBudget, cache_time_of, detection_budget, precheck_budget};
+use providers::registry::record_ttl;
 
 /// A scenario's worst-case recovery time, compared with its objective.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -68,7 +69,7 @@ pub fn objectives(settings: &Settings, budgets: &[Option<RecoveryBudget>]) -> Ve
         correlation: correlation.into(),
         look: precheck_budget(settings, scenario).into(),
         plan: budget.as_ref().map(|budget| {
-            let cached = resolver_time_of(settings, scenario);
+            let cached = cache_time_of(settings, scenario, record_ttl);
             PlannedTime {
                 name: budget.plan_name.clone(),
                 critical_path: budget.plan.steps.clone(),

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use kernel::model::{HumanDuration, ScenarioSettings, Settings};
-use kernel::plan::{DelayedRecovery, RecoveryBudget, delayed_recoveries, recovery_budgets, resolver_time_of};
+use kernel::plan::{DelayedRecovery, RecoveryBudget, cache_time_of, delayed_recoveries, recovery_budgets};
+use providers::registry::record_ttl;
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::path::Path;
 
@@ -64,7 +65,7 @@ fn validate_resolver_time(
     at: &Path,
     report: &mut Report<'_>,
 ) {
-    let cached = resolver_time_of(settings, scenario);
+    let cached = cache_time_of(settings, scenario, record_ttl);
     if plan_end.saturating_add(cached) > scenario.rto.get() {
         let (plan_end, cached, rto) = (HumanDuration(plan_end), HumanDuration(cached), scenario.rto);
         let message = format!(

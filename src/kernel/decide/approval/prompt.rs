@@ -10,8 +10,8 @@ use crate::detect::monitor::Monitor;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{EffectKind, HumanDuration, Now, OnNoAnswer, PlanName, ScenarioSettings, WallTime, time_format};
+use crate::plan::cache_time;
 use crate::plan::moves::effect;
-use crate::plan::resolver_time;
 use crate::plan::{home_region, target_region};
 use crate::report::request_text::describe_loss;
 use crate::report::slo::error_budget;
@@ -41,7 +41,8 @@ pub(crate) fn describe_changes(inputs: Inputs<'_>, now: Now, scenario: &Scenario
 
 fn cost_of_acting(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> String {
     if let Some(plan) = inputs.decider.scenario_index(&scenario.name).and_then(|at| lossless_plan(inputs, now, at)) {
-        let duration = round_to_seconds(plan_duration(inputs.ledger, &plan) + resolver_time(&plan));
+        let duration =
+            round_to_seconds(plan_duration(inputs.ledger, &plan) + cache_time(&plan, inputs.decider.record_ttl));
         return format!(
             "failing over: down for about {duration} more; while the database works, this is a switchover that loses \
              no write"
@@ -49,7 +50,7 @@ fn cost_of_acting(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> 
     }
     let plan = scenario.plan.as_ref().and_then(|plan| inputs.settings.plan(plan));
     let Some(plan) = plan else { return "failing over: the scenario names no plan".to_owned() };
-    let duration = round_to_seconds(plan_duration(inputs.ledger, plan) + resolver_time(plan));
+    let duration = round_to_seconds(plan_duration(inputs.ledger, plan) + cache_time(plan, inputs.decider.record_ttl));
     let promotes = plan.steps.iter().any(|step| effect(step) == Some(EffectKind::Promote));
     let loss = match (inputs.monitor.current_loss(scenario, now.mono), scenario.rpo) {
         (Some(loss), Some(rpo)) => format!("loses {loss} of writes, where the RPO is {rpo}"),

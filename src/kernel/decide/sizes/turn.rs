@@ -104,7 +104,8 @@ pub(crate) fn due_at(inputs: Inputs<'_>, now: Now, resize: &PendingResize, regio
     // This plan routes to the region, so it has the TTL of the region's record.
     let plan = inputs.settings.scenarios[region.scenario].plan.as_ref().and_then(|plan| inputs.settings.plan(plan));
     // The cool-down is the time that the owner gives a move to settle.
-    let wait = plan.map(longest_ttl).unwrap_or_default() + margin.min(inputs.settings.cool_down.get());
+    let wait = plan.map(|plan| longest_ttl(plan, inputs.decider.record_ttl)).unwrap_or_default()
+        + margin.min(inputs.settings.cool_down.get());
     let waited = resize.routed_since.map(|since| now.wall.since(since)).unwrap_or_default();
     retry_at.max(now.mono + wait.saturating_sub(waited))
 }

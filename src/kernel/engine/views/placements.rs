@@ -9,7 +9,7 @@ use crate::decide::roles::target::{best_leg, open_incident};
 use crate::journal::state::ledger::Ledger;
 use crate::model::{EffectKind, HumanDuration, Now, ServiceSettings};
 use crate::plan::moves::effect;
-use crate::plan::{ancestors, critical_path_total, resolver_time};
+use crate::plan::{ancestors, cache_time, critical_path_total};
 use crate::report::view::{PlacementView, StandbyView, TargetRoleView};
 
 /// Returns the views, sorted by service.
@@ -61,7 +61,7 @@ fn write_pause(inputs: Inputs<'_>, leg: Leg<'_>) -> Option<HumanDuration> {
         }
         inputs.ledger.measured_p95(&plan.name, &step.name, &step.work.kind()).unwrap_or(step.estimate.get())
     });
-    Some(HumanDuration(pause + resolver_time(plan)))
+    Some(HumanDuration(pause + cache_time(plan, inputs.decider.record_ttl)))
 }
 
 /// Returns the roles of targets that another server has than the configuration says.

@@ -213,7 +213,7 @@ impl Engine {
 
     /// Returns the measured evidence for all plans.
     pub fn plan_evidence(&self, now: Now) -> EvidenceView {
-        crate::report::matrix::evidence(&self.settings, self.journal.ledger(), now.wall)
+        crate::report::matrix::build_evidence(&self.settings, self.journal.ledger(), now.wall, self.decider.record_ttl)
     }
 
     /// Returns the run with this id.

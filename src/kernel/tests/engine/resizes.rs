@@ -1,5 +1,7 @@
 //! The size of each region follows the placement, whoever moves the traffic and whatever fails.
 
+use std::time::Duration;
+
 use failoverd_kernel::Command;
 use failoverd_kernel::model::SizeChange::{Grow, Release, Shrink, Start, Stop};
 use failoverd_kernel::model::*;
@@ -111,6 +113,15 @@ fn old_region_shrinks_after_its_clients_and_limits_return_after_the_load() {
     let runs = harness.runs().len();
     harness.run_for(600);
     assert_eq!(harness.runs().len(), runs);
+}
+
+#[test]
+fn wait_for_clients_is_the_ttl_that_the_action_declares() {
+    let mut harness = moved_by_hand();
+    let facts = failoverd_kernel::ActionFacts::default().with_record_ttl(|_, _| Some(Duration::from_secs(2 * TTL)));
+    harness.engine.set_action_facts(facts);
+    assert_eq!(changes_within(&mut harness, 2 * TTL + 100), "");
+    assert_eq!(changes_within(&mut harness, 60), "shrink-a");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Amazon Application Recovery Controller (ARC).
 
 mod part;
+mod router;
 #[cfg(feature = "arc")]
 pub(crate) mod routing_control;
 mod settings;

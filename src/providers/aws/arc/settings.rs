@@ -8,11 +8,12 @@ use serde::{Deserialize, Serialize};
 use crate::Parameters;
 use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{Endpoint, RequiredPermissions, Requirement};
+use crate::sdk::action::router::moves_traffic;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_aws_region;
 use crate::sdk::config::values::arn::Arn;
-use kernel::model::{EffectKind, HumanDuration, Touch};
+use kernel::model::{HumanDuration, Touch};
 
 /// `arc.routing_control` sets the states of routing controls, either all of them or none. Done when each has the given
 /// state.
@@ -79,7 +80,8 @@ impl RequiredPermissions for ArcRoutingControl {
 }
 
 impl Parameters for ArcRoutingControl {
-    metadata!(effect = EffectKind::Route, estimate = HumanDuration::secs(10));
+    moves_traffic!();
+    metadata!(estimate = HumanDuration::secs(10));
 
     fn target(&self) -> String {
         let states = self.states.iter().map(|(arn, state)| format!("{} {state:?}", control_name(arn)));

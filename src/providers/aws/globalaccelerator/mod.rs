@@ -1,6 +1,7 @@
 //! AWS Global Accelerator.
 
 mod part;
+mod router;
 #[cfg(feature = "globalaccelerator")]
 pub(crate) mod set_dial;
 mod settings;

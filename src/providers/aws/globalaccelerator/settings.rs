@@ -6,10 +6,11 @@ use serde::{Deserialize, Serialize};
 use crate::Parameters;
 use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
+use crate::sdk::action::router::moves_traffic;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::values::arn::Arn;
-use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
+use kernel::model::{HumanDuration, Touch, UNRESOLVED};
 
 /// The region that hosts the API, regardless of the endpoint groups' regions.
 /// <https://docs.aws.amazon.com/global-accelerator/latest/api/Welcome.html>
@@ -65,7 +66,8 @@ impl RequiredPermissions for GlobalacceleratorSetDial {
 }
 
 impl Parameters for GlobalacceleratorSetDial {
-    metadata!(effect = EffectKind::Route, estimate = HumanDuration::secs(30));
+    moves_traffic!();
+    metadata!(estimate = HumanDuration::secs(30));
 
     fn region(&self) -> Option<String> {
         Some(API_REGION.into())

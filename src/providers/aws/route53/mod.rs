@@ -6,6 +6,7 @@ mod load_balancer;
 mod part;
 mod record_action;
 pub(crate) mod records;
+mod router;
 pub mod settings;
 mod shift;
 mod shift_settings;

@@ -11,12 +11,13 @@ use crate::Parameters;
 use crate::dns::RouteRecordType;
 use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
+use crate::sdk::action::router::moves_traffic;
 use crate::sdk::action::touches::record;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_aws_region, validate_nonzero};
 use crate::sdk::config::values::arn::{Arn, Partition};
-use kernel::model::{EffectKind, HumanDuration, Touch, UNRESOLVED};
+use kernel::model::{HumanDuration, Touch, UNRESOLVED};
 
 /// `route53.upsert_alias` creates or changes an alias record or a plain record. Done when the record has the new target
 /// and Route 53 reports the change as `INSYNC`.
@@ -194,7 +195,8 @@ impl RequiredPermissions for Route53UpsertAlias {
 }
 
 impl Parameters for Route53UpsertAlias {
-    metadata!(effect = EffectKind::Route);
+    moves_traffic!();
+    metadata!(measures = true);
 
     fn region(&self) -> Option<String> {
         Some(self.region.clone().unwrap_or_else(|| ROUTE53_REGION.into()))

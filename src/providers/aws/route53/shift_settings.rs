@@ -9,11 +9,12 @@ use super::settings::{RecordScope, validate_name};
 use crate::Parameters;
 use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
+use crate::sdk::action::router::moves_traffic;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::validate_exactly_one;
 use crate::sdk::config::values::arn::Partition;
-use kernel::model::{EffectKind, HumanDuration, Touch};
+use kernel::model::{HumanDuration, Touch};
 
 /// `route53.shift` moves traffic between the weighted records of a name, or swaps its failover records. All `A`, `AAAA`
 /// and `CNAME` records change in one batch, with the epoch. Done when Route 53 reports the change as `INSYNC`.
@@ -72,7 +73,8 @@ impl RequiredPermissions for Route53Shift {
 }
 
 impl Parameters for Route53Shift {
-    metadata!(effect = EffectKind::Route, estimate = HumanDuration::secs(60));
+    moves_traffic!();
+    metadata!(estimate = HumanDuration::secs(60));
 
     fn region(&self) -> Option<String> {
         Some(self.scope().api_region())

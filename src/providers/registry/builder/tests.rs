@@ -73,3 +73,32 @@ fn contradictory_parameters_are_rejected() {
     let error = build(&spec("rds.unknown", json!({})), &clients).err();
     assert!(matches!(error, Some(BuildError::Params(_))), "{error:?}");
 }
+
+#[test]
+fn actions_that_move_traffic_declare_their_traits() {
+    let mut routers = 0;
+    for (kind, params) in examples::accepted(examples::REGION) {
+        // A program or a request gets its effect from the user.
+        let claims_effect = params.get("effect").is_some();
+        let action = ActionConfig::from_spec(&spec(&kind, params)).expect("its parameters");
+        let has_router = action.parameters().router().is_some();
+        assert_eq!(has_router, action.parameters().effect() == EffectKind::Route && !claims_effect, "{kind}");
+        routers += usize::from(has_router);
+    }
+    assert!(routers > 0);
+}
+
+#[test]
+fn predictions_get_the_ttl_that_an_action_declares() {
+    let record = json!({ "zone": "Z1", "name": "api.example", "values": ["10.0.0.1"] });
+    let mut slow_record = record.clone();
+    slow_record["ttl"] = "5m".into();
+    for (kind, params, seconds) in [
+        ("route53.upsert_alias", record, Some(60)),
+        ("route53.upsert_alias", slow_record, Some(300)),
+        ("route53.upsert_alias", json!({ "unreadable": true }), Some(60)),
+        ("health_switch.set", json!({ "name": "east", "on": true }), None),
+    ] {
+        assert_eq!(record_ttl(&spec(kind, params.clone()), &[]), seconds.map(Duration::from_secs), "{params}");
+    }
+}

@@ -10,11 +10,13 @@ tokio::task_local! {
 }
 
 /// Runs one call. Within it, [`take_blocker`] returns what its action has found.
+#[doc(hidden)]
 pub async fn with_blockers<T>(call: impl Future<Output = T>) -> T {
     BLOCKER.scope(Cell::new(None), call).await
 }
 
 /// Returns what the action has found since the last time that this was called.
+#[doc(hidden)]
 pub fn take_blocker() -> Option<Blocker> {
     BLOCKER.try_with(Cell::take).ok().flatten()
 }
@@ -32,4 +34,23 @@ pub(crate) fn stalled(reason: &str, evidence: &str) -> Verified {
 /// Notes that the target holds a newer epoch than the call.
 pub(crate) fn note_newer_epoch(stored_epoch: u64) {
     note(Blocker::NewerEpoch(Epoch(stored_epoch)));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn blocker_is_taken_once_and_only_by_its_own_call() {
+        let blocked = with_blockers(async {
+            note_newer_epoch(9);
+            tokio::task::yield_now().await;
+            let first = [take_blocker(), take_blocker()];
+            stalled("no capacity", "1 of 3");
+            (first, take_blocker())
+        });
+        let (blocked, other) = tokio::join!(blocked, with_blockers(async { take_blocker() }));
+        assert_eq!(blocked, ([Some(Blocker::NewerEpoch(Epoch(9))), None], Some(Blocker::Stalled)));
+        assert_eq!(other, None);
+    }
 }

@@ -25,6 +25,8 @@ pub mod phases;
 pub mod progress;
 pub mod requirements;
 #[doc(hidden)]
+pub mod router;
+#[doc(hidden)]
 pub mod server_use;
 pub(crate) mod sizes;
 pub mod stranded;

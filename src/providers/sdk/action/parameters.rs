@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use super::router::Router;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::values::arn::Partition;
@@ -12,6 +13,18 @@ use kernel::model::{EffectKind, HumanDuration, Repeat, Syntax, Touch};
 pub trait Parameters {
     /// Returns the kind of change, which the guards use.
     fn effect(&self) -> EffectKind;
+
+    /// Returns the traits of an action that moves traffic. A program or a request that only claims that effect has none.
+    #[doc(hidden)]
+    fn router(&self) -> Option<&dyn Router> {
+        None
+    }
+
+    /// Returns true if the daemon must call the action's `measure` from time to time. It is the same for all parameters.
+    #[doc(hidden)]
+    fn measures(&self) -> bool {
+        false
+    }
 
     /// Returns the strategy for resolving an unknown outcome.
     fn repeat(&self) -> Repeat {

@@ -6,6 +6,7 @@
 //! No client retries on its own: the engine decides whether a call may be repeated (S8), and each call needs a permit
 //! first (S3).
 
+pub(crate) mod limited_api;
 mod rate_limiter;
 
 use std::any::Any;

@@ -87,6 +87,7 @@ impl RequiredPermissions for RdsPromoteReadReplica {
 }
 
 impl Parameters for RdsPromoteReadReplica {
+    metadata!(measures = true);
     metadata!(effect = EffectKind::Promote);
 
     fn service(&self) -> Option<String> {

@@ -1,0 +1,36 @@
+//! How Global Accelerator moves traffic.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::settings::GlobalacceleratorSetDial;
+use crate::sdk::action::router::Router;
+use crate::sdk::clients::limited_api::LimitedApi;
+use crate::sdk::probe::traffic::ReadTraffic;
+use crate::sdk::prober::ProbeContext;
+use crate::sdk::traits::{AnyProbe, ParameterError};
+
+impl Router for GlobalacceleratorSetDial {
+    fn record_ttl(&self) -> Option<Duration> {
+        // Clients keep the accelerator's addresses.
+        None
+    }
+
+    fn calls_per_read(&self) -> Option<(LimitedApi, u64)> {
+        Some((LimitedApi::Aws, 2))
+    }
+
+    fn is_local(&self) -> bool {
+        false
+    }
+
+    #[cfg(feature = "globalaccelerator")]
+    fn build_probe(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ParameterError> {
+        Ok(super::set_dial::SetDial::new(self.clone(), Arc::clone(&context.clients.apis))?.into_probe(context))
+    }
+
+    #[cfg(not(feature = "globalaccelerator"))]
+    fn build_probe(&self, _: &ProbeContext) -> Result<Box<dyn AnyProbe>, ParameterError> {
+        Err(ParameterError::provider(crate::sdk::features::MissingFeature("globalaccelerator")))
+    }
+}

@@ -1,0 +1,49 @@
+//! How Route 53 moves traffic.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::settings::Route53UpsertAlias;
+use super::shift_settings::Route53Shift;
+use super::traffic::RecordReader;
+use crate::sdk::action::router::{ASSUMED_TTL, Router, ttl_or_assumed};
+use crate::sdk::clients::limited_api::LimitedApi;
+use crate::sdk::probe::traffic::ReadTraffic;
+use crate::sdk::prober::ProbeContext;
+use crate::sdk::traits::{AnyProbe, ParameterError};
+
+impl Router for Route53UpsertAlias {
+    fn record_ttl(&self) -> Option<Duration> {
+        Some(ttl_or_assumed(self.ttl))
+    }
+
+    fn calls_per_read(&self) -> Option<(LimitedApi, u64)> {
+        Some((LimitedApi::Route53, 2))
+    }
+
+    fn is_local(&self) -> bool {
+        false
+    }
+
+    fn build_probe(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ParameterError> {
+        Ok(RecordReader::for_upsert(self.clone(), Arc::clone(&context.clients.apis))?.into_probe(context))
+    }
+}
+
+impl Router for Route53Shift {
+    fn record_ttl(&self) -> Option<Duration> {
+        Some(ASSUMED_TTL)
+    }
+
+    fn calls_per_read(&self) -> Option<(LimitedApi, u64)> {
+        Some((LimitedApi::Route53, 2))
+    }
+
+    fn is_local(&self) -> bool {
+        false
+    }
+
+    fn build_probe(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ParameterError> {
+        Ok(RecordReader::for_shift(self.clone(), Arc::clone(&context.clients.apis)).into_probe(context))
+    }
+}

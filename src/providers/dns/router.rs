@@ -1,0 +1,29 @@
+//! How a dynamic update moves traffic.
+
+use std::time::Duration;
+
+use super::settings::DnsUpdate;
+use super::update::Update;
+use crate::sdk::action::router::{Router, ttl_or_assumed};
+use crate::sdk::clients::limited_api::LimitedApi;
+use crate::sdk::probe::traffic::ReadTraffic;
+use crate::sdk::prober::ProbeContext;
+use crate::sdk::traits::{AnyProbe, ParameterError};
+
+impl Router for DnsUpdate {
+    fn record_ttl(&self) -> Option<Duration> {
+        Some(ttl_or_assumed(self.ttl))
+    }
+
+    fn calls_per_read(&self) -> Option<(LimitedApi, u64)> {
+        None
+    }
+
+    fn is_local(&self) -> bool {
+        false
+    }
+
+    fn build_probe(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ParameterError> {
+        Ok(Update::new(self.clone())?.into_probe(context))
+    }
+}

@@ -1,0 +1,30 @@
+//! How a health switch moves traffic.
+
+use std::time::Duration;
+
+use super::probe::SwitchReader;
+use super::settings::HealthSwitchSet;
+use crate::sdk::action::router::Router;
+use crate::sdk::clients::limited_api::LimitedApi;
+use crate::sdk::probe::traffic::ReadTraffic;
+use crate::sdk::prober::ProbeContext;
+use crate::sdk::traits::{AnyProbe, ParameterError};
+
+impl Router for HealthSwitchSet {
+    fn record_ttl(&self) -> Option<Duration> {
+        // The records and their health checks are the user's, and the step names neither.
+        None
+    }
+
+    fn calls_per_read(&self) -> Option<(LimitedApi, u64)> {
+        None
+    }
+
+    fn is_local(&self) -> bool {
+        true
+    }
+
+    fn build_probe(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ParameterError> {
+        Ok(SwitchReader::new(self.clone())?.into_probe(context))
+    }
+}
