@@ -4,6 +4,7 @@
 mod manual;
 mod modules;
 mod public_api;
+mod text_decisions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -139,7 +139,7 @@ fn segments(path: &syn::Path) -> Segments {
     path.segments.iter().map(|segment| segment.ident.to_string()).collect()
 }
 
-fn is_test_only(attributes: &[syn::Attribute]) -> bool {
+pub fn is_test_only(attributes: &[syn::Attribute]) -> bool {
     let mut lists = attributes.iter().filter_map(|attribute| attribute.meta.require_list().ok());
     lists.any(|list| list.path.is_ident("cfg") && list.tokens.to_string().contains("test"))
 }

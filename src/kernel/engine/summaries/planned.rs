@@ -146,10 +146,13 @@ impl Batch {
         let (count, names) = (count_services(self.done.len()), list_names(self.done.iter().map(ServiceName::as_str)));
         let subject = match goal {
             Goal::Active(region) => format!("{count} switched over to {region}: {names}"),
-            Goal::Standby(region) => match list_names(awaiting(inputs, region).map(ServiceName::as_str)).as_str() {
-                "" => format!("Protected again: {region} is a standby for {count}: {names}"),
-                others => format!("{region} is a standby again for {count}: {names}. Not yet for {others}"),
-            },
+            Goal::Standby(region) if awaiting(inputs, region).next().is_none() => {
+                format!("Protected again: {region} is a standby for {count}: {names}")
+            }
+            Goal::Standby(region) => {
+                let others = list_names(awaiting(inputs, region).map(ServiceName::as_str));
+                format!("{region} is a standby again for {count}: {names}. Not yet for {others}")
+            }
         };
         let body = body(&[self.leftovers.as_slice(), &self.results].concat());
         Notice { body, ..summary(inputs, NoticeKind::RunEnded, self.thread.as_ref(), &subject) }

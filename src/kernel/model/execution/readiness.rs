@@ -10,8 +10,8 @@ use super::step::Observed;
 use crate::model::ids::{ActionKind, PlanHash, PlanName, RegionName, StepName};
 use crate::model::time::{HumanDuration, WallTime};
 
-/// The reason given in a finding for a change that cannot be checked in advance.
-pub(crate) const UNOBSERVABLE: &str = "this cannot be checked before the run";
+/// The key in `Finding::measured` that marks a check which only the run can make.
+const CHECKED_BY: &str = "checked_by";
 
 /// The property that is checked of a resource that a plan touches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
@@ -150,6 +150,17 @@ impl Finding {
         self
     }
 
+    /// Makes the verdict unknown because only the run can tell, and not because a check has failed.
+    pub(crate) fn leave_to_run(&mut self, reason: String) {
+        self.verdict = Readiness::Unknown { reason };
+        self.measured.insert(CHECKED_BY.to_owned(), "the run".to_owned());
+    }
+
+    /// True if a check was possible in principle, and gave no answer.
+    pub(crate) fn is_unchecked(&self) -> bool {
+        matches!(self.verdict, Readiness::Unknown { .. }) && !self.measured.contains_key(CHECKED_BY)
+    }
+
     /// Creates the default finding for the observation of an action.
     pub fn from_observed(subject: &str, observed: Observed) -> Self {
         let finding = |state: &str, evidence: String| {
@@ -159,7 +170,11 @@ impl Finding {
             Observed::Done { evidence } => finding("done", evidence),
             Observed::NotDone { evidence, .. } => finding("not done", evidence),
             Observed::InProgress { evidence } => finding("in progress", evidence),
-            Observed::Unobservable => Self::unknown(subject, Aspect::Exists, UNOBSERVABLE),
+            Observed::Unobservable => {
+                let mut finding = Self::ready(subject, Aspect::Exists);
+                finding.leave_to_run("this cannot be checked before the run".to_owned());
+                finding
+            }
             Observed::Unknown { reason } => Self::unknown(subject, Aspect::Exists, reason),
             Observed::Impossible { reason } | Observed::Unsuccessful { reason, .. } => {
                 Self::not_ready(subject, Aspect::Exists, reason)

@@ -2,16 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::execution::readiness::UNOBSERVABLE;
 use crate::model::{
     Aspect, EffectKind, Finding, OnError, Plan, PlanReadiness, Readiness, SizeChange, Step, StepCheck, StepName,
     StepReadiness, Work,
 };
 use crate::plan::ancestors;
 use crate::report::view::VantageView;
-
-/// The suffix of the reason for a missing resource that a program or an operator may still create.
-const MAY_CREATE_SUFFIX: &str = "may bring it";
 
 /// Combines findings into one verdict. Any NotReady finding decides, then any Unknown one. An empty set of findings is
 /// Unknown.
@@ -88,8 +84,7 @@ pub fn defer_created_resources(plan: &Plan, steps: &mut [StepReadiness]) {
             readiness.looked = StepCheck::Later { why: reason };
         } else if let Some(creator) = find_creator(false) {
             for finding in findings.iter_mut().filter(|finding| missing(finding)) {
-                let reason = format!("{}; {creator} {MAY_CREATE_SUFFIX}", finding.verdict.reason());
-                finding.verdict = Readiness::Unknown { reason };
+                finding.leave_to_run(format!("{}; {creator} may bring it", finding.verdict.reason()));
             }
         }
     }
@@ -126,8 +121,9 @@ pub fn has_unchecked_move(plan: &Plan, readiness: &PlanReadiness) -> bool {
         !is_dispensable(step) && step.work.action().is_some_and(|spec| moves.contains(&spec.effect))
     };
     readiness.findings().any(|(step, finding)| {
-        let is_unknown = matches!(&finding.verdict, Readiness::Unknown { reason } if reason != UNOBSERVABLE && !reason.ends_with(MAY_CREATE_SUFFIX));
-        is_unknown && finding.aspect == Aspect::Exists && step.and_then(|step| plan.step(step)).is_some_and(is_needed)
+        finding.is_unchecked()
+            && finding.aspect == Aspect::Exists
+            && step.and_then(|step| plan.step(step)).is_some_and(is_needed)
     })
 }
 

@@ -130,16 +130,17 @@ pub(crate) fn prompt_operator(cx: &mut RunContext<'_>, now: Now, driver: &mut Dr
         Work::Task { message, remind } => (message, "done", *remind),
         _ => return false,
     };
+    let is_task = matches!(step.work, Work::Task { .. });
     // The request is sent even if one of its values is missing.
     let message = run.render_message(index, message).unwrap_or_else(|reason| format!("{message} ({reason})"));
     let due = driver.steps[index].deadline.map(|at| now.wall_of(at));
     let due = match due {
-        Some(at) if subcommand == "done" => format!(", due {}", time_format::format_deadline(now.wall, at)),
+        Some(at) if is_task => format!(", due {}", time_format::format_deadline(now.wall, at)),
         _ => String::new(),
     };
-    let prompt = match (subcommand, is_reminder) {
-        ("done", false) => "has a task for you",
-        ("done", true) => "still has a task for you",
+    let prompt = match (is_task, is_reminder) {
+        (true, false) => "has a task for you",
+        (true, true) => "still has a task for you",
         _ => "asks",
     };
     let subject = format!(

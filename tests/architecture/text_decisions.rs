@@ -1,0 +1,225 @@
+//! The kernel decides by types. It does not look into a requester's text, a name or a message to learn what it means.
+//!
+//! The check is syntactic: it finds every place that takes a text apart or compares it with a fixed one.
+
+use std::collections::BTreeSet;
+
+use syn::visit::{self, Visit};
+use syn::{BinOp, Expr, Item, Lit, Pat};
+
+use crate::modules::{Crate, is_test_only};
+use crate::{assert_none, read};
+
+/// The modules and functions that may inspect text, by what they read. None of it says what a run is for or why it ended.
+const READERS: [(&str, &[&str]); 7] = [
+    ("the bytes of the earlier formats", &["journal::legacy"]),
+    (
+        "what a user wrote in the configuration or in a command",
+        &[
+            "engine::commands::access::tokens::create_token",
+            "engine::commands::declared::declare",
+            "engine::commands::roles::lookup::require_failover_target",
+            "model::execution::schedule::parse_week_time",
+            "model::response::slo::from_str",
+            "model::syntax",
+            "model::template",
+            "model::text",
+            "model::time::from_str",
+        ],
+    ),
+    (
+        "an identifier with a grammar of its own: an ID, an identity, an address, a zone, a path",
+        &[
+            "decide::approval::event::shown_request",
+            "journal::anchor",
+            "journal::state::id_counters::record",
+            "journal::state::values::template_context",
+            "model::access",
+            "model::execution::drill::is_or_comes_from",
+            "model::execution::plan",
+            "model::execution::target",
+            "model::execution::touch",
+            "model::ids",
+            "model::response::alert::is_many",
+            "model::settings::sort_key",
+            "model::token",
+            "plan::layout::is_in",
+            "report::protection::is_alert_open",
+            "report::readiness::dependency_proof::is_in_regions",
+            "run::parameters::is_within",
+            "run::shared_move::lead::provider",
+        ],
+    ),
+    (
+        "the documented name of a parameter, an output or a figure",
+        &[
+            "decide::roles::source::discards",
+            "engine::commands::roles::reprotect::check_reprotect",
+            "model::detection::facts::other_daemons",
+            "run::roles::outcome::from_run",
+        ],
+    ),
+    (
+        "the kind of an action that runs the user's own code or request",
+        &["report::readiness::findings::defer_created_resources", "run::guards::failed_fence::failed_fence"],
+    ),
+    (
+        "a view or a sentence, only to word another one",
+        &[
+            "model::settings::is_generated",
+            "notify::notices::build_run_notice",
+            "report::incident::summary",
+            "report::view::stopped",
+        ],
+    ),
+    ("the JSON of an effect, to compare it with a recording", &["engine::recording::replay::remove_prose"]),
+];
+
+/// Methods that take a text apart, whatever their argument is.
+const AFFIX_METHODS: [&str; 6] =
+    ["starts_with", "ends_with", "strip_prefix", "strip_suffix", "split_once", "rsplit_once"];
+
+/// Methods that compare or search. Collections have them too, so they count only with a fixed text.
+const SEARCH_METHODS: [&str; 8] = ["contains", "find", "rfind", "split", "rsplit", "eq", "ne", "eq_ignore_ascii_case"];
+
+/// Finds the functions of one file that inspect text.
+struct Finder<'a> {
+    text_constants: &'a BTreeSet<String>,
+    function: String,
+    found: BTreeSet<String>,
+}
+
+impl Finder<'_> {
+    fn is_fixed_text(&self, expression: &Expr) -> bool {
+        match expression {
+            Expr::Lit(literal) => matches!(literal.lit, Lit::Str(_) | Lit::Char(_)),
+            Expr::Path(path) => {
+                path.path.segments.last().is_some_and(|name| self.text_constants.contains(&name.ident.to_string()))
+            }
+            Expr::Reference(reference) => self.is_fixed_text(&reference.expr),
+            Expr::Array(array) => array.elems.iter().any(|element| self.is_fixed_text(element)),
+            Expr::Call(call) => call.args.len() == 1 && self.is_fixed_text(&call.args[0]),
+            Expr::MethodCall(call) => call.args.is_empty() && self.is_fixed_text(&call.receiver),
+            Expr::Macro(call) => call.mac.path.is_ident("format"),
+            _ => false,
+        }
+    }
+
+    fn report_if(&mut self, inspects_text: bool) {
+        if inspects_text {
+            self.found.insert(self.function.clone());
+        }
+    }
+}
+
+impl Visit<'_> for Finder<'_> {
+    fn visit_item_mod(&mut self, item: &syn::ItemMod) {
+        if !is_test_only(&item.attrs) {
+            visit::visit_item_mod(self, item);
+        }
+    }
+
+    fn visit_signature(&mut self, signature: &syn::Signature) {
+        self.function = signature.ident.to_string();
+    }
+
+    fn visit_expr_method_call(&mut self, call: &syn::ExprMethodCall) {
+        let method = call.method.to_string();
+        let has_fixed_text = call.args.iter().chain([&*call.receiver]).any(|operand| self.is_fixed_text(operand));
+        self.report_if(AFFIX_METHODS.contains(&&*method) || (SEARCH_METHODS.contains(&&*method) && has_fixed_text));
+        visit::visit_expr_method_call(self, call);
+    }
+
+    fn visit_expr_binary(&mut self, binary: &syn::ExprBinary) {
+        let has_fixed_text = self.is_fixed_text(&binary.left) || self.is_fixed_text(&binary.right);
+        self.report_if(matches!(binary.op, BinOp::Eq(_) | BinOp::Ne(_)) && has_fixed_text);
+        visit::visit_expr_binary(self, binary);
+    }
+
+    fn visit_pat(&mut self, pattern: &Pat) {
+        self.report_if(match pattern {
+            Pat::Lit(literal) => matches!(literal.lit, Lit::Str(_)),
+            Pat::Ident(name) => self.text_constants.contains(&name.ident.to_string()),
+            _ => false,
+        });
+        visit::visit_pat(self, pattern);
+    }
+
+    /// Most macros take a list of expressions. `matches!` takes one, and then a pattern with an optional guard.
+    fn visit_macro(&mut self, call: &syn::Macro) {
+        let _other_syntax = call.parse_body_with(|input: syn::parse::ParseStream<'_>| {
+            while !input.is_empty() {
+                self.visit_expr(&input.parse()?);
+                input.parse::<Option<syn::Token![,]>>()?;
+                if call.path.is_ident("matches") && !input.is_empty() {
+                    self.visit_pat(&Pat::parse_multi_with_leading_vert(input)?);
+                    input.parse::<Option<syn::Token![if]>>()?;
+                }
+            }
+            Ok(())
+        });
+    }
+}
+
+/// Returns the names of the constants that hold a text or a list of texts.
+fn text_constants<'a>(files: impl IntoIterator<Item = &'a syn::File>) -> BTreeSet<String> {
+    fn holds_text(kind: &syn::Type) -> bool {
+        match kind {
+            syn::Type::Path(path) => path.path.is_ident("str"),
+            syn::Type::Reference(reference) => holds_text(&reference.elem),
+            syn::Type::Array(array) => holds_text(&array.elem),
+            syn::Type::Slice(slice) => holds_text(&slice.elem),
+            _ => false,
+        }
+    }
+    let constants = files.into_iter().flat_map(|file| &file.items).filter_map(|item| match item {
+        Item::Const(constant) if holds_text(&constant.ty) => Some(constant.ident.to_string()),
+        _ => None,
+    });
+    constants.collect()
+}
+
+fn functions_that_inspect_text(file: &syn::File, text_constants: &BTreeSet<String>) -> BTreeSet<String> {
+    let mut finder = Finder { text_constants, function: String::new(), found: BTreeSet::new() };
+    finder.visit_file(file);
+    finder.found
+}
+
+#[test]
+fn every_way_to_inspect_a_text_is_found() {
+    let file = syn::parse_quote! {
+        const RESIZER: &str = "failoverd, to resize";
+        const KINDS: [&str; 1] = ["dns.update"];
+        fn prefix() { by.starts_with(&other) }
+        fn literal() { by.as_deref() == Some("schedule") }
+        fn constant() { *by != crate::RESIZER }
+        fn search() { message.contains("stalled") }
+        fn list() { KINDS.contains(&kind) }
+        fn arm() { match by { RESIZER => 1, _ => 2 } }
+        fn in_matches() { matches!(result.as_str(), "roles recorded" | "sizes recorded" if is_old) }
+        fn in_macro() { ensure!(name.ends_with("@reinstate"), "no") }
+        fn typed() { purpose == Purpose::Resize && names.contains(&name) && matches!(by, Requester::Daemon) }
+        fn writes() { format!("{RESIZER}: {}", "done") }
+    };
+    let found = Vec::from_iter(functions_that_inspect_text(&file, &text_constants([&file])));
+    assert_eq!(found, ["arm", "constant", "in_macro", "in_matches", "list", "literal", "prefix", "search"]);
+}
+
+#[test]
+fn kernel_decides_by_types_and_not_by_text() {
+    let modules = Crate::load("src/kernel").modules.into_iter();
+    let files: Vec<_> = modules.map(|(path, module)| (path, syn::parse_file(&read(module.file)).unwrap())).collect();
+    let constants = text_constants(files.iter().map(|(_, file)| file));
+    let mut places = Vec::new();
+    for (module, file) in &files {
+        let functions = functions_that_inspect_text(file, &constants);
+        places.extend(functions.iter().map(|function| format!("{}::{function}", module.join("::"))));
+    }
+    let is_within = |place: &str, reader: &str| format!("{place}::").starts_with(&format!("{reader}::"));
+
+    let readers = || READERS.iter().flat_map(|(_, readers)| *readers);
+    let decisions = places.iter().filter(|place| !readers().any(|reader| is_within(place, reader)));
+    assert_none("these inspect a text; give the fact a field or a variant", decisions.cloned());
+    let unused = readers().filter(|reader| !places.iter().any(|place| is_within(place, reader)));
+    assert_none("remove these from READERS", unused.map(ToString::to_string));
+}
