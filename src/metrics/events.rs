@@ -111,6 +111,7 @@ impl Metrics {
     }
 
     /// Updates the escalation, journal and data loss metrics from a journal entry.
+    #[doc(hidden)]
     pub fn observe_entry(&self, entry: &JournalEntry, ledger: &Ledger) {
         let events = &self.0.events;
         events.journal_records.set(gauge_value(ledger.seq));

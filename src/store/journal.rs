@@ -6,6 +6,7 @@ use kernel::model::JournalRecord;
 use providers::sdk::traits::{AddressedNotice, JournalError, Outbox};
 
 /// A durable, append-only log with a single writer.
+#[doc(hidden)]
 pub trait JournalStore: Send {
     /// Checks that the journal is still writable. Called between writes, so that a lost store is detected before an
     /// incident needs it (S11).

@@ -18,6 +18,7 @@ pub mod etcd;
 pub(crate) mod fuzz;
 mod history;
 mod inputs;
+#[doc(hidden)]
 pub mod journal;
 mod lock;
 mod outbox;

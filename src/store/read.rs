@@ -19,6 +19,7 @@ use providers::sdk::traits::JournalError;
 ///
 /// # Errors
 /// Returns [`JournalError`], as [`SqliteState::open`](super::SqliteState::open) does.
+#[doc(hidden)]
 pub fn read_journal(path: &Path) -> Result<Vec<JournalRecord>, JournalError> {
     let mut records = Vec::new();
     read_each(path, |record, _| records.push(record))?;
@@ -29,6 +30,7 @@ pub fn read_journal(path: &Path) -> Result<Vec<JournalRecord>, JournalError> {
 ///
 /// # Errors
 /// Same as `read_journal`.
+#[doc(hidden)]
 pub fn read_last(path: &Path, limit: Option<usize>) -> Result<Vec<JournalRecord>, JournalError> {
     let mut newest = VecDeque::new();
     read_each(path, |record, _| {
@@ -54,6 +56,7 @@ pub fn read_checksums(path: &Path) -> Result<Vec<String>, JournalError> {
 ///
 /// # Errors
 /// Same as `read_journal`.
+#[doc(hidden)]
 pub fn read_chain(path: &Path) -> Result<Vec<(JournalRecord, String)>, JournalError> {
     let mut records = Vec::new();
     read_each(path, |record, checksum| records.push((record, checksum.to_owned())))?;
@@ -86,6 +89,7 @@ pub fn read_ledger(path: &Path) -> Result<Ledger, JournalError> {
 ///
 /// # Errors
 /// Same as `read_journal`.
+#[doc(hidden)]
 pub fn read_span(
     path: &Path,
     range: RangeInclusive<u64>,

@@ -43,6 +43,7 @@ impl Replay {
     }
 
     /// Queues the next record.
+    #[doc(hidden)]
     pub fn enqueue(&mut self, record: JournalRecord) {
         self.batch.push(record);
         if self.batch.len() == BATCH_SIZE {

@@ -66,6 +66,7 @@ impl LockedStore {
     ///
     /// # Errors
     /// Returns [`JournalError::Corrupt`] if a record was altered.
+    #[doc(hidden)]
     pub fn verify(self, mut visit: impl FnMut(JournalRecord)) -> Result<SqliteState, JournalError> {
         let Self { lock, connection, path } = self;
         let display_path = path.display().to_string();

@@ -4,6 +4,7 @@
 mod manual;
 mod modules;
 mod public_api;
+mod released_shapes;
 mod text_decisions;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -16,7 +16,7 @@ fn is_hidden(attributes: &[Attribute]) -> bool {
     lists.any(|list| list.path.is_ident("doc") && list.tokens.to_string() == "hidden")
 }
 
-fn is_public(visibility: &Visibility, attributes: &[Attribute]) -> bool {
+pub fn is_public(visibility: &Visibility, attributes: &[Attribute]) -> bool {
     matches!(visibility, Visibility::Public(_)) && !is_hidden(attributes)
 }
 

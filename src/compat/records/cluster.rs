@@ -10,7 +10,7 @@ use crate::store::etcd::{
 use crate::store::{SqliteAuthority, SqliteJournal};
 use kernel::model::{JournalFormat, Record, Term, VantageId};
 
-#[deprecated = "use `ClusterEvent`"]
+#[cfg_attr(clippy, deprecated = "use `ClusterEvent`")]
 #[derive(Debug)]
 pub enum StoreEvent {
     Records(Vec<Record>, Option<Duration>),
@@ -39,7 +39,7 @@ kernel::released_view! {
     }
 }
 
-#[deprecated = "use `join`"]
+#[cfg_attr(clippy, deprecated = "use `join`")]
 pub fn start(
     settings: &EtcdSettings,
     local_member: MemberInfo,

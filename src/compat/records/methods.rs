@@ -58,7 +58,7 @@ released_journal!(SqliteJournal, EtcdJournal);
 
 #[doc(hidden)]
 impl LockedStore {
-    #[deprecated = "use `verify`"]
+    #[cfg_attr(clippy, deprecated = "use `verify`")]
     pub fn read(self, mut visit: impl FnMut(Record)) -> Result<SqliteState, JournalError> {
         self.verify(|record| visit(record.into()))
     }
@@ -66,7 +66,7 @@ impl LockedStore {
 
 #[doc(hidden)]
 impl Replay {
-    #[deprecated = "use `enqueue`"]
+    #[cfg_attr(clippy, deprecated = "use `enqueue`")]
     pub fn push(&mut self, record: Record) {
         self.enqueue(record.decode_or_command());
     }
@@ -74,17 +74,17 @@ impl Replay {
 
 #[doc(hidden)]
 impl StandaloneJournal {
-    #[deprecated = "use `unmerged`"]
+    #[cfg_attr(clippy, deprecated = "use `unmerged`")]
     pub fn records(&self) -> &[Record] {
         self.views.get_or_init(|| self.unmerged().iter().cloned().map(Into::into).collect())
     }
 
-    #[deprecated = "use `begin`"]
+    #[cfg_attr(clippy, deprecated = "use `begin`")]
     pub fn enter(&mut self, journal: &[Record]) {
         self.begin(&Vec::from_iter(journal.iter().map(Record::decode_or_command)));
     }
 
-    #[deprecated = "use `set_unmerged`"]
+    #[cfg_attr(clippy, deprecated = "use `set_unmerged`")]
     pub fn replace(&mut self, records: Vec<Record>) -> Result<(), JournalError> {
         self.set_unmerged(to_records(&records)?)
     }
@@ -92,7 +92,7 @@ impl StandaloneJournal {
 
 #[doc(hidden)]
 impl PeerState {
-    #[deprecated = "use `on_replicated`"]
+    #[cfg_attr(clippy, deprecated = "use `on_replicated`")]
     pub fn record_replicated(&self, records: u64, new_records: &[Record]) {
         self.on_replicated(records, &Vec::from_iter(new_records.iter().map(Record::decode_or_command)));
     }
@@ -100,7 +100,7 @@ impl PeerState {
 
 #[doc(hidden)]
 impl Metrics {
-    #[deprecated = "use `observe_entry`"]
+    #[cfg_attr(clippy, deprecated = "use `observe_entry`")]
     pub fn record_entry(&self, entry: &Entry, ledger: &Ledger) {
         self.observe_entry(&entry.clone().into(), ledger);
     }

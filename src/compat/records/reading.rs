@@ -11,22 +11,22 @@ fn to_views(chain: Vec<(JournalRecord, String)>) -> Vec<(Record, String)> {
     chain.into_iter().map(|(record, checksum)| (record.into(), checksum)).collect()
 }
 
-#[deprecated = "use `read_journal`"]
+#[cfg_attr(clippy, deprecated = "use `read_journal`")]
 pub fn read_records(path: &Path) -> Result<Vec<Record>, JournalError> {
     Ok(read_journal(path)?.into_iter().map(Into::into).collect())
 }
 
-#[deprecated = "use `read_last`"]
+#[cfg_attr(clippy, deprecated = "use `read_last`")]
 pub fn read_newest(path: &Path, limit: Option<usize>) -> Result<Vec<Record>, JournalError> {
     Ok(read_last(path, limit)?.into_iter().map(Into::into).collect())
 }
 
-#[deprecated = "use `read_chain`"]
+#[cfg_attr(clippy, deprecated = "use `read_chain`")]
 pub fn read_with_checksums(path: &Path) -> Result<Vec<(Record, String)>, JournalError> {
     read_chain(path).map(to_views)
 }
 
-#[deprecated = "use `read_span`"]
+#[cfg_attr(clippy, deprecated = "use `read_span`")]
 pub fn read_range(
     path: &Path,
     range: RangeInclusive<u64>,

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::detect::voting::ballot::{BallotRejection, BallotValidator};
+use crate::detect::voting::ballot::{BallotRejection, BallotValidator, CountedBallot};
 use crate::engine::Engine;
 use crate::engine::recording::checkpoint::Checkpoint;
 use crate::engine::recording::codec::{RecordingFrame, Writer, read_frames};
@@ -72,34 +72,34 @@ impl Engine {
         self
     }
 
-    #[deprecated = "use `from_records`"]
+    #[cfg_attr(clippy, deprecated = "use `from_records`")]
     pub fn new(settings: Settings, records: &[Record], now: Now) -> Result<Self, IllegalRecord> {
         Self::from_records(settings, &to_records(records)?, now)
     }
 
-    #[deprecated = "use `from_checkpoint`"]
+    #[cfg_attr(clippy, deprecated = "use `from_checkpoint`")]
     pub fn restore(checkpoint: Checkpoint, records: &[Record]) -> Result<Self, IllegalRecord> {
         Self::from_checkpoint(checkpoint, &to_records(records)?)
     }
 
-    #[deprecated = "use `start`"]
+    #[cfg_attr(clippy, deprecated = "use `start`")]
     #[must_use]
     pub fn begin(&mut self, now: Now, version: &str) -> Vec<Effect> {
         to_effects(self.with_released_format().start(now, version))
     }
 
-    #[deprecated = "use `defer`"]
+    #[cfg_attr(clippy, deprecated = "use `defer`")]
     pub fn ingest(&mut self, now: Now, event: Event) {
         self.with_released_format().defer(now, event.into());
     }
 
-    #[deprecated = "use `process`"]
+    #[cfg_attr(clippy, deprecated = "use `process`")]
     #[must_use]
     pub fn handle(&mut self, now: Now, event: Event) -> Vec<Effect> {
         to_effects(self.with_released_format().process(now, event.into()))
     }
 
-    #[deprecated = "use `resign`"]
+    #[cfg_attr(clippy, deprecated = "use `resign`")]
     #[must_use]
     pub fn step_down(&mut self, now: Now, journal: Ledger, reason: &StepDownReason) -> Vec<Effect> {
         to_effects(self.resign(now, journal, reason))
@@ -108,14 +108,14 @@ impl Engine {
 
 #[doc(hidden)]
 impl Ledger {
-    #[deprecated = "use `from_records`"]
+    #[cfg_attr(clippy, deprecated = "use `from_records`")]
     pub fn replay<'a>(records: impl IntoIterator<Item = &'a Record>) -> Result<Self, IllegalRecord> {
         let mut ledger = Self::default();
         records.into_iter().try_for_each(|record| ledger.apply(record))?;
         Ok(ledger)
     }
 
-    #[deprecated = "use `apply_record`"]
+    #[cfg_attr(clippy, deprecated = "use `apply_record`")]
     pub fn apply(&mut self, record: &Record) -> Result<(), IllegalRecord> {
         self.apply_record(&to_record(record)?)
     }
@@ -123,42 +123,42 @@ impl Ledger {
 
 #[doc(hidden)]
 impl Grants {
-    #[deprecated = "use `track`"]
+    #[cfg_attr(clippy, deprecated = "use `track`")]
     pub fn apply(&mut self, entry: &Entry) {
         self.track(&to_entry(entry));
     }
 
-    #[deprecated = "no longer part of the API"]
+    #[cfg_attr(clippy, deprecated = "no longer part of the API")]
     pub fn needs_second_format(&self, entry: &Entry) -> bool {
         self.needs_concurrent_runs(&to_entry(entry))
     }
 }
 
-#[deprecated = "no longer part of the API"]
+#[cfg_attr(clippy, deprecated = "no longer part of the API")]
 pub fn needs_third_format(entry: &Entry) -> bool {
     matches!(to_entry(entry), JournalEntry::EpochsSkipped { .. })
 }
 
 #[doc(hidden)]
 impl Peers {
-    #[deprecated = "use `on_replicated`"]
+    #[cfg_attr(clippy, deprecated = "use `on_replicated`")]
     pub fn on_copied(&mut self, records: u64, new: &[Record]) {
         self.on_replicated(records, &Vec::from_iter(new.iter().map(Record::decode_or_command)));
     }
 }
 
-#[deprecated = "use `merge`"]
+#[cfg_attr(clippy, deprecated = "use `merge`")]
 pub fn adopt(ledger: Ledger, journal: &[Record], local: &[Record]) -> Result<Vec<Record>, Conflict> {
     let (Ok(journal), Ok(local)) = (to_records(journal), to_records(local)) else { return Err(Conflict) };
     Ok(merge(ledger, &journal, &local)?.into_iter().map(Into::into).collect())
 }
 
-#[deprecated = "no longer part of the API"]
+#[cfg_attr(clippy, deprecated = "no longer part of the API")]
 pub fn pause_record(last_seq: u64, at: WallTime) -> Record {
     standalone_pause(JournalFormat::SerialRuns, last_seq, at).into()
 }
 
-#[deprecated = "use `CountedBallot`"]
+#[cfg_attr(clippy, deprecated = "use `CountedBallot`")]
 #[derive(Clone, Debug, PartialEq)]
 pub struct AcceptedBallot {
     pub event: Event,
@@ -166,21 +166,22 @@ pub struct AcceptedBallot {
     pub change: u64,
 }
 
+crate::released_view! { AcceptedBallot of CountedBallot; fields { event, refused, change } }
+
 #[doc(hidden)]
 impl BallotValidator {
-    #[deprecated = "use `count`"]
+    #[cfg_attr(clippy, deprecated = "use `count`")]
     pub fn validate(
         &mut self,
         now: MonoTime,
         ballot: &Ballot,
         settings: &Settings,
     ) -> Result<AcceptedBallot, BallotRejection> {
-        let counted = self.count(now, ballot, settings)?;
-        Ok(AcceptedBallot { event: counted.event.into(), refused: counted.refused, change: counted.change })
+        self.count(now, ballot, settings).map(Into::into)
     }
 }
 
-#[deprecated = "use `RecordingFrame`"]
+#[cfg_attr(clippy, deprecated = "use `RecordingFrame`")]
 #[derive(Clone, Debug, PartialEq)]
 pub enum Frame {
     Input(Now, Event),
@@ -190,23 +191,23 @@ pub enum Frame {
 
 #[doc(hidden)]
 impl Writer {
-    #[deprecated = "use `write_event`"]
+    #[cfg_attr(clippy, deprecated = "use `write_event`")]
     pub fn input(&mut self, now: Now, event: &Event, probe_index: impl Fn(&ProbeName) -> Option<usize>) {
         self.write_event(now, &event.clone().into(), probe_index);
     }
 
-    #[deprecated = "use `write_deferred_event`"]
+    #[cfg_attr(clippy, deprecated = "use `write_deferred_event`")]
     pub fn ingested_input(&mut self, now: Now, event: &Event, probe_index: impl Fn(&ProbeName) -> Option<usize>) {
         self.write_deferred_event(now, &event.clone().into(), probe_index);
     }
 
-    #[deprecated = "use `write_effects`"]
+    #[cfg_attr(clippy, deprecated = "use `write_effects`")]
     pub fn output(&mut self, effects: &[Effect]) {
         self.write_output(effects);
     }
 }
 
-#[deprecated = "use `read_frames`"]
+#[cfg_attr(clippy, deprecated = "use `read_frames`")]
 pub fn read(from: Now, bytes: &[u8], name: impl Fn(usize) -> Option<ProbeName>) -> Result<Vec<Frame>, String> {
     let to_view = |frame| match frame {
         RecordingFrame::Input(now, event) => Frame::Input(now, event.into()),
@@ -216,7 +217,7 @@ pub fn read(from: Now, bytes: &[u8], name: impl Fn(usize) -> Option<ProbeName>) 
     Ok(read_frames(from, bytes, name)?.into_iter().map(to_view).collect())
 }
 
-#[deprecated = "use `replay`"]
+#[cfg_attr(clippy, deprecated = "use `replay`")]
 pub fn play(
     checkpoint: Checkpoint,
     frames: &[Frame],
@@ -232,26 +233,26 @@ pub fn play(
     replay(checkpoint.in_legacy_format(), &frames, &to_records(journal)?, facts)
 }
 
-#[deprecated = "use `ChainLink`"]
+#[cfg_attr(clippy, deprecated = "use `ChainLink`")]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ChainedRecord {
     pub record: Record,
     pub checksum: String,
 }
 
-#[deprecated = "use `incident_ids`"]
+#[cfg_attr(clippy, deprecated = "use `incident_ids`")]
 pub fn incidents(journal: &[ChainedRecord]) -> Vec<IncidentId> {
     incident_ids(&to_links(journal))
 }
 
 #[doc(hidden)]
 impl Report {
-    #[deprecated = "use `from_links`"]
+    #[cfg_attr(clippy, deprecated = "use `from_links`")]
     pub fn from_journal(journal: &[ChainedRecord], id: &IncidentId) -> Result<Option<Self>, IllegalRecord> {
         Self::from_links(&to_links(journal), id)
     }
 
-    #[deprecated = "use `from_context`"]
+    #[cfg_attr(clippy, deprecated = "use `from_context`")]
     pub fn new(context: &IncidentContext, journal: &[ChainedRecord]) -> Option<Self> {
         Self::from_context(context, &to_links(journal))
     }
@@ -259,12 +260,12 @@ impl Report {
 
 #[doc(hidden)]
 impl IncidentScope {
-    #[deprecated = "use `from_links`"]
+    #[cfg_attr(clippy, deprecated = "use `from_links`")]
     pub fn from_journal(journal: &[ChainedRecord], id: &IncidentId) -> Option<Self> {
         Self::from_links(&to_links(journal), id)
     }
 
-    #[deprecated = "use `includes`"]
+    #[cfg_attr(clippy, deprecated = "use `includes`")]
     pub fn owns(&self, entry: &Entry) -> bool {
         self.includes(&to_entry(entry))
     }
@@ -272,7 +273,7 @@ impl IncidentScope {
 
 #[doc(hidden)]
 impl IncidentContext {
-    #[deprecated = "use `needs`"]
+    #[cfg_attr(clippy, deprecated = "use `needs`")]
     pub fn is_relevant(&self, entry: &Entry) -> bool {
         self.needs(&to_entry(entry))
     }
@@ -280,12 +281,12 @@ impl IncidentContext {
 
 #[doc(hidden)]
 impl EventContext {
-    #[deprecated = "use `needs`"]
+    #[cfg_attr(clippy, deprecated = "use `needs`")]
     pub fn is_relevant(&self, entry: &Entry) -> bool {
         self.needs(&to_entry(entry))
     }
 
-    #[deprecated = "use `build_reports`"]
+    #[cfg_attr(clippy, deprecated = "use `build_reports`")]
     pub fn reports(&self, journal: Vec<ChainedRecord>) -> Vec<Report> {
         self.build_reports(to_links(&journal))
     }

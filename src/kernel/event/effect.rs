@@ -11,6 +11,7 @@ use crate::model::{CallId, JournalRecord, Notice, ProbeName, StepCall, StepDownR
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
+#[doc(hidden)]
 pub enum EngineEffect {
     /// Make these records durable. If that fails, stop acting and exit.
     Journal(Vec<JournalRecord>),

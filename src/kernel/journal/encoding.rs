@@ -40,6 +40,7 @@ pub(crate) fn encode_record(
 ///
 /// # Errors
 /// Fails if this release does not know the entry.
+#[doc(hidden)]
 pub fn parse_record(seq: u64, at: WallTime, json: &str) -> Result<JournalRecord, serde_json::Error> {
     let FormatNumber { format } = serde_json::from_slice(json.as_bytes())?;
     match format {
@@ -56,6 +57,7 @@ pub fn parse_record(seq: u64, at: WallTime, json: &str) -> Result<JournalRecord,
 ///
 /// # Errors
 /// Fails if the entry cannot be written as JSON.
+#[doc(hidden)]
 pub fn stored_json(record: &JournalRecord) -> Result<Cow<'_, str>, serde_json::Error> {
     match &record.stored {
         StoredEntry::Typed(json) | StoredEntry::Legacy(json) => Ok(Cow::Borrowed(json)),
@@ -67,6 +69,7 @@ pub fn stored_json(record: &JournalRecord) -> Result<Cow<'_, str>, serde_json::E
 }
 
 /// Returns the kind of a record as it is stored, and its other fields as JSON. The JSON is empty if there are none.
+#[doc(hidden)]
 pub fn kind_and_details(record: &JournalRecord) -> (String, String) {
     let stored = stored_json(record).and_then(|json| serde_json::from_slice(json.as_bytes()));
     let Ok(Value::Object(mut fields)) = stored else { return Default::default() };

@@ -19,6 +19,7 @@ use crate::model::{
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "kind")]
 #[non_exhaustive]
+#[doc(hidden)]
 pub enum JournalEntry {
     /// The daemon started.
     DaemonStarted {
@@ -545,9 +546,9 @@ pub enum JournalEntry {
     },
 }
 
+#[doc(hidden)]
 impl JournalEntry {
     /// True for a change of roles, sizes, windows, regional events, tokens or sessions.
-    #[doc(hidden)]
     pub fn is_state_change(&self) -> bool {
         matches!(
             self,

@@ -9,6 +9,7 @@ pub use crate::compat::model::record::*;
 
 /// A journal record.
 #[derive(Clone, Debug)]
+#[doc(hidden)]
 pub struct JournalRecord {
     /// The sequence number, starting at 1 and without gaps.
     pub seq: u64,
@@ -29,6 +30,7 @@ pub(crate) enum StoredEntry {
     Legacy(Box<str>),
 }
 
+#[doc(hidden)]
 impl JournalRecord {
     /// Creates a record in the current format.
     pub fn new(seq: u64, at: WallTime, entry: JournalEntry) -> Self {
@@ -36,7 +38,6 @@ impl JournalRecord {
     }
 
     /// Returns the oldest format whose readers understand this record, apart from the runs that are active beside it.
-    #[doc(hidden)]
     pub fn format(&self) -> JournalFormat {
         match (&self.stored, &self.entry) {
             (StoredEntry::NotYet | StoredEntry::Typed(_), _) => JournalFormat::Typed,

@@ -1,12 +1,19 @@
-//! Converts between a released enum, which never changes, and the working one that has taken its place.
+//! Converts between a released type, which never changes, and the working one that has taken its place.
 
-/// Implements `From` for the released view of a working enum and, with `from_view`, for the way back.
+/// Implements `From` for the released view of a working type. Each listed field is converted with `into`.
 ///
-/// `same` lists the variants that both have, and each of their fields is converted with `into`. The others get a match
-/// arm, so a new working variant does not compile until it has a view.
+/// For a struct, `fields` lists those of the view. For an enum, `same` lists the variants that both have. The others get
+/// a match arm in `to_view`, so a new working variant does not compile until it has a view. `from_view` adds the way back.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! released_view {
+    ($view:ident of $working:ident; fields { $($field:ident),* $(,)? }) => {
+        impl From<$working> for $view {
+            fn from(working: $working) -> Self {
+                Self { $($field: working.$field.into()),* }
+            }
+        }
+    };
     ($view:ident of $working:ident; same $same:tt to_view $to_view:tt $(from_view $from_view:tt)?) => {
         $crate::released_view!(@from $working to $view $same $to_view);
         $crate::released_view!(@from $view to $working $same $($from_view)?);

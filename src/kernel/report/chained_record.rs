@@ -7,6 +7,7 @@ use crate::model::JournalRecord;
 /// A record with its checksum in the chain.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
+#[doc(hidden)]
 pub struct ChainLink {
     /// The record.
     pub record: JournalRecord,
@@ -14,6 +15,7 @@ pub struct ChainLink {
     pub checksum: String,
 }
 
+#[doc(hidden)]
 impl ChainLink {
     /// Pairs a record with its checksum.
     pub fn new(record: JournalRecord, checksum: String) -> Self {

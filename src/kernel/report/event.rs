@@ -84,6 +84,7 @@ impl EventContext {
     }
 
     /// Returns true if a report needs this record.
+    #[doc(hidden)]
     pub fn needs(&self, entry: &JournalEntry) -> bool {
         is_daemon_entry(entry) || self.owner(entry).is_some()
     }
@@ -94,6 +95,7 @@ impl EventContext {
     }
 
     /// Builds the reports. A command for one service of the event appears only in the report of that service.
+    #[doc(hidden)]
     pub fn build_reports(&self, journal: Vec<ChainLink>) -> Vec<Report> {
         let mut journals = vec![Vec::new(); self.parts.len()];
         for chained in journal {

@@ -207,6 +207,7 @@ impl Report {
     ///
     /// # Errors
     /// Returns [`IllegalRecord`] if the journal does not replay.
+    #[doc(hidden)]
     pub fn from_links(journal: &[ChainLink], id: &IncidentId) -> Result<Option<Self>, IllegalRecord> {
         let ledger = Ledger::from_records(journal.iter().map(|chained| &chained.record))?;
         Ok(IncidentContext::from_ledger(&ledger, id).and_then(|context| Self::from_context(&context, journal)))
@@ -214,6 +215,7 @@ impl Report {
 
     /// Builds the report from the ledger's state and the records selected by [`IncidentContext::needs`]. Returns
     /// `None` if no record belongs to the incident.
+    #[doc(hidden)]
     pub fn from_context(context: &IncidentContext, journal: &[ChainLink]) -> Option<Self> {
         let (incident, id) = (&context.incident, &context.incident.id);
         let runs: Vec<&RunLedger> = context.runs.iter().collect();
@@ -525,6 +527,7 @@ fn summary(report: &Report) -> Vec<String> {
 }
 
 /// Returns the incidents of a journal, oldest first.
+#[doc(hidden)]
 pub fn incident_ids(journal: &[ChainLink]) -> Vec<IncidentId> {
     let opened = journal.iter().filter_map(|chained| match &chained.record.entry {
         JournalEntry::IncidentOpened { incident, .. } => Some(incident.clone()),

@@ -45,6 +45,7 @@ impl IncidentContext {
     }
 
     /// Returns true if the report needs this record.
+    #[doc(hidden)]
     pub fn needs(&self, entry: &JournalEntry) -> bool {
         is_daemon_entry(entry)
             || incident_of(entry) == Some(&self.incident.id)

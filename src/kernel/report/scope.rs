@@ -22,6 +22,7 @@ pub struct IncidentScope {
 
 impl IncidentScope {
     /// Returns the scope of an incident, or `None` if the journal has no record of it.
+    #[doc(hidden)]
     pub fn from_links(journal: &[ChainLink], id: &IncidentId) -> Option<Self> {
         let incident_run = |chained: &ChainLink| match &chained.record.entry {
             JournalEntry::RunStarted { run, incident: Some(owner), .. } if owner == id => Some(run.clone()),
@@ -51,6 +52,7 @@ impl IncidentScope {
     }
 
     /// Returns true if the record belongs to the incident or one of its runs.
+    #[doc(hidden)]
     pub fn includes(&self, entry: &JournalEntry) -> bool {
         incident_of(entry) == Some(&self.incident) || run_of(entry).is_some_and(|run| self.runs.contains(run))
     }

@@ -34,6 +34,7 @@ use kernel::model::{MonoTime, Term, VantageId};
 ///
 /// # Errors
 /// Returns an error if the thread cannot be spawned or a file next to the replica cannot be read.
+#[doc(hidden)]
 pub fn join(
     settings: &EtcdSettings,
     local_member: MemberInfo,

@@ -36,6 +36,7 @@ pub struct MemberInfo {
 /// An event from the cluster store. Events are delivered in order.
 #[derive(Debug)]
 #[non_exhaustive]
+#[doc(hidden)]
 pub enum ClusterEvent {
     /// The next records written by another member, with an upper bound on their age if known.
     Records(Vec<JournalRecord>, Option<Duration>),

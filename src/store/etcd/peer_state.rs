@@ -75,6 +75,7 @@ impl PeerState {
     }
 
     /// See [`Peers::on_replicated`].
+    #[doc(hidden)]
     pub fn on_replicated(&self, records: u64, new_records: &[JournalRecord]) {
         self.update(|peers| peers.on_replicated(records, new_records));
     }

@@ -43,6 +43,7 @@ impl StandaloneJournal {
     }
 
     /// Returns all standalone records.
+    #[doc(hidden)]
     pub fn unmerged(&self) -> &[JournalRecord] {
         &self.records
     }
@@ -53,6 +54,7 @@ impl StandaloneJournal {
     }
 
     /// Enters standalone mode. New records are written here, after `journal` and the existing standalone records.
+    #[doc(hidden)]
     pub fn begin(&mut self, journal: &[JournalRecord]) {
         let grants = self.grants.insert(Grants::default());
         journal.iter().chain(&self.records).for_each(|record| grants.track(&record.entry));
@@ -67,6 +69,7 @@ impl StandaloneJournal {
     ///
     /// # Errors
     /// Returns [`JournalError::Write`] if the file cannot be written.
+    #[doc(hidden)]
     pub fn set_unmerged(&mut self, records: Vec<JournalRecord>) -> Result<(), JournalError> {
         to_json_lines(&records)
             .and_then(|contents| write_atomically(&self.path, &contents))

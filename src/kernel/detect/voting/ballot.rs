@@ -75,6 +75,7 @@ pub struct BallotValidator {
 /// An accepted ballot.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
+#[doc(hidden)]
 pub struct CountedBallot {
     /// The event for the engine.
     pub event: EngineEvent,
@@ -104,6 +105,7 @@ impl BallotValidator {
     ///
     /// # Errors
     /// Returns the reason that the ballot is rejected.
+    #[doc(hidden)]
     pub fn count(
         &mut self,
         now: MonoTime,

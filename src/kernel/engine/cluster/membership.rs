@@ -94,6 +94,7 @@ impl Engine {
     /// Gives up leadership. Decisions that are not in the journal are discarded, and observations are retained.
     /// `journal` is the state known to be durable.
     #[must_use]
+    #[doc(hidden)]
     pub fn resign(&mut self, now: Now, journal: Ledger, reason: &StepDownReason) -> Vec<EngineEffect> {
         self.effects.clear();
         self.status.set_membership(Membership::Follows { leader: None });

@@ -287,6 +287,7 @@ impl Engine {
     ///
     /// # Errors
     /// Returns [`IllegalRecord`] for the first record that is invalid after those before it.
+    #[doc(hidden)]
     pub fn from_checkpoint(checkpoint: Checkpoint, records: &[JournalRecord]) -> Result<Self, IllegalRecord> {
         let mut engine = Self::from_records(Settings::clone(&checkpoint.settings), records, checkpoint.created_at)?;
         engine.status.set_membership(checkpoint.membership);

@@ -24,6 +24,7 @@ const TAG_EVENT: u8 = 5;
 /// One entry of a recording.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
+#[doc(hidden)]
 pub enum RecordingFrame {
     /// An event that the engine handled.
     Input(Now, EngineEvent),
@@ -57,6 +58,7 @@ impl Writer {
     }
 
     /// Writes an input. `probe_index` returns a probe's index in the settings.
+    #[doc(hidden)]
     pub fn write_event(&mut self, now: Now, event: &EngineEvent, probe_index: impl Fn(&ProbeName) -> Option<usize>) {
         if let EngineEvent::Observed {
             probe,
@@ -79,6 +81,7 @@ impl Writer {
     }
 
     /// Writes an input whose evaluation is deferred to the next one.
+    #[doc(hidden)]
     pub fn write_deferred_event(
         &mut self,
         now: Now,
@@ -90,6 +93,7 @@ impl Writer {
     }
 
     /// Writes the engine's effects.
+    #[doc(hidden)]
     pub fn write_effects(&mut self, effects: &[EngineEffect]) {
         self.write_output(effects);
     }
@@ -119,6 +123,7 @@ impl Writer {
 ///
 /// # Errors
 /// Returns a message with the problem and its byte offset.
+#[doc(hidden)]
 pub fn read_frames(
     from: Now,
     bytes: &[u8],

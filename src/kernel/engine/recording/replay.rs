@@ -54,6 +54,7 @@ pub struct Difference {
 ///
 /// # Errors
 /// Returns [`IllegalRecord`] if the journal up to the checkpoint does not replay.
+#[doc(hidden)]
 pub fn replay(
     checkpoint: Checkpoint,
     frames: &[RecordingFrame],

@@ -24,6 +24,7 @@ pub fn standalone_pause(format: JournalFormat, last_seq: u64, at: WallTime) -> J
 ///
 /// # Errors
 /// Returns [`Conflict`] if the two cannot be merged.
+#[doc(hidden)]
 pub fn merge(
     mut ledger: Ledger,
     journal: &[JournalRecord],

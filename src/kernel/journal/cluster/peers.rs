@@ -85,6 +85,7 @@ impl Peers {
     }
 
     /// Records that the local copy now has `records` records, of which `new` were just added.
+    #[doc(hidden)]
     pub fn on_replicated(&mut self, records: u64, new: &[JournalRecord]) {
         let was_paused =
             new.iter().any(|record| matches!(record.entry, JournalEntry::Paused { after_standalone: true, .. }));

@@ -15,7 +15,7 @@ use crate::model::{
 };
 
 /// A journal record.
-#[deprecated = "use `JournalRecord`"]
+#[cfg_attr(clippy, deprecated = "use `JournalRecord`")]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Record {
     pub seq: u64,
@@ -24,7 +24,7 @@ pub struct Record {
 }
 
 /// The content of a record.
-#[deprecated = "use `JournalEntry`"]
+#[cfg_attr(clippy, deprecated = "use `JournalEntry`")]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "kind")]
 pub enum Entry {

@@ -14,7 +14,7 @@ use crate::model::{
 };
 
 /// An input to the engine.
-#[deprecated = "use `EngineEvent`"]
+#[cfg_attr(clippy, deprecated = "use `EngineEvent`")]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Event {
@@ -146,7 +146,7 @@ fn message_of(outcome: &CallOutcome) -> Option<&str> {
 }
 
 /// Work for the engine's caller, to be done in order.
-#[deprecated = "use `EngineEffect`"]
+#[cfg_attr(clippy, deprecated = "use `EngineEffect`")]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Effect {

@@ -18,6 +18,7 @@ pub struct Grants(#[serde(with = "crate::model::serde_helpers::pairs")] BTreeMap
 
 impl Grants {
     /// Applies a record that has become durable.
+    #[doc(hidden)]
     pub fn track(&mut self, entry: &JournalEntry) {
         match entry {
             JournalEntry::RunStarted { run, service, epoch, .. } => {

@@ -48,6 +48,7 @@ pub struct Incident {
     pub acknowledged_by: Option<String>,
     /// The newest decision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[doc(hidden)]
     pub policy_decision: Option<PolicyDecision>,
     /// The released view of `policy_decision`.
     pub decision: Option<Decision>,

@@ -148,6 +148,7 @@ impl Ledger {
     ///
     /// # Errors
     /// Returns [`IllegalRecord`] for the first invalid record.
+    #[doc(hidden)]
     pub fn from_records<'a>(records: impl IntoIterator<Item = &'a JournalRecord>) -> Result<Self, IllegalRecord> {
         let mut ledger = Self::default();
         for record in records {
@@ -160,6 +161,7 @@ impl Ledger {
     ///
     /// # Errors
     /// Returns [`IllegalRecord`] if the record is invalid in the current state, which is then unchanged.
+    #[doc(hidden)]
     pub fn apply_record(&mut self, record: &JournalRecord) -> Result<(), IllegalRecord> {
         let illegal = |error: RecordError| IllegalRecord {
             seq: record.seq,

@@ -34,9 +34,10 @@ pub struct RunLedger {
     pub epoch: Epoch,
     /// What it is for, and who asked for it.
     #[serde(default)]
+    #[doc(hidden)]
     pub purpose: Purpose,
     /// The released view of `purpose`.
-    #[deprecated = "use `purpose`"]
+    #[cfg_attr(clippy, deprecated = "use `purpose`")]
     pub trigger: Trigger,
     /// The votes at its start.
     pub votes: Vec<VoteEvidence>,
@@ -69,9 +70,10 @@ pub struct RunLedger {
     pub intended: Vec<usize>,
     /// Its abort, once that has begun.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[doc(hidden)]
     pub abort: Option<Abort>,
     /// The released view of `abort`.
-    #[deprecated = "use `abort`"]
+    #[cfg_attr(clippy, deprecated = "use `abort`")]
     pub aborting: Option<(String, bool)>,
     /// The result and the end time.
     pub ended: Option<(RunResult, WallTime)>,

@@ -200,6 +200,7 @@ pub enum CallOutcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
+#[doc(hidden)]
 pub enum Blocker {
     /// The target holds this epoch, which is newer than the call's.
     NewerEpoch(Epoch),

@@ -10,6 +10,7 @@ use crate::model::ids::StepName;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "cause")]
 #[non_exhaustive]
+#[doc(hidden)]
 pub enum AbortCause {
     /// An operator aborted it.
     Operator {
@@ -83,6 +84,7 @@ impl fmt::Display for AbortCause {
 /// The abort of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
+#[doc(hidden)]
 pub struct Abort {
     /// The reason that the run ends early.
     pub cause: AbortCause,

@@ -9,6 +9,7 @@ use crate::model::ids::IncidentId;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
+#[doc(hidden)]
 pub enum EventChange {
     /// A second service went down.
     Opened {

@@ -14,6 +14,7 @@ use crate::model::time_format::{format_allowance, format_dated, format_span};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "reason")]
 #[non_exhaustive]
+#[doc(hidden)]
 pub enum Hold {
     /// The primary appears down, but a replica still receives from it. The network to the primary or its listener has
     /// failed, which does not justify a promotion.
@@ -195,6 +196,7 @@ pub enum Hold {
     },
 }
 
+#[doc(hidden)]
 impl Hold {
     /// Returns the word for the decision: `waiting` if the reason ends by itself, `blocked` if something has to change,
     /// `running` during a run, and `no action` if there is nothing to do.
@@ -402,6 +404,7 @@ impl fmt::Display for Hold {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
+#[doc(hidden)]
 pub enum PolicyDecision {
     /// Do not act, either for now or at all. The reason says which, and until when.
     Hold(Hold),
@@ -432,6 +435,7 @@ impl fmt::Display for PolicyDecision {
 /// The reason for an approval request that the mode alone would not cause. The request ends with it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
+#[doc(hidden)]
 pub enum RequestReason {
     /// There is no quorum, for this reason.
     #[serde(rename = "without_quorum")]

@@ -17,6 +17,7 @@ pub(crate) const DAEMON_ACTOR: &str = "failoverd";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "requester")]
 #[non_exhaustive]
+#[doc(hidden)]
 pub enum Requester {
     /// A person or a program, with a command.
     Operator {
@@ -49,6 +50,7 @@ impl fmt::Display for Requester {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
+#[doc(hidden)]
 pub enum Purpose {
     /// The response to an outage, on the word of the quorum and the policy.
     #[default]
@@ -128,6 +130,7 @@ pub enum Purpose {
     Scheduled,
 }
 
+#[doc(hidden)]
 impl Purpose {
     /// True for a run that comes and goes by itself, of which only the result is news.
     pub(crate) fn is_background(&self) -> bool {

@@ -12,6 +12,7 @@ use crate::model::{
 
 /// The active region of a service, and the work that its other regions need.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[doc(hidden)]
 pub struct ServiceRoles {
     pub(crate) active: RegionName,
     /// The time of the last move.
@@ -180,6 +181,7 @@ pub(crate) struct SwitchoverRequest {
 
 /// A change of a region's size that has yet to be made.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[doc(hidden)]
 pub struct PendingResize {
     pub(crate) sizing: Sizing,
     /// The plan that has its steps.
