@@ -206,10 +206,11 @@ fn interrupted_archiving_is_harmless() {
 
 /// Every later release must read format 3 snapshots, so the fixture file never changes.
 #[test]
+#[allow(deprecated, reason = "the snapshot stands for records of an earlier format")]
 fn format_3_snapshot_stays_readable() {
+    let records: Vec<kernel::model::Record> = daily_records(10).into_iter().map(Into::into).collect();
     let json = include_str!("ledger-3.json");
-    let (stored, replayed) =
-        (serde_json::from_str::<Ledger>(json).unwrap(), Ledger::from_records(&daily_records(10)).unwrap());
+    let (stored, replayed) = (serde_json::from_str::<Ledger>(json).unwrap(), Ledger::replay(&records).unwrap());
     assert_ne!(stored, replayed, "the timelines were worded differently");
     assert_eq!(crate::store::read::without_wording(stored), crate::store::read::without_wording(replayed));
 }

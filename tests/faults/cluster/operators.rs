@@ -210,6 +210,42 @@ async fn rolling_upgrade_raises_schema_once_all_members_support_it() -> Result<(
     wait_for_single_failover(&mut cluster, second).await
 }
 
+/// One member claims to read only the previous format.
+#[cfg(feature = "crash-points")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_writes_the_new_format_once_every_member_reads_it() -> Result<()> {
+    use kernel::model::JournalFormat;
+
+    let is_typed = |record: &JournalRecord| record.format() == JournalFormat::Typed;
+    let mut cluster = super::prepare_cluster(&[]).await?;
+    cluster.set_member_env(2, failoverd::store::crash::SCHEMA, "3");
+    (0..3).try_for_each(|member| cluster.start_member(member, None))?;
+    cluster.wait_until_settled().await?;
+    // A member that is away may return with its old version.
+    cluster.kill9(2);
+    let leader = cluster.wait_for_leader_among(&[0, 1]).await?;
+    ensure!(run_cli(&cluster, leader, &["pause"]).await?.0);
+    let earlier = cluster.check_journals_agree().await?;
+    ensure!(!earlier.iter().any(is_typed), "{earlier:?}");
+
+    cluster.set_member_env(2, failoverd::store::crash::SCHEMA, &JOURNAL_SCHEMA.to_string());
+    cluster.start_member(2, None)?;
+    cluster.wait_until_settled().await?;
+    eventually(WAIT_TIMEOUT, "a record of the new format", async || {
+        run_cli(&cluster, leader, &["resume"]).await?;
+        ensure!(cluster.records(2)?.iter().any(is_typed));
+        Ok(())
+    })
+    .await?;
+    ensure!(cluster.etcd.value("/shop/schema").await? == JOURNAL_SCHEMA.to_string());
+    ensure!(cluster.check_journals_agree().await?.starts_with(&earlier));
+    for member in 0..3 {
+        let (is_whole, text) = run_cli(&cluster, member, &["audit", "verify"]).await?;
+        ensure!(is_whole, "{text}");
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make faults"]
 async fn two_operators_at_two_members_start_one_run() -> Result<()> {

@@ -1,5 +1,6 @@
 //! A real daemon on real Redis servers, whose stored state differs from the world.
 
+mod audit;
 mod testbed;
 
 use anyhow::Result;

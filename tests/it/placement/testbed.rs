@@ -69,16 +69,27 @@ pub struct Daemon {
     receiver: LocalApp,
     name: &'static str,
     services: Vec<&'static str>,
+    /// Further lines of the last service's table.
+    extra_keys: String,
     switch_port: u16,
     dir: TempDir,
 }
 
 impl Daemon {
     pub async fn start(name: &'static str, regions: &Regions, services: &[&'static str]) -> Result<Self> {
+        Self::start_with(name, regions, services, String::new()).await
+    }
+
+    pub async fn start_with(
+        name: &'static str,
+        regions: &Regions,
+        services: &[&'static str],
+        extra_keys: String,
+    ) -> Result<Self> {
         let (dir, receiver) = (scratch_dir("placement")?, LocalApp::start("pager").await?);
         let client = Client::new(&dir.path().join("socket"))?;
         let mut daemon =
-            Self { process: None, client, receiver, name, services: Vec::new(), switch_port: port()?, dir };
+            Self { process: None, client, receiver, name, services: Vec::new(), extra_keys, switch_port: port()?, dir };
         daemon.configure(regions, services)?;
         daemon.resume()?;
         Ok(daemon)
@@ -127,6 +138,7 @@ traffic.health_switch.name = "{{region}}-{index}"
 "#
             );
         }
+        text += &self.extra_keys;
         self.services = services.to_vec();
         Ok(std::fs::write(self.path("failoverd.toml"), text)?)
     }
@@ -137,9 +149,13 @@ traffic.health_switch.name = "{{region}}-{index}"
 
     /// Runs a command, which must succeed.
     pub async fn run(&self, arguments: &[&str]) -> Result<()> {
+        self.output(arguments).await.map(drop)
+    }
+
+    pub async fn output(&self, arguments: &[&str]) -> Result<String> {
         let output = self.command(arguments).run(WAIT_TIMEOUT).await?;
         ensure!(output.status.success(), "{arguments:?}: {}{}", output.stdout, output.stderr);
-        Ok(())
+        Ok(output.stdout)
     }
 
     /// Starts the process, and forgets earlier pages.
@@ -243,6 +259,20 @@ traffic.health_switch.name = "{{region}}-{index}"
             Ok(())
         })
         .await
+    }
+
+    /// Waits until `audit list` has an entry with each of these values, and returns all entries.
+    pub async fn wait_for_audit(&self, values: Value) -> Result<Vec<Value>> {
+        let values = values.as_object().context("not a table")?;
+        let mut entries = Vec::new();
+        self.wait_for("an entry in the audit log", async || {
+            let records: Vec<Value> = serde_json::from_str(&self.output(&["audit", "list", "--json"]).await?)?;
+            entries = records.iter().map(|record| record["entry"].clone()).collect();
+            ensure!(entries.iter().any(|entry| values.iter().all(|(key, value)| entry[key] == *value)), "{values:?}");
+            Ok(())
+        })
+        .await?;
+        Ok(entries)
     }
 
     pub async fn run_count(&self) -> Result<usize> {

@@ -13,7 +13,7 @@ use crate::cli::render::style::{Style, Tone, render_table, sanitize};
 use crate::store;
 use kernel::journal::anchor::{Anchor, AnchorStatus, verify_anchors};
 use kernel::journal::encoding::kind_and_details;
-use kernel::model::JournalRecord;
+use kernel::model::{JournalEntry, JournalRecord};
 
 /// What an auditor asks.
 #[derive(Clone, Debug, Subcommand)]
@@ -136,7 +136,11 @@ fn render_checkpoints(results: &[(Anchor, AnchorStatus)], style: &Style) -> Stri
 fn render_records(records: &[JournalRecord], style: &Style) -> String {
     let mut table = style.table(&["RECORD", "AT", "WHAT", ""]);
     for record in records {
-        let (kind, details) = kind_and_details(record);
+        let (kind, mut details) = kind_and_details(record);
+        // The JSON has these only after the whole plan.
+        if let JournalEntry::RunStarted { run, purpose, .. } = &record.entry {
+            details = format!("{run}, {purpose}  {details}");
+        }
         table.add_row([
             style.cell(Tone::Head, record.seq.to_string()),
             style.cell(Tone::Plain, record.at.to_string()),

@@ -20,6 +20,7 @@ mod extent;
 mod failback;
 mod failover_limits;
 mod flapping;
+mod formats;
 mod harness;
 mod holds;
 mod leadership;
