@@ -1,7 +1,7 @@
 //! The roles of a named target on real Redis servers: after a failover, a restart, a reload and an edit.
 
 use anyhow::{Result, ensure};
-use kernel::model::{Health, RunResult};
+use kernel::model::{Health, JournalEntry, RunResult};
 use kernel::report::view::StatusView;
 
 use super::shop::{SOON, Shop, ShopOptions, assert_contains, stop};
@@ -91,7 +91,7 @@ async fn roles_follow_promotions_in_both_directions_and_survive_a_restart() -> R
     shop.run_ok(&["reload"]).await?;
     shop.wait_for_notice("because its line in the configuration was edited").await?;
     eventually(SOON, "the stored roles to end", async || {
-        ensure!(shop.commands()?.iter().any(|(_, command, _)| command.contains("target_reset")));
+        ensure!(shop.journal()?.iter().any(|record| matches!(record.entry, JournalEntry::TargetReset { .. })));
         Ok(())
     })
     .await
