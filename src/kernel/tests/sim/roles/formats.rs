@@ -2,11 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use failoverd_kernel::Command;
 use failoverd_kernel::journal::state::ledger::Ledger;
 use failoverd_kernel::model::{JournalEntry, JournalFormat, JournalRecord, StopReason, WallTime};
 
+use super::cases::{A, B, SHOP};
+use super::setup::Setup;
 use super::simulation::Simulation;
 use super::surprises::History;
+use super::switchover;
 use crate::{SEEDS, env_number, parallel};
 
 /// Within the faults of most histories.
@@ -39,7 +43,7 @@ fn is_invented_stop(record: &JournalRecord) -> bool {
 #[test]
 fn same_faults_have_the_same_consequences_before_during_and_after_an_upgrade() {
     let seeds = env_number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(50);
-    let findings = parallel(seeds, |seed| {
+    let has_both_formats = parallel(seeds, |seed| {
         let [old, upgraded, new] = [u64::MAX, UPGRADE_MS, 0].map(|at| History::play_upgraded_at(seed, at).sim);
         assert_eq!(deeds(&old), deeds(&new), "seed {seed}");
         assert_eq!(deeds(&old), deeds(&upgraded), "seed {seed}");
@@ -54,8 +58,24 @@ fn same_faults_have_the_same_consequences_before_during_and_after_an_upgrade() {
 
         let is_typed: Vec<bool> = stored.iter().map(|record| record.format() == JournalFormat::Typed).collect();
         assert!(is_typed.is_sorted(), "seed {seed}: an earlier format follows a typed record");
-        (BTreeSet::from_iter(is_typed).len() == 2, old.records.iter().any(is_invented_stop))
+        BTreeSet::from_iter(is_typed).len() == 2
     });
-    assert!(findings.iter().any(|(has_both_formats, _)| *has_both_formats));
-    assert!(seeds < 200 || findings.iter().any(|(_, has_invented_stop)| *has_invented_stop));
+    assert!(has_both_formats.contains(&true));
+}
+
+#[test]
+fn move_that_is_given_up_gets_an_invented_stop_only_for_older_members() {
+    let [old, new] = [u64::MAX, 0].map(|upgraded_at_ms| {
+        let mut sim = Simulation::new(Setup { upgraded_at_ms, ..Setup::default() });
+        sim.world.refused = Some("route");
+        sim.command(switchover(SHOP, B)).expect("started");
+        sim.expect(60, |sim| sim.records.iter().any(|record| matches!(record.entry, JournalEntry::StepParked { .. })));
+        assert!(sim.world.is_writable(SHOP, B), "{}", sim.trace());
+        sim.world.refused = None;
+        sim.command(Command::Abort { run: None, all: false }).expect("given up");
+        sim.expect_protected(A);
+        sim
+    });
+    assert_eq!([&old, &new].map(|sim| sim.records.iter().any(is_invented_stop)), [true, false], "{}", old.trace());
+    assert_eq!(deeds(&old), deeds(&new));
 }
