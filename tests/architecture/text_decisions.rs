@@ -10,7 +10,8 @@ use syn::{BinOp, Expr, Item, Lit, Pat};
 use crate::modules::{Crate, is_test_only};
 use crate::{assert_none, read};
 
-/// The modules and functions that may inspect text, by what they read. None of it says what a run is for or why it ended.
+/// The modules and functions that may inspect text, by what they read. None of it says what a run is for or why it
+/// ended.
 const READERS: [(&str, &[&str]); 7] = [
     ("the bytes of the earlier formats", &["journal::legacy"]),
     (
@@ -18,7 +19,7 @@ const READERS: [(&str, &[&str]); 7] = [
         &[
             "engine::commands::access::tokens::create_token",
             "engine::commands::declared::declare",
-            "engine::commands::roles::lookup::require_failover_target",
+            "engine::commands::moves::lookup::require_failover_target",
             "model::execution::schedule::parse_week_time",
             "model::response::slo::from_str",
             "model::syntax",
@@ -53,10 +54,10 @@ const READERS: [(&str, &[&str]); 7] = [
     (
         "the documented name of a parameter, an output or a figure",
         &[
-            "decide::roles::source::discards",
-            "engine::commands::roles::reprotect::check_reprotect",
+            "decide::regions::source::discards",
+            "engine::commands::moves::reprotect::check_reprotect",
             "model::detection::facts::other_daemons",
-            "run::roles::outcome::from_run",
+            "run::placement::outcome::from_run",
         ],
     ),
     (

@@ -43,7 +43,7 @@ pub(crate) struct Decider {
     /// The approval requests to send, by event and severity. Empty between evaluations.
     pub(super) due_requests: BTreeMap<(IncidentId, Severity), DueRequest>,
     /// The scenarios with `from` and `to` of each service.
-    legs: HashMap<ServiceName, Vec<ScenarioIndex>>,
+    directions: HashMap<ServiceName, Vec<ScenarioIndex>>,
     shared_databases: SharedDatabases,
     /// True if an active region or a switchover request has changed since the scenarios were last evaluated.
     pub(super) have_roles_changed: bool,
@@ -63,7 +63,7 @@ impl Decider {
             raised_approvals: HashMap::new(),
             pending_commands: Vec::new(),
             due_requests: BTreeMap::new(),
-            legs: index_legs(&settings),
+            directions: index_directions(&settings),
             shared_databases: SharedDatabases::default(),
             have_roles_changed: false,
             settings,
@@ -80,7 +80,7 @@ impl Decider {
         self.scenario_indexes = index_scenarios(&settings);
         self.services = ServiceIndex::new(&settings);
         self.severity_ranks = rank_severities(&settings);
-        self.legs = index_legs(&settings);
+        self.directions = index_directions(&settings);
         self.scenarios = carry_over(&self.settings, &settings, std::mem::take(&mut self.scenarios));
         self.settings = settings;
         self.find_orphans(ledger);
@@ -125,8 +125,8 @@ impl Decider {
         self.severity_ranks.get(severity).copied()
     }
 
-    pub(crate) fn legs_of(&self, service: &ServiceName) -> &[ScenarioIndex] {
-        self.legs.get(service).map_or(&[], Vec::as_slice)
+    pub(crate) fn directions_of(&self, service: &ServiceName) -> &[ScenarioIndex] {
+        self.directions.get(service).map_or(&[], Vec::as_slice)
     }
 
     pub(crate) fn shared_databases(&self) -> &SharedDatabases {
@@ -206,12 +206,12 @@ fn rank_severities(settings: &Settings) -> HashMap<Severity, usize> {
     ranks
 }
 
-fn index_legs(settings: &Settings) -> HashMap<ServiceName, Vec<ScenarioIndex>> {
-    let mut legs = HashMap::<_, Vec<_>>::new();
+fn index_directions(settings: &Settings) -> HashMap<ServiceName, Vec<ScenarioIndex>> {
+    let mut directions = HashMap::<_, Vec<_>>::new();
     for (index, scenario) in ScenarioIndex::enumerate(&settings.scenarios).filter(|(_, s)| s.regions.is_some()) {
-        legs.entry(scenario.service.clone()).or_default().push(index);
+        directions.entry(scenario.service.clone()).or_default().push(index);
     }
-    legs
+    directions
 }
 
 fn index_scenarios(settings: &Settings) -> HashMap<ScenarioName, ScenarioIndex> {

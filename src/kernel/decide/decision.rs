@@ -15,11 +15,11 @@ use crate::decide::outlook::predict_outlook;
 use crate::decide::placement::choices::{describe_choices, describe_stay};
 use crate::decide::placement::state::Database;
 use crate::decide::policy::{effective_mode, plan_duration, time_to_decide};
-use crate::decide::roles::fault::unproven_benefit;
-use crate::decide::roles::observed::Observed;
-use crate::decide::roles::source::check_overwrite;
-use crate::decide::roles::stored::active_legs;
-use crate::decide::roles::target::is_rejoin_way_out;
+use crate::decide::regions::fault::unproven_benefit;
+use crate::decide::regions::observed::Observed;
+use crate::decide::regions::source::check_overwrite;
+use crate::decide::regions::stored::active_directions;
+use crate::decide::regions::target::is_rejoin_way_out;
 use crate::journal::queries::has_approval_request;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
@@ -145,15 +145,15 @@ fn remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> Option<String
 
 /// Describes the reprotect after which the service can move without loss, if only its application has failed.
 fn describe_rejoin(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> Option<String> {
-    active_legs(inputs.settings, inputs, service).into_iter().find_map(|leg| {
-        let plan = inputs.settings.plan(leg.pair.reprotect.as_ref()?)?;
-        let is_possible = Observed::new(inputs, now, leg).target() == Database::Fenced
-            && is_rejoin_way_out(inputs, now, leg)
-            && check_overwrite(inputs, now, leg, false).is_ok();
+    active_directions(inputs.settings, inputs, service).into_iter().find_map(|direction| {
+        let plan = inputs.settings.plan(direction.pair.reprotect.as_ref()?)?;
+        let is_possible = Observed::new(inputs, now, direction).target() == Database::Fenced
+            && is_rejoin_way_out(inputs, now, direction)
+            && check_overwrite(inputs, now, direction, false).is_ok();
         if !is_possible {
             return None;
         }
-        let (region, duration) = (&leg.pair.to, format_span(plan_duration(inputs.ledger, plan)));
+        let (region, duration) = (&direction.pair.to, format_span(plan_duration(inputs.ledger, plan)));
         Some(format!(
             "To lose nothing, first make {region} a standby (about {duration}): `failoverd reprotect {service}`"
         ))

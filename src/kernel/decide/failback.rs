@@ -7,12 +7,12 @@ use crate::journal::state::ledger::Ledger;
 use crate::model::{HumanDuration, Plan, PlanName, ReplicationEvidence, ReplicationPair, ScenarioSettings, Settings};
 use crate::plan::moves::{is_same_move, moves, reversed_pairs};
 
-/// The direction in which a plan moves a service.
+/// Whether a plan moves a service away or back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Direction {
-    /// The direction of the scenario's `plan`.
+pub(crate) enum MoveKind {
+    /// As the scenario's `plan` does.
     Away,
-    /// The direction of the scenario's `failback`.
+    /// As the scenario's `failback` does.
     Back,
 }
 
@@ -22,18 +22,18 @@ pub(crate) fn scenario_moved_by(
     settings: &Settings,
     ledger: &Ledger,
     plan: &Plan,
-) -> Option<(ScenarioSettings, Direction)> {
+) -> Option<(ScenarioSettings, MoveKind)> {
     let (settings, ledger) = (settings, ledger);
     let find = |matches: &dyn Fn(&ScenarioSettings, &PlanName) -> bool| {
-        let away = settings.scenarios.iter().map(|scenario| (scenario, &scenario.plan, Direction::Away));
-        let back = settings.scenarios.iter().map(|scenario| (scenario, &scenario.failback, Direction::Back));
+        let away = settings.scenarios.iter().map(|scenario| (scenario, &scenario.plan, MoveKind::Away));
+        let back = settings.scenarios.iter().map(|scenario| (scenario, &scenario.failback, MoveKind::Back));
         let candidates =
             away.chain(back).filter(|(candidate, name, _)| name.as_ref().is_some_and(|name| matches(candidate, name)));
-        let candidates = candidates.min_by_key(|(scenario, _, direction)| match direction {
-            Direction::Away => (is_dormant(ledger, scenario), ledger.open_incident(&scenario.name).is_none()),
-            Direction::Back => (false, ledger.last_failover(&scenario.name).is_none()),
+        let candidates = candidates.min_by_key(|(scenario, _, kind)| match kind {
+            MoveKind::Away => (is_dormant(ledger, scenario), ledger.open_incident(&scenario.name).is_none()),
+            MoveKind::Back => (false, ledger.last_failover(&scenario.name).is_none()),
         });
-        candidates.map(|(scenario, _, direction)| (scenario.clone(), direction))
+        candidates.map(|(scenario, _, kind)| (scenario.clone(), kind))
     };
     let shares_move = |scenario: &ScenarioSettings, name: &PlanName| {
         let scenario_plan = if scenario.replication.is_empty() { None } else { settings.plan(name) };

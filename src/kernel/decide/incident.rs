@@ -8,10 +8,10 @@ use crate::decide::guards::correlate::better_scenario;
 use crate::decide::location::join_event;
 use crate::decide::new_side::{is_dormant, serving_since};
 use crate::decide::outlook::incident_objectives;
+use crate::decide::regions::all_active::is_reopened;
 use crate::decide::replication::evidence::record_replication;
 use crate::decide::replication::loss::record_loss;
 use crate::decide::replication::two_primaries::notify_two_primaries;
-use crate::decide::roles::all_active::is_reopened;
 use crate::journal::queries::{has_active_run, shares_event};
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
@@ -143,8 +143,8 @@ fn open_incident(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, sce
     }
 }
 
-/// Stores the event when its second service goes down. An incident that joins an acknowledged event is acknowledged too,
-/// unless it is more severe, or the event has been answered and nobody may be watching it any more.
+/// Stores the event when its second service goes down. An incident that joins an acknowledged event is acknowledged
+/// too, unless it is more severe, or the event has been answered and nobody may be watching it any more.
 fn record_in_event(cx: &mut DecideContext<'_>, now: Now, id: &IncidentId) {
     let ledger = cx.journal.ledger();
     let incident = &ledger.incidents[id];

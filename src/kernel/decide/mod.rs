@@ -16,7 +16,7 @@ pub(crate) mod new_side;
 pub(crate) mod outlook;
 pub(crate) mod placement;
 pub(crate) mod policy;
+pub(crate) mod regions;
 pub(crate) mod replication;
-pub(crate) mod roles;
 pub(crate) mod sizes;
 pub(crate) mod state;

@@ -2,7 +2,7 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::decider::Decider;
-use crate::decide::roles::stored::is_active;
+use crate::decide::regions::stored::is_active;
 use crate::detect::monitor::Monitor;
 use crate::detect::voting::quorum_loss::Outage;
 use crate::journal::state::incident::Incident;

@@ -9,9 +9,9 @@ use crate::decide::decision::{RecordedDecision, announce, decide_and_record};
 use crate::decide::incident::{close_incident, close_orphans, record_evidence, track_incident};
 use crate::decide::new_side::{evaluate_condition, is_dormant};
 use crate::decide::placement::control::adopt_scenario_epoch;
-use crate::decide::replication::roles::sync_roles;
-use crate::decide::roles::stored::{Leg, reset_removed_regions};
-use crate::decide::roles::target::is_spare;
+use crate::decide::regions::stored::{Direction, reset_removed_regions};
+use crate::decide::regions::target::is_spare;
+use crate::decide::replication::role_sync::sync_roles;
 use crate::decide::state::ScenarioState;
 use crate::engine::Engine;
 use crate::engine::commands::failback::{fail_back_when_due, fence_returned};
@@ -26,18 +26,18 @@ use crate::run::budgets::check_budgets;
 use crate::run::drills::schedule::run_scheduled_drills;
 use crate::run::drive::{drive, resume_drill};
 use crate::run::pace::set_paces;
+use crate::run::placement::give_way::give_way_to_drain;
+use crate::run::placement::schedule::run_scheduled_switchovers;
+use crate::run::placement::supervise::supervise;
 use crate::run::resize::supervise::supervise_resizes;
-use crate::run::roles::give_way::give_way_to_drain;
-use crate::run::roles::schedule::run_scheduled_switchovers;
-use crate::run::roles::supervise::supervise;
 use crate::run::schedule::run_scheduled_plans;
 use crate::run::start::start_run;
 
 /// Maximum number of further evaluations after changes of roles.
 const MAX_PASSES: usize = 32;
 
-/// Maximum number of runs that one pass starts; the others follow in the next evaluation. A run's precheck is timed from
-/// the start of the evaluation, but its probes start only at the end.
+/// Maximum number of runs that one pass starts; the others follow in the next evaluation. A run's precheck is timed
+/// from the start of the evaluation, but its probes start only at the end.
 const MAX_STARTS_PER_PASS: usize = 1_000;
 
 impl Engine {
@@ -138,18 +138,19 @@ impl Engine {
             // 1. Evaluate the condition and its quorum.
             let outage = evaluate_condition(self.inputs(), now, scenario);
             // 2. Track how long it has been met. Notify if it is unknown or flapping.
-            let leg = Leg::at(&settings, index);
-            let truth = match leg.filter(|leg| is_spare(self.inputs(), now, *leg, outage.truth)) {
+            let direction = Direction::at(&settings, index);
+            let truth = match direction.filter(|direction| is_spare(self.inputs(), now, *direction, outage.truth)) {
                 Some(_) => confirm_silently(&mut self.decide_context(), now, index, scenario, outage),
                 None => confirm(&mut self.decide_context(), now, index, scenario, outage),
             };
             // Reconcile the roles of a service with several regions. This may pass its incident to another scenario.
-            let is_supervised = match leg {
-                Some(leg) => supervise(&mut self.run_context(), now, leg),
+            let is_supervised = match direction {
+                Some(direction) => supervise(&mut self.run_context(), now, direction),
                 None => give_way_to_drain(&mut self.run_context(), now, index),
             };
-            let is_owner =
-                leg.is_none_or(|leg| leg.is_active(self.journal.ledger()) && !is_spare(self.inputs(), now, leg, truth));
+            let is_owner = direction.is_none_or(|direction| {
+                direction.is_active(self.journal.ledger()) && !is_spare(self.inputs(), now, direction, truth)
+            });
             // 3. Open or look up the outage's incident.
             let incident =
                 is_owner.then(|| track_incident(&mut self.decide_context(), now, index, scenario, truth)).flatten();
@@ -159,12 +160,12 @@ impl Engine {
             if truth == Truth::False {
                 cleared.push(index);
             }
-            if leg.is_none() {
+            if direction.is_none() {
                 adopt_scenario_epoch(&mut self.decide_context(), now, scenario);
             }
             // 4. Record what cannot be observed later: replication, loss, extent, two primaries.
             if let Some(old) = record_evidence(&mut self.decide_context(), now, index, scenario)
-                && leg.is_none()
+                && direction.is_none()
             {
                 fence_returned(&mut self.run_context(), now, index, scenario, old);
             }

@@ -3,7 +3,7 @@
 //! A step is observe → (journal intent) → apply → (journal outcome) → verify. State that must survive a crash is in the
 //! ledger. The state of a driver can be recovered by observing.
 
-use crate::decide::roles::stored::is_standby_run;
+use crate::decide::regions::stored::is_standby_run;
 use crate::journal::state::run::StepState;
 use crate::model::indexes::StepIndex;
 use crate::model::{Blocker, CallId, CallOutcome, Gate, Hold, JournalEntry, Now, Phase, PolicyDecision, RunResult};
@@ -16,8 +16,8 @@ use crate::run::guards::evidence::pass_evidence_gate;
 use crate::run::guards::gate::{GateResult, pass_gate, watch_guards};
 use crate::run::guards::precheck::drive_precheck;
 use crate::run::overdue::check_overdue;
+use crate::run::placement::outcome::activate_target;
 use crate::run::resize::outcome::resize_failure;
-use crate::run::roles::outcome::activate_target;
 use crate::run::shared_move::coordinate::{Barriers, abort_together, take_result};
 use crate::run::state::activity::{Activity, ActivityState, CALL_GRACE};
 use crate::run::state::driver::{Driver, relied_on};

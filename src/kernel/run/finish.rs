@@ -7,8 +7,8 @@ use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::{Applied, EffectKind, Importance, JournalEntry, NoticeKind, Now, RunResult};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
+use crate::run::placement::outcome::{describe_end, record_results};
 use crate::run::resize::outcome::record_resize;
-use crate::run::roles::outcome::{describe_end, record_results};
 use crate::run::state::driver::Driver;
 use crate::run::steps::end::describe_time;
 

@@ -2,10 +2,10 @@
 
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
 use crate::decide::placement::control::take_control;
-use crate::decide::roles::all_active::{open_healthy_regions, size_for_load};
-use crate::decide::roles::fault::lossless_plan;
-use crate::decide::roles::shared::lead_of;
-use crate::decide::roles::stored::{Leg, is_standby_run};
+use crate::decide::regions::all_active::{open_healthy_regions, size_for_load};
+use crate::decide::regions::fault::lossless_plan;
+use crate::decide::regions::shared::lead_of;
+use crate::decide::regions::stored::{Direction, is_standby_run};
 use crate::journal::state::incident::Incident;
 use crate::journal::state::run::StepState;
 use crate::model::text::without_output;
@@ -61,8 +61,10 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
     if admitted.leads() {
         open_healthy_regions(cx.inputs(), now, scenario, &mut plan);
     }
-    let leg = Leg::named(cx.settings, cx.inputs(), &scenario.name);
-    if admitted.takes_control() && leg.is_some_and(|leg| !take_control(&mut cx.decide_context(), now, leg)) {
+    let direction = Direction::named(cx.settings, cx.inputs(), &scenario.name);
+    if admitted.takes_control()
+        && direction.is_some_and(|direction| !take_control(&mut cx.decide_context(), now, direction))
+    {
         return None;
     }
     let outage_start = match incident {
@@ -99,9 +101,9 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
     }
     add_driver(cx, now, &run, needs_precheck);
     if admitted.leads()
-        && let Some(leg) = leg
+        && let Some(direction) = direction
     {
-        enlist_services(cx, now, leg, &run);
+        enlist_services(cx, now, direction, &run);
     }
     if is_drill {
         let subject = format!("run {run} started, {purpose}");

@@ -11,7 +11,7 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::limits::restraint;
 use crate::decide::guards::target::data_loss_hold;
 use crate::decide::policy::{effective_mode, time_to_decide};
-use crate::decide::roles::fault::unproven_benefit;
+use crate::decide::regions::fault::unproven_benefit;
 use crate::journal::lookup::Group;
 use crate::journal::queries::{event_incidents, has_approval_request, is_explained};
 use crate::journal::state::incident::Incident;
@@ -210,8 +210,8 @@ pub(crate) fn blocking_reason(incident: &Incident) -> Option<String> {
     }
 }
 
-/// Hashes the plans of an event's incidents up to `newest`. Closed and answered ones are included, so that only a change
-/// of plan changes the digest.
+/// Hashes the plans of an event's incidents up to `newest`. Closed and answered ones are included, so that only a
+/// change of plan changes the digest.
 fn plans_digest(inputs: Inputs<'_>, event: &IncidentId, newest: &IncidentId) -> String {
     let mut hasher = Sha256::new();
     for incident in event_incidents(inputs.ledger, event, Some(newest)) {

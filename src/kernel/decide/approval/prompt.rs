@@ -5,7 +5,7 @@ use crate::decide::context::Inputs;
 use crate::decide::decider::Decider;
 use crate::decide::guards::limits::restraint;
 use crate::decide::policy::{decide_by, plan_duration};
-use crate::decide::roles::fault::{lossless_plan, unproven_benefit};
+use crate::decide::regions::fault::{lossless_plan, unproven_benefit};
 use crate::detect::monitor::Monitor;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;

@@ -12,7 +12,7 @@ use crate::decide::approval::prompt::{
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::guards::limits::restraint;
 use crate::decide::policy::{effective_mode, time_to_decide};
-use crate::decide::roles::stored::Leg;
+use crate::decide::regions::stored::Direction;
 use crate::journal::queries::has_approval_request;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
@@ -86,9 +86,9 @@ pub(crate) fn request_approval(
     let reason = without_quorum.map(RequestReason::NoQuorum).or(restraint);
     let lapses = is_auto && reason.is_none() && (is_first || was_lapsing);
     if lapses != was_lapsing
-        && let Some(leg) = Leg::at(cx.settings, index)
+        && let Some(direction) = Direction::at(cx.settings, index)
     {
-        leg.update_roles(cx, now, |roles| roles.asked_in_auto = lapses.then(|| id.clone()));
+        direction.update_roles(cx, now, |roles| roles.asked_in_auto = lapses.then(|| id.clone()));
     }
     let entry = JournalEntry::ApprovalAsked { incident: id.clone(), plan_hash, epoch, until: deadline, reason };
     if cx.commit(now, entry) && !is_listed {

@@ -10,7 +10,7 @@ use crate::decide::new_side::is_dormant;
 use crate::decide::placement::control::{can_adopt, is_other_daemon_alive, unknown_epoch};
 use crate::decide::placement::own_fence::is_target_cut_off;
 use crate::decide::policy::effective_mode;
-use crate::decide::roles::stored::Leg;
+use crate::decide::regions::stored::Direction;
 use crate::event::{Refusal, RefusalCode, refuse};
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Hold, HumanDuration, Mode, Now, RunId, ScenarioSettings};
@@ -153,7 +153,7 @@ pub(crate) fn admit(inputs: Inputs<'_>, now: Now, request: Request<'_>) -> Resul
     let Request { occasion, scenario, .. } = request;
     let cx = GuardContext { inputs, now, scenario, incident: None };
     let mode = effective_mode(inputs.settings, inputs.ledger, scenario);
-    let leg = Leg::named(inputs.settings, inputs, &scenario.name);
+    let direction = Direction::named(inputs.settings, inputs, &scenario.name);
     for check in occasion.checks() {
         let hold = match check {
             Check::Idle => idle_hold(cx, request.despite),
@@ -163,15 +163,15 @@ pub(crate) fn admit(inputs: Inputs<'_>, now: Now, request: Request<'_>) -> Resul
             Check::Acts | Check::Auto => None,
             Check::Window => maintenance_guard(cx).and_then(|guard| guard.hold_reason),
             Check::Cluster => standalone_guard(cx).and_then(|guard| guard.hold_reason),
-            Check::Alone if leg.is_none_or(|leg| can_take_control(inputs, now, leg)) => None,
+            Check::Alone if direction.is_none_or(|direction| can_take_control(inputs, now, direction)) => None,
             Check::Ours | Check::Alone => control_guard(cx).and_then(|guard| guard.hold_reason),
             // A drill may rehearse the way back, whose target is the active region and no standby.
             Check::Target | Check::Loss if is_dormant(inputs.ledger, scenario) => None,
             Check::Target => {
                 let guards = target_guards_with(cx, occasion != Occasion::Drill, request.application);
                 // The promotion lifts a fence that hides the target from its probe.
-                let is_cut_off =
-                    occasion == Occasion::Command && leg.is_some_and(|leg| is_target_cut_off(inputs, now, leg));
+                let is_cut_off = occasion == Occasion::Command
+                    && direction.is_some_and(|direction| is_target_cut_off(inputs, now, direction));
                 let applies = |name| name == GuardName::Unless || (name == GuardName::Standby && !is_cut_off);
                 guards.into_iter().filter(|guard| applies(guard.name)).find_map(|guard| guard.hold_reason)
             }
@@ -182,7 +182,7 @@ pub(crate) fn admit(inputs: Inputs<'_>, now: Now, request: Request<'_>) -> Resul
             Check::Shared => {
                 let heeds_windows = occasion.checks().contains(&Check::Window);
                 let initiator = if heeds_windows { Initiator::Daemon } else { Initiator::Operator };
-                leg.and_then(|leg| shared_database_hold(cx, leg, initiator))
+                direction.and_then(|direction| shared_database_hold(cx, direction, initiator))
             }
             Check::After => dependency_guard(cx).hold_reason,
         };
@@ -202,7 +202,7 @@ fn idle_hold(cx: GuardContext<'_>, despite: Option<&RunId>) -> Option<Hold> {
     })
 }
 
-fn can_take_control(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
-    !is_other_daemon_alive(inputs, now, leg)
-        && unknown_epoch(inputs.ledger, leg.service()).is_none_or(|epoch| can_adopt(inputs, epoch))
+fn can_take_control(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    !is_other_daemon_alive(inputs, now, direction)
+        && unknown_epoch(inputs.ledger, direction.service()).is_none_or(|epoch| can_adopt(inputs, epoch))
 }

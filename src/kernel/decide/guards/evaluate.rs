@@ -11,11 +11,11 @@ use crate::decide::placement::conflict::describe_conflict;
 use crate::decide::placement::control::control;
 use crate::decide::placement::next_move::Conflict;
 use crate::decide::placement::state::Control;
+use crate::decide::regions::all_active::is_reopened;
+use crate::decide::regions::fault::{settled_at, standby_recovered_at};
+use crate::decide::regions::following::awaited_run;
+use crate::decide::regions::stored::Direction;
 use crate::decide::replication::replica_veto::replica_veto;
-use crate::decide::roles::all_active::is_reopened;
-use crate::decide::roles::fault::{settled_at, standby_recovered_at};
-use crate::decide::roles::following::awaited_run;
-use crate::decide::roles::stored::Leg;
 use crate::detect::monitor::Monitor;
 use crate::journal::state::run::RunLedger;
 use crate::model::indexes::ScenarioIndex;
@@ -167,8 +167,12 @@ pub(crate) fn control_guard(cx: GuardContext<'_>) -> Option<Guard> {
         Control::UnknownEpoch => Conflict::UnknownEpoch,
         Control::OtherDaemon => Conflict::OtherDaemon,
     };
-    let what =
-        describe_conflict(cx.inputs, cx.now, Leg::named(cx.inputs.settings, cx.inputs, &cx.scenario.name)?, conflict);
+    let what = describe_conflict(
+        cx.inputs,
+        cx.now,
+        Direction::named(cx.inputs.settings, cx.inputs, &cx.scenario.name)?,
+        conflict,
+    );
     Some(Guard::new(GuardName::Placement, Some(Hold::StateInDoubt { what })))
 }
 

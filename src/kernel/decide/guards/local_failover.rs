@@ -16,8 +16,8 @@ use std::time::Duration;
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::guards::guard::GuardContext;
 use crate::decide::policy::{effective_mode, time_to_decide};
-use crate::decide::roles::fault::{has_given_up_switchover, outage_start};
-use crate::decide::roles::stored::Leg;
+use crate::decide::regions::fault::{has_given_up_switchover, outage_start};
+use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
 use crate::event::EngineEffect;
 use crate::journal::state::incident::Incident;
@@ -47,14 +47,14 @@ pub(crate) fn local_failover_wait(cx: GuardContext<'_>, index: ScenarioIndex) ->
         let remaining = configured.grace.get().saturating_sub(now.mono.since(began));
         return Some(LocalFailoverWait { layer: configured.layer.clone(), until: now.mono + remaining });
     }
-    let leg = Leg::at(inputs.settings, index)?;
-    let waits: Vec<_> = reporters(inputs, leg).map(|probe| (probe, reported_wait(probe, began))).collect();
+    let direction = Direction::at(inputs.settings, index)?;
+    let waits: Vec<_> = reporters(inputs, direction).map(|probe| (probe, reported_wait(probe, began))).collect();
     // One database that will not recover moves the service, so waiting for the others gains nothing.
     if waits.iter().any(|(_, wait)| *wait == Wait::Lost) || has_given_up_switchover(inputs.ledger, incident) {
         return None;
     }
     let (probe, wait) = waits.into_iter().max_by_key(|(_, wait)| *wait)?;
-    let latest = latest_end(inputs, now, leg, incident);
+    let latest = latest_end(inputs, now, direction, incident);
     let until = match wait {
         Wait::Until(until) => until.min(latest),
         _ => latest,
@@ -102,9 +102,9 @@ fn is_api_silent(probe: &Detector) -> bool {
 }
 
 /// Returns the last moment at which the failover still meets the RTO. Approvers get half of the time until then.
-fn latest_end(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, incident: &Incident) -> MonoTime {
-    let decide_by = now.mono + time_to_decide(inputs, now, leg.scenario, incident);
-    if effective_mode(inputs.settings, inputs.ledger, leg.scenario) != Mode::Approve {
+fn latest_end(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, incident: &Incident) -> MonoTime {
+    let decide_by = now.mono + time_to_decide(inputs, now, direction.scenario, incident);
+    if effective_mode(inputs.settings, inputs.ledger, direction.scenario) != Mode::Approve {
         return decide_by;
     }
     let began = outage_start(inputs, now, incident);
@@ -112,25 +112,25 @@ fn latest_end(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, incident: &Incident) -
 }
 
 /// Returns the probes through which a provider reports on the databases of the active region.
-pub(crate) fn reporters<'a>(inputs: Inputs<'a>, leg: Leg<'a>) -> impl Iterator<Item = &'a Detector> {
-    database_probes(inputs, leg).filter(|probe| probe.local_failover.is_some() || is_throttled(probe))
+pub(crate) fn reporters<'a>(inputs: Inputs<'a>, direction: Direction<'a>) -> impl Iterator<Item = &'a Detector> {
+    database_probes(inputs, direction).filter(|probe| probe.local_failover.is_some() || is_throttled(probe))
 }
 
 /// Returns the probes of the active region's databases. One with a login has a second, which would show its return.
-fn database_probes<'a>(inputs: Inputs<'a>, leg: Leg<'a>) -> impl Iterator<Item = &'a Detector> {
-    let primaries = leg.scenario.replication.iter().filter_map(|pair| pair.primary.as_ref());
-    let returned = leg.reversed(inputs.settings, inputs).and_then(|back| back.pair.reprotect_when.as_ref());
+fn database_probes<'a>(inputs: Inputs<'a>, direction: Direction<'a>) -> impl Iterator<Item = &'a Detector> {
+    let primaries = direction.scenario.replication.iter().filter_map(|pair| pair.primary.as_ref());
+    let returned = direction.reversed(inputs.settings, inputs).and_then(|back| back.pair.reprotect_when.as_ref());
     let of_return = returned.into_iter().flat_map(Condition::subjects).map(|subject| &subject.probe);
     primaries.chain(of_return).filter_map(move |probe| inputs.monitor.detector(probe))
 }
 
 /// Probes the databases at the start of an outage, because their probes may run only every few minutes. It does so
 /// again while the calls are throttled.
-pub(crate) fn request_reports(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>) {
+pub(crate) fn request_reports(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>) {
     let inputs = cx.inputs();
-    let Some(incident) = inputs.ledger.open_incident(&leg.scenario.name) else { return };
+    let Some(incident) = inputs.ledger.open_incident(&direction.scenario.name) else { return };
     let is_recent =
-        inputs.decider.state(leg.index).reports_requested.is_some_and(|at| now.mono < at + REQUEST_INTERVAL);
+        inputs.decider.state(direction.index).reports_requested.is_some_and(|at| now.mono < at + REQUEST_INTERVAL);
     if incident.run.is_some() || is_recent {
         return;
     }
@@ -140,11 +140,11 @@ pub(crate) fn request_reports(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>
         probe.attempted_at() < Some(began) || (!has_answered && is_throttled(probe))
     };
     let mut missing: Vec<_> =
-        database_probes(inputs, leg).filter(is_missing).map(|probe| probe.settings.name.clone()).collect();
+        database_probes(inputs, direction).filter(is_missing).map(|probe| probe.settings.name.clone()).collect();
     missing.sort_unstable();
     missing.dedup();
     if !missing.is_empty() {
-        cx.decider.state_mut(leg.index).reports_requested = Some(now.mono);
+        cx.decider.state_mut(direction.index).reports_requested = Some(now.mono);
         cx.effects.extend(missing.into_iter().map(EngineEffect::ProbeNow));
     }
 }

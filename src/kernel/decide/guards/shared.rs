@@ -4,8 +4,8 @@ use crate::decide::guards::guard::{GuardContext, GuardName};
 use crate::decide::guards::target::target_guards;
 use crate::decide::maintenance::blocking_window;
 use crate::decide::placement::state::Database;
-use crate::decide::roles::observed::Observed;
-use crate::decide::roles::stored::{Leg, active_legs};
+use crate::decide::regions::observed::Observed;
+use crate::decide::regions::stored::{Direction, active_directions};
 use crate::model::{Hold, ServiceName};
 
 /// Who has decided on a move.
@@ -16,31 +16,43 @@ pub(crate) enum Initiator {
     Operator,
 }
 
-/// Returns the reason that another service of the same database must not be moved along this leg.
-pub(crate) fn shared_database_hold(cx: GuardContext<'_>, leg: Leg<'_>, initiator: Initiator) -> Option<Hold> {
-    let group = cx.inputs.decider.shared_databases().group_of(leg.service());
-    group.iter().filter(|other| *other != leg.service()).find_map(|other| hold_for(cx, leg, other, initiator))
+/// Returns the reason that another service of the same database must not be moved along this direction.
+pub(crate) fn shared_database_hold(
+    cx: GuardContext<'_>,
+    direction: Direction<'_>,
+    initiator: Initiator,
+) -> Option<Hold> {
+    let group = cx.inputs.decider.shared_databases().group_of(direction.service());
+    group
+        .iter()
+        .filter(|other| *other != direction.service())
+        .find_map(|other| hold_for(cx, direction, other, initiator))
 }
 
-fn hold_for(cx: GuardContext<'_>, leg: Leg<'_>, service: &ServiceName, initiator: Initiator) -> Option<Hold> {
+fn hold_for(
+    cx: GuardContext<'_>,
+    direction: Direction<'_>,
+    service: &ServiceName,
+    initiator: Initiator,
+) -> Option<Hold> {
     let GuardContext { inputs, now, .. } = cx;
     let veto = |reason: String| {
         Some(Hold::Vetoed { condition: format!("{service} shares the database and would move too: {reason}") })
     };
-    let mut legs = active_legs(inputs.settings, inputs, service);
-    legs.retain(|other| other.pair.from == leg.pair.from);
-    if legs.is_empty() {
+    let mut directions = active_directions(inputs.settings, inputs, service);
+    directions.retain(|other| other.pair.from == direction.pair.from);
+    if directions.is_empty() {
         return None;
     }
     let reinstatement = inputs.ledger.active_run_of(service).filter(|run| run.is_reinstatement());
-    if let Some(run) = legs.iter().find_map(|other| other.active_move(inputs.ledger)).or(reinstatement) {
+    if let Some(run) = directions.iter().find_map(|other| other.active_move(inputs.ledger)).or(reinstatement) {
         return Some(Hold::RunActive { run: run.id.clone() });
     }
-    let incident = legs.iter().find_map(|other| inputs.ledger.open_incident(&other.scenario.name));
+    let incident = directions.iter().find_map(|other| inputs.ledger.open_incident(&other.scenario.name));
     // A service that is down already has nothing to lose, and must not keep the others down.
-    let is_serving = incident.is_none() && Observed::new(inputs, now, leg).source() == Database::Writable;
-    let Some(other) = legs.into_iter().find(|other| other.pair.to == leg.pair.to) else {
-        return if is_serving { veto(format!("it cannot run in {}", leg.pair.to)) } else { None };
+    let is_serving = incident.is_none() && Observed::new(inputs, now, direction).source() == Database::Writable;
+    let Some(other) = directions.into_iter().find(|other| other.pair.to == direction.pair.to) else {
+        return if is_serving { veto(format!("it cannot run in {}", direction.pair.to)) } else { None };
     };
     if is_serving && let Some(run) = inputs.ledger.active_run_of(service) {
         return veto(format!("its run {} is active", run.id));
@@ -54,7 +66,7 @@ fn hold_for(cx: GuardContext<'_>, leg: Leg<'_>, service: &ServiceName, initiator
             return veto(format!("{} has denied that", denial.by));
         }
     }
-    let has_own_database = !inputs.decider.shared_databases().covers(leg.service(), service);
+    let has_own_database = !inputs.decider.shared_databases().covers(direction.service(), service);
     let applies = |name: GuardName| match name {
         GuardName::Standby => is_serving,
         GuardName::DataLoss => has_own_database && initiator == Initiator::Daemon,

@@ -8,8 +8,8 @@ use crate::decide::placement::lineage::is_fuller_copy;
 use crate::decide::placement::own_fence::{is_source_cut_off, is_target_cut_off};
 use crate::decide::placement::state::{Database, Traffic};
 use crate::decide::policy::effective_mode;
-use crate::decide::roles::observed::Observed;
-use crate::decide::roles::stored::{Leg, active_legs};
+use crate::decide::regions::observed::Observed;
+use crate::decide::regions::stored::{Direction, active_directions};
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::may_have_returned_with_less;
 use crate::journal::state::run::RunLedger;
@@ -20,42 +20,43 @@ use crate::model::{Hold, Mode, Now, RegionName, Role, ServiceName, Truth};
 /// is a reprotect during an outage.
 pub(crate) fn stuck_run<'a>(inputs: Inputs<'a>, now: Now, service: &ServiceName) -> Option<&'a RunLedger> {
     let run = inputs.ledger.active_run_of(service).filter(|run| run.abort.is_none() && !run.has_moved_roles)?;
-    let leg = Leg::named(inputs.settings, inputs, &run.scenario)?;
-    let delays_recovery = run.is_reprotect() && inputs.decider.state(leg.index).truth == Truth::True;
-    (run.is_parked() || delays_recovery || Observed::new(inputs, now, leg).target() == Database::Down).then_some(run)
+    let direction = Direction::named(inputs.settings, inputs, &run.scenario)?;
+    let delays_recovery = run.is_reprotect() && inputs.decider.state(direction.index).truth == Truth::True;
+    (run.is_parked() || delays_recovery || Observed::new(inputs, now, direction).target() == Database::Down)
+        .then_some(run)
 }
 
-/// True if the move along this leg has promoted its target, and clients or workers may have written there.
-pub(crate) fn is_target_exposed(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
-    if !leg.active_move(inputs.ledger).is_some_and(RunLedger::may_have_promoted) {
+/// True if the move along this direction has promoted its target, and clients or workers may have written there.
+pub(crate) fn is_target_exposed(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    if !direction.active_move(inputs.ledger).is_some_and(RunLedger::may_have_promoted) {
         return false;
     }
-    leg.sharing(inputs.settings, inputs).chain([leg]).any(|leg| {
+    direction.sharing(inputs.settings, inputs).chain([direction]).any(|direction| {
         // Without a traffic probe, clients may find the new primary themselves.
-        matches!(Observed::new(inputs, now, leg).traffic(&leg.pair.to), Traffic::Here | Traffic::Unobserved)
-            || leg.active_move(inputs.ledger).is_some_and(RunLedger::has_acted_after_promotion)
+        matches!(Observed::new(inputs, now, direction).traffic(&direction.pair.to), Traffic::Here | Traffic::Unobserved)
+            || direction.active_move(inputs.ledger).is_some_and(RunLedger::has_acted_after_promotion)
     })
 }
 
-/// Returns the leg to a region that may have writes which are lost if the service stays in its active region.
-pub(crate) fn rival_of_active<'a>(inputs: Inputs<'_>, now: Now, legs: &[Leg<'a>]) -> Option<Leg<'a>> {
-    let other_primary = legs.iter().copied().find(|leg| {
-        let observed = Observed::new(inputs, now, *leg);
-        let is_given_up = leg.pending(inputs.ledger).is_some_and(|pending| pending.is_stale)
-            && observed.traffic(&leg.pair.to) != Traffic::Here;
-        match leg.active_move(inputs.ledger) {
-            _ if is_fuller_copy(inputs, *leg) => true,
+/// Returns the direction to a region that may have writes which are lost if the service stays in its active region.
+pub(crate) fn rival_of_active<'a>(inputs: Inputs<'_>, now: Now, directions: &[Direction<'a>]) -> Option<Direction<'a>> {
+    let other_primary = directions.iter().copied().find(|direction| {
+        let observed = Observed::new(inputs, now, *direction);
+        let is_given_up = direction.pending(inputs.ledger).is_some_and(|pending| pending.is_stale)
+            && observed.traffic(&direction.pair.to) != Traffic::Here;
+        match direction.active_move(inputs.ledger) {
+            _ if is_fuller_copy(inputs, *direction) => true,
             Some(run) if run.may_have_promoted() => {
-                is_target_exposed(inputs, now, *leg)
+                is_target_exposed(inputs, now, *direction)
                     || observed.pairs().any(|(source, target)| may_have_returned_with_less(source, target))
             }
             _ => !is_given_up && observed.targets().any(|target| target.role() != Some(Role::Replica)),
         }
     });
-    let is_ahead = |leg: &Leg<'_>| {
-        Observed::new(inputs, now, *leg).pairs().any(|(active, standby)| may_lack_log_of(active, standby))
+    let is_ahead = |direction: &Direction<'_>| {
+        Observed::new(inputs, now, *direction).pairs().any(|(active, standby)| may_lack_log_of(active, standby))
     };
-    other_primary.or_else(|| legs.iter().copied().find(is_ahead))
+    other_primary.or_else(|| directions.iter().copied().find(is_ahead))
 }
 
 /// True if the active server has become a standby, and is not known to have all that the other one has. A disk from
@@ -78,22 +79,22 @@ pub(crate) enum Stay {
     Possible,
 }
 
-pub(crate) fn check_stay(inputs: Inputs<'_>, now: Now, legs: &[Leg<'_>]) -> Stay {
-    let Some(&first) = legs.first() else { return Stay::Impossible };
+pub(crate) fn check_stay(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> Stay {
+    let Some(&first) = directions.first() else { return Stay::Impossible };
     let observed = Observed::new(inputs, now, first);
     let answers = match observed.source() {
         Database::Absent => inputs.monitor.truth(&first.scenario.when, now.mono) == Truth::False,
         _ => observed.sources().all(Detector::is_responding),
     };
     if !answers {
-        return if is_source_cut_off(inputs, now, legs) { Stay::Possible } else { Stay::Impossible };
+        return if is_source_cut_off(inputs, now, directions) { Stay::Possible } else { Stay::Impossible };
     }
     let refuses_writes = observed.sources().any(|source| source.is_fenced() || source.role() == Some(Role::Replica));
-    let is_contested = legs.iter().any(|leg| {
-        let observed = Observed::new(inputs, now, *leg);
-        leg.active_move(inputs.ledger).is_some()
+    let is_contested = directions.iter().any(|direction| {
+        let observed = Observed::new(inputs, now, *direction);
+        direction.active_move(inputs.ledger).is_some()
             || observed.target() == Database::Writable
-            || observed.traffic(&leg.pair.to) == Traffic::Here
+            || observed.traffic(&direction.pair.to) == Traffic::Here
     });
     if refuses_writes || is_contested { Stay::Possible } else { Stay::Unneeded }
 }
@@ -106,12 +107,12 @@ pub(crate) fn primary_command(service: &ServiceName, region: &RegionName, allowa
 
 /// Describes the choice of the active region, if there is one to make.
 pub(crate) fn describe_stay(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> Option<String> {
-    let legs = active_legs(inputs.settings, inputs, service);
-    let active = &legs.first()?.pair.from;
-    if check_stay(inputs, now, &legs) != Stay::Possible {
+    let directions = active_directions(inputs.settings, inputs, service);
+    let active = &directions.first()?.pair.from;
+    if check_stay(inputs, now, &directions) != Stay::Possible {
         return None;
     }
-    Some(match rival_of_active(inputs, now, &legs) {
+    Some(match rival_of_active(inputs, now, &directions) {
         Some(rival) => {
             let command = primary_command(service, active, Some("1h"));
             format!("To stay in {active}, without the writes that only {} has: {command}", rival.pair.to)
@@ -120,19 +121,19 @@ pub(crate) fn describe_stay(inputs: Inputs<'_>, now: Now, service: &ServiceName)
     })
 }
 
-/// Describes the choice of the leg's `to`, unless the command would be refused.
-pub(crate) fn describe_move(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Option<String> {
-    let (service, from, to) = (leg.service(), &leg.pair.from, &leg.pair.to);
-    if leg.active_move(inputs.ledger).is_some() {
+/// Describes the choice of the direction's `to`, unless the command would be refused.
+pub(crate) fn describe_move(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<String> {
+    let (service, from, to) = (direction.service(), &direction.pair.from, &direction.pair.to);
+    if direction.active_move(inputs.ledger).is_some() {
         return None;
     }
-    let cx = GuardContext { inputs, now, scenario: leg.scenario, incident: None };
+    let cx = GuardContext { inputs, now, scenario: direction.scenario, incident: None };
     let mut holds =
         target_guards_with(cx, true, StandbyApplication::Waived).into_iter().filter_map(|guard| guard.hold_reason);
-    let is_cut_off = is_target_cut_off(inputs, now, leg);
+    let is_cut_off = is_target_cut_off(inputs, now, direction);
     let hold = holds.find(|hold| !(is_cut_off && matches!(hold, Hold::StandbyUnhealthy { .. })));
-    let legs = active_legs(inputs.settings, inputs, service);
-    let exposed = legs.iter().find(|other| is_target_exposed(inputs, now, **other));
+    let directions = active_directions(inputs.settings, inputs, service);
+    let exposed = directions.iter().find(|other| is_target_exposed(inputs, now, **other));
     let (cost, allowance) = match (hold, exposed) {
         (None | Some(Hold::LagAboveRpo { .. } | Hold::LagUnknown { .. }), Some(exposed)) => {
             (format!("without the writes that only {from} or {} has", exposed.pair.to), Some("1h".to_owned()))
@@ -140,7 +141,7 @@ pub(crate) fn describe_move(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Optio
         (None, None) => ("within the RPO".to_owned(), None),
         // The loss grows for as long as the source takes writes.
         (Some(Hold::LagAboveRpo { predicted, .. }), None)
-            if Observed::new(inputs, now, leg).source() != Database::Writable =>
+            if Observed::new(inputs, now, direction).source() != Database::Writable =>
         {
             (format!("without {} of writes", format_span(predicted.get())), Some(format_allowance(predicted.get())))
         }
@@ -154,16 +155,19 @@ pub(crate) fn describe_move(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Optio
 
 /// Returns a sentence for each region that can be chosen, each after a full stop, to end a page with.
 pub(crate) fn describe_choices(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> String {
-    let legs = active_legs(inputs.settings, inputs, service);
-    let only_alerts = |leg: &Leg<'_>| effective_mode(inputs.settings, inputs.ledger, leg.scenario) == Mode::AlertOnly;
-    if inputs.ledger.paused.is_some() || legs.iter().any(only_alerts) {
+    let directions = active_directions(inputs.settings, inputs, service);
+    let only_alerts = |direction: &Direction<'_>| {
+        effective_mode(inputs.settings, inputs.ledger, direction.scenario) == Mode::AlertOnly
+    };
+    if inputs.ledger.paused.is_some() || directions.iter().any(only_alerts) {
         return String::new();
     }
-    let moves = legs.iter().filter_map(|leg| describe_move(inputs, now, *leg));
+    let moves = directions.iter().filter_map(|direction| describe_move(inputs, now, *direction));
     describe_stay(inputs, now, service).into_iter().chain(moves).flat_map(|choice| [". ".to_owned(), choice]).collect()
 }
 
-/// Like [`describe_choices`], for a page about a run. It is empty unless the run has left its service without a primary.
+/// Like [`describe_choices`], for a page about a run. It is empty unless the run has left its service without a
+/// primary.
 pub(crate) fn describe_alternatives(inputs: Inputs<'_>, now: Now, run: &RunLedger) -> String {
     let is_outage = run.has_begun_move() || inputs.ledger.open_incident(&run.scenario).is_some();
     // What follows a switchover that has undone itself is decided anew, and has its own pages.
@@ -189,11 +193,12 @@ pub(crate) fn with_alternatives(inputs: Inputs<'_>, now: Now, run: &RunLedger, s
 
 /// Returns the region that a run moves away from, if the service works there, and loses nothing by staying.
 fn serving_region<'a>(inputs: Inputs<'a>, now: Now, run: &RunLedger) -> Option<&'a RegionName> {
-    let leg = Leg::named(inputs.settings, inputs, &run.scenario)?;
-    let observed = Observed::new(inputs, now, leg);
+    let direction = Direction::named(inputs.settings, inputs, &run.scenario)?;
+    let observed = Observed::new(inputs, now, direction);
     let serves = observed.source() == Database::Writable
-        && observed.traffic(&leg.pair.from) == Traffic::Here
-        && inputs.monitor.truth(&leg.scenario.when, now.mono) == Truth::False;
-    let loses_nothing = rival_of_active(inputs, now, &active_legs(inputs.settings, inputs, &run.service)).is_none();
-    (serves && loses_nothing).then_some(&leg.pair.from)
+        && observed.traffic(&direction.pair.from) == Traffic::Here
+        && inputs.monitor.truth(&direction.scenario.when, now.mono) == Truth::False;
+    let loses_nothing =
+        rival_of_active(inputs, now, &active_directions(inputs.settings, inputs, &run.service)).is_none();
+    (serves && loses_nothing).then_some(&direction.pair.from)
 }

@@ -6,8 +6,8 @@
 
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::state::Control;
-use crate::decide::roles::observed::Observed;
-use crate::decide::roles::stored::{Leg, active_legs, placement, store_roles};
+use crate::decide::regions::observed::Observed;
+use crate::decide::regions::stored::{Direction, active_directions, placement, store_roles};
 use crate::detect::detector::Detector;
 use crate::journal::state::ledger::Ledger;
 use crate::model::sabotage::{Harm, is_caused};
@@ -41,36 +41,38 @@ pub(crate) fn unknown_epoch(ledger: &Ledger, service: &ServiceName) -> Option<Ep
     ledger.roles.get(service)?.unknown_epoch
 }
 
-/// Records the epochs and marks that the targets of a leg show now.
-pub(crate) fn track_control(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>) {
-    let observed = Observed::new(cx.inputs(), now, leg);
-    let epochs = held_epochs(cx.inputs(), now, leg);
-    let unknown = epochs.filter(|epoch| is_unknown(cx.journal.ledger(), leg.service(), *epoch)).max();
-    let marks =
-        [(&leg.pair.from, read_mark(observed.sources(), now)), (&leg.pair.to, read_mark(observed.targets(), now))];
+/// Records the epochs and marks that the targets of a direction show now.
+pub(crate) fn track_control(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>) {
+    let observed = Observed::new(cx.inputs(), now, direction);
+    let epochs = held_epochs(cx.inputs(), now, direction);
+    let unknown = epochs.filter(|epoch| is_unknown(cx.journal.ledger(), direction.service(), *epoch)).max();
+    let marks = [
+        (&direction.pair.from, read_mark(observed.sources(), now)),
+        (&direction.pair.to, read_mark(observed.targets(), now)),
+    ];
     for (region, mark) in marks {
-        record_mark(cx, now, leg, region, mark);
+        record_mark(cx, now, direction, region, mark);
     }
     if let Some(epoch) = unknown {
-        record_epoch(cx, now, leg.service(), epoch);
+        record_epoch(cx, now, direction.service(), epoch);
     }
 }
 
-/// Returns the epochs that the databases, their agents and the traffic of a leg last reported.
-fn held_epochs<'a>(inputs: Inputs<'a>, now: Now, leg: Leg<'a>) -> impl Iterator<Item = Epoch> {
-    let agents = leg.pair.reprotect_when.iter().flat_map(|when| when.subjects());
+/// Returns the epochs that the databases, their agents and the traffic of a direction last reported.
+fn held_epochs<'a>(inputs: Inputs<'a>, now: Now, direction: Direction<'a>) -> impl Iterator<Item = Epoch> {
+    let agents = direction.pair.reprotect_when.iter().flat_map(|when| when.subjects());
     let agents = agents.filter_map(move |subject| inputs.monitor.detector(&subject.probe));
-    Observed::new(inputs, now, leg).evidence().chain(agents).filter_map(Detector::epoch)
+    Observed::new(inputs, now, direction).evidence().chain(agents).filter_map(Detector::epoch)
 }
 
 /// Drops the records that nothing else would end: the mark in a region that was removed from the configuration, and an
 /// epoch that cannot be adopted, once an operator has removed it from its target.
-pub(crate) fn forget_removed(cx: &mut DecideContext<'_>, now: Now, legs: &[Leg<'_>]) {
-    let Some(&first) = legs.first() else { return };
+pub(crate) fn forget_removed(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<'_>]) {
+    let Some(&first) = directions.first() else { return };
     let roles = cx.journal.ledger().roles.get(first.service());
     let Some((roles, configured)) = roles.zip(placement(cx.settings, first.service())) else { return };
     let is_repaired = roles.unknown_epoch > Some(MAX_EPOCH)
-        && legs.iter().all(|leg| held_epochs(cx.inputs(), now, *leg).all(|epoch| epoch <= MAX_EPOCH));
+        && directions.iter().all(|direction| held_epochs(cx.inputs(), now, *direction).all(|epoch| epoch <= MAX_EPOCH));
     if roles.other_daemons.keys().any(|region| !configured.regions.contains(region)) {
         first
             .update_roles(cx, now, |roles| roles.other_daemons.retain(|region, _| configured.regions.contains(region)));
@@ -104,19 +106,19 @@ fn read_mark<'a>(databases: impl Iterator<Item = &'a Detector>, now: Now) -> Mar
 }
 
 /// True if a database shows the other daemon now, and not only at its last answer.
-pub(crate) fn is_other_daemon_alive(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
-    let observed = Observed::new(inputs, now, leg);
+pub(crate) fn is_other_daemon_alive(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let observed = Observed::new(inputs, now, direction);
     matches!(read_mark(observed.sources().chain(observed.targets()), now), Mark::Of(_))
 }
 
-fn record_mark(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>, region: &RegionName, mark: Mark) {
-    let stored = cx.journal.ledger().roles.get(leg.service());
+fn record_mark(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>, region: &RegionName, mark: Mark) {
+    let stored = cx.journal.ledger().roles.get(direction.service());
     let is_stored = stored.is_some_and(|roles| roles.other_daemons.contains_key(region));
     match mark {
-        Mark::Of(name) if !is_stored => leg.update_roles(cx, now, |roles| {
+        Mark::Of(name) if !is_stored => direction.update_roles(cx, now, |roles| {
             roles.other_daemons.insert(region.clone(), name);
         }),
-        Mark::None if is_stored => leg.update_roles(cx, now, |roles| {
+        Mark::None if is_stored => direction.update_roles(cx, now, |roles| {
             roles.other_daemons.remove(region);
         }),
         _ => {}
@@ -133,9 +135,9 @@ pub(crate) fn record_epoch(cx: &mut DecideContext<'_>, now: Now, service: &Servi
     let ledger = cx.journal.ledger();
     if is_unknown(ledger, service, epoch)
         && Some(epoch) > unknown_epoch(ledger, service)
-        && let Some(leg) = active_legs(cx.settings, cx.inputs(), service).first()
+        && let Some(direction) = active_directions(cx.settings, cx.inputs(), service).first()
     {
-        leg.update_roles(cx, now, |roles| roles.unknown_epoch = Some(epoch));
+        direction.update_roles(cx, now, |roles| roles.unknown_epoch = Some(epoch));
     }
 }
 
@@ -155,11 +157,11 @@ fn continue_above(cx: &mut DecideContext<'_>, now: Now, epoch: Epoch) -> bool {
 
 /// Makes this journal the account of the service again, on evidence or on an operator's word.
 #[must_use]
-pub(crate) fn take_control(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>) -> bool {
-    if control(cx.journal.ledger(), leg.service()) == Control::Ours {
+pub(crate) fn take_control(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>) -> bool {
+    if control(cx.journal.ledger(), direction.service()) == Control::Ours {
         return true;
     }
-    let mut roles = ServiceRoles { other_daemons: Default::default(), ..leg.roles(cx.journal.ledger()) };
+    let mut roles = ServiceRoles { other_daemons: Default::default(), ..direction.roles(cx.journal.ledger()) };
     if let Some(epoch) = roles.unknown_epoch.take() {
         if !continue_above(cx, now, epoch) {
             return false;
@@ -168,7 +170,7 @@ pub(crate) fn take_control(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>) -
         // What the old journal was about to do may have been done, and undone, since.
         (roles.request, roles.shared_move) = (None, None);
     }
-    store_roles(cx, now, leg.service(), roles)
+    store_roles(cx, now, direction.service(), roles)
 }
 
 /// Returns the highest epoch in the databases of a scenario without `from` and `to`, if the journal has not reached it.

@@ -3,80 +3,91 @@
 
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::state::{Database, FenceOwner, Traffic};
-use crate::decide::roles::observed::Observed;
-use crate::decide::roles::stored::{Leg, last_run_end};
+use crate::decide::regions::observed::Observed;
+use crate::decide::regions::stored::{Direction, last_run_end};
 use crate::detect::detector::Detector;
 use crate::detect::replication::setback::SetbackKind;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::response::service_roles::PendingReason;
 use crate::model::{Applied, EffectKind, Facts, Now, Role, Truth};
 
-/// True if a fence that was sent to the leg's `from` for this run may still be in effect.
-pub(crate) fn has_fenced_source(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &RunLedger) -> bool {
+/// True if a fence that was sent to the direction's `from` for this run may still be in effect.
+pub(crate) fn has_fenced_source(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, run: &RunLedger) -> bool {
     let mut steps = run.steps_with(EffectKind::Fence).map(|step| &run.steps[step]);
     if steps.any(|step| step.attempts > 0 && !matches!(step.state, StepState::Undone(Applied::Accepted { .. }))) {
         return true;
     }
-    leg.reversed(inputs.settings, inputs).map(Leg::fence_lane).is_some_and(|lane| {
+    direction.reversed(inputs.settings, inputs).map(Direction::fence_lane).is_some_and(|lane| {
         inputs.ledger.active_run_of(&lane).is_some()
             || last_run_end(inputs, now, &lane) > Some(now.mono_of(run.started))
     })
 }
 
-/// Returns the move that has fenced the active region and has not left it, with its leg.
-pub(crate) fn fencing_move<'a, 'i>(inputs: Inputs<'i>, now: Now, legs: &[Leg<'a>]) -> Option<(Leg<'a>, &'i RunLedger)> {
+/// Returns the move that has fenced the active region and has not left it, with its direction.
+pub(crate) fn fencing_move<'a, 'i>(
+    inputs: Inputs<'i>,
+    now: Now,
+    directions: &[Direction<'a>],
+) -> Option<(Direction<'a>, &'i RunLedger)> {
     let ledger = inputs.ledger;
-    let mut active = legs.iter().filter_map(|leg| Some((*leg, leg.active_move(ledger)?)));
-    active.find(|(leg, run)| has_fenced_source(inputs, now, *leg, run)).or_else(|| {
-        let run = ledger.runs.get(ledger.roles.get(legs.first()?.service())?.fenced_by.as_ref()?)?;
-        Some((*legs.iter().find(|leg| leg.scenario.name == run.scenario)?, run))
+    let mut active = directions.iter().filter_map(|direction| Some((*direction, direction.active_move(ledger)?)));
+    active.find(|(direction, run)| has_fenced_source(inputs, now, *direction, run)).or_else(|| {
+        let run = ledger.runs.get(ledger.roles.get(directions.first()?.service())?.fenced_by.as_ref()?)?;
+        Some((*directions.iter().find(|direction| direction.scenario.name == run.scenario)?, run))
     })
 }
 
 /// True if the active region's database was up until a move fenced it, and its provider still reports on it. Such a
 /// fence has cut it off from its probe.
-pub(crate) fn is_source_cut_off(inputs: Inputs<'_>, now: Now, legs: &[Leg<'_>]) -> bool {
-    fencing_move(inputs, now, legs).is_some_and(|(leg, run)| {
+pub(crate) fn is_source_cut_off(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> bool {
+    fencing_move(inputs, now, directions).is_some_and(|(direction, run)| {
         let was_up = run.replication.iter().all(|evidence| evidence.down_since.is_none());
-        was_up && leg.reversed(inputs.settings, inputs).is_some_and(|back| is_reported_on(inputs, now, back))
+        was_up && direction.reversed(inputs.settings, inputs).is_some_and(|back| is_reported_on(inputs, now, back))
     })
 }
 
-/// The same for a former primary in the leg's `to`.
-pub(crate) fn is_target_cut_off(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
-    let is_fenced = leg.pending(inputs.ledger).is_some_and(|pending| pending.is_stale && pending.fences > 0);
-    is_fenced && Observed::new(inputs, now, leg).target() == Database::Down && is_reported_on(inputs, now, leg)
+/// The same for a former primary in the direction's `to`.
+pub(crate) fn is_target_cut_off(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let is_fenced = direction.pending(inputs.ledger).is_some_and(|pending| pending.is_stale && pending.fences > 0);
+    is_fenced
+        && Observed::new(inputs, now, direction).target() == Database::Down
+        && is_reported_on(inputs, now, direction)
 }
 
-fn is_reported_on(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
-    leg.pair.reprotect_when.as_ref().is_some_and(|returned| inputs.monitor.truth(returned, now.mono) == Truth::True)
+fn is_reported_on(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    direction
+        .pair
+        .reprotect_when
+        .as_ref()
+        .is_some_and(|returned| inputs.monitor.truth(returned, now.mono) == Truth::True)
 }
 
-/// Returns who may lift the fence of the active region. `legs` are the service's active legs.
-pub(crate) fn fence_owner(inputs: Inputs<'_>, now: Now, legs: &[Leg<'_>]) -> FenceOwner {
-    let Some(&first) = legs.first() else { return FenceOwner::Operator };
-    let is_by_move = fencing_move(inputs, now, legs).is_some();
+/// Returns who may lift the fence of the active region. `directions` are the service's active directions.
+pub(crate) fn fence_owner(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> FenceOwner {
+    let Some(&first) = directions.first() else { return FenceOwner::Operator };
+    let is_by_move = fencing_move(inputs, now, directions).is_some();
     let is_explained = |source: &Detector| {
         source.role() != Some(Role::Replica) && (is_by_move || !source.is_fenced() || source.has_flag(Facts::HELD))
     };
     let is_own = Observed::new(inputs, now, first).sources().all(is_explained);
-    if is_own && !legs.iter().any(|leg| may_have_more(inputs, now, *leg)) {
+    if is_own && !directions.iter().any(|direction| may_have_more(inputs, now, *direction)) {
         FenceOwner::Daemon
     } else {
         FenceOwner::Operator
     }
 }
 
-/// True if the leg's `to` may have writes that the active region lacks, and that nobody has given up. Its last answer
-/// counts, because it may be down now.
-fn may_have_more(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
-    let pending = leg.pending(inputs.ledger).filter(|pending| pending.is_stale);
-    let was_promoted = leg.active_move(inputs.ledger).is_some_and(RunLedger::may_have_promoted)
+/// True if the direction's `to` may have writes that the active region lacks, and that nobody has given up. Its last
+/// answer counts, because it may be down now.
+fn may_have_more(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let pending = direction.pending(inputs.ledger).filter(|pending| pending.is_stale);
+    let was_promoted = direction.active_move(inputs.ledger).is_some_and(RunLedger::may_have_promoted)
         || pending.is_some_and(|pending| pending.reason == PendingReason::Abandoned);
-    let observed = Observed::new(inputs, now, leg);
-    let is_accounted_for =
-        was_promoted || leg.pending(inputs.ledger).is_some() || observed.traffic(&leg.pair.to) == Traffic::Elsewhere;
-    let is_standby = leg.pending(inputs.ledger).is_none_or(|pending| pending.reason == PendingReason::Lost);
+    let observed = Observed::new(inputs, now, direction);
+    let is_accounted_for = was_promoted
+        || direction.pending(inputs.ledger).is_some()
+        || observed.traffic(&direction.pair.to) == Traffic::Elsewhere;
+    let is_standby = direction.pending(inputs.ledger).is_none_or(|pending| pending.reason == PendingReason::Lost);
     observed.pairs().any(|(source, target)| {
         // A standby's position shows whether a shorter log lacks anything. That of a promoted server does not.
         let setback = source.setback.as_ref().filter(|setback| Some(setback.at) > target.streamed_at);
@@ -100,14 +111,17 @@ fn is_held_behind(source: &Detector, standby: &Detector) -> bool {
 }
 
 /// Forgets the fence once the active region takes writes, so that a later one by an operator is not taken for ours.
-pub(crate) fn forget_lifted_fence(cx: &mut DecideContext<'_>, now: Now, legs: &[Leg<'_>]) {
-    let (Some(&first), inputs) = (legs.first(), cx.inputs()) else { return };
+pub(crate) fn forget_lifted_fence(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<'_>]) {
+    let (Some(&first), inputs) = (directions.first(), cx.inputs()) else { return };
     let roles = inputs.ledger.roles.get(first.service());
     if roles.is_none_or(|roles| roles.fenced_by.is_none() && roles.lifts == 0) {
         return;
     }
     let observed = Observed::new(inputs, now, first);
-    let mut lanes = legs.iter().filter_map(|leg| leg.reversed(inputs.settings, inputs)).map(Leg::fence_lane);
+    let mut lanes = directions
+        .iter()
+        .filter_map(|direction| direction.reversed(inputs.settings, inputs))
+        .map(Direction::fence_lane);
     let has_unseen_fence = lanes.any(|lane| {
         inputs.ledger.active_run_of(&lane).is_some()
             || observed.sources().any(|source| source.facts_at < last_run_end(inputs, now, &lane))

@@ -6,8 +6,8 @@ use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::conflict::describe_conflict;
 use crate::decide::placement::control::{can_adopt, take_control, unknown_epoch};
 use crate::decide::placement::next_move::{Conflict, Move};
-use crate::decide::roles::observed::Observed;
-use crate::decide::roles::stored::{Leg, roles_after_move, store_roles, wake_at};
+use crate::decide::regions::observed::Observed;
+use crate::decide::regions::stored::{Direction, roles_after_move, store_roles, wake_at};
 use crate::decide::sizes::pending::resize_after_move;
 use crate::event::EngineEffect;
 use crate::model::{Alert, AlertCause, AlertKey, Importance, Notice, NoticeKind, Now, ServiceRoles};
@@ -22,38 +22,45 @@ enum Finding<'a> {
     /// The reported conflict is over.
     Resolved,
     Conflict(String),
-    /// The service has been moved along this leg.
-    Moved(Leg<'a>),
+    /// The service has been moved along this direction.
+    Moved(Direction<'a>),
     /// It runs where an old journal says.
     Confirmed,
 }
 
-fn find<'a>(inputs: Inputs<'_>, now: Now, moves: &[(Leg<'a>, Move)], reported: Option<&String>) -> Option<Finding<'a>> {
+fn find<'a>(
+    inputs: Inputs<'_>,
+    now: Now,
+    moves: &[(Direction<'a>, Move)],
+    reported: Option<&String>,
+) -> Option<Finding<'a>> {
     let mut conflicts = Vec::new();
-    for &(leg, next) in moves {
-        let is_adoptable = || unknown_epoch(inputs.ledger, leg.service()).is_none_or(|epoch| can_adopt(inputs, epoch));
+    for &(direction, next) in moves {
+        let is_adoptable =
+            || unknown_epoch(inputs.ledger, direction.service()).is_none_or(|epoch| can_adopt(inputs, epoch));
         match next {
-            Move::Adopt | Move::AdoptEpochs if !is_adoptable() => conflicts.push((Conflict::UnknownEpoch, leg)),
-            Move::Adopt => return Some(Finding::Moved(leg)),
+            Move::Adopt | Move::AdoptEpochs if !is_adoptable() => conflicts.push((Conflict::UnknownEpoch, direction)),
+            Move::Adopt => return Some(Finding::Moved(direction)),
             Move::AdoptEpochs => return Some(Finding::Confirmed),
             // A run waits for the same probes, and its command would be refused meanwhile.
-            Move::Page(Conflict::TrafficUnknown) if inputs.ledger.active_run_of(leg.service()).is_some() => {}
-            Move::Page(conflict) => conflicts.push((conflict, leg)),
+            Move::Page(Conflict::TrafficUnknown) if inputs.ledger.active_run_of(direction.service()).is_some() => {}
+            Move::Page(conflict) => conflicts.push((conflict, direction)),
             // If this lasts, the run is not admitted or has failed.
-            Move::LiftFence => conflicts.push((Conflict::ActiveIsFenced, leg)),
+            Move::LiftFence => conflicts.push((Conflict::ActiveIsFenced, direction)),
             _ => {}
         }
     }
-    if let Some((conflict, leg)) = conflicts.into_iter().min_by_key(|(conflict, _)| *conflict) {
-        let text = describe_conflict(inputs, now, leg, conflict);
+    if let Some((conflict, direction)) = conflicts.into_iter().min_by_key(|(conflict, _)| *conflict) {
+        let text = describe_conflict(inputs, now, direction, conflict);
         return (reported != Some(&text)).then_some(Finding::Conflict(text));
     }
     let is_in_order = moves.iter().all(|(_, next)| matches!(next, Move::Stay | Move::Rejoin));
     (is_in_order && reported.is_some()).then_some(Finding::Resolved)
 }
 
-/// Adopts or reports what differs from the journal, once it has lasted. `moves` has the active legs of one service.
-pub(crate) fn record_findings(cx: &mut DecideContext<'_>, now: Now, moves: &[(Leg<'_>, Move)]) {
+/// Adopts or reports what differs from the journal, once it has lasted. `moves` has the active directions of one
+/// service.
+pub(crate) fn record_findings(cx: &mut DecideContext<'_>, now: Now, moves: &[(Direction<'_>, Move)]) {
     let Some(&(first, _)) = moves.first() else { return };
     let reported = cx.journal.ledger().roles.get(first.service()).and_then(|roles| roles.conflict.as_ref());
     let Some(finding) = find(cx.inputs(), now, moves, reported) else {
@@ -62,14 +69,15 @@ pub(crate) fn record_findings(cx: &mut DecideContext<'_>, now: Now, moves: &[(Le
     };
     let duration = match finding {
         Finding::Resolved => Duration::ZERO,
-        Finding::Moved(leg) if leg.scenario.replication.is_empty() => MIN_DURATION,
+        Finding::Moved(direction) if direction.scenario.replication.is_empty() => MIN_DURATION,
         // The service is not watched where it runs until this is adopted.
         Finding::Moved(_) | Finding::Confirmed => first.scenario.confirm_for.get().min(MIN_DURATION),
         Finding::Conflict(_) => MIN_DURATION,
     };
     if cx.decider.scenarios[first.index].differs_since.is_none() && !duration.is_zero() {
         // Traffic is probed less often than databases, so its last result may be from before the change.
-        let probes = moves.iter().flat_map(|(leg, _)| Observed::new(cx.inputs(), now, *leg).traffic_probes());
+        let probes =
+            moves.iter().flat_map(|(direction, _)| Observed::new(cx.inputs(), now, *direction).traffic_probes());
         let requests: Vec<EngineEffect> =
             probes.map(|probe| EngineEffect::ProbeNow(probe.settings.name.clone())).collect();
         cx.effects.extend(requests);
@@ -82,7 +90,7 @@ pub(crate) fn record_findings(cx: &mut DecideContext<'_>, now: Now, moves: &[(Le
     record(cx, now, first, finding);
 }
 
-fn record(cx: &mut DecideContext<'_>, now: Now, first: Leg<'_>, finding: Finding<'_>) {
+fn record(cx: &mut DecideContext<'_>, now: Now, first: Direction<'_>, finding: Finding<'_>) {
     let (service, from) = (first.service(), &first.pair.from);
     let was_old = unknown_epoch(cx.journal.ledger(), service).is_some();
     if matches!(finding, Finding::Moved(_) | Finding::Confirmed) && !take_control(cx, now, first) {
@@ -92,8 +100,8 @@ fn record(cx: &mut DecideContext<'_>, now: Now, first: Leg<'_>, finding: Finding
     let has_paged = before.conflict.is_some();
     let key = AlertKey::new(AlertCause::Conflict, service);
     let (importance, alert, subject) = match &finding {
-        Finding::Moved(leg) => {
-            let (to, how) = (&leg.pair.to, if was_old { "after this state was saved" } else { "by hand" });
+        Finding::Moved(direction) => {
+            let (to, how) = (&direction.pair.to, if was_old { "after this state was saved" } else { "by hand" });
             (
                 Importance::Page,
                 None,
@@ -116,10 +124,15 @@ fn record(cx: &mut DecideContext<'_>, now: Now, first: Leg<'_>, finding: Finding
         }
     };
     let roles = match finding {
-        Finding::Moved(leg) => {
+        Finding::Moved(direction) => {
             // The old region may be healthy and still have clients, as in a switchover.
-            resize_after_move(cx, now, leg, leg.pair.switchover.as_ref().or(leg.scenario.plan.as_ref()));
-            roles_after_move(cx.inputs(), now, leg, None)
+            resize_after_move(
+                cx,
+                now,
+                direction,
+                direction.pair.switchover.as_ref().or(direction.scenario.plan.as_ref()),
+            );
+            roles_after_move(cx.inputs(), now, direction, None)
         }
         Finding::Conflict(conflict) => ServiceRoles { conflict: Some(conflict), ..before },
         Finding::Confirmed | Finding::Resolved => ServiceRoles { conflict: None, ..before },

@@ -6,7 +6,7 @@ pub(crate) struct Placement {
     pub(crate) control: Control,
     /// The region that the journal calls active.
     pub(crate) active: ActiveSide,
-    /// The other regions, in the order of the service's active legs.
+    /// The other regions, in the order of the service's active directions.
     pub(crate) others: Vec<Side>,
 }
 

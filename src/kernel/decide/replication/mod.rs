@@ -3,5 +3,5 @@
 pub(crate) mod evidence;
 pub(crate) mod loss;
 pub(crate) mod replica_veto;
-pub(crate) mod roles;
+pub(crate) mod role_sync;
 pub(crate) mod two_primaries;

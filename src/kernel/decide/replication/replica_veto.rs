@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
-use crate::decide::roles::stored::active_legs;
+use crate::decide::regions::stored::active_directions;
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::check_lineage;
 use crate::model::{Hold, Now, ReplicationPair, ScenarioSettings};
@@ -41,10 +41,12 @@ fn other_region_veto(
     target: &ReplicationPair,
 ) -> Option<Hold> {
     let monitor = inputs.monitor;
-    let legs = active_legs(inputs.settings, inputs, &scenario.service);
-    let standbys = legs.iter().filter(|leg| leg.scenario.replica_veto && leg.pending(inputs.ledger).is_none());
+    let directions = active_directions(inputs.settings, inputs, &scenario.service);
+    let standbys = directions
+        .iter()
+        .filter(|direction| direction.scenario.replica_veto && direction.pending(inputs.ledger).is_none());
     standbys
-        .flat_map(|leg| &leg.scenario.replication)
+        .flat_map(|direction| &direction.scenario.replication)
         .filter(|pair| pair.primary == target.primary)
         .filter(|pair| position(monitor, pair) > position(monitor, target))
         .find_map(|pair| pair_veto(monitor, now, pair))

@@ -8,7 +8,7 @@ use crate::decide::placement::next_move::{Move, next_moves};
 use crate::decide::placement::observe::observe_placement;
 use crate::decide::placement::state::Progress;
 use crate::decide::policy::effective_mode;
-use crate::decide::roles::stored::Leg;
+use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::same_cluster;
@@ -120,9 +120,9 @@ pub(crate) fn notify_two_primaries(
     notices.second_primaries.retain(|_| !pairs.is_empty());
     notices.second_primaries.extend(unreported.iter().map(|(old, _)| old.clone()));
     let (reported, is_fence_started) = (unreported, notices.is_fence_started);
-    let is_fenced_by_itself = Leg::at(cx.settings, index).is_some_and(|leg| {
+    let is_fenced_by_itself = Direction::at(cx.settings, index).is_some_and(|direction| {
         let may_act = effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::AlertOnly;
-        may_act && leg.pair.fence.is_some() && is_to_be_fenced(cx.inputs(), now, leg)
+        may_act && direction.pair.fence.is_some() && is_to_be_fenced(cx.inputs(), now, direction)
     });
     let (importance, message) = match &reported {
         Some((active, returned)) if is_fenced_by_itself => (
@@ -146,7 +146,7 @@ pub(crate) fn notify_two_primaries(
     if is_fence_started { None } else { reported.map(|(old, _)| old) }
 }
 
-fn is_to_be_fenced(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
-    let placement = observe_placement(inputs, now, &[leg], |_, _| Progress::Undecided);
+fn is_to_be_fenced(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let placement = observe_placement(inputs, now, &[direction], |_, _| Progress::Undecided);
     placement.is_some_and(|placement| next_moves(&placement) == [Move::Fence])
 }

@@ -1,8 +1,8 @@
 //! Records the changes of size that a move, a reprotect, a drain or a restore calls for.
 
 use crate::decide::context::{DecideContext, Inputs};
-use crate::decide::roles::all_active::{drains, is_drain, is_drained, sized_region};
-use crate::decide::roles::stored::Leg;
+use crate::decide::regions::all_active::{drains, is_drain, is_drained, sized_region};
+use crate::decide::regions::stored::Direction;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
 use crate::model::SizeChange::{Grow, Release, Shrink, Start, Stop};
@@ -53,10 +53,16 @@ fn from_plan(settings: &Settings, plan: Option<&PlanName>, sizing: Sizing) -> Op
     plan.steps.iter().any(|step| step.terms.is_part_of(&sizing)).then(|| PendingResize::new(sizing, plan.name.clone()))
 }
 
-/// Records what a move along `leg` calls for, with the steps of `plan`. The move's own run may have done some of it.
-pub(crate) fn resize_after_move(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>, plan: Option<&PlanName>) {
-    let (settings, from, to) = (cx.settings, &leg.pair.from, &leg.pair.to);
-    let reprotect = leg.reversed(settings, cx.inputs()).and_then(|back| back.pair.reprotect.as_ref());
+/// Records what a move along `direction` calls for, with the steps of `plan`. The move's own run may have done some of
+/// it.
+pub(crate) fn resize_after_move(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    direction: Direction<'_>,
+    plan: Option<&PlanName>,
+) {
+    let (settings, from, to) = (cx.settings, &direction.pair.from, &direction.pair.to);
+    let reprotect = direction.reversed(settings, cx.inputs()).and_then(|back| back.pair.reprotect.as_ref());
     let resizes = [
         from_plan(settings, plan, Stop.in_region(from)),
         from_plan(settings, plan, Grow.in_region(to)),
@@ -64,7 +70,7 @@ pub(crate) fn resize_after_move(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'
         from_plan(settings, reprotect, Shrink.in_region(from)),
         from_plan(settings, reprotect, Release.in_region(to)),
     ];
-    store_resizes(cx, now, leg.service(), resizes.into_iter().flatten());
+    store_resizes(cx, now, direction.service(), resizes.into_iter().flatten());
 }
 
 /// Records what a run that has ended leaves to do, and removes what it has done.
@@ -74,11 +80,13 @@ pub(crate) fn resize_after_run(cx: &mut DecideContext<'_>, now: Now, id: &RunId,
         return;
     }
     let mut pending = inputs.ledger.resizes.get(&run.service).cloned().unwrap_or_default();
-    let wanted = match (Leg::named(inputs.settings, inputs, &run.scenario), result) {
-        (Some(leg), RunResult::Done) if run.is_reprotect() => {
-            Vec::from_iter(from_plan(inputs.settings, Some(&run.plan.name), Shrink.in_region(&leg.pair.to)))
+    let wanted = match (Direction::named(inputs.settings, inputs, &run.scenario), result) {
+        (Some(direction), RunResult::Done) if run.is_reprotect() => {
+            Vec::from_iter(from_plan(inputs.settings, Some(&run.plan.name), Shrink.in_region(&direction.pair.to)))
         }
-        (Some(leg), RunResult::Aborted) if leg.is_active(inputs.ledger) => after_given_up_move(inputs, leg, run),
+        (Some(direction), RunResult::Aborted) if direction.is_active(inputs.ledger) => {
+            after_given_up_move(inputs, direction, run)
+        }
         (None, RunResult::Done) if inputs.decider.scenario(&run.scenario).is_some_and(is_drain) => {
             // The shares have changed, so the wait for clients begins again.
             pending.retain(|resize| !resize.sizing.change.is_deferred());
@@ -105,9 +113,9 @@ pub(crate) fn resize_after_run(cx: &mut DecideContext<'_>, now: Now, id: &RunId,
 }
 
 /// Returns what brings the workloads of the active region back, after a move that was not undone.
-fn after_given_up_move(inputs: Inputs<'_>, leg: Leg<'_>, run: &RunLedger) -> Vec<PendingResize> {
-    let (active, target) = (&leg.pair.from, &leg.pair.to);
-    let back = leg.reversed(inputs.settings, inputs).and_then(|back| back.scenario.plan.as_ref());
+fn after_given_up_move(inputs: Inputs<'_>, direction: Direction<'_>, run: &RunLedger) -> Vec<PendingResize> {
+    let (active, target) = (&direction.pair.from, &direction.pair.to);
+    let back = direction.reversed(inputs.settings, inputs).and_then(|back| back.scenario.plan.as_ref());
     let may_remain = |sizing: Sizing| {
         let mut steps = run.sizing_steps(&sizing).into_iter().map(|index| &run.steps[index]);
         steps.any(|step| step.attempts > 0 && !matches!(step.state, StepState::Undone(Applied::Accepted { .. })))
@@ -118,7 +126,7 @@ fn after_given_up_move(inputs: Inputs<'_>, leg: Leg<'_>, run: &RunLedger) -> Vec
     }
     if may_remain(Stop.in_region(active)) {
         resizes.extend(from_plan(inputs.settings, back, Start.in_region(active)));
-        resizes.extend(from_plan(inputs.settings, leg.pair.reprotect.as_ref(), Release.in_region(active)));
+        resizes.extend(from_plan(inputs.settings, direction.pair.reprotect.as_ref(), Release.in_region(active)));
     }
     resizes
 }

@@ -2,9 +2,9 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::state::{Database, Traffic};
-use crate::decide::roles::all_active::{drains, is_drained, sized_region};
-use crate::decide::roles::observed::Observed;
-use crate::decide::roles::stored::{Leg, active_legs};
+use crate::decide::regions::all_active::{drains, is_drained, sized_region};
+use crate::decide::regions::observed::Observed;
+use crate::decide::regions::stored::{Direction, active_directions};
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{Health, MonoTime, Now, RegionName, ScenarioSettings, ServiceName, Truth};
 
@@ -41,24 +41,30 @@ pub(crate) fn observe_region(
     service: &ServiceName,
     region: &RegionName,
 ) -> Option<RegionState> {
-    let legs = active_legs(inputs.settings, inputs, service);
-    if legs.is_empty() {
+    let directions = active_directions(inputs.settings, inputs, service);
+    if directions.is_empty() {
         among_all_active(inputs, now, service, region)
     } else {
-        among_legs(inputs, now, &legs, region)
+        among_directions(inputs, now, &directions, region)
     }
 }
 
-fn among_legs(inputs: Inputs<'_>, now: Now, legs: &[Leg<'_>], region: &RegionName) -> Option<RegionState> {
-    let leg = *legs.iter().find(|leg| leg.pair.to == *region || leg.pair.from == *region)?;
-    let role = match leg.pending(inputs.ledger) {
-        _ if leg.pair.from == *region => RegionRole::Active,
+fn among_directions(
+    inputs: Inputs<'_>,
+    now: Now,
+    directions: &[Direction<'_>],
+    region: &RegionName,
+) -> Option<RegionState> {
+    let direction =
+        *directions.iter().find(|direction| direction.pair.to == *region || direction.pair.from == *region)?;
+    let role = match direction.pending(inputs.ledger) {
+        _ if direction.pair.from == *region => RegionRole::Active,
         Some(_) => RegionRole::Returning,
         None => RegionRole::Standby,
     };
-    let observed = Observed::new(inputs, now, leg);
-    let others: Vec<Traffic> = legs.iter().map(|other| observed.traffic(&other.pair.to)).collect();
-    let is_routed = match observed.traffic(&leg.pair.from) {
+    let observed = Observed::new(inputs, now, direction);
+    let others: Vec<Traffic> = directions.iter().map(|other| observed.traffic(&other.pair.to)).collect();
+    let is_routed = match observed.traffic(&direction.pair.from) {
         active if active == Traffic::Elsewhere || others.contains(&Traffic::Here) => Truth::False,
         active if active == Traffic::Unknown || observed.traffic(region) == Traffic::Unknown => Truth::Unknown,
         _ => Truth::True,
@@ -68,13 +74,13 @@ fn among_legs(inputs: Inputs<'_>, now: Now, legs: &[Leg<'_>], region: &RegionNam
         database if database.can_serve() => Truth::True,
         _ => Truth::False,
     };
-    let leaving = if role == RegionRole::Active { leg } else { leg.reversed(inputs.settings, inputs)? };
+    let leaving = if role == RegionRole::Active { direction } else { direction.reversed(inputs.settings, inputs)? };
     Some(RegionState {
-        scenario: leg.index,
+        scenario: direction.index,
         role,
         is_routed,
         is_writable,
-        is_service_healthy: is_healthy(inputs, now, leg.scenario),
+        is_service_healthy: is_healthy(inputs, now, direction.scenario),
         up_since: up_since(inputs, leaving.scenario),
     })
 }

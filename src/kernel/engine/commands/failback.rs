@@ -24,7 +24,7 @@ use crate::model::{
 };
 use crate::plan::moves::{effect, gates, may_prepare_target, moves};
 use crate::run::context::RunContext;
-use crate::run::roles::reprotect::admit_beside;
+use crate::run::placement::reprotect::admit_beside;
 use crate::run::start::{NewRun, start_plan};
 
 /// The result of the divergence check.

@@ -1,18 +1,18 @@
 //! The commands that start a run: `failover`, `execute` and `drill`.
 
-use crate::decide::failback::{Direction, scenario_moved_by};
+use crate::decide::failback::{MoveKind, scenario_moved_by};
 use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
 use crate::decide::guards::target::StandbyApplication;
-use crate::decide::roles::stored::Leg;
-use crate::decide::roles::target::take_over_incident;
+use crate::decide::regions::stored::Direction;
+use crate::decide::regions::target::take_over_incident;
 use crate::engine::cluster::standalone::standalone_incident;
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
 use crate::engine::commands::failback::start_failback;
 use crate::engine::commands::lookup::{require_open_for_scenario, require_plan};
-use crate::engine::commands::roles::lookup::{
+use crate::engine::commands::moves::lookup::{
     FailoverTarget, needs_recovery, refuse_last_fence, refuse_reprotect_plan, require_active, require_failover_target,
 };
-use crate::engine::commands::roles::primary::{reinstate, replace_run, run_to_replace};
+use crate::engine::commands::moves::primary::{reinstate, replace_run, run_to_replace};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
 use crate::model::{
@@ -38,7 +38,7 @@ pub(crate) fn fail_over(
     };
     let scenario = match require_failover_target(cx.settings, cx.inputs(), name)? {
         FailoverTarget::Scenario(scenario) => scenario,
-        FailoverTarget::ActiveRegion(leg) => return reinstate(cx, now, by, leg, *allow_data_loss, command),
+        FailoverTarget::ActiveRegion(direction) => return reinstate(cx, now, by, direction, *allow_data_loss, command),
     };
     let plan = scenario.plan.as_ref().and_then(|plan| cx.settings.plan(plan));
     let plan = plan.ok_or_else(|| refuse(RefusalCode::Guard, format!("scenario {name} names no plan")))?;
@@ -62,8 +62,8 @@ pub(crate) fn execute(
     let plan = bind_parameters(plan, parameters, cx.runs.facts())
         .map_err(|reason| refuse(RefusalCode::BadParameters, reason))?;
     let scenario = match scenario_moved_by(cx.settings, cx.journal.ledger(), &plan) {
-        Some((scenario, Direction::Back)) => return start_failback(cx, now, by, &scenario, plan, command),
-        Some((scenario, Direction::Away)) => Some(scenario),
+        Some((scenario, MoveKind::Back)) => return start_failback(cx, now, by, &scenario, plan, command),
+        Some((scenario, MoveKind::Away)) => Some(scenario),
         None => None,
     };
     let promotes = |step: &Step| step.work.action().is_some_and(|spec| spec.service.is_some());
@@ -121,12 +121,13 @@ fn start_manual_run(
         }
         _ => cx.journal.ledger().open_incident(&scenario.name).cloned(),
     };
-    let leg = match command {
-        Command::Failover { .. } => Leg::named(cx.settings, cx.inputs(), &scenario.name),
+    let direction = match command {
+        Command::Failover { .. } => Direction::named(cx.settings, cx.inputs(), &scenario.name),
         _ => None,
     };
-    let replaced = leg.map(|leg| run_to_replace(cx.inputs(), now, leg, allow_data_loss)).transpose()?.flatten();
-    let is_outage = incident.is_some() || leg.is_some_and(|leg| needs_recovery(cx.inputs(), leg));
+    let replaced =
+        direction.map(|direction| run_to_replace(cx.inputs(), now, direction, allow_data_loss)).transpose()?.flatten();
+    let is_outage = incident.is_some() || direction.is_some_and(|direction| needs_recovery(cx.inputs(), direction));
     // In an outage, the operator may know better than the standby's health check.
     let application = if is_outage { StandbyApplication::Waived } else { StandbyApplication::Required };
     let request = Request {
@@ -146,13 +147,13 @@ fn start_manual_run(
         Ok(approvers) => approvers.into_names(),
         Err(pending) => return Ok(pending),
     };
-    if let Some((run, leg)) = replaced.zip(leg) {
-        replace_run(cx, now, &run, &by, &leg.pair.to)?;
+    if let Some((run, direction)) = replaced.zip(direction) {
+        replace_run(cx, now, &run, &by, &direction.pair.to)?;
     }
     let incident = incident.or_else(|| {
         // The operator may have chosen another target than the open incident's.
-        let leg = Leg::at(cx.settings, cx.decider.scenario_index(&scenario.name)?)?;
-        take_over_incident(&mut cx.decide_context(), now, leg);
+        let direction = Direction::at(cx.settings, cx.decider.scenario_index(&scenario.name)?)?;
+        take_over_incident(&mut cx.decide_context(), now, direction);
         cx.journal.ledger().open_incident(&scenario.name).cloned()
     });
     let incident = incident.or_else(|| standalone_incident(cx, now, scenario));

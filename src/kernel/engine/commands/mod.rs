@@ -13,6 +13,6 @@ pub(crate) mod lookup;
 pub(crate) mod maintenance;
 pub(crate) mod manual_run;
 pub(crate) mod many_runs;
-pub(crate) mod roles;
+pub(crate) mod moves;
 pub(crate) mod runs;
 pub(crate) mod steps;

@@ -2,7 +2,7 @@
 
 use crate::decide::drills::record_drill_verdict;
 use crate::decide::placement::choices::stuck_run;
-use crate::decide::roles::stored::{Leg, is_standby_run, store_pending};
+use crate::decide::regions::stored::{Direction, is_standby_run, store_pending};
 use crate::decide::sizes::pending::remove_resize;
 use crate::engine::commands::lookup::require_active_run;
 use crate::event::permissions::Authorized;
@@ -15,7 +15,7 @@ use crate::model::{AbortCause, DrillVerdict, JournalEntry, Now, RunId, StepName}
 use crate::notify::context::Emitter;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
-use crate::run::roles::switchover::cancel_requests;
+use crate::run::placement::switchover::cancel_requests;
 use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
 use crate::run::steps::retry::time_limit;
@@ -196,13 +196,13 @@ fn give_up_resize(
 /// Ends a fence or a reprotect without lifting the fence. The reprotect then waits for `failoverd reprotect`.
 fn stop_reprotecting(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, id: RunId) -> Result<Answer, Refusal> {
     let run = cx.journal.run(&id);
-    let leg = cx.decider.scenario_index(&run.scenario).and_then(|index| Leg::at(cx.settings, index));
-    if let Some(leg) = leg
+    let direction = cx.decider.scenario_index(&run.scenario).and_then(|index| Direction::at(cx.settings, index));
+    if let Some(direction) = direction
         && run.is_reprotect()
     {
-        let pending = leg.pending(cx.journal.ledger()).cloned();
+        let pending = direction.pending(cx.journal.ledger()).cloned();
         let pending = pending.map(|pending| PendingRegion { consent: pending.consent.after_abort(), ..pending });
-        require_recorded(store_pending(&mut cx.decide_context(), now, leg, pending))?;
+        require_recorded(store_pending(&mut cx.decide_context(), now, direction, pending))?;
     }
     cx.commit_or_refuse(now, JournalEntry::RunAborting { run: id.clone(), cause: by_operator(by), compensate: false })?;
     Ok(Answer::for_run(format!("aborting run {id}: nothing is undone, so the region stays fenced"), id))
@@ -214,9 +214,9 @@ fn abandon_run(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, run: RunId
         return Err(refuse(RefusalCode::NotNow, format!("run {run} is sending its last change: wait for the outcome")));
     }
     let abandoned = cx.journal.run(&run);
-    let next = match Leg::named(cx.settings, cx.inputs(), &abandoned.scenario) {
+    let next = match Direction::named(cx.settings, cx.inputs(), &abandoned.scenario) {
         _ if abandoned.is_reinstatement() => "Nothing is undone".to_owned(),
-        Some(Leg { pair, .. }) => format!(
+        Some(Direction { pair, .. }) => format!(
             "If {} answers and has the traffic, its fence is lifted, and {} is fenced, saved and rejoined",
             pair.from, pair.to
         ),

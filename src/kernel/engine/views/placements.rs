@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
-use crate::decide::roles::standby::standby_state;
-use crate::decide::roles::stored::{Leg, active_legs};
-use crate::decide::roles::target::{best_leg, open_incident};
+use crate::decide::regions::standby::standby_state;
+use crate::decide::regions::stored::{Direction, active_directions};
+use crate::decide::regions::target::{best_direction, open_incident};
 use crate::journal::state::ledger::Ledger;
 use crate::model::{EffectKind, HumanDuration, Now, ServiceSettings};
 use crate::plan::moves::effect;
@@ -19,21 +19,26 @@ pub(crate) fn placement_views(inputs: Inputs<'_>, now: Now) -> Vec<PlacementView
 
 fn placement_view(inputs: Inputs<'_>, now: Now, service: &ServiceSettings) -> Option<PlacementView> {
     let placement = service.placement.as_deref()?;
-    let legs = active_legs(inputs.settings, inputs, &service.name);
-    let target = open_incident(inputs, &legs).map(|(leg, _)| leg).or_else(|| best_leg(inputs, now, &legs))?;
+    let directions = active_directions(inputs.settings, inputs, &service.name);
+    let target = open_incident(inputs, &directions)
+        .map(|(direction, _)| direction)
+        .or_else(|| best_direction(inputs, now, &directions))?;
     let roles = inputs.ledger.roles.get(&service.name);
-    let standby = |leg: &Leg<'_>| StandbyView {
-        region: leg.pair.to.clone(),
-        state: standby_state(inputs, now, *leg),
-        switchover: leg.pair.switchover.clone(),
-        write_pause: write_pause(inputs, *leg),
-        reprotect: leg.pair.reprotect.clone(),
+    let standby = |direction: &Direction<'_>| StandbyView {
+        region: direction.pair.to.clone(),
+        state: standby_state(inputs, now, *direction),
+        switchover: direction.pair.switchover.clone(),
+        write_pause: write_pause(inputs, *direction),
+        reprotect: direction.pair.reprotect.clone(),
     };
-    let running = legs.iter().find(|leg| leg.active_run(inputs.ledger).is_some_and(|run| run.is_switchover()));
+    let running =
+        directions.iter().find(|direction| direction.active_run(inputs.ledger).is_some_and(|run| run.is_switchover()));
     let requested = roles.and_then(|roles| roles.request.as_ref()).map(|request| &request.to);
     let schedule = placement.switchover.as_ref();
-    let all = inputs.decider.legs_of(&service.name).iter().filter_map(|index| Leg::at(inputs.settings, *index));
-    let dormant = all.filter(|leg| !leg.is_active(inputs.ledger)).map(|leg| leg.scenario.name.clone());
+    let all =
+        inputs.decider.directions_of(&service.name).iter().filter_map(|index| Direction::at(inputs.settings, *index));
+    let dormant =
+        all.filter(|direction| !direction.is_active(inputs.ledger)).map(|direction| direction.scenario.name.clone());
     Some(PlacementView {
         dormant: dormant.collect(),
         service: service.name.clone(),
@@ -43,16 +48,16 @@ fn placement_view(inputs: Inputs<'_>, now: Now, service: &ServiceSettings) -> Op
         moved_by: roles.and_then(|roles| roles.moved_by.clone()),
         target: target.pair.to.clone(),
         scenario: target.scenario.name.clone(),
-        standbys: legs.iter().map(standby).collect(),
+        standbys: directions.iter().map(standby).collect(),
         conflict: roles.and_then(|roles| roles.conflict.clone()),
-        switching_to: running.map(|leg| &leg.pair.to).or(requested).cloned(),
+        switching_to: running.map(|direction| &direction.pair.to).or(requested).cloned(),
         next_switchover: schedule.and_then(|times| times.schedule.next_after(now.wall, &times.blocked)),
     })
 }
 
 /// Returns the time from the fence of a switchover until its clients have moved.
-fn write_pause(inputs: Inputs<'_>, leg: Leg<'_>) -> Option<HumanDuration> {
-    let plan = inputs.settings.plan(leg.pair.switchover.as_ref()?)?;
+fn write_pause(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<HumanDuration> {
+    let plan = inputs.settings.plan(direction.pair.switchover.as_ref()?)?;
     let first = plan.steps.iter().find(|step| matches!(effect(step), Some(EffectKind::Fence | EffectKind::Promote)))?;
     let earlier = ancestors(plan, &first.name);
     let pause = critical_path_total(plan, |step| {

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use crate::decide::context::Inputs;
 use crate::decide::guards::guard::GuardName;
 use crate::decide::maintenance::blocking_window;
-use crate::decide::roles::observed::Observed;
-use crate::decide::roles::shared::awaited_move;
-use crate::decide::roles::standby::{describe_standby, standby_state};
-use crate::decide::roles::stored::{Leg, active_legs};
-use crate::decide::roles::target::is_promoted;
+use crate::decide::regions::observed::Observed;
+use crate::decide::regions::shared::awaited_move;
+use crate::decide::regions::standby::{describe_standby, standby_state};
+use crate::decide::regions::stored::{Direction, active_directions};
+use crate::decide::regions::target::is_promoted;
 use crate::engine::views::region_loss::RegionLoss;
 use crate::journal::state::run::RunLedger;
 use crate::model::sabotage::{Sabotage, is_broken};
@@ -62,8 +62,9 @@ pub(crate) fn service_protection(
             if let Some(Unprotected { reason, detail }) = loss.check_survivors(scenario, view) {
                 protection.mark_unprotected(reason, || detail);
             }
-            match inputs.decider.scenario_index(&scenario.name).and_then(|index| Leg::at(inputs.settings, index)) {
-                Some(leg) => targets.push(target_protection(inputs, now, leg, view, &mut loss)),
+            match inputs.decider.scenario_index(&scenario.name).and_then(|index| Direction::at(inputs.settings, index))
+            {
+                Some(direction) => targets.push(target_protection(inputs, now, direction, view, &mut loss)),
                 None => weaken(inputs, &mut protection, scenario, view),
             }
         }
@@ -76,43 +77,45 @@ pub(crate) fn service_protection(
     services.into_iter().map(protection).collect()
 }
 
-/// Returns the reason that the service could not be failed over along this leg.
+/// Returns the reason that the service could not be failed over along this direction.
 fn target_protection(
     inputs: Inputs<'_>,
     now: Now,
-    leg: Leg<'_>,
+    direction: Direction<'_>,
     view: &ScenarioView,
     loss: &mut RegionLoss<'_>,
 ) -> Option<Unprotected> {
-    let mut protection = Protection { service: leg.service().clone(), unprotected: None };
-    weaken(inputs, &mut protection, leg.scenario, view);
-    let legs = active_legs(inputs.settings, inputs, leg.service());
-    if let Some(lead) = legs.iter().find_map(|leg| awaited_move(inputs, *leg)) {
+    let mut protection = Protection { service: direction.service().clone(), unprotected: None };
+    weaken(inputs, &mut protection, direction.scenario, view);
+    let directions = active_directions(inputs.settings, inputs, direction.service());
+    if let Some(lead) = directions.iter().find_map(|direction| awaited_move(inputs, *direction)) {
         protection.mark_unprotected(Reason::RunActive, || format!("run {} moves its database", lead.id));
     }
-    if let Some(conflict) = inputs.ledger.roles.get(leg.service()).and_then(|roles| roles.conflict.as_ref()) {
+    if let Some(conflict) = inputs.ledger.roles.get(direction.service()).and_then(|roles| roles.conflict.as_ref()) {
         protection.mark_unprotected(Reason::RoleConflict, || conflict.clone());
     }
-    if let Some(other) = legs.iter().find(|other| other.index != leg.index && is_promoted(inputs, now, **other)) {
+    if let Some(other) =
+        directions.iter().find(|other| other.index != direction.index && is_promoted(inputs, now, **other))
+    {
         protection.mark_unprotected(Reason::NeedsReprotect, || describe_standby(*other, StandbyState::NeedsReprotect));
     }
-    let state = standby_state(inputs, now, leg);
+    let state = standby_state(inputs, now, direction);
     let reason = match state {
         StandbyState::Ready => None,
-        StandbyState::NotReplicating if has_lost_source(inputs, now, leg) => None,
+        StandbyState::NotReplicating if has_lost_source(inputs, now, direction) => None,
         StandbyState::NeedsReprotect => Some(Reason::NeedsReprotect),
         _ => Some(Reason::NoStandby),
     };
-    reason.into_iter().for_each(|reason| protection.mark_unprotected(reason, || describe_standby(leg, state)));
-    protection.unprotected.or_else(|| loss.check_move(leg, &legs))
+    reason.into_iter().for_each(|reason| protection.mark_unprotected(reason, || describe_standby(direction, state)));
+    protection.unprotected.or_else(|| loss.check_move(direction, &directions))
 }
 
 /// True if the standby has no primary to replicate from. The data-loss guard then says whether it may take over.
-fn has_lost_source(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
-    let observed = Observed::new(inputs, now, leg);
+fn has_lost_source(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let observed = Observed::new(inputs, now, direction);
     let is_failing = observed.sources().any(|source| source.first_bad().is_some())
-        || inputs.ledger.open_incident(&leg.scenario.name).is_some();
-    is_failing && !observed.source().answers() && leg.pending(inputs.ledger).is_none()
+        || inputs.ledger.open_incident(&direction.scenario.name).is_some();
+    is_failing && !observed.source().answers() && direction.pending(inputs.ledger).is_none()
 }
 
 fn weaken(inputs: Inputs<'_>, protection: &mut Protection, scenario: &ScenarioSettings, view: &ScenarioView) {

@@ -7,11 +7,11 @@ use crate::decide::approval::authorization::APPROVAL_TTL;
 use crate::decide::location::moved_services;
 use crate::decide::new_side::is_dormant;
 use crate::decide::policy::daemon_mode;
-use crate::decide::roles::stored::{Leg, active_legs};
+use crate::decide::regions::stored::{Direction, active_directions};
 use crate::detect::voting::verdict::ProbeStatus;
 use crate::engine::Engine;
-use crate::engine::commands::roles::lookup::{FailoverTarget, needs_recovery, require_failover_target};
-use crate::engine::commands::roles::switchover::choose_switchover;
+use crate::engine::commands::moves::lookup::{FailoverTarget, needs_recovery, require_failover_target};
+use crate::engine::commands::moves::switchover::choose_switchover;
 use crate::engine::views::alerts::{open_alerts, restate_alerts};
 use crate::engine::views::events::{event_view, open_events, open_requests, page_of_events};
 use crate::engine::views::incidents::{declared_incidents, escalation_views, incident_view};
@@ -64,19 +64,19 @@ impl Engine {
     /// Returns the plan that a switchover of the service to `to`, or else to the best region, would run now.
     /// Returns `None` if it would be refused.
     pub fn switchover_plan(&self, now: Now, service: &ServiceName, to: Option<&RegionName>) -> Option<&PlanName> {
-        let legs = active_legs(&self.settings, self.inputs(), service);
-        choose_switchover(self.inputs(), now, &legs, to).ok()?.leg.pair.switchover.as_ref()
+        let directions = active_directions(&self.settings, self.inputs(), service);
+        choose_switchover(self.inputs(), now, &directions, to).ok()?.direction.pair.switchover.as_ref()
     }
 
-    /// Returns the scenario that `failoverd failover NAME` would run, unless its service has `regions` and needs recovery
-    /// already: it has an incident, a conflict or a run.
+    /// Returns the scenario that `failoverd failover NAME` would run, unless its service has `regions` and needs
+    /// recovery already: it has an incident, a conflict or a run.
     pub fn unhurried_failover(&self, name: &ScenarioName) -> Option<&ScenarioSettings> {
         let FailoverTarget::Scenario(scenario) = require_failover_target(&self.settings, self.inputs(), name).ok()?
         else {
             return None;
         };
-        let leg = Leg::named(&self.settings, self.inputs(), &scenario.name);
-        (!leg.is_some_and(|leg| needs_recovery(self.inputs(), leg))).then_some(scenario)
+        let direction = Direction::named(&self.settings, self.inputs(), &scenario.name);
+        (!direction.is_some_and(|direction| needs_recovery(self.inputs(), direction))).then_some(scenario)
     }
 
     /// Returns the scorecard of alert-only mode.

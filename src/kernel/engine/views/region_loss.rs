@@ -9,7 +9,7 @@ use crate::decide::placement::conflict::describe_conflict;
 use crate::decide::placement::next_move::{Move, next_moves};
 use crate::decide::placement::observe::observe_placement;
 use crate::decide::placement::state::{Database, Progress, ServiceHealth};
-use crate::decide::roles::stored::{Leg, active_legs};
+use crate::decide::regions::stored::{Direction, active_directions};
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{Hold, Mode, Now, RegionName, ScenarioSettings, VantageId};
 use crate::plan::layout::{Layout, Shortfall};
@@ -53,40 +53,42 @@ impl<'a> RegionLoss<'a> {
         Some(Unprotected { reason: Reason::Blind, detail })
     }
 
-    /// Returns the reason that no failover would start along `leg`, which is one of its service's active `legs`.
-    pub(super) fn check_move(&mut self, leg: Leg<'_>, legs: &[Leg<'_>]) -> Option<Unprotected> {
-        let mut placement = observe_placement(self.inputs, self.now, legs, |_, _| Progress::Undecided)?;
+    /// Returns the reason that no failover would start along `direction`, which is one of its service's active
+    /// `directions`.
+    pub(super) fn check_move(&mut self, direction: Direction<'_>, directions: &[Direction<'_>]) -> Option<Unprotected> {
+        let mut placement = observe_placement(self.inputs, self.now, directions, |_, _| Progress::Undecided)?;
         placement.active.health = ServiceHealth::Failed;
         if placement.active.database != Database::Absent {
             placement.active.database = Database::Down;
         }
-        let position = legs.iter().position(|other| other.index == leg.index)?;
+        let position = directions.iter().position(|other| other.index == direction.index)?;
         let detail = match next_moves(&placement)[position] {
-            Move::FailOver => return self.check_gate(leg),
-            Move::Page(conflict) => describe_conflict(self.inputs, self.now, leg, conflict),
-            _ => format!("the roles of {} and {} are changing", leg.pair.from, leg.pair.to),
+            Move::FailOver => return self.check_gate(direction),
+            Move::Page(conflict) => describe_conflict(self.inputs, self.now, direction, conflict),
+            _ => format!("the roles of {} and {} are changing", direction.pair.from, direction.pair.to),
         };
         Some(Unprotected { reason: Reason::RoleConflict, detail })
     }
 
-    fn check_gate(&mut self, leg: Leg<'_>) -> Option<Unprotected> {
+    fn check_gate(&mut self, direction: Direction<'_>) -> Option<Unprotected> {
         let (inputs, now) = (self.inputs, self.now);
-        let group = inputs.decider.shared_databases().group_of(leg.service());
+        let group = inputs.decider.shared_databases().group_of(direction.service());
         if group.is_empty() {
-            return refusal(inputs, now, leg);
+            return refusal(inputs, now, direction);
         }
         // The gate checks all other services of a shared database. Two of them thus cover all, at a linear cost.
-        let legs = group.iter().take(2).flat_map(|service| active_legs(inputs.settings, inputs, service));
-        legs.filter(|other| other.pair.to == leg.pair.to).find_map(|other| {
+        let directions = group.iter().take(2).flat_map(|service| active_directions(inputs.settings, inputs, service));
+        directions.filter(|other| other.pair.to == direction.pair.to).find_map(|other| {
             self.shared_refusals.entry(other.index).or_insert_with(|| refusal(inputs, now, other)).clone()
         })
     }
 }
 
-fn refusal(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Option<Unprotected> {
-    let mut request = Request::new(Occasion::Outage, leg.scenario);
+fn refusal(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<Unprotected> {
+    let mut request = Request::new(Occasion::Outage, direction.scenario);
     // A reprotect gives way to a failover.
-    request.despite = inputs.ledger.active_run_of(leg.service()).filter(|run| run.is_reprotect()).map(|run| &run.id);
+    request.despite =
+        inputs.ledger.active_run_of(direction.service()).filter(|run| run.is_reprotect()).map(|run| &run.id);
     let refusal = admit(inputs, now, request).err()?;
     let reason = match &refusal {
         NotAdmitted::Hold(Hold::RunActive { .. }) => Reason::RunActive,

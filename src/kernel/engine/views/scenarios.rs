@@ -11,9 +11,9 @@ use crate::decide::guards::limits::restraint;
 use crate::decide::guards::local_failover::reporters;
 use crate::decide::new_side::evaluate_condition;
 use crate::decide::policy::{decide_by, effective_mode, plan_duration};
+use crate::decide::regions::fault::unproven_benefit;
+use crate::decide::regions::stored::Direction;
 use crate::decide::replication::two_primaries::split_pairs;
-use crate::decide::roles::fault::unproven_benefit;
-use crate::decide::roles::stored::Leg;
 use crate::engine::cluster::follower::not_leading;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
@@ -143,8 +143,9 @@ fn why_not_applicable(
     let has_dependencies =
         || inputs.decider.service(&scenario.service).is_some_and(|service| !service.after.is_empty());
     let has_provider_reports = || {
-        let leg = inputs.decider.scenario_index(&scenario.name).and_then(|index| Leg::at(inputs.settings, index));
-        leg.is_some_and(|leg| reporters(inputs, leg).next().is_some())
+        let direction =
+            inputs.decider.scenario_index(&scenario.name).and_then(|index| Direction::at(inputs.settings, index));
+        direction.is_some_and(|direction| reporters(inputs, direction).next().is_some())
     };
     Some(match guard {
         GuardName::Flapping if inputs.settings.flap_damping.is_none() => "flap damping is off",

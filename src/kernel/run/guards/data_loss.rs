@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use crate::decide::regions::shared::lead_of;
+use crate::decide::regions::stored::Direction;
 use crate::decide::replication::loss::{Comparison, compare_primaries};
-use crate::decide::roles::shared::lead_of;
-use crate::decide::roles::stored::Leg;
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::{UnknownLoss, may_have_returned_with_less, same_cluster};
 use crate::journal::state::run::RunLedger;
@@ -240,7 +240,8 @@ impl RunGuards<'_> {
         Some(Objection { grace, ..objection.with_loss(loss.ok()) })
     }
 
-    /// True if a step of the plan has checked the target after a fence, which may have cut the source off from its probe.
+    /// True if a step of the plan has checked the target after a fence, which may have cut the source off from its
+    /// probe.
     fn is_verified_after_fence(&self) -> bool {
         let steps = &self.run.plan.steps;
         let follows_fence = |step: StepIndex| {
@@ -330,8 +331,8 @@ impl RunGuards<'_> {
     /// would leave the traffic with a fenced server.
     fn was_fenced_on_return(&self, sides: DirectedPair<'_>) -> bool {
         let (inputs, now) = (self.inputs, self.now.mono);
-        let leg = Leg::named(inputs.settings, inputs, &self.run.scenario);
-        let back = leg.and_then(|leg| leg.reversed(inputs.settings, inputs));
+        let direction = Direction::named(inputs.settings, inputs, &self.run.scenario);
+        let back = direction.and_then(|direction| direction.reversed(inputs.settings, inputs));
         let since_fence = back.and_then(|back| inputs.times.since_run(&back.fence_lane(), now));
         let refuses_writes = |source: &Detector| source.is_fenced() || !source.has_current_facts(now);
         since_fence.is_some()

@@ -9,8 +9,8 @@ use crate::decide::guards::evaluate::control_guard;
 use crate::decide::guards::guard::GuardContext;
 use crate::decide::placement::own_fence::is_target_cut_off;
 use crate::decide::policy::effective_mode;
-use crate::decide::roles::shared::lead_of;
-use crate::decide::roles::stored::Leg;
+use crate::decide::regions::shared::lead_of;
+use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
@@ -250,8 +250,8 @@ impl<'a> RunGuards<'a> {
 
     /// True if the target is down only because of a fence that this run's promotion lifts.
     fn will_lift_fence(&self) -> bool {
-        let leg = Leg::named(self.inputs.settings, self.inputs, &self.run.scenario);
-        leg.is_some_and(|leg| is_target_cut_off(self.inputs, self.now, leg))
+        let direction = Direction::named(self.inputs.settings, self.inputs, &self.run.scenario);
+        direction.is_some_and(|direction| is_target_cut_off(self.inputs, self.now, direction))
             && !self.run.promotions().all(|step| self.run.is_done(step))
     }
 

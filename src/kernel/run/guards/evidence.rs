@@ -8,9 +8,9 @@ use crate::decide::placement::conflict::describe_conflict;
 use crate::decide::placement::next_move::{Conflict, Move};
 use crate::decide::placement::state::Traffic;
 use crate::decide::policy::effective_mode;
-use crate::decide::roles::observed::Observed;
-use crate::decide::roles::source::{check_overwrite, discards};
-use crate::decide::roles::stored::{Leg, active_legs};
+use crate::decide::regions::observed::Observed;
+use crate::decide::regions::source::{check_overwrite, discards};
+use crate::decide::regions::stored::{Direction, active_directions};
 use crate::decide::sizes::region::observe_region;
 use crate::decide::sizes::turn::{Turn, turn};
 use crate::detect::detector::Detector;
@@ -42,24 +42,24 @@ pub(crate) fn pass_evidence_gate(
     if matches!(effect(&run.plan.steps[index]), Some(EffectKind::Verify | EffectKind::Notify)) {
         return GateResult::Open;
     }
-    let leg = Leg::named(cx.settings, inputs, &run.scenario);
+    let direction = Direction::named(cx.settings, inputs, &run.scenario);
     // Of the resizes, only those of a standby could take a region from its clients.
     if run
         .resize()
-        .is_some_and(|sizing| leg.is_none() || !matches!(sizing.change, SizeChange::Stop | SizeChange::Shrink))
+        .is_some_and(|sizing| direction.is_none() || !matches!(sizing.change, SizeChange::Stop | SizeChange::Shrink))
     {
         return GateResult::Open;
     }
     let activity = &mut driver.steps[index];
     let previous = activity.gate.take();
     let since = previous.as_ref().map_or(now.mono, |wait| wait.since);
-    let probes = leg.map(|leg| deciding_probes(inputs, now, leg)).unwrap_or_default();
+    let probes = direction.map(|direction| deciding_probes(inputs, now, direction)).unwrap_or_default();
     let requested = unanswered(&probes, since);
-    let why = match leg {
+    let why = match direction {
         None => "its scenario is no longer in the configuration".to_owned(),
         Some(_) if !requested.is_empty() => "for fresh probe results".to_owned(),
-        Some(leg) => {
-            let Err(reason) = check_evidence(inputs, now, leg, run) else {
+        Some(direction) => {
+            let Err(reason) = check_evidence(inputs, now, direction, run) else {
                 // Time spent at the gate does not count against the step's timeout.
                 activity.deadline = activity.deadline.map(|deadline| deadline + now.mono.since(since));
                 return GateResult::Open;
@@ -86,14 +86,16 @@ pub(crate) fn pass_evidence_gate(
     GateResult::Waiting
 }
 
-/// Returns the probes whose results could show that the leg's `to` serves.
-fn deciding_probes<'a>(inputs: Inputs<'a>, now: Now, leg: Leg<'a>) -> Vec<&'a Detector> {
-    let observed = Observed::new(inputs, now, leg);
+/// Returns the probes whose results could show that the direction's `to` serves.
+fn deciding_probes<'a>(inputs: Inputs<'a>, now: Now, direction: Direction<'a>) -> Vec<&'a Detector> {
+    let observed = Observed::new(inputs, now, direction);
     let mut probes: Vec<&Detector> = observed.sources().chain(observed.targets()).collect();
     // Nothing is concluded from a server that is down, and its timeout would delay the fence.
     probes.retain(|database| database.health() != Some(Health::Down) || database.in_doubt());
     probes.extend(observed.traffic_probes());
-    if let Some(leaving) = leg.reversed(inputs.settings, inputs).filter(|leaving| leaving.is_active(inputs.ledger)) {
+    if let Some(leaving) =
+        direction.reversed(inputs.settings, inputs).filter(|leaving| leaving.is_active(inputs.ledger))
+    {
         probes.extend(leaving.scenario.when.down_probes().iter().filter_map(|probe| inputs.monitor.detector(probe)));
     }
     probes
@@ -104,43 +106,45 @@ fn unanswered(probes: &[&Detector], since: MonoTime) -> Vec<ProbeName> {
     old.map(|probe| probe.settings.name.clone()).collect()
 }
 
-/// Returns the reason that the run must not change the leg's `to` now.
-fn check_evidence(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &RunLedger) -> Result<(), String> {
-    let mode = effective_mode(inputs.settings, inputs.ledger, leg.scenario);
+/// Returns the reason that the run must not change the direction's `to` now.
+fn check_evidence(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, run: &RunLedger) -> Result<(), String> {
+    let mode = effective_mode(inputs.settings, inputs.ledger, direction.scenario);
     if mode == Mode::AlertOnly && !is_caused(Harm::AdmitsEverything) {
         return Err("the mode is alert-only".to_owned());
     }
-    let no_evidence = || format!("nothing shows that {} serves in place of {}", leg.pair.from, leg.pair.to);
+    let no_evidence = || format!("nothing shows that {} serves in place of {}", direction.pair.from, direction.pair.to);
     if let Some(sizing) = run.resize() {
-        return match observe_region(inputs, now, leg.service(), &sizing.region) {
-            Some(region) if turn(inputs, leg.service(), &sizing, &region) == Turn::Allowed => Ok(()),
+        return match observe_region(inputs, now, direction.service(), &sizing.region) {
+            Some(region) if turn(inputs, direction.service(), &sizing, &region) == Turn::Allowed => Ok(()),
             _ => Err(no_evidence()),
         };
     }
-    let moves = plan_moves(inputs, now, &active_legs(inputs.settings, inputs, leg.service()));
+    let moves = plan_moves(inputs, now, &active_directions(inputs.settings, inputs, direction.service()));
     if run.is_lifting_fence() {
-        let is_writable = |active: &Leg<'_>| {
+        let is_writable = |active: &Direction<'_>| {
             let observed = Observed::new(inputs, now, *active);
             observed.source().can_serve() && observed.traffic(&active.pair.to) != Traffic::Here
         };
         let is_called_for = moves.iter().all(|(active, next)| *next == Move::LiftFence || is_writable(active));
-        return is_called_for.then_some(()).ok_or_else(|| format!("{} may no longer be the primary", leg.pair.to));
+        return is_called_for
+            .then_some(())
+            .ok_or_else(|| format!("{} may no longer be the primary", direction.pair.to));
     }
     let leaves_region =
-        |(active, next): &(Leg<'_>, Move)| *next == Move::FenceOldSide && active.pair.from == leg.pair.to;
-    match moves.iter().find(|(active, _)| active.index == leg.index).map(|(_, next)| *next) {
+        |(active, next): &(Direction<'_>, Move)| *next == Move::FenceOldSide && active.pair.from == direction.pair.to;
+    match moves.iter().find(|(active, _)| active.index == direction.index).map(|(_, next)| *next) {
         Some(Move::Page(conflict @ (Conflict::OtherDaemon | Conflict::UnknownEpoch))) => {
-            Err(describe_conflict(inputs, now, leg, conflict))
+            Err(describe_conflict(inputs, now, direction, conflict))
         }
         // The operator's word takes the place of the lineage.
         Some(_) if run.is_reprotect_by_operator() => {
-            check_overwrite(inputs, now, leg, discards(&run.plan)).map_err(|why| why.to_string())
+            check_overwrite(inputs, now, direction, discards(&run.plan)).map_err(|why| why.to_string())
         }
         Some(Move::Fence | Move::Rejoin) if run.is_reprotect() => {
-            check_overwrite(inputs, now, leg, false).map_err(|why| why.to_string())
+            check_overwrite(inputs, now, direction, false).map_err(|why| why.to_string())
         }
         Some(Move::Fence | Move::Rejoin) => Ok(()),
-        Some(Move::Page(conflict)) => Err(describe_conflict(inputs, now, leg, conflict)),
+        Some(Move::Page(conflict)) => Err(describe_conflict(inputs, now, direction, conflict)),
         None if !run.is_reprotect() && moves.iter().any(leaves_region) => Ok(()),
         _ => Err(no_evidence()),
     }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::decide::placement::choices::{is_target_exposed, with_alternatives};
-use crate::decide::roles::stored::Leg;
+use crate::decide::regions::stored::Direction;
 use crate::event::EngineEffect;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
@@ -140,10 +140,10 @@ fn stop_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepI
     let run = driver.run.clone();
     let step = cx.journal.run(&run).plan.steps[index].name.clone();
     let Objection { stop, problem, cost_to_continue, cost_to_stay, .. } = objection;
-    let leg = Leg::named(cx.settings, cx.inputs(), &cx.journal.run(&run).scenario);
-    let cost_to_stay = match leg.filter(|leg| is_target_exposed(cx.inputs(), now, *leg)) {
-        Some(leg) if stop.reason == StopReason::TargetDown => {
-            &format!("gives up {}, and whatever was written there", leg.pair.to)
+    let direction = Direction::named(cx.settings, cx.inputs(), &cx.journal.run(&run).scenario);
+    let cost_to_stay = match direction.filter(|direction| is_target_exposed(cx.inputs(), now, *direction)) {
+        Some(direction) if stop.reason == StopReason::TargetDown => {
+            &format!("gives up {}, and whatever was written there", direction.pair.to)
         }
         _ => cost_to_stay,
     };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::Occasion;
-use crate::decide::roles::all_active::{Share, bind_load};
+use crate::decide::regions::all_active::{Share, bind_load};
 use crate::decide::sizes::pending::{remove_resize, store_resizes};
 use crate::decide::sizes::region::{RegionState, observe_region};
 use crate::decide::sizes::turn::{Turn, due_at, has_returned_since_failure, turn};
@@ -16,7 +16,7 @@ use crate::model::{
 use crate::plan::edit::remove_steps;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
-use crate::run::roles::reprotect::admit_beside;
+use crate::run::placement::reprotect::admit_beside;
 use crate::run::start::{NewRun, start_plan};
 
 /// The interval at which missing probe results are looked for. An unchanged result causes no evaluation.

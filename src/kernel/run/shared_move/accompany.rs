@@ -4,10 +4,10 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::decide::placement::state::Database;
 use crate::decide::policy::effective_mode;
-use crate::decide::roles::observed::Observed;
-use crate::decide::roles::shared::awaited_move;
-use crate::decide::roles::stored::{Leg, store_roles};
-use crate::decide::roles::target::take_over_incident;
+use crate::decide::regions::observed::Observed;
+use crate::decide::regions::shared::awaited_move;
+use crate::decide::regions::stored::{Direction, store_roles};
+use crate::decide::regions::target::take_over_incident;
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::response::service_roles::SharedMove;
@@ -18,11 +18,11 @@ use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::start::{NewRun, bind_plan, start_plan};
 
-/// Starts the service's own part of the move along this leg: its compute, its steps and its traffic.
-pub(crate) fn accompany(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
-    let Some(lead) = awaited_move(cx.inputs(), leg) else { return };
+/// Starts the service's own part of the move along this direction: its compute, its steps and its traffic.
+pub(crate) fn accompany(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
+    let Some(lead) = awaited_move(cx.inputs(), direction) else { return };
     let lead_id = lead.id.clone();
-    if let Some(run) = cx.journal.ledger().active_run_of(leg.service()) {
+    if let Some(run) = cx.journal.ledger().active_run_of(direction.service()) {
         if run.is_reprotect() && run.abort.is_none() {
             let cause = AbortCause::GaveWay { reason: format!("run {lead_id} moves the database") };
             nothing_depends_on(abandon(cx, now, &run.id.clone(), cause));
@@ -30,14 +30,17 @@ pub(crate) fn accompany(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
         return;
     }
     // The lead's promotion is taken on trust, so one that is over must still be in effect.
-    if lead.ended.is_some() && Observed::new(cx.inputs(), now, leg).target() != Database::Writable {
+    if lead.ended.is_some() && Observed::new(cx.inputs(), now, direction).target() != Database::Writable {
         return;
     }
-    let Ok(admitted) = admit(cx.inputs(), now, Request::new(Occasion::SharedDatabase, leg.scenario)) else { return };
-    let Some((plan, kind)) = choose_plan(cx.inputs(), leg, lead) else { return };
-    take_over_incident(&mut cx.decide_context(), now, leg);
+    let Ok(admitted) = admit(cx.inputs(), now, Request::new(Occasion::SharedDatabase, direction.scenario)) else {
+        return;
+    };
+    let Some((plan, kind)) = choose_plan(cx.inputs(), direction, lead) else { return };
+    take_over_incident(&mut cx.decide_context(), now, direction);
     let (ledger, lead) = (cx.journal.ledger(), cx.journal.run(&lead_id));
-    let incident = if lead.is_planned_switchover() { None } else { ledger.open_incident(&leg.scenario.name).cloned() };
+    let incident =
+        if lead.is_planned_switchover() { None } else { ledger.open_incident(&direction.scenario.name).cloned() };
     let by = Requester::SharedDatabase { service: lead.service.clone() };
     let purpose = match kind {
         _ if incident.is_some() && !lead.is_reinstatement() => lead.purpose.clone(),
@@ -45,25 +48,25 @@ pub(crate) fn accompany(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
         RunKind::Ungraceful => Purpose::Manual { by, allow_data_loss: lead.purpose.allowed_loss() },
     };
     let shared_move = Some(SharedMove { lead: lead_id, run: Some(ledger.next_run(now.wall)) });
-    let roles = ServiceRoles { shared_move, ..leg.roles(ledger) };
-    if store_roles(&mut cx.decide_context(), now, leg.service(), roles) {
+    let roles = ServiceRoles { shared_move, ..direction.roles(ledger) };
+    if store_roles(&mut cx.decide_context(), now, direction.service(), roles) {
         start_plan(
             cx,
             now,
             admitted,
-            NewRun { scenario: leg.scenario, incident: incident.as_ref(), purpose, plan, kind },
+            NewRun { scenario: direction.scenario, incident: incident.as_ref(), purpose, plan, kind },
         );
     }
 }
 
 /// Returns the service's plan of the same kind as the lead's. Once the database has moved, it is too late for a
 /// switchover, which prepares the target first and gives up if that fails.
-fn choose_plan(inputs: Inputs<'_>, leg: Leg<'_>, lead: &RunLedger) -> Option<(Plan, RunKind)> {
-    let failover = bind_plan(inputs.settings, leg.scenario.plan.as_ref(), &Arguments::new())?;
+fn choose_plan(inputs: Inputs<'_>, direction: Direction<'_>, lead: &RunLedger) -> Option<(Plan, RunKind)> {
+    let failover = bind_plan(inputs.settings, direction.scenario.plan.as_ref(), &Arguments::new())?;
     if !lead.is_switchover() || lead.may_have_promoted() {
         return Some((failover, RunKind::Ungraceful));
     }
-    Some(match bind_plan(inputs.settings, leg.pair.switchover.as_ref(), &Arguments::new()) {
+    Some(match bind_plan(inputs.settings, direction.pair.switchover.as_ref(), &Arguments::new()) {
         Some(plan) if lead.is_outage_switchover() => (grow_beside_promotion(plan, &failover), RunKind::Graceful),
         Some(plan) => (plan, RunKind::Graceful),
         None => (failover, RunKind::Ungraceful),
@@ -72,27 +75,27 @@ fn choose_plan(inputs: Inputs<'_>, leg: Leg<'_>, lead: &RunLedger) -> Option<(Pl
 
 /// Ties a service in mode `auto` to the run that has moved its database under another address, such as a second secret
 /// file. Only the servers show that the two share it. Call this once the service's own probes have seen the move.
-pub(crate) fn enlist_by_identity(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
+pub(crate) fn enlist_by_identity(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
     let inputs = cx.inputs();
-    let is_auto = effective_mode(inputs.settings, inputs.ledger, leg.scenario) == Mode::Auto;
-    let known = inputs.ledger.roles.get(leg.service()).and_then(|roles| roles.shared_move.as_ref());
+    let is_auto = effective_mode(inputs.settings, inputs.ledger, direction.scenario) == Mode::Auto;
+    let known = inputs.ledger.roles.get(direction.service()).and_then(|roles| roles.shared_move.as_ref());
     if is_auto
         && !is_caused(Harm::SharedDatabaseIgnored)
-        && let Some(lead) = promoting_run(inputs, now, leg)
+        && let Some(lead) = promoting_run(inputs, now, direction)
         && known.is_none_or(|known| known.lead != lead)
     {
-        leg.update_roles(&mut cx.decide_context(), now, |roles| {
+        direction.update_roles(&mut cx.decide_context(), now, |roles| {
             roles.shared_move = Some(SharedMove { lead, run: None })
         });
     }
 }
 
 /// Returns the run of another service whose epoch the promoted databases hold.
-fn promoting_run(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Option<RunId> {
-    let epoch = Observed::new(inputs, now, leg).targets().filter_map(|target| target.epoch()).max()?;
+fn promoting_run(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<RunId> {
+    let epoch = Observed::new(inputs, now, direction).targets().filter_map(|target| target.epoch()).max()?;
     let last_moves = inputs.ledger.roles.values().filter_map(|roles| inputs.ledger.runs.get(roles.moved_by.as_ref()?));
     let run = inputs.ledger.active_runs().chain(last_moves).find(|run| run.epoch == epoch)?;
-    let is_unknown_sharing =
-        run.service != *leg.service() && !inputs.decider.shared_databases().is_same_group(&run.service, leg.service());
+    let is_unknown_sharing = run.service != *direction.service()
+        && !inputs.decider.shared_databases().is_same_group(&run.service, direction.service());
     (is_unknown_sharing && run.may_have_promoted()).then(|| run.id.clone())
 }

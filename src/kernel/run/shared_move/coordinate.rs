@@ -1,8 +1,9 @@
-//! Keeps the runs of a shared database in step: the lead fences only when the others are ready, and all give up together.
+//! Keeps the runs of a shared database in step: the lead fences only when the others are ready, and all give up
+//! together.
 
 use std::collections::BTreeSet;
 
-use crate::decide::roles::shared::lead_of;
+use crate::decide::regions::shared::lead_of;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;

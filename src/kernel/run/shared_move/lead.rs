@@ -1,8 +1,8 @@
 //! Ties the other services of a shared database to the run that moves it.
 
 use crate::decide::context::Inputs;
-use crate::decide::roles::shared::lead_of;
-use crate::decide::roles::stored::Leg;
+use crate::decide::regions::shared::lead_of;
+use crate::decide::regions::stored::Direction;
 use crate::journal::state::run::RunLedger;
 use crate::model::indexes::StepIndex;
 use crate::model::response::service_roles::SharedMove;
@@ -13,11 +13,11 @@ use crate::run::parameters::ActionFacts;
 use crate::run::state::shared::SharedStep;
 
 /// Records for each other service that it must accompany this run.
-pub(crate) fn enlist_services(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, lead: &RunId) {
+pub(crate) fn enlist_services(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, lead: &RunId) {
     if cx.journal.run(lead).promotions().next().is_none() {
         return;
     }
-    for other in leg.moving_along(cx.settings, cx.inputs()) {
+    for other in direction.moving_along(cx.settings, cx.inputs()) {
         other.update_roles(&mut cx.decide_context(), now, |roles| {
             roles.shared_move = Some(SharedMove { lead: lead.clone(), run: None });
             roles.request = None;

@@ -3,7 +3,7 @@
 
 use crate::EngineEffect;
 use crate::decide::context::Inputs;
-use crate::decide::roles::following::wrong_region;
+use crate::decide::regions::following::wrong_region;
 use crate::journal::state::run::RunLedger;
 use crate::model::indexes::StepIndex;
 use crate::model::{

@@ -4,7 +4,7 @@ use crate::decide::context::Inputs;
 use crate::decide::drills::record_drill_verdict;
 use crate::decide::placement::choices::with_alternatives;
 use crate::decide::placement::control::record_epoch;
-use crate::decide::roles::stored::is_standby_run;
+use crate::decide::regions::stored::is_standby_run;
 use crate::event::EngineEffect;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;

@@ -1,6 +1,6 @@
 //! Growth that cannot finish in an outage. Some capacity is better than none, so traffic moves to what is healthy.
 
-use crate::decide::roles::all_active::is_drain;
+use crate::decide::regions::all_active::is_drain;
 use crate::journal::state::run::StepState;
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;

@@ -1,7 +1,7 @@
 //! The database roles that result from failovers. A probe's `expect` describes the service in its home region.
 
 use crate::decide::context::DecideContext;
-use crate::decide::roles::stored::is_active;
+use crate::decide::regions::stored::is_active;
 use crate::detect::monitor::StoredRoles;
 use crate::model::{Condition, ProbeName};
 

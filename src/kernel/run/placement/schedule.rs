@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use crate::decide::roles::stored::{Leg, active_legs, store_roles};
+use crate::decide::regions::stored::{Direction, active_directions, store_roles};
 use crate::journal::writer::nothing_depends_on;
 use crate::model::time_format::format_dated;
 use crate::model::{Importance, Now, Placement, Requester, ServiceName, ServiceRoles, SwitchoverSchedule, WallTime};
 use crate::run::context::RunContext;
-use crate::run::roles::switchover::request_switchovers;
+use crate::run::placement::switchover::request_switchovers;
 use crate::run::runs::NextSwitchover;
 
 /// A switchover that would start later than this is missed.
@@ -26,9 +26,9 @@ pub(crate) fn run_scheduled_switchovers(cx: &mut RunContext<'_>, now: Now) {
         for service in &settings.services {
             let Some(placement) = service.placement.as_deref() else { continue };
             let Some(schedule) = &placement.switchover else { continue };
-            let Some(leg) = next_leg(cx, &service.name, placement) else { continue };
-            if advance(cx, now, leg, schedule) {
-                due.push(leg);
+            let Some(direction) = next_direction(cx, &service.name, placement) else { continue };
+            if advance(cx, now, direction, schedule) {
+                due.push(direction);
             }
             next.extend(next_event(schedule, now.wall).map(|(at, _)| at));
         }
@@ -41,12 +41,15 @@ pub(crate) fn run_scheduled_switchovers(cx: &mut RunContext<'_>, now: Now) {
     }
 }
 
-/// Returns the leg to the region that follows the active one in `regions`.
-fn next_leg<'a>(cx: &RunContext<'a>, service: &ServiceName, placement: &Placement) -> Option<Leg<'a>> {
-    let legs = active_legs(cx.settings, cx.inputs(), service);
-    let active = placement.regions.iter().position(|region| legs.iter().any(|leg| leg.pair.from == *region))?;
+/// Returns the direction to the region that follows the active one in `regions`.
+fn next_direction<'a>(cx: &RunContext<'a>, service: &ServiceName, placement: &Placement) -> Option<Direction<'a>> {
+    let directions = active_directions(cx.settings, cx.inputs(), service);
+    let active = placement
+        .regions
+        .iter()
+        .position(|region| directions.iter().any(|direction| direction.pair.from == *region))?;
     let next = &placement.regions[(active + 1) % placement.regions.len()];
-    legs.into_iter().find(|leg| leg.pair.to == *next)
+    directions.into_iter().find(|direction| direction.pair.to == *next)
 }
 
 /// Returns the time of the first announcement or start after `after`, and the start that it belongs to.
@@ -57,26 +60,27 @@ fn next_event(schedule: &SwitchoverSchedule, after: WallTime) -> Option<(WallTim
 }
 
 /// Handles one service's schedule up to now. Returns true if a switchover is due.
-fn advance(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, schedule: &SwitchoverSchedule) -> bool {
-    let roles = leg.roles(cx.journal.ledger());
+fn advance(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, schedule: &SwitchoverSchedule) -> bool {
+    let roles = direction.roles(cx.journal.ledger());
     let oldest = now.wall.minus(MAX_START_DELAY);
     let unhandled = roles.scheduled_until.and_then(|until| schedule.schedule.next_after(until, &schedule.blocked));
     let missed = unhandled.filter(|start| *start <= oldest);
     let from = roles.scheduled_until.map_or(oldest, |until| until.max(oldest));
     let event = next_event(schedule, from).filter(|(at, _)| *at <= now.wall);
     let roles = ServiceRoles { scheduled_until: Some(now.wall), ..roles };
-    if (missed.is_none() && event.is_none()) || !store_roles(&mut cx.decide_context(), now, leg.service(), roles) {
+    if (missed.is_none() && event.is_none()) || !store_roles(&mut cx.decide_context(), now, direction.service(), roles)
+    {
         return false;
     }
-    let (service, to) = (leg.service(), &leg.pair.to);
+    let (service, to) = (direction.service(), &direction.pair.to);
     if let Some(start) = missed {
         let subject = format!("the switchover of {service} that was due at {} was missed", format_dated(start));
-        leg.notify(cx, now, Importance::Info, subject);
+        direction.notify(cx, now, Importance::Info, subject);
     }
     let Some((_, start)) = event else { return false };
     if now.wall < start {
         let subject = format!("{service} will be switched over to {to} at {}", format_dated(start));
-        leg.notify(cx, now, Importance::Info, subject);
+        direction.notify(cx, now, Importance::Info, subject);
     }
     start <= now.wall
 }

@@ -6,9 +6,9 @@ use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::lineage::is_fuller_copy;
 use crate::decide::placement::state::Database;
 use crate::decide::policy::effective_mode;
+use crate::decide::regions::observed::{Observed, is_empty, streams_from};
+use crate::decide::regions::stored::{Direction, store_pending, wake_at};
 use crate::decide::replication::loss::record_loss_of;
-use crate::decide::roles::observed::{Observed, is_empty, streams_from};
-use crate::decide::roles::stored::{Leg, store_pending, wake_at};
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::check_lineage;
 use crate::journal::state::run::RunLedger;
@@ -29,33 +29,33 @@ pub(crate) const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_REBUILDS: usize = 3;
 const REBUILD_WINDOW: Duration = Duration::from_hours(24);
 
-/// Updates the stored state of the leg's `to` from its observations.
-pub(crate) fn track_standby(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>) {
-    let run = leg.active_run(cx.journal.ledger());
+/// Updates the stored state of the direction's `to` from its observations.
+pub(crate) fn track_standby(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>) {
+    let run = direction.active_run(cx.journal.ledger());
     if run.is_some_and(|run| !run.is_reprotect() && !run.is_recovered()) {
         // The run is about to make this region the active one.
         return;
     }
-    measure_stranded_writes(cx, now, leg);
-    track_broken_replication(cx, now, leg);
-    let pending = next_state(cx.inputs(), now, leg);
-    nothing_depends_on(store_pending(cx, now, leg, pending));
+    measure_stranded_writes(cx, now, direction);
+    track_broken_replication(cx, now, direction);
+    let pending = next_state(cx.inputs(), now, direction);
+    nothing_depends_on(store_pending(cx, now, direction, pending));
 }
 
 /// Asks for the rebuild of a standby that has failed to replicate for a while. The wait doubles with each recent
 /// rebuild, because a copy loads the primary.
-fn track_broken_replication(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>) {
-    let observed = Observed::new(cx.inputs(), now, leg);
-    if leg.pending(cx.journal.ledger()).is_some() || !may_rebuild(observed) {
+fn track_broken_replication(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>) {
+    let observed = Observed::new(cx.inputs(), now, direction);
+    if direction.pending(cx.journal.ledger()).is_some() || !may_rebuild(observed) {
         return;
     }
-    let mut rebuilds = leg.roles(cx.journal.ledger()).rebuilds;
+    let mut rebuilds = direction.roles(cx.journal.ledger()).rebuilds;
     rebuilds.retain(|at| now.wall.since(*at) < REBUILD_WINDOW);
     let broken = observed.pairs().filter(|(_, target)| target.has_flag(Facts::REPLICATION_BROKEN));
     let since = broken.map(|(source, target)| target.streamed_at.unwrap_or(target.since()).max(source.since())).min();
     let due = since.unwrap_or(now.mono) + RESUME_TIMEOUT * (1 << rebuilds.len().min(MAX_REBUILDS));
     if now.mono < due {
-        return wake_at(cx, leg, due);
+        return wake_at(cx, direction, due);
     }
     let mut pending = PendingRegion::default();
     if rebuilds.len() < MAX_REBUILDS {
@@ -63,9 +63,9 @@ fn track_broken_replication(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>) 
     } else {
         pending.consent = Consent::Refused;
     }
-    leg.update_roles(cx, now, |roles| {
+    direction.update_roles(cx, now, |roles| {
         roles.rebuilds = rebuilds;
-        roles.pending.insert(leg.pair.to.clone(), pending);
+        roles.pending.insert(direction.pair.to.clone(), pending);
     });
 }
 
@@ -87,10 +87,12 @@ fn may_rebuild(observed: Observed<'_>) -> bool {
         && observed.pairs().all(is_dispensable)
 }
 
-fn next_state(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Option<PendingRegion> {
-    let observed = Observed::new(inputs, now, leg);
-    let mut pending = leg.pending(inputs.ledger).cloned().or_else(|| is_lost(observed).then(PendingRegion::default))?;
-    let is_busy = leg.active_run(inputs.ledger).is_some() || inputs.ledger.active_run_of(&leg.fence_lane()).is_some();
+fn next_state(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<PendingRegion> {
+    let observed = Observed::new(inputs, now, direction);
+    let mut pending =
+        direction.pending(inputs.ledger).cloned().or_else(|| is_lost(observed).then(PendingRegion::default))?;
+    let is_busy =
+        direction.active_run(inputs.ledger).is_some() || inputs.ledger.active_run_of(&direction.fence_lane()).is_some();
     if pending.reason == PendingReason::Lost && !pending.is_stale && !is_busy && may_be_promoted_by_hand(observed) {
         return None;
     }
@@ -112,19 +114,19 @@ fn next_state(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Option<PendingRegio
             pending.is_stale = false;
             // An operator who made the old primary a standby by hand is not asked to repeat that.
             let is_done_by_hand = pending.reason == PendingReason::WasActive
-                && !leg.scenario.replication.is_empty()
-                && !may_reprotect(inputs, leg, &pending);
-            let is_back = !leg.scenario.replication.is_empty() || has_returned(inputs, now, leg);
-            if !is_busy && is_back && (!pending.needs_run || leg.pair.reprotect.is_none() || is_done_by_hand) {
+                && !direction.scenario.replication.is_empty()
+                && !may_reprotect(inputs, direction, &pending);
+            let is_back = !direction.scenario.replication.is_empty() || has_returned(inputs, now, direction);
+            if !is_busy && is_back && (!pending.needs_run || direction.pair.reprotect.is_none() || is_done_by_hand) {
                 return None;
             }
         }
         _ => {}
     }
     if !is_busy && pending.fences + pending.attempts > 0 {
-        if pending.is_away && has_returned(inputs, now, leg) {
+        if pending.is_away && has_returned(inputs, now, direction) {
             pending = PendingRegion { is_away: false, fences: 0, attempts: 0, ..pending };
-        } else if is_away(inputs, now, leg) {
+        } else if is_away(inputs, now, direction) {
             pending.is_away = true;
         }
     }
@@ -162,11 +164,12 @@ fn may_be_promoted_by_hand(observed: Observed<'_>) -> bool {
 }
 
 /// Compares a returned primary with its successor, before a reprotect overwrites it.
-fn measure_stranded_writes(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>) {
+fn measure_stranded_writes(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>) {
     let (settings, ledger) = (cx.settings, cx.journal.ledger());
-    let untouched = leg.pending(ledger).filter(|pending| pending.attempts == 0);
+    let untouched = direction.pending(ledger).filter(|pending| pending.attempts == 0);
     let Some(run) = untouched.and_then(|pending| ledger.runs.get(pending.failover.as_ref()?)) else { return };
-    let is_last_move = ledger.roles.get(leg.service()).is_some_and(|roles| roles.moved_by.as_ref() == Some(&run.id));
+    let is_last_move =
+        ledger.roles.get(direction.service()).is_some_and(|roles| roles.moved_by.as_ref() == Some(&run.id));
     if is_last_move
         && matches!(run.ended, Some((RunResult::Done, _)))
         && let Some(index) = cx.decider.scenario_index(&run.scenario)
@@ -177,19 +180,19 @@ fn measure_stranded_writes(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>) {
 }
 
 /// Returns the truth of the condition under which `to` has returned.
-fn return_truth(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Truth {
-    let observed = Observed::new(inputs, now, leg);
+fn return_truth(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Truth {
+    let observed = Observed::new(inputs, now, direction);
     let truth = |condition: &Condition| inputs.monitor.truth(condition, now.mono);
-    match (&leg.pair.reprotect_when, observed.target()) {
+    match (&direction.pair.reprotect_when, observed.target()) {
         (Some(condition), _) => truth(condition),
-        _ if leg.scenario.replication.is_empty() => {
+        _ if direction.scenario.replication.is_empty() => {
             // The former active region still has its full size, so it is back once its own outage is over.
-            let was_active = leg
+            let was_active = direction
                 .pending(inputs.ledger)
                 .is_some_and(|pending| pending.reason == PendingReason::WasActive && pending.attempts == 0);
-            let back = if was_active { leg.reversed(inputs.settings, inputs) } else { None };
+            let back = if was_active { direction.reversed(inputs.settings, inputs) } else { None };
             let is_over = back.map(|back| Condition::Not(Box::new(back.scenario.when.clone())));
-            truth(&Condition::All(leg.scenario.requires.iter().cloned().chain(is_over).collect()))
+            truth(&Condition::All(direction.scenario.requires.iter().cloned().chain(is_over).collect()))
         }
         (None, Database::Down) => Truth::False,
         (None, Database::Unknown) => Truth::Unknown,
@@ -198,52 +201,54 @@ fn return_truth(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Truth {
     }
 }
 
-pub(crate) fn has_returned(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
-    return_truth(inputs, now, leg) == Truth::True
+pub(crate) fn has_returned(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    return_truth(inputs, now, direction) == Truth::True
 }
 
-fn is_away(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
-    return_truth(inputs, now, leg) == Truth::False
+fn is_away(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    return_truth(inputs, now, direction) == Truth::False
 }
 
 /// True if `to` may fail its health check only because it has returned with no replicas.
-fn may_be_idle(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
-    leg.scenario.requires.iter().all(|required| inputs.monitor.truth(required, now.mono) == Truth::True)
-        && is_pilot_light(inputs.settings, leg.scenario)
+fn may_be_idle(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    direction.scenario.requires.iter().all(|required| inputs.monitor.truth(required, now.mono) == Truth::True)
+        && is_pilot_light(inputs.settings, direction.scenario)
 }
 
 /// True if a reprotect can reach the region: it has returned, or this daemon may have taken its database down.
-pub(crate) fn is_reachable(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, pending: &PendingRegion) -> bool {
+pub(crate) fn is_reachable(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, pending: &PendingRegion) -> bool {
     let was_taken_down = pending.fences + pending.attempts > 0 && pending.attempts < ATTEMPTS_WHILE_DOWN;
-    match return_truth(inputs, now, leg) {
+    match return_truth(inputs, now, direction) {
         Truth::True => true,
-        Truth::False => was_taken_down && leg.pair.reprotect_when.is_none(),
+        Truth::False => was_taken_down && direction.pair.reprotect_when.is_none(),
         Truth::Unknown => false,
     }
 }
 
 /// True if the reprotect starts without a further command.
-pub(crate) fn may_reprotect(inputs: Inputs<'_>, leg: Leg<'_>, pending: &PendingRegion) -> bool {
-    let mode = effective_mode(inputs.settings, inputs.ledger, leg.scenario);
+pub(crate) fn may_reprotect(inputs: Inputs<'_>, direction: Direction<'_>, pending: &PendingRegion) -> bool {
+    let mode = effective_mode(inputs.settings, inputs.ledger, direction.scenario);
     let is_allowed =
         matches!((mode, pending.consent), (Mode::Auto, Consent::ByMode) | (Mode::Auto | Mode::Approve, Consent::Given));
-    is_allowed && leg.pair.reprotect.is_some() && pending.attempts < MAX_ATTEMPTS
+    is_allowed && direction.pair.reprotect.is_some() && pending.attempts < MAX_ATTEMPTS
 }
 
-/// Returns the state of the leg's `to` as a standby.
-pub(crate) fn standby_state(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> StandbyState {
-    let observed = Observed::new(inputs, now, leg);
+/// Returns the state of the direction's `to` as a standby.
+pub(crate) fn standby_state(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> StandbyState {
+    let observed = Observed::new(inputs, now, direction);
     // Without log positions, a standby of the former active region cannot be told from one of the current.
-    let has_database = !leg.scenario.replication.is_empty();
-    let is_unproven = |pending: &PendingRegion| pending.is_stale || (pending.is_orphan(leg.pair) && has_database);
-    match leg.pending(inputs.ledger) {
-        _ if leg.active_run(inputs.ledger).is_some_and(RunLedger::is_reprotect) => StandbyState::Reprotecting,
-        _ if !has_database && is_away(inputs, now, leg) && !may_be_idle(inputs, now, leg) => StandbyState::Down,
+    let has_database = !direction.scenario.replication.is_empty();
+    let is_unproven = |pending: &PendingRegion| pending.is_stale || (pending.is_orphan(direction.pair) && has_database);
+    match direction.pending(inputs.ledger) {
+        _ if direction.active_run(inputs.ledger).is_some_and(RunLedger::is_reprotect) => StandbyState::Reprotecting,
+        _ if !has_database && is_away(inputs, now, direction) && !may_be_idle(inputs, now, direction) => {
+            StandbyState::Down
+        }
         pending if observed.target_follows() && !pending.is_some_and(is_unproven) => StandbyState::Ready,
-        _ if is_fuller_copy(inputs, leg) => StandbyState::NotReplicating,
-        Some(pending) if !is_reachable(inputs, now, leg, pending) => StandbyState::Down,
+        _ if is_fuller_copy(inputs, direction) => StandbyState::NotReplicating,
+        Some(pending) if !is_reachable(inputs, now, direction, pending) => StandbyState::Down,
         Some(_) if observed.source() == Database::Down => StandbyState::NotReplicating,
-        Some(pending) if may_reprotect(inputs, leg, pending) && !observed.is_source_emptied() => {
+        Some(pending) if may_reprotect(inputs, direction, pending) && !observed.is_source_emptied() => {
             StandbyState::Reprotecting
         }
         Some(_) => StandbyState::NeedsReprotect,
@@ -257,16 +262,16 @@ pub(crate) fn standby_state(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Stand
 }
 
 /// Describes a standby that is not ready.
-pub(crate) fn describe_standby(leg: Leg<'_>, state: StandbyState) -> String {
-    let (service, from, to) = (leg.service(), &leg.pair.from, &leg.pair.to);
+pub(crate) fn describe_standby(direction: Direction<'_>, state: StandbyState) -> String {
+    let (service, from, to) = (direction.service(), &direction.pair.from, &direction.pair.to);
     match state {
         StandbyState::Ready => format!("{to} is a standby of {from}"),
         StandbyState::Down => format!("{to} is down"),
         StandbyState::Unknown => format!("the state of the database in {to} is unknown"),
         StandbyState::Reprotecting => format!("{to} is being made a standby of {from}"),
         StandbyState::NotReplicating => format!("the database in {to} does not replicate from {from}"),
-        StandbyState::NeedsReprotect if leg.pair.reprotect.is_none() => {
-            format!("{to} is not a standby of {from}, and scenario {} has no `reprotect` plan", leg.scenario.name)
+        StandbyState::NeedsReprotect if direction.pair.reprotect.is_none() => {
+            format!("{to} is not a standby of {from}, and scenario {} has no `reprotect` plan", direction.scenario.name)
         }
         StandbyState::NeedsReprotect => format!("{to} is not a standby of {from}; run `failoverd reprotect {service}`"),
     }

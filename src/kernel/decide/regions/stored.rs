@@ -15,13 +15,13 @@ use crate::notify::context::Emitter;
 
 /// A scenario that moves its service from one region to another.
 #[derive(Clone, Copy)]
-pub(crate) struct Leg<'a> {
+pub(crate) struct Direction<'a> {
     pub(crate) index: ScenarioIndex,
     pub(crate) scenario: &'a ScenarioSettings,
     pub(crate) pair: &'a RegionPair,
 }
 
-impl<'a> Leg<'a> {
+impl<'a> Direction<'a> {
     /// Returns `None` for a scenario without `from` and `to`.
     pub(crate) fn at(settings: &'a Settings, index: ScenarioIndex) -> Option<Self> {
         let scenario = &settings.scenarios[index];
@@ -41,7 +41,7 @@ impl<'a> Leg<'a> {
         is_active(ledger, self.service(), self.pair)
     }
 
-    /// Returns a copy of the service's roles. The leg must be active.
+    /// Returns a copy of the service's roles. The direction must be active.
     pub(crate) fn roles(self, ledger: &Ledger) -> ServiceRoles {
         ledger.roles.get(self.service()).cloned().unwrap_or_else(|| ServiceRoles::new(self.pair.from.clone()))
     }
@@ -51,25 +51,25 @@ impl<'a> Leg<'a> {
         ledger.roles.get(self.service())?.pending.get(&self.pair.to)
     }
 
-    /// Returns the service's active run if it belongs to this leg.
+    /// Returns the service's active run if it belongs to this direction.
     pub(crate) fn active_run(self, ledger: &Ledger) -> Option<&RunLedger> {
         ledger.active_run_of(self.service()).filter(|run| run.scenario == self.scenario.name)
     }
 
-    /// Returns the run that moves the service along this leg, until `to` is the active region.
+    /// Returns the run that moves the service along this direction, until `to` is the active region.
     pub(crate) fn active_move(self, ledger: &Ledger) -> Option<&RunLedger> {
         self.active_run(ledger).filter(|run| !run.is_reprotect() && !run.is_reinstatement() && !run.has_moved_roles)
     }
 
-    /// Returns the legs of the same direction of the services that share a database with this one.
+    /// Returns the directions of the same direction of the services that share a database with this one.
     pub(crate) fn sharing(self, settings: &'a Settings, inputs: Inputs<'_>) -> impl Iterator<Item = Self> {
         let group = inputs.decider.shared_databases().group_of(self.service());
         let indexes = group
             .iter()
             .filter(move |other| *other != self.service())
-            .flat_map(move |other| inputs.decider.legs_of(other));
-        let legs = indexes.filter_map(move |index| Self::at(settings, *index));
-        legs.filter(move |other| (&other.pair.from, &other.pair.to) == (&self.pair.from, &self.pair.to))
+            .flat_map(move |other| inputs.decider.directions_of(other));
+        let directions = indexes.filter_map(move |index| Self::at(settings, *index));
+        directions.filter(move |other| (&other.pair.from, &other.pair.to) == (&self.pair.from, &self.pair.to))
     }
 
     /// Returns those of them that are active, and so would move too.
@@ -77,17 +77,18 @@ impl<'a> Leg<'a> {
         self.sharing(settings, inputs).filter(|other| other.is_active(inputs.ledger)).collect()
     }
 
-    /// Records a change of the service's roles that only later evaluations read. The leg must be active.
+    /// Records a change of the service's roles that only later evaluations read. The direction must be active.
     pub(crate) fn update_roles(self, cx: &mut DecideContext<'_>, now: Now, change: impl FnOnce(&mut ServiceRoles)) {
         let mut roles = self.roles(cx.journal.ledger());
         change(&mut roles);
         nothing_depends_on(store_roles(cx, now, self.service(), roles));
     }
 
-    /// Returns the leg of the opposite direction.
+    /// Returns the direction of the opposite direction.
     pub(crate) fn reversed(self, settings: &'a Settings, inputs: Inputs<'_>) -> Option<Self> {
-        let mut legs = inputs.decider.legs_of(self.service()).iter().filter_map(|index| Self::at(settings, *index));
-        legs.find(|back| (&back.pair.from, &back.pair.to) == (&self.pair.to, &self.pair.from))
+        let mut directions =
+            inputs.decider.directions_of(self.service()).iter().filter_map(|index| Self::at(settings, *index));
+        directions.find(|back| (&back.pair.from, &back.pair.to) == (&self.pair.to, &self.pair.from))
     }
 
     /// Returns the service name under which `to` is fenced. A service has one run at a time, and a fence must not wait.
@@ -111,10 +112,15 @@ pub(crate) fn placement<'a>(settings: &'a Settings, service: &ServiceName) -> Op
     settings.service(service)?.placement.as_deref()
 }
 
-/// Returns the legs that leave the service's active region, in the order of evaluation. They borrow only `settings`.
-pub(crate) fn active_legs<'a>(settings: &'a Settings, inputs: Inputs<'_>, service: &ServiceName) -> Vec<Leg<'a>> {
-    let legs = inputs.decider.legs_of(service).iter().filter_map(|index| Leg::at(settings, *index));
-    legs.filter(|leg| leg.is_active(inputs.ledger)).collect()
+/// Returns the directions that leave the service's active region, in the order of evaluation. They borrow only
+/// `settings`.
+pub(crate) fn active_directions<'a>(
+    settings: &'a Settings,
+    inputs: Inputs<'_>,
+    service: &ServiceName,
+) -> Vec<Direction<'a>> {
+    let directions = inputs.decider.directions_of(service).iter().filter_map(|index| Direction::at(settings, *index));
+    directions.filter(|direction| direction.is_active(inputs.ledger)).collect()
 }
 
 /// True for a run that fences, reprotects or resizes a region. It is never undone, because that would lift the fence.
@@ -128,9 +134,9 @@ pub(crate) fn last_run_end(inputs: Inputs<'_>, now: Now, service: &ServiceName) 
     inputs.times.since_run(service, now.mono).map(|ago| now.mono.minus(ago))
 }
 
-/// Asks for another evaluation of the leg no later than `at`.
-pub(crate) fn wake_at(cx: &mut DecideContext<'_>, leg: Leg<'_>, at: MonoTime) {
-    let wake = &mut cx.decider.scenarios[leg.index].wake;
+/// Asks for another evaluation of the direction no later than `at`.
+pub(crate) fn wake_at(cx: &mut DecideContext<'_>, direction: Direction<'_>, at: MonoTime) {
+    let wake = &mut cx.decider.scenarios[direction.index].wake;
     *wake = Some(wake.map_or(at, |wake| wake.min(at)));
 }
 
@@ -152,52 +158,57 @@ pub(crate) fn store_roles(cx: &mut DecideContext<'_>, now: Now, service: &Servic
         cx.effects.extend(placement.traffic_probes.values().cloned().map(EngineEffect::ProbeNow));
     }
     // The data-loss guard may be evaluated before the monitor's roles are synchronized again.
-    for leg in active_legs(cx.settings, cx.inputs(), service) {
-        let pending = leg.pending(cx.journal.ledger());
-        for pair in &leg.scenario.replication {
+    for direction in active_directions(cx.settings, cx.inputs(), service) {
+        let pending = direction.pending(cx.journal.ledger());
+        for pair in &direction.scenario.replication {
             cx.monitor.set_stale(&pair.standby, pending.is_some_and(|pending| pending.is_stale));
-            cx.monitor.set_orphaned(&pair.standby, pending.is_some_and(|pending| pending.is_orphan(leg.pair)));
+            cx.monitor.set_orphaned(&pair.standby, pending.is_some_and(|pending| pending.is_orphan(direction.pair)));
         }
     }
     true
 }
 
-/// Records the work that the leg's `to` needs; `None` if it is a standby.
+/// Records the work that the direction's `to` needs; `None` if it is a standby.
 #[must_use]
 pub(crate) fn store_pending(
     cx: &mut DecideContext<'_>,
     now: Now,
-    leg: Leg<'_>,
+    direction: Direction<'_>,
     pending: Option<PendingRegion>,
 ) -> bool {
-    if leg.pending(cx.journal.ledger()) == pending.as_ref() {
+    if direction.pending(cx.journal.ledger()) == pending.as_ref() {
         return true;
     }
-    let mut roles = leg.roles(cx.journal.ledger());
-    roles.pending.remove(&leg.pair.to);
-    roles.pending.extend(pending.map(|pending| (leg.pair.to.clone(), pending)));
-    store_roles(cx, now, leg.service(), roles)
+    let mut roles = direction.roles(cx.journal.ledger());
+    roles.pending.remove(&direction.pair.to);
+    roles.pending.extend(pending.map(|pending| (direction.pair.to.clone(), pending)));
+    store_roles(cx, now, direction.service(), roles)
 }
 
-/// Records that the leg's `to` was promoted in vain. It is fenced, saved and rejoined, and never adopted.
+/// Records that the direction's `to` was promoted in vain. It is fenced, saved and rejoined, and never adopted.
 #[must_use]
-pub(crate) fn store_abandoned(cx: &mut DecideContext<'_>, now: Now, leg: Leg<'_>) -> bool {
-    let earlier = leg.pending(cx.journal.ledger()).cloned().unwrap_or_default();
+pub(crate) fn store_abandoned(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let earlier = direction.pending(cx.journal.ledger()).cloned().unwrap_or_default();
     let pending = PendingRegion { reason: PendingReason::Abandoned, is_stale: true, needs_run: true, ..earlier };
-    store_pending(cx, now, leg, Some(pending))
+    store_pending(cx, now, direction, Some(pending))
 }
 
-/// Returns the roles after the service has moved along `leg`, by a run or else by hand.
-pub(crate) fn roles_after_move(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: Option<&RunLedger>) -> ServiceRoles {
-    let before = leg.roles(inputs.ledger);
+/// Returns the roles after the service has moved along `direction`, by a run or else by hand.
+pub(crate) fn roles_after_move(
+    inputs: Inputs<'_>,
+    now: Now,
+    direction: Direction<'_>,
+    run: Option<&RunLedger>,
+) -> ServiceRoles {
+    let before = direction.roles(inputs.ledger);
     let consent = if run.is_some_and(RunLedger::is_switchover) { Consent::Given } else { Consent::ByMode };
     let failover = run.filter(|run| !run.is_switchover());
     let was_fenced = run.is_some_and(|run| run.steps_with(EffectKind::Fence).any(|step| run.is_done(step)));
     let pending = |region: &RegionName| match before.pending.get(region) {
-        _ if *region == leg.pair.from => PendingRegion {
+        _ if *region == direction.pair.from => PendingRegion {
             reason: PendingReason::WasActive,
             failover: failover.map(|run| run.id.clone()),
-            is_stale: !leg.scenario.replication.is_empty(),
+            is_stale: !direction.scenario.replication.is_empty(),
             needs_run: true,
             consent,
             fences: u32::from(was_fenced),
@@ -219,8 +230,8 @@ pub(crate) fn roles_after_move(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: 
         },
         None => PendingRegion { reason: PendingReason::Orphaned, needs_run: true, consent, ..Default::default() },
     };
-    let regions = placement(inputs.settings, leg.service()).into_iter().flat_map(|placement| &placement.regions);
-    let others = regions.filter(|region| **region != leg.pair.to);
+    let regions = placement(inputs.settings, direction.service()).into_iter().flat_map(|placement| &placement.regions);
+    let others = regions.filter(|region| **region != direction.pair.to);
     ServiceRoles {
         moved_at: Some(now.wall),
         moved_by: run.map(|run| run.id.clone()),
@@ -230,7 +241,7 @@ pub(crate) fn roles_after_move(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: 
         adopted_epoch: before.adopted_epoch,
         other_daemons: before.other_daemons.clone(),
         saved_copies: before.saved_copies.clone(),
-        ..ServiceRoles::new(leg.pair.to.clone())
+        ..ServiceRoles::new(direction.pair.to.clone())
     }
 }
 

@@ -6,10 +6,10 @@ use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::target_guards;
 use crate::decide::placement::state::Database;
 use crate::decide::policy::{effective_mode, time_to_decide};
-use crate::decide::roles::fault::MIN_SWITCHOVER_TIME;
-use crate::decide::roles::observed::Observed;
-use crate::decide::roles::shared::lead_of;
-use crate::decide::roles::stored::Leg;
+use crate::decide::regions::fault::MIN_SWITCHOVER_TIME;
+use crate::decide::regions::observed::Observed;
+use crate::decide::regions::shared::lead_of;
+use crate::decide::regions::stored::Direction;
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
@@ -21,10 +21,10 @@ use crate::run::context::RunContext;
 /// Minimum time that a fence gets although its server has stopped answering, which may be the fence's own effect.
 const MIN_FENCE_TIME: Duration = Duration::from_secs(10);
 
-/// Aborts the leg's switchover before its promotion, if the database is lost too or the RTO leaves no more time.
-pub(crate) fn give_up_switchover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
-    let Some(run) = leg.active_run(cx.journal.ledger()).filter(|run| run.is_outage_switchover()) else { return };
-    let observed = Observed::new(cx.inputs(), now, leg);
+/// Aborts the direction's switchover before its promotion, if the database is lost too or the RTO leaves no more time.
+pub(crate) fn give_up_switchover(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
+    let Some(run) = direction.active_run(cx.journal.ledger()).filter(|run| run.is_outage_switchover()) else { return };
+    let observed = Observed::new(cx.inputs(), now, direction);
     let is_reversible = !run.may_have_promoted() && !run.past_no_return() && observed.target() != Database::Writable;
     if !is_reversible || run.abort.is_some() || cx.is_suspended(&run.id) || lead_of(cx.journal.ledger(), run).is_some()
     {
@@ -33,8 +33,8 @@ pub(crate) fn give_up_switchover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>
     let is_lost = observed.sources().any(|source| matches!(source.health(), Some(Health::Down | Health::Unknown)));
     let is_hopeless = is_lost && (!run.has_begun_move() || has_overdue_fence(cx, now, run));
     let reason = if is_hopeless {
-        format!("the database in {} is lost too", leg.pair.from)
-    } else if is_out_of_time(cx, now, leg, run) {
+        format!("the database in {} is lost too", direction.pair.from)
+    } else if is_out_of_time(cx, now, direction, run) {
         "only a failover can still meet the RTO".to_owned()
     } else {
         return;
@@ -45,25 +45,26 @@ pub(crate) fn give_up_switchover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>
     nothing_depends_on(cx.commit(now, JournalEntry::RunAborting { run: run.id.clone(), cause, compensate }));
 }
 
-/// Ends the leg's move after its promotion, because the old side serves again and has too many writes to leave behind.
-pub(crate) fn give_up_promoted_target(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
-    let Some(run) = leg.active_move(cx.journal.ledger()).filter(|run| !cx.is_suspended(&run.id)) else { return };
-    let (from, to) = (&leg.pair.from, &leg.pair.to);
+/// Ends the direction's move after its promotion, because the old side serves again and has too many writes to leave
+/// behind.
+pub(crate) fn give_up_promoted_target(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
+    let Some(run) = direction.active_move(cx.journal.ledger()).filter(|run| !cx.is_suspended(&run.id)) else { return };
+    let (from, to) = (&direction.pair.from, &direction.pair.to);
     let reason = format!(
         "{from} serves again, still has the traffic, and has more new writes than may be lost; {to} is given up"
     );
     nothing_depends_on(abandon(cx, now, &run.id.clone(), AbortCause::GaveWay { reason }));
 }
 
-/// Ends the leg's move because it cannot finish. It does not count, so the next move starts at once.
-pub(crate) fn supersede(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
-    let Some(run) = leg.active_move(cx.journal.ledger()).filter(|run| !cx.is_suspended(&run.id)) else { return };
-    if effective_mode(cx.settings, cx.journal.ledger(), leg.scenario) == Mode::AlertOnly {
+/// Ends the direction's move because it cannot finish. It does not count, so the next move starts at once.
+pub(crate) fn supersede(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
+    let Some(run) = direction.active_move(cx.journal.ledger()).filter(|run| !cx.is_suspended(&run.id)) else { return };
+    if effective_mode(cx.settings, cx.journal.ledger(), direction.scenario) == Mode::AlertOnly {
         return;
     }
-    let (observed, from, to) = (Observed::new(cx.inputs(), now, leg), &leg.pair.from, &leg.pair.to);
+    let (observed, from, to) = (Observed::new(cx.inputs(), now, direction), &direction.pair.from, &direction.pair.to);
     let is_lost = observed.target() == Database::Down;
-    let is_back = observed.source().can_serve() && cx.monitor.truth(&leg.scenario.when, now.mono) == Truth::False;
+    let is_back = observed.source().can_serve() && cx.monitor.truth(&direction.scenario.when, now.mono) == Truth::False;
     let reason = match (is_lost, is_back) {
         (true, _) => format!("its target {to} is lost"),
         (false, true) => format!("{from} serves again"),
@@ -95,8 +96,8 @@ fn has_overdue_fence(cx: &RunContext<'_>, now: Now, run: &RunLedger) -> bool {
 
 /// True at the last moment for a failover that would start by itself. One that needs a new approval would be later
 /// than this run.
-fn is_out_of_time(cx: &RunContext<'_>, now: Now, leg: Leg<'_>, run: &RunLedger) -> bool {
-    let (inputs, scenario) = (cx.inputs(), leg.scenario);
+fn is_out_of_time(cx: &RunContext<'_>, now: Now, direction: Direction<'_>, run: &RunLedger) -> bool {
+    let (inputs, scenario) = (cx.inputs(), direction.scenario);
     let Some(incident) = inputs.ledger.open_incident(&scenario.name) else { return false };
     let is_unblocked = || {
         let guards = target_guards(GuardContext { inputs, now, scenario, incident: None }, false);

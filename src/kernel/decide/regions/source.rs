@@ -3,8 +3,8 @@
 use crate::decide::context::Inputs;
 use crate::decide::placement::lineage::is_fuller_copy;
 use crate::decide::placement::state::Traffic;
-use crate::decide::roles::observed::Observed;
-use crate::decide::roles::stored::Leg;
+use crate::decide::regions::observed::Observed;
+use crate::decide::regions::stored::Direction;
 use crate::model::{Now, Plan, RegionName, Truth};
 
 /// The plan parameter that allows overwriting writes that cannot be saved.
@@ -26,34 +26,43 @@ pub(crate) enum UnsafeSource {
 }
 
 /// Checks that the active region can be the source of a standby.
-pub(crate) fn check_source(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Result<(), UnsafeSource> {
-    if inputs.monitor.outage(&leg.scenario.when, now.mono).truth != Truth::False {
-        return Err(UnsafeSource::Unhealthy(leg.pair.from.clone()));
+pub(crate) fn check_source(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Result<(), UnsafeSource> {
+    if inputs.monitor.outage(&direction.scenario.when, now.mono).truth != Truth::False {
+        return Err(UnsafeSource::Unhealthy(direction.pair.from.clone()));
     }
-    check_source_database(inputs, now, leg)
+    check_source_database(inputs, now, direction)
 }
 
 /// Like [`check_source`], whatever the health of the application.
-pub(crate) fn check_source_database(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> Result<(), UnsafeSource> {
-    let observed = Observed::new(inputs, now, leg);
+pub(crate) fn check_source_database(
+    inputs: Inputs<'_>,
+    now: Now,
+    direction: Direction<'_>,
+) -> Result<(), UnsafeSource> {
+    let observed = Observed::new(inputs, now, direction);
     if !observed.source().can_serve() {
-        Err(UnsafeSource::NotWritable(leg.pair.from.clone()))
-    } else if observed.traffic(&leg.pair.to) == Traffic::Here {
-        Err(UnsafeSource::TargetServes(leg.pair.to.clone()))
+        Err(UnsafeSource::NotWritable(direction.pair.from.clone()))
+    } else if observed.traffic(&direction.pair.to) == Traffic::Here {
+        Err(UnsafeSource::TargetServes(direction.pair.to.clone()))
     } else {
         Ok(())
     }
 }
 
 /// Like [`check_source_database`]. Without `discard`, it also refuses to overwrite what may be the last copy (S17).
-pub(crate) fn check_overwrite(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, discard: bool) -> Result<(), UnsafeSource> {
-    check_source_database(inputs, now, leg)?;
+pub(crate) fn check_overwrite(
+    inputs: Inputs<'_>,
+    now: Now,
+    direction: Direction<'_>,
+    discard: bool,
+) -> Result<(), UnsafeSource> {
+    check_source_database(inputs, now, direction)?;
     if discard {
         Ok(())
-    } else if Observed::new(inputs, now, leg).is_source_emptied() {
-        Err(UnsafeSource::Empty(leg.pair.from.clone()))
-    } else if is_fuller_copy(inputs, leg) {
-        Err(UnsafeSource::LostData(leg.pair.from.clone()))
+    } else if Observed::new(inputs, now, direction).is_source_emptied() {
+        Err(UnsafeSource::Empty(direction.pair.from.clone()))
+    } else if is_fuller_copy(inputs, direction) {
+        Err(UnsafeSource::LostData(direction.pair.from.clone()))
     } else {
         Ok(())
     }

@@ -4,12 +4,12 @@ use crate::decide::context::Inputs;
 use crate::decide::placement::own_fence::{has_fenced_source, is_source_cut_off};
 use crate::decide::placement::state::Database;
 use crate::decide::policy::time_to_decide;
-use crate::decide::roles::observed::Observed;
-use crate::decide::roles::standby::{MAX_ATTEMPTS, may_reprotect};
-use crate::decide::roles::stored::{
-    Leg, active_legs, is_standby_run, roles_after_move, store_abandoned, store_pending, store_roles,
+use crate::decide::regions::observed::Observed;
+use crate::decide::regions::standby::{MAX_ATTEMPTS, may_reprotect};
+use crate::decide::regions::stored::{
+    Direction, active_directions, is_standby_run, roles_after_move, store_abandoned, store_pending, store_roles,
 };
-use crate::decide::roles::target::open_incident;
+use crate::decide::regions::target::open_incident;
 use crate::decide::sizes::pending::resize_after_move;
 use crate::event::EngineEffect;
 use crate::journal::state::run::{RunLedger, StepState};
@@ -36,9 +36,9 @@ const NOTE_OUTPUT: &str = "note";
 /// The step output that says what a reprotect has left for an operator, such as a server to remove.
 const FOLLOW_UP_OUTPUT: &str = "follow_up";
 
-/// Returns the leg that a run belongs to.
-fn leg_of<'a>(settings: &'a Settings, inputs: Inputs<'_>, run: &RunLedger) -> Option<Leg<'a>> {
-    if run.is_drill() { None } else { Leg::named(settings, inputs, &run.scenario) }
+/// Returns the direction that a run belongs to.
+fn direction_of<'a>(settings: &'a Settings, inputs: Inputs<'_>, run: &RunLedger) -> Option<Direction<'a>> {
+    if run.is_drill() { None } else { Direction::named(settings, inputs, &run.scenario) }
 }
 
 /// Makes the target of a move the active region, once the run has recovered the service there.
@@ -47,61 +47,70 @@ pub(crate) fn activate_target(cx: &mut RunContext<'_>, now: Now, id: &RunId) {
     if run.has_moved_roles || !run.is_recovered() {
         return;
     }
-    let Some(leg) = leg_of(cx.settings, inputs, run).filter(|leg| leg.is_active(inputs.ledger)) else { return };
-    let is_own_plan = run.is_switchover() || leg.scenario.plan.as_ref() == Some(&run.plan.name);
+    let Some(direction) = direction_of(cx.settings, inputs, run).filter(|direction| direction.is_active(inputs.ledger))
+    else {
+        return;
+    };
+    let is_own_plan = run.is_switchover() || direction.scenario.plan.as_ref() == Some(&run.plan.name);
     if !is_standby_run(inputs, run) && (is_own_plan || run.moves()) {
-        let roles = roles_after_move(inputs, now, leg, Some(run));
-        let plan = if is_own_plan { Some(run.plan.name.clone()) } else { leg.pair.switchover.clone() };
-        resize_after_move(&mut cx.decide_context(), now, leg, plan.as_ref());
-        nothing_depends_on(store_roles(&mut cx.decide_context(), now, leg.service(), roles));
+        let roles = roles_after_move(inputs, now, direction, Some(run));
+        let plan = if is_own_plan { Some(run.plan.name.clone()) } else { direction.pair.switchover.clone() };
+        resize_after_move(&mut cx.decide_context(), now, direction, plan.as_ref());
+        nothing_depends_on(store_roles(&mut cx.decide_context(), now, direction.service(), roles));
     }
 }
 
 /// Records the results of a run that is about to end, and requests new observations of what it changed.
 pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, result: RunResult) {
     let run = cx.journal.run(id);
-    let Some(leg) = leg_of(cx.settings, cx.inputs(), run) else { return };
-    let probes = leg.scenario.replication.iter().flat_map(|pair| pair.primary.iter().chain([&pair.standby]));
+    let Some(direction) = direction_of(cx.settings, cx.inputs(), run) else { return };
+    let probes = direction.scenario.replication.iter().flat_map(|pair| pair.primary.iter().chain([&pair.standby]));
     cx.effects.extend(probes.cloned().map(EngineEffect::ProbeNow));
     let ledger = cx.journal.ledger();
     if run.is_reinstatement() {
-        return await_application(cx, now, leg, result);
+        return await_application(cx, now, direction, result);
     }
-    if result == RunResult::Aborted && leg.is_active(ledger) && !is_standby_run(cx.inputs(), run) {
-        return record_given_up_move(cx, now, leg, id);
+    if result == RunResult::Aborted && direction.is_active(ledger) && !is_standby_run(cx.inputs(), run) {
+        return record_given_up_move(cx, now, direction, id);
     }
     if !run.is_reprotect() {
         return;
     }
-    let Some(pending) = leg.pending(ledger).cloned() else { return };
+    let Some(pending) = direction.pending(ledger).cloned() else { return };
     let incident = pending.failover.as_ref().and_then(|failover| ledger.runs.get(failover)?.incident.clone());
     let follow_ups = follow_ups(run);
-    if let Some(SavedWrites { summary, has_writes, copies }) = SavedWrites::from_run(leg, run) {
-        list_copies(cx, now, leg, copies);
+    if let Some(SavedWrites { summary, has_writes, copies }) = SavedWrites::from_run(direction, run) {
+        list_copies(cx, now, direction, copies);
         let summary = format!("{summary} (run {id})");
         if has_writes {
-            page_about_leftovers(cx, now, leg, id, format!("{}: {summary}", leg.service()));
+            page_about_leftovers(cx, now, direction, id, format!("{}: {summary}", direction.service()));
         }
         if let Some(incident) = incident {
             nothing_depends_on(cx.commit(now, JournalEntry::StrandedWritesChecked { incident, summary }));
         }
     }
     for follow_up in follow_ups {
-        page_about_leftovers(cx, now, leg, id, format!("{}: follow-up of run {id}: {follow_up}", leg.service()));
+        page_about_leftovers(
+            cx,
+            now,
+            direction,
+            id,
+            format!("{}: follow-up of run {id}: {follow_up}", direction.service()),
+        );
     }
     if result == RunResult::Done {
         nothing_depends_on(store_pending(
             &mut cx.decide_context(),
             now,
-            leg,
+            direction,
             Some(PendingRegion { needs_run: false, ..pending }),
         ));
     }
 }
 
 /// Pages about what a reprotect has left for an operator.
-fn page_about_leftovers(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, run: &RunId, subject: String) {
-    let (kind, scenario) = (NoticeKind::Protection, leg.scenario);
+fn page_about_leftovers(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, run: &RunId, subject: String) {
+    let (kind, scenario) = (NoticeKind::Protection, direction.scenario);
     let is_silenced = cx.notifier.maintenance.silences(kind, &scenario.name);
     let importance = if is_silenced { Importance::Info } else { Importance::Page };
     let notice = cx.notice(now, kind, importance, None, subject).about_scenario(&scenario.name, &scenario.severity);
@@ -111,13 +120,13 @@ fn page_about_leftovers(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, run: &R
 }
 
 /// Adds copies to the list of the service. A later step may report the same one again.
-fn list_copies(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, copies: Vec<SavedCopy>) {
+fn list_copies(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, copies: Vec<SavedCopy>) {
     for copy in copies {
-        let listed = leg.roles(cx.journal.ledger()).saved_copies;
+        let listed = direction.roles(cx.journal.ledger()).saved_copies;
         if listed.iter().any(|other| other.place == copy.place && other.region == copy.region) {
             continue;
         }
-        leg.update_roles(&mut cx.decide_context(), now, |roles| {
+        direction.update_roles(&mut cx.decide_context(), now, |roles| {
             roles.saved_copies.push(copy);
             let excess = roles.saved_copies.len().saturating_sub(MAX_SAVED_COPIES);
             roles.saved_copies.drain(..excess);
@@ -126,38 +135,39 @@ fn list_copies(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, copies: Vec<Save
 }
 
 /// Records what a move that did not finish has left in both regions.
-fn record_given_up_move(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, id: &RunId) {
+fn record_given_up_move(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, id: &RunId) {
     let (inputs, run) = (cx.inputs(), cx.journal.run(id));
-    let has_source = matches!(Observed::new(inputs, now, leg).source(), Database::Writable | Database::Fenced)
-        || is_source_cut_off(inputs, now, &[leg]);
-    let has_fenced = has_fenced_source(inputs, now, leg, run);
+    let has_source = matches!(Observed::new(inputs, now, direction).source(), Database::Writable | Database::Fenced)
+        || is_source_cut_off(inputs, now, &[direction]);
+    let has_fenced = has_fenced_source(inputs, now, direction, run);
     let has_grown = run.steps_with(EffectKind::Scale).any(|step| run.may_have_changed(step));
     let is_recorded = if run.may_have_promoted() {
         // Without a source or another move, an operator may be about to finish this one by hand.
-        (has_source || run.is_superseded()) && store_abandoned(&mut cx.decide_context(), now, leg)
+        (has_source || run.is_superseded()) && store_abandoned(&mut cx.decide_context(), now, direction)
     } else if run.is_superseded() && has_grown {
-        let pending = PendingRegion { needs_run: true, ..leg.pending(inputs.ledger).cloned().unwrap_or_default() };
-        store_pending(&mut cx.decide_context(), now, leg, Some(pending))
+        let pending =
+            PendingRegion { needs_run: true, ..direction.pending(inputs.ledger).cloned().unwrap_or_default() };
+        store_pending(&mut cx.decide_context(), now, direction, Some(pending))
     } else {
         true
     };
     if is_recorded && has_fenced {
-        leg.update_roles(&mut cx.decide_context(), now, |roles| roles.fenced_by = Some(id.clone()));
+        direction.update_roles(&mut cx.decide_context(), now, |roles| roles.fenced_by = Some(id.clone()));
     }
 }
 
 /// Gives the application `confirm_for` to find its database writable again, as far as the RTO allows.
-fn await_application(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>, result: RunResult) {
-    let legs = active_legs(cx.settings, cx.inputs(), leg.service());
+fn await_application(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, result: RunResult) {
+    let directions = active_directions(cx.settings, cx.inputs(), direction.service());
     if result != RunResult::Done {
         return;
     }
-    let Some((owner, incident)) = open_incident(cx.inputs(), &legs) else {
+    let Some((owner, incident)) = open_incident(cx.inputs(), &directions) else {
         return;
     };
     let wait = owner.scenario.confirm_for.get().min(time_to_decide(cx.inputs(), now, owner.scenario, incident));
-    for leg in legs {
-        cx.decider.state_mut(leg.index).not_before = Some(now.mono + wait);
+    for direction in directions {
+        cx.decider.state_mut(direction.index).not_before = Some(now.mono + wait);
     }
 }
 
@@ -182,8 +192,8 @@ struct SavedWrites {
 
 impl SavedWrites {
     /// Returns `None` if no step reported a count or a location.
-    fn from_run(leg: Leg<'_>, run: &RunLedger) -> Option<Self> {
-        let to = &leg.pair.to;
+    fn from_run(direction: Direction<'_>, run: &RunLedger) -> Option<Self> {
+        let to = &direction.pair.to;
         let (mut sentences, mut has_writes, mut copies) = (Vec::new(), false, Vec::<SavedCopy>::new());
         for step in &run.steps {
             let StepState::Ended(StepEnd::Done { outputs, .. }) = &step.state else { continue };
@@ -191,7 +201,7 @@ impl SavedWrites {
             let count = output(STRANDED_OUTPUT).filter(|count| count.split_whitespace().next() != Some("0"));
             has_writes |= count.is_some();
             let copy = output(SAVED_TO_OUTPUT).map(|place| SavedCopy {
-                service: leg.service().clone(),
+                service: direction.service().clone(),
                 region: to.clone(),
                 place: place.clone(),
                 host: output(SAVED_ON_OUTPUT).cloned(),
@@ -227,16 +237,16 @@ impl SavedWrites {
 /// Returns the notice for the end of a fence, a reprotect, a reinstatement or a switchover; `None` for any other run.
 pub(crate) fn describe_end(inputs: Inputs<'_>, run: &RunLedger, result: RunResult) -> Option<(Importance, String)> {
     if run.is_reinstatement() && result == RunResult::Done {
-        let region = &leg_of(inputs.settings, inputs, run)?.pair.to;
+        let region = &direction_of(inputs.settings, inputs, run)?.pair.to;
         return Some((Importance::Info, format!("{} takes writes in {region} again (run {})", run.service, run.id)));
     }
-    let leg = leg_of(inputs.settings, inputs, run)?;
+    let direction = direction_of(inputs.settings, inputs, run)?;
     if !run.is_planned_switchover() && !is_standby_run(inputs, run) {
         return None;
     }
-    let (id, service, from, to) = (&run.id, leg.service(), &leg.pair.from, &leg.pair.to);
+    let (id, service, from, to) = (&run.id, direction.service(), &direction.pair.from, &direction.pair.to);
     let reason = run.abort_cause().map(ToString::to_string).unwrap_or_default();
-    let is_exhausted = leg.pending(inputs.ledger).is_some_and(|pending| pending.attempts >= MAX_ATTEMPTS);
+    let is_exhausted = direction.pending(inputs.ledger).is_some_and(|pending| pending.attempts >= MAX_ATTEMPTS);
     let (importance, subject) = match (result, run.is_switchover(), run.is_reprotect()) {
         (RunResult::Done, true, _) => (Importance::Info, format!("{service} was switched over from {from} to {to}")),
         // The usual notice lists what was not undone.
@@ -251,8 +261,8 @@ pub(crate) fn describe_end(inputs: Inputs<'_>, run: &RunLedger, result: RunResul
         ),
         (RunResult::Aborted, _, true) => (Importance::Info, format!("{service}: {to} is not a standby yet: {reason}")),
         (RunResult::Done, ..)
-            if leg.pending(inputs.ledger).is_some_and(|pending| !may_reprotect(inputs, leg, pending))
-                && inputs.decider.state(leg.index).truth == Truth::False =>
+            if direction.pending(inputs.ledger).is_some_and(|pending| !may_reprotect(inputs, direction, pending))
+                && inputs.decider.state(direction.index).truth == Truth::False =>
         {
             (
                 Importance::Info,
@@ -267,6 +277,6 @@ pub(crate) fn describe_end(inputs: Inputs<'_>, run: &RunLedger, result: RunResul
             (Importance::Info, format!("{service}: the database in {to} is not fenced: {reason}"))
         }
     };
-    let saved = SavedWrites::from_run(leg, run).map(|saved| format!(". {}", saved.summary)).unwrap_or_default();
+    let saved = SavedWrites::from_run(direction, run).map(|saved| format!(". {}", saved.summary)).unwrap_or_default();
     Some((importance, format!("{subject}{saved} (run {id})")))
 }

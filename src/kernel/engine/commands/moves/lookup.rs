@@ -1,38 +1,41 @@
-//! Looks up the legs that a command names, and refuses plans that belong to another active region.
+//! Looks up the directions that a command names, and refuses plans that belong to another active region.
 
 use crate::decide::context::Inputs;
 use crate::decide::new_side::is_dormant;
 use crate::decide::placement::state::Traffic;
-use crate::decide::roles::observed::Observed;
-use crate::decide::roles::stored::{Leg, active_legs};
-use crate::decide::roles::target::open_incident;
+use crate::decide::regions::observed::Observed;
+use crate::decide::regions::stored::{Direction, active_directions};
+use crate::decide::regions::target::open_incident;
 use crate::engine::commands::lookup::no_such_scenario;
 use crate::event::{Refusal, RefusalCode, refuse};
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Now, PlanName, RegionName, ScenarioName, ScenarioSettings, ServiceName, Settings};
 
-/// Returns the legs that leave the service's active region. There is at least one.
-pub(crate) fn require_legs<'a>(
+/// Returns the directions that leave the service's active region. There is at least one.
+pub(crate) fn require_directions<'a>(
     settings: &'a Settings,
     inputs: Inputs<'_>,
     service: &ServiceName,
-) -> Result<Vec<Leg<'a>>, Refusal> {
-    let legs = active_legs(settings, inputs, service);
-    if legs.is_empty() {
+) -> Result<Vec<Direction<'a>>, Refusal> {
+    let directions = active_directions(settings, inputs, service);
+    if directions.is_empty() {
         let message = format!("there is no service {service} with `regions`; see `failoverd services`");
         return Err(refuse(RefusalCode::NotFound, message));
     }
-    Ok(legs)
+    Ok(directions)
 }
 
-/// Returns the leg to a standby region.
-pub(crate) fn require_leg_to<'a>(legs: &[Leg<'a>], region: &RegionName) -> Result<Leg<'a>, Refusal> {
-    legs.iter().copied().find(|leg| leg.pair.to == *region).ok_or_else(|| {
-        let service = legs.first().map_or("", |leg| leg.service().as_str());
-        if legs.iter().any(|leg| leg.pair.from == *region) {
+/// Returns the direction to a standby region.
+pub(crate) fn require_direction_to<'a>(
+    directions: &[Direction<'a>],
+    region: &RegionName,
+) -> Result<Direction<'a>, Refusal> {
+    directions.iter().copied().find(|direction| direction.pair.to == *region).ok_or_else(|| {
+        let service = directions.first().map_or("", |direction| direction.service().as_str());
+        if directions.iter().any(|direction| direction.pair.from == *region) {
             return refuse(RefusalCode::NotNow, format!("{region} is the active region of {service}"));
         }
-        let standbys: Vec<&str> = legs.iter().map(|leg| leg.pair.to.as_str()).collect();
+        let standbys: Vec<&str> = directions.iter().map(|direction| direction.pair.to.as_str()).collect();
         let message = format!("{service} has no region {region}; its standby regions are: {}", standbys.join(", "));
         refuse(RefusalCode::NotFound, message)
     })
@@ -41,8 +44,8 @@ pub(crate) fn require_leg_to<'a>(legs: &[Leg<'a>], region: &RegionName) -> Resul
 /// What the argument of `failoverd failover` names.
 pub(crate) enum FailoverTarget<'a> {
     Scenario(&'a ScenarioSettings),
-    /// The region that this leg leaves.
-    ActiveRegion(Leg<'a>),
+    /// The region that this direction leaves.
+    ActiveRegion(Direction<'a>),
 }
 
 /// Looks up a scenario by its name or that of its service, or a region by `SERVICE@REGION`.
@@ -55,26 +58,26 @@ pub(crate) fn require_failover_target<'a>(
         return Ok(FailoverTarget::Scenario(scenario));
     }
     let Some((service, region)) = name.as_str().split_once('@') else {
-        let legs = active_legs(settings, inputs, &name.as_str().into());
-        return match (open_incident(inputs, &legs), &legs[..]) {
-            (Some((leg, _)), _) | (None, &[leg]) => Ok(FailoverTarget::Scenario(leg.scenario)),
+        let directions = active_directions(settings, inputs, &name.as_str().into());
+        return match (open_incident(inputs, &directions), &directions[..]) {
+            (Some((direction, _)), _) | (None, &[direction]) => Ok(FailoverTarget::Scenario(direction.scenario)),
             (None, []) => Err(no_such_scenario(settings, name)),
             (None, _) => Err(refuse(RefusalCode::BadParameters, format!("name the region too: {name}@REGION"))),
         };
     };
-    let legs = require_legs(settings, inputs, &service.into())?;
-    match legs.first().filter(|leg| leg.pair.from.as_str() == region) {
+    let directions = require_directions(settings, inputs, &service.into())?;
+    match directions.first().filter(|direction| direction.pair.from.as_str() == region) {
         Some(first) => Ok(FailoverTarget::ActiveRegion(*first)),
-        None => Ok(FailoverTarget::Scenario(require_leg_to(&legs, &region.into())?.scenario)),
+        None => Ok(FailoverTarget::Scenario(require_direction_to(&directions, &region.into())?.scenario)),
     }
 }
 
-/// True if the leg's service has a conflict, a run, or an incident with any target.
-pub(crate) fn needs_recovery(inputs: Inputs<'_>, leg: Leg<'_>) -> bool {
-    let service = leg.service();
+/// True if the direction's service has a conflict, a run, or an incident with any target.
+pub(crate) fn needs_recovery(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
+    let service = direction.service();
     inputs.ledger.roles.get(service).is_some_and(|roles| roles.conflict.is_some())
         || inputs.ledger.active_run_of(service).is_some()
-        || open_incident(inputs, &active_legs(inputs.settings, inputs, service)).is_some()
+        || open_incident(inputs, &active_directions(inputs.settings, inputs, service)).is_some()
 }
 
 /// Refuses a scenario that would move its service out of a region in which it does not run.
@@ -104,9 +107,12 @@ pub(crate) fn refuse_last_fence(
     service: &ServiceName,
     plan: &PlanName,
 ) -> Result<(), Refusal> {
-    let mut legs = inputs.decider.legs_of(service).iter().filter_map(|index| Leg::at(inputs.settings, *index));
-    let Some(leg) = legs.find(|leg| leg.pair.fence.as_ref() == Some(plan)) else { return Ok(()) };
-    let (observed, from, to) = (Observed::new(inputs, now, leg), &leg.pair.from, &leg.pair.to);
+    let mut directions =
+        inputs.decider.directions_of(service).iter().filter_map(|index| Direction::at(inputs.settings, *index));
+    let Some(direction) = directions.find(|direction| direction.pair.fence.as_ref() == Some(plan)) else {
+        return Ok(());
+    };
+    let (observed, from, to) = (Observed::new(inputs, now, direction), &direction.pair.from, &direction.pair.to);
     // A region that waits for its rejoin may be fenced at any moment.
     let is_pending = inputs.ledger.roles.get(service).is_some_and(|roles| roles.pending.contains_key(from));
     let is_replaced = match observed.traffic(to) {

@@ -7,8 +7,8 @@ use crate::decide::placement::choices::{
 };
 use crate::decide::placement::own_fence::fencing_move;
 use crate::decide::placement::state::Traffic;
-use crate::decide::roles::observed::Observed;
-use crate::decide::roles::stored::{Leg, active_legs, store_abandoned};
+use crate::decide::regions::observed::Observed;
+use crate::decide::regions::stored::{Direction, active_directions, store_abandoned};
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
@@ -17,20 +17,20 @@ use crate::model::{AbortCause, HumanDuration, Now, Purpose, RegionName, Role, Ru
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::drive::drive;
-use crate::run::roles::reinstate::Reinstatement;
+use crate::run::placement::reinstate::Reinstatement;
 
 /// Makes the active region the primary again: it gives up a stuck move, lifts the fence, and takes the traffic back.
 pub(crate) fn reinstate(
     cx: &mut RunContext<'_>,
     now: Now,
     by: Authorized<'_>,
-    first: Leg<'_>,
+    first: Direction<'_>,
     allowed_loss: Option<HumanDuration>,
     command: &Command,
 ) -> Result<Answer, Refusal> {
     let (inputs, service, region) = (cx.inputs(), first.service(), &first.pair.from);
-    let legs = active_legs(cx.settings, inputs, service);
-    match check_stay(inputs, now, &legs) {
+    let directions = active_directions(cx.settings, inputs, service);
+    match check_stay(inputs, now, &directions) {
         Stay::Possible => {}
         Stay::Unneeded => return Ok(Answer::new(format!("{region} is the primary of {service} already"))),
         Stay::Impossible => {
@@ -45,9 +45,9 @@ pub(crate) fn reinstate(
     }
     let request = Request { despite: stuck.as_ref(), ..Request::new(Occasion::Reinstate, first.scenario) };
     let admitted = admit(inputs, now, request)?;
-    let rival = rival_of_active(inputs, now, &legs);
+    let rival = rival_of_active(inputs, now, &directions);
     require_accepted_loss(rival, region, allowed_loss)?;
-    let run = choose_run(inputs, now, &legs).ok_or_else(|| {
+    let run = choose_run(inputs, now, &directions).ok_or_else(|| {
         refuse(RefusalCode::Guard, format!("no scenario of {service} has a plan that promotes {region}; add one"))
     })?;
     let change = plan_change(cx.decider, cx.runs, first.scenario, &run.plan);
@@ -58,10 +58,10 @@ pub(crate) fn reinstate(
     if let Some(stuck) = stuck {
         replace_run(cx, now, &stuck, &by, region)?;
     }
-    for &leg in &legs {
-        if was_primary(cx.inputs(), now, leg) {
-            for leg in leg.moving_along(cx.settings, cx.inputs()).into_iter().chain([leg]) {
-                require_recorded(store_abandoned(&mut cx.decide_context(), now, leg))?;
+    for &direction in &directions {
+        if was_primary(cx.inputs(), now, direction) {
+            for direction in direction.moving_along(cx.settings, cx.inputs()).into_iter().chain([direction]) {
+                require_recorded(store_abandoned(&mut cx.decide_context(), now, direction))?;
             }
         }
     }
@@ -75,31 +75,36 @@ pub(crate) fn reinstate(
     Ok(Answer::for_run(format!("run {run} started: {service} stays in {region}, {cost}"), run))
 }
 
-/// True if a database in the leg's `to` was a primary at its last answer.
-fn was_primary(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
-    Observed::new(inputs, now, leg).targets().any(|target| target.role() == Some(Role::Primary))
+/// True if a database in the direction's `to` was a primary at its last answer.
+fn was_primary(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    Observed::new(inputs, now, direction).targets().any(|target| target.role() == Some(Role::Primary))
 }
 
 /// Returns the run that takes the service back from wherever it has begun to move.
-fn choose_run(inputs: Inputs<'_>, now: Now, legs: &[Leg<'_>]) -> Option<Reinstatement> {
-    let has_begun = |leg: &Leg<'_>| {
-        let observed = Observed::new(inputs, now, *leg);
-        let may_have_traffic = match observed.traffic(&leg.pair.to) {
+fn choose_run(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> Option<Reinstatement> {
+    let has_begun = |direction: &Direction<'_>| {
+        let observed = Observed::new(inputs, now, *direction);
+        let may_have_traffic = match observed.traffic(&direction.pair.to) {
             Traffic::Here => true,
-            Traffic::Unobserved => was_primary(inputs, now, *leg),
+            Traffic::Unobserved => was_primary(inputs, now, *direction),
             _ => false,
         };
-        leg.active_move(inputs.ledger).is_some() || may_have_traffic || observed.target().takes_writes()
+        direction.active_move(inputs.ledger).is_some() || may_have_traffic || observed.target().takes_writes()
     };
-    match legs.iter().copied().find(has_begun).or_else(|| fencing_move(inputs, now, legs).map(|(leg, _)| leg)) {
-        Some(leg) => Reinstatement::back_from(inputs, now, leg),
-        None => Reinstatement::of_databases(inputs, now, *legs.first()?),
+    match directions
+        .iter()
+        .copied()
+        .find(has_begun)
+        .or_else(|| fencing_move(inputs, now, directions).map(|(direction, _)| direction))
+    {
+        Some(direction) => Reinstatement::back_from(inputs, now, direction),
+        None => Reinstatement::of_databases(inputs, now, *directions.first()?),
     }
 }
 
 /// Refuses to leave the writes of the rival's `to` behind, unless the operator has accepted a loss.
 fn require_accepted_loss(
-    rival: Option<Leg<'_>>,
+    rival: Option<Direction<'_>>,
     chosen: &RegionName,
     allowed_loss: Option<HumanDuration>,
 ) -> Result<(), Refusal> {
@@ -109,19 +114,24 @@ fn require_accepted_loss(
     Err(refuse(RefusalCode::Guard, message))
 }
 
-/// Returns the stuck run that a failover along this leg replaces. One that moves the same way is continued instead.
+/// Returns the stuck run that a failover along this direction replaces. One that moves the same way is continued
+/// instead.
 pub(crate) fn run_to_replace(
     inputs: Inputs<'_>,
     now: Now,
-    leg: Leg<'_>,
+    direction: Direction<'_>,
     allowed_loss: Option<HumanDuration>,
 ) -> Result<Option<RunId>, Refusal> {
-    if leg.active_move(inputs.ledger).is_some() {
+    if direction.active_move(inputs.ledger).is_some() {
         return Ok(None);
     }
-    let Some(stuck) = stuck_run(inputs, now, leg.service()) else { return Ok(None) };
-    let mut legs = active_legs(inputs.settings, inputs, leg.service()).into_iter();
-    require_accepted_loss(legs.find(|other| is_target_exposed(inputs, now, *other)), &leg.pair.to, allowed_loss)?;
+    let Some(stuck) = stuck_run(inputs, now, direction.service()) else { return Ok(None) };
+    let mut directions = active_directions(inputs.settings, inputs, direction.service()).into_iter();
+    require_accepted_loss(
+        directions.find(|other| is_target_exposed(inputs, now, *other)),
+        &direction.pair.to,
+        allowed_loss,
+    )?;
     Ok(Some(stuck.id.clone()))
 }
 

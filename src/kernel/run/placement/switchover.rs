@@ -7,11 +7,11 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, NotAdmitted, Occasion, Request, admit};
 use crate::decide::guards::limits::concurrency_hold;
 use crate::decide::guards::target::StandbyApplication;
-use crate::decide::roles::fault::is_application_failure;
-use crate::decide::roles::observed::Observed;
-use crate::decide::roles::source::{UnsafeSource, check_source, check_source_database};
-use crate::decide::roles::standby::{describe_standby, standby_state};
-use crate::decide::roles::stored::{Leg, store_roles, wake_at};
+use crate::decide::regions::fault::is_application_failure;
+use crate::decide::regions::observed::Observed;
+use crate::decide::regions::source::{UnsafeSource, check_source, check_source_database};
+use crate::decide::regions::standby::{describe_standby, standby_state};
+use crate::decide::regions::stored::{Direction, store_roles, wake_at};
 use crate::model::response::service_roles::SwitchoverRequest;
 use crate::model::{
     Arguments, EffectKind, Hold, Importance, Now, Plan, Purpose, RegionName, Requester, RunId, RunKind, ScenarioName,
@@ -47,55 +47,57 @@ pub(crate) enum Obstacle {
 
 /// A switchover that may start now.
 pub(crate) struct Switchover<'a> {
-    pub(crate) leg: Leg<'a>,
+    pub(crate) direction: Direction<'a>,
     pub(crate) plan: Plan,
     admitted: Admitted,
 }
 
-/// Checks that the service can be switched over along this leg now.
+/// Checks that the service can be switched over along this direction now.
 pub(crate) fn check_switchover<'a>(
     inputs: Inputs<'_>,
     now: Now,
-    leg: Leg<'a>,
+    direction: Direction<'a>,
     occasion: Occasion,
 ) -> Result<Switchover<'a>, Obstacle> {
-    let plan = bind_plan(inputs.settings, leg.pair.switchover.as_ref(), &Arguments::new());
-    let plan = plan.ok_or_else(|| Obstacle::NoPlan(leg.scenario.name.clone()))?;
+    let plan = bind_plan(inputs.settings, direction.pair.switchover.as_ref(), &Arguments::new());
+    let plan = plan.ok_or_else(|| Obstacle::NoPlan(direction.scenario.name.clone()))?;
     // A standby that grows first may be healthy by the time of the fence.
     let grows = plan.steps.iter().any(|step| effect(step) == Some(EffectKind::Scale));
     let application = if grows { StandbyApplication::Waived } else { StandbyApplication::Required };
-    let admitted = admit(inputs, now, Request { application, ..Request::new(occasion, leg.scenario) });
+    let admitted = admit(inputs, now, Request { application, ..Request::new(occasion, direction.scenario) });
     // The roles say more about an unhealthy standby than its condition does.
     if matches!(admitted, Ok(_) | Err(NotAdmitted::Hold(Hold::StandbyUnhealthy { .. }))) {
-        check_roles(inputs, now, leg, occasion)?;
+        check_roles(inputs, now, direction, occasion)?;
     }
-    Ok(Switchover { leg, plan, admitted: admitted? })
+    Ok(Switchover { direction, plan, admitted: admitted? })
 }
 
-fn check_roles(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, occasion: Occasion) -> Result<(), Obstacle> {
-    if let Some(conflict) = inputs.ledger.roles.get(leg.service()).and_then(|roles| roles.conflict.clone()) {
+fn check_roles(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, occasion: Occasion) -> Result<(), Obstacle> {
+    if let Some(conflict) = inputs.ledger.roles.get(direction.service()).and_then(|roles| roles.conflict.clone()) {
         return Err(Obstacle::Roles(conflict));
     }
     // Its clients would be left behind. A service that was just added or renamed starts in its first region.
-    if let Some(other) = leg.sharing(inputs.settings, inputs).find(|other| !other.is_active(inputs.ledger)) {
-        let (other, from) = (other.service(), &leg.pair.from);
+    if let Some(other) = direction.sharing(inputs.settings, inputs).find(|other| !other.is_active(inputs.ledger)) {
+        let (other, from) = (other.service(), &direction.pair.from);
         let problem =
             format!("{other} shares its database, but is not known to run in {from}; see `failoverd services`");
         return Err(Obstacle::Roles(problem));
     }
-    match inputs.ledger.open_incident(&leg.scenario.name) {
+    match inputs.ledger.open_incident(&direction.scenario.name) {
         // A schedule leaves an outage to the service's mode and approvers.
-        Some(incident) if occasion == Occasion::Switchover && is_application_failure(inputs, now, leg, incident) => {
-            check_source_database(inputs, now, leg)?
+        Some(incident)
+            if occasion == Occasion::Switchover && is_application_failure(inputs, now, direction, incident) =>
+        {
+            check_source_database(inputs, now, direction)?
         }
-        _ => check_source(inputs, now, leg)?,
+        _ => check_source(inputs, now, direction)?,
     }
-    if Observed::new(inputs, now, leg).is_routing_unavailable() {
+    if Observed::new(inputs, now, direction).is_routing_unavailable() {
         return Err(Obstacle::RoutingUnavailable);
     }
-    match standby_state(inputs, now, leg) {
+    match standby_state(inputs, now, direction) {
         StandbyState::Ready => Ok(()),
-        state => Err(Obstacle::Roles(describe_standby(leg, state))),
+        state => Err(Obstacle::Roles(describe_standby(direction, state))),
     }
 }
 
@@ -105,25 +107,31 @@ pub(crate) fn start_switchover(
     switchover: Switchover<'_>,
     by: Requester,
 ) -> Option<RunId> {
-    let Switchover { leg, plan, admitted } = switchover;
+    let Switchover { direction, plan, admitted } = switchover;
     let purpose = Purpose::Switchover { by };
     start_plan(
         cx,
         now,
         admitted,
-        NewRun { scenario: leg.scenario, incident: None, purpose, plan, kind: RunKind::Graceful },
+        NewRun { scenario: direction.scenario, incident: None, purpose, plan, kind: RunKind::Graceful },
     )
 }
 
-/// Records a request for each leg. Each starts once the services that it depends on have moved.
+/// Records a request for each direction. Each starts once the services that it depends on have moved.
 #[must_use]
-pub(crate) fn request_switchovers(cx: &mut RunContext<'_>, now: Now, legs: &[Leg<'_>], by: &Requester) -> bool {
-    let targets: BTreeMap<&ServiceName, &RegionName> = legs.iter().map(|leg| (leg.service(), &leg.pair.to)).collect();
-    legs.iter().all(|leg| {
-        let after = nearest_dependencies(cx.settings, leg.service(), &targets);
-        let request = SwitchoverRequest { to: leg.pair.to.clone(), by: by.clone(), at: now.wall, after };
-        let roles = ServiceRoles { request: Some(request), ..leg.roles(cx.journal.ledger()) };
-        store_roles(&mut cx.decide_context(), now, leg.service(), roles)
+pub(crate) fn request_switchovers(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    directions: &[Direction<'_>],
+    by: &Requester,
+) -> bool {
+    let targets: BTreeMap<&ServiceName, &RegionName> =
+        directions.iter().map(|direction| (direction.service(), &direction.pair.to)).collect();
+    directions.iter().all(|direction| {
+        let after = nearest_dependencies(cx.settings, direction.service(), &targets);
+        let request = SwitchoverRequest { to: direction.pair.to.clone(), by: by.clone(), at: now.wall, after };
+        let roles = ServiceRoles { request: Some(request), ..direction.roles(cx.journal.ledger()) };
+        store_roles(&mut cx.decide_context(), now, direction.service(), roles)
     })
 }
 
@@ -146,12 +154,12 @@ fn nearest_dependencies(
     found
 }
 
-/// Starts or cancels the service's requested switchover once it is its turn. `legs` are its active legs.
-pub(crate) fn start_requested(cx: &mut RunContext<'_>, now: Now, legs: &[Leg<'_>]) {
-    let Some(&first) = legs.first() else { return };
+/// Starts or cancels the service's requested switchover once it is its turn. `directions` are its active directions.
+pub(crate) fn start_requested(cx: &mut RunContext<'_>, now: Now, directions: &[Direction<'_>]) {
+    let Some(&first) = directions.first() else { return };
     let roles = cx.journal.ledger().roles.get(first.service());
     let Some(request) = roles.and_then(|roles| roles.request.clone()) else { return };
-    let leg = legs.iter().copied().find(|leg| leg.pair.to == request.to);
+    let direction = directions.iter().copied().find(|direction| direction.pair.to == request.to);
     let turn = has_turn(cx.inputs(), now, &request);
     if matches!(turn, Ok(false)) {
         let remaining = REQUEST_TTL.saturating_sub(now.wall.since(request.at));
@@ -162,15 +170,16 @@ pub(crate) fn start_requested(cx: &mut RunContext<'_>, now: Now, legs: &[Leg<'_>
     if !is_stored {
         return;
     }
-    let Some(leg) = leg else { return };
+    let Some(direction) = direction else { return };
     let is_scheduled = request.by == Requester::Schedule;
     let occasion = if is_scheduled { Occasion::ScheduledSwitchover } else { Occasion::Switchover };
-    match turn.and_then(|_| check_switchover(cx.inputs(), now, leg, occasion)) {
+    match turn.and_then(|_| check_switchover(cx.inputs(), now, direction, occasion)) {
         Ok(switchover) => drop(start_switchover(cx, now, switchover, request.by)),
         Err(obstacle) => {
             let importance = if is_scheduled { Importance::Info } else { Importance::Page };
-            let subject = format!("the switchover of {} to {} is cancelled: {obstacle}", leg.service(), request.to);
-            leg.notify(cx, now, importance, subject);
+            let subject =
+                format!("the switchover of {} to {} is cancelled: {obstacle}", direction.service(), request.to);
+            direction.notify(cx, now, importance, subject);
         }
     }
 }

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::policy::{plan_duration, time_to_decide};
-use crate::decide::roles::observed::Observed;
-use crate::decide::roles::stored::{Leg, last_run_end};
+use crate::decide::regions::observed::Observed;
+use crate::decide::regions::stored::{Direction, last_run_end};
 use crate::detect::detector::Detector;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
@@ -52,8 +52,13 @@ pub(crate) fn settled_at(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettin
 }
 
 /// True if every database of the active region has been seen working since the outage began.
-pub(crate) fn is_application_failure(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, incident: &Incident) -> bool {
-    let (observed, began) = (Observed::new(inputs, now, leg), outage_start(inputs, now, incident));
+pub(crate) fn is_application_failure(
+    inputs: Inputs<'_>,
+    now: Now,
+    direction: Direction<'_>,
+    incident: &Incident,
+) -> bool {
+    let (observed, began) = (Observed::new(inputs, now, direction), outage_start(inputs, now, incident));
     let is_working = |source: &Detector| {
         let is_up = source.health() == Some(Health::Up) && source.is_fresh(now.mono) && source.facts_at >= Some(began);
         // The fence of an abandoned switchover is ours, and shows until the next probe.
@@ -70,10 +75,10 @@ fn is_streaming(standby: &Detector) -> bool {
 }
 
 /// True if the standby's application passes its health check, or else the check that the active region fails.
-fn is_standby_healthy(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
-    let probes = application_probes(inputs.settings, leg.scenario);
+fn is_standby_healthy(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let probes = application_probes(inputs.settings, direction.scenario);
     if probes.is_empty() {
-        let back = leg.reversed(inputs.settings, inputs);
+        let back = direction.reversed(inputs.settings, inputs);
         return back.is_some_and(|back| inputs.monitor.truth(&back.scenario.when, now.mono) == Truth::False);
     }
     let mut indexes = probes.into_iter().map(|probe| inputs.monitor.index_of(probe));
@@ -82,55 +87,55 @@ fn is_standby_healthy(inputs: Inputs<'_>, now: Now, leg: Leg<'_>) -> bool {
 
 /// Returns why only an approver may move the service: its databases work, and nothing speaks for the standby.
 pub(crate) fn unproven_benefit(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Option<String> {
-    let leg = Leg::at(inputs.settings, index)?;
-    let incident = inputs.ledger.open_incident(&leg.scenario.name)?;
-    if !is_application_failure(inputs, now, leg, incident) || is_standby_healthy(inputs, now, leg) {
+    let direction = Direction::at(inputs.settings, index)?;
+    let incident = inputs.ledger.open_incident(&direction.scenario.name)?;
+    if !is_application_failure(inputs, now, direction, incident) || is_standby_healthy(inputs, now, direction) {
         return None;
     }
-    let (from, to) = (&leg.pair.from, &leg.pair.to);
+    let (from, to) = (&direction.pair.from, &direction.pair.to);
     Some(format!("the database in {from} works, and nothing shows that the application would do better in {to}"))
 }
 
 /// Returns the time at which the standby's application recovered, if it failed during the same outage and the databases
 /// work. What repaired it there may be about to reach the active region.
 pub(crate) fn standby_recovered_at(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Option<MonoTime> {
-    let leg = Leg::at(inputs.settings, index)?;
-    let incident = inputs.ledger.open_incident(&leg.scenario.name)?;
-    if !is_application_failure(inputs, now, leg, incident) {
+    let direction = Direction::at(inputs.settings, index)?;
+    let incident = inputs.ledger.open_incident(&direction.scenario.name)?;
+    if !is_application_failure(inputs, now, direction, incident) {
         return None;
     }
     let began = outage_start(inputs, now, incident);
     let has_recovered = |probe: &&Detector| {
         probe.health() == Some(Health::Up) && probe.last_bad.is_some_and(|bad| began <= bad && bad < probe.since())
     };
-    let probes = application_probes(inputs.settings, leg.scenario).into_iter();
+    let probes = application_probes(inputs.settings, direction.scenario).into_iter();
     probes.filter_map(|probe| inputs.monitor.detector(probe)).filter(has_recovered).map(Detector::since).max()
 }
 
 /// Returns the switchover that takes the place of the failover, if the outage allows one that loses nothing.
 pub(crate) fn lossless_plan(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Option<Plan> {
-    let leg = Leg::at(inputs.settings, index)?;
-    let incident = inputs.ledger.open_incident(&leg.scenario.name)?;
-    let is_possible = is_application_failure(inputs, now, leg, incident)
+    let direction = Direction::at(inputs.settings, index)?;
+    let incident = inputs.ledger.open_incident(&direction.scenario.name)?;
+    let is_possible = is_application_failure(inputs, now, direction, incident)
         && !has_given_up_switchover(inputs.ledger, incident)
-        && is_standby_fed(inputs, now, leg, incident);
+        && is_standby_fed(inputs, now, direction, incident);
     if !is_possible {
         return None;
     }
-    let failover = inputs.settings.plan(leg.scenario.plan.as_ref()?)?;
-    let switchover = inputs.settings.plan(leg.pair.switchover.as_ref()?)?.bind(&Arguments::new()).ok()?;
+    let failover = inputs.settings.plan(direction.scenario.plan.as_ref()?)?;
+    let switchover = inputs.settings.plan(direction.pair.switchover.as_ref()?)?.bind(&Arguments::new()).ok()?;
     let switchover = grow_beside_promotion(switchover, failover);
     let delay = plan_duration(inputs.ledger, &switchover).saturating_sub(plan_duration(inputs.ledger, failover));
-    let affordable = time_to_decide(inputs, now, leg.scenario, incident).max(MIN_SWITCHOVER_TIME);
+    let affordable = time_to_decide(inputs, now, direction.scenario, incident).max(MIN_SWITCHOVER_TIME);
     (delay <= affordable).then_some(switchover)
 }
 
 /// True if the standby has everything up to a moment after the outage began. Its status alone is no proof, because
 /// that outlasts a silent link.
-fn is_standby_fed(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, incident: &Incident) -> bool {
+fn is_standby_fed(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, incident: &Incident) -> bool {
     let outage = now.mono.since(outage_start(inputs, now, incident));
-    let loss = inputs.monitor.predicted_loss(leg.scenario, now.mono);
+    let loss = inputs.monitor.predicted_loss(direction.scenario, now.mono);
     let follows = |standby: &Detector| standby.role() == Some(Role::Replica) && is_streaming(standby);
-    Observed::new(inputs, now, leg).targets().all(follows)
+    Observed::new(inputs, now, direction).targets().all(follows)
         && matches!(loss, Ok(Some((loss, _))) if loss.get() <= outage)
 }

@@ -6,12 +6,12 @@ use crate::decide::context::Inputs;
 use crate::decide::placement::own_fence::is_source_cut_off;
 use crate::decide::placement::state::Database;
 use crate::decide::policy::plan_duration;
-use crate::decide::roles::all_active::is_drain;
-use crate::decide::roles::fault::is_application_failure;
-use crate::decide::roles::observed::Observed;
-use crate::decide::roles::shared::lead_of;
-use crate::decide::roles::stored::{Leg, active_legs, wake_at};
-use crate::decide::roles::target::{is_rejoin_way_out, time_for_rejoin};
+use crate::decide::regions::all_active::is_drain;
+use crate::decide::regions::fault::is_application_failure;
+use crate::decide::regions::observed::Observed;
+use crate::decide::regions::shared::lead_of;
+use crate::decide::regions::stored::{Direction, active_directions, wake_at};
+use crate::decide::regions::target::{is_rejoin_way_out, time_for_rejoin};
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::ScenarioIndex;
@@ -25,37 +25,40 @@ use crate::run::context::RunContext;
 const MIN_LIFT_TIME: Duration = Duration::from_secs(30);
 
 /// Ends the service's run if the active region is lost and the run would only delay the failover.
-pub(crate) fn give_way_to_failover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'_>) {
-    let state = cx.decider.state(leg.index);
+pub(crate) fn give_way_to_failover(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
+    let state = cx.decider.state(direction.index);
     let (Truth::True, Some(met_since)) = (state.truth, state.met_since) else { return };
-    let Some(run) = cx.journal.ledger().active_run_of(leg.service()).filter(|run| run.abort.is_none()) else {
+    let Some(run) = cx.journal.ledger().active_run_of(direction.service()).filter(|run| run.abort.is_none()) else {
         return;
     };
     if lead_of(cx.journal.ledger(), run).is_some() {
         return;
     }
     let id = run.id.clone();
-    let cause = AbortCause::GaveWay { reason: format!("the active region {} is down", leg.pair.from) };
+    let cause = AbortCause::GaveWay { reason: format!("the active region {} is down", direction.pair.from) };
     if run.is_planned_switchover() && !run.has_begun_move() && !run.past_no_return() && !run.is_recovered() {
         // If only the application has failed, a switchover is the better move.
-        let incident = cx.journal.ledger().open_incident(&leg.scenario.name);
-        if incident.is_some_and(|incident| is_application_failure(cx.inputs(), now, leg, incident)) {
+        let incident = cx.journal.ledger().open_incident(&direction.scenario.name);
+        if incident.is_some_and(|incident| is_application_failure(cx.inputs(), now, direction, incident)) {
             return;
         }
         nothing_depends_on(cx.commit(now, JournalEntry::RunAborting { run: id, cause, compensate: true }));
         return;
     }
     let is_futile = is_futile_repair(run, now.wall_of(met_since));
-    if !is_futile && !run.is_reprotect() && !run.has_moved_roles && !is_futile_reinstatement(cx.inputs(), now, leg, run)
+    if !is_futile
+        && !run.is_reprotect()
+        && !run.has_moved_roles
+        && !is_futile_reinstatement(cx.inputs(), now, direction, run)
     {
         return;
     }
-    if run.is_reprotect() && !run.is_parked() && may_finish_reprotect(cx.inputs(), now, leg, run) {
+    if run.is_reprotect() && !run.is_parked() && may_finish_reprotect(cx.inputs(), now, direction, run) {
         return;
     }
-    let confirmed = met_since + leg.scenario.confirm_for.get();
+    let confirmed = met_since + direction.scenario.confirm_for.get();
     if now.mono < confirmed {
-        return wake_at(&mut cx.decide_context(), leg, confirmed);
+        return wake_at(&mut cx.decide_context(), direction, confirmed);
     }
     if is_futile {
         return nothing_depends_on(abandon(cx, now, &id, cause));
@@ -64,11 +67,11 @@ pub(crate) fn give_way_to_failover(cx: &mut RunContext<'_>, now: Now, leg: Leg<'
 }
 
 /// True if a reprotect is the way out of the outage. The daemon's own goes on only while the RTO allows.
-fn may_finish_reprotect(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &RunLedger) -> bool {
+fn may_finish_reprotect(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, run: &RunLedger) -> bool {
     if run.is_reprotect_by_operator() {
-        is_rejoin_way_out(inputs, now, leg)
+        is_rejoin_way_out(inputs, now, direction)
     } else {
-        !time_for_rejoin(inputs, now, leg).is_zero()
+        !time_for_rejoin(inputs, now, direction).is_zero()
     }
 }
 
@@ -82,14 +85,15 @@ fn is_futile_repair(run: &RunLedger, lost_at: WallTime) -> bool {
 }
 
 /// True for a reinstatement whose region is lost, or for one of the daemon's own that is overdue while a standby waits.
-fn is_futile_reinstatement(inputs: Inputs<'_>, now: Now, leg: Leg<'_>, run: &RunLedger) -> bool {
+fn is_futile_reinstatement(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, run: &RunLedger) -> bool {
     if !run.is_reinstatement() {
         return false;
     }
-    let (observed, legs) = (Observed::new(inputs, now, leg), active_legs(inputs.settings, inputs, leg.service()));
+    let (observed, directions) =
+        (Observed::new(inputs, now, direction), active_directions(inputs.settings, inputs, direction.service()));
     let allowed = plan_duration(inputs.ledger, &run.plan).saturating_mul(2).max(MIN_LIFT_TIME);
     let is_overdue = run.is_lifting_fence() && inputs.times.since_start(&run.id, now.mono) > Some(allowed);
-    (observed.source() == Database::Down && !is_source_cut_off(inputs, now, &legs))
+    (observed.source() == Database::Down && !is_source_cut_off(inputs, now, &directions))
         || (is_overdue && observed.target() == Database::Standby)
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::state::{Database, Traffic};
-use crate::decide::roles::stored::{Leg, last_run_end, placement};
+use crate::decide::regions::stored::{Direction, last_run_end, placement};
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::check_lineage;
 use crate::model::sabotage::{Harm, is_caused};
@@ -29,30 +29,30 @@ fn database_state(detector: &Detector, since: Option<MonoTime>, now: MonoTime) -
     }
 }
 
-/// The observations of a leg's two regions since the service's last run.
+/// The observations of a direction's two regions since the service's last run.
 #[derive(Clone, Copy)]
 pub(crate) struct Observed<'a> {
     inputs: Inputs<'a>,
-    leg: Leg<'a>,
+    direction: Direction<'a>,
     now: Now,
     since: Option<MonoTime>,
 }
 
 impl<'a> Observed<'a> {
-    pub(crate) fn new(inputs: Inputs<'a>, now: Now, leg: Leg<'a>) -> Self {
-        let fenced = leg.pending(inputs.ledger).and_then(|_| last_run_end(inputs, now, &leg.fence_lane()));
-        Self { inputs, leg, now, since: last_run_end(inputs, now, leg.service()).max(fenced) }
+    pub(crate) fn new(inputs: Inputs<'a>, now: Now, direction: Direction<'a>) -> Self {
+        let fenced = direction.pending(inputs.ledger).and_then(|_| last_run_end(inputs, now, &direction.fence_lane()));
+        Self { inputs, direction, now, since: last_run_end(inputs, now, direction.service()).max(fenced) }
     }
 
     /// Returns the probes of the databases in `from`.
     pub(crate) fn sources(self) -> impl Iterator<Item = &'a Detector> {
-        let probes = self.leg.scenario.replication.iter().filter_map(|pair| pair.primary.as_ref());
+        let probes = self.direction.scenario.replication.iter().filter_map(|pair| pair.primary.as_ref());
         probes.filter_map(move |probe| self.inputs.monitor.detector(probe))
     }
 
     /// Returns the probes of the databases in `to`.
     pub(crate) fn targets(self) -> impl Iterator<Item = &'a Detector> {
-        self.leg.scenario.replication.iter().filter_map(move |pair| self.inputs.monitor.detector(&pair.standby))
+        self.direction.scenario.replication.iter().filter_map(move |pair| self.inputs.monitor.detector(&pair.standby))
     }
 
     /// Returns each database in `from` with its counterpart in `to`.
@@ -61,7 +61,7 @@ impl<'a> Observed<'a> {
     }
 
     fn traffic_probe(self, region: &RegionName) -> Option<&'a Detector> {
-        let probe = placement(self.inputs.settings, self.leg.service())?.traffic_probes.get(region)?;
+        let probe = placement(self.inputs.settings, self.direction.service())?.traffic_probes.get(region)?;
         if is_caused(Harm::TrafficIgnored) {
             return None;
         }
@@ -70,7 +70,9 @@ impl<'a> Observed<'a> {
 
     /// Returns the traffic probes of both regions.
     pub(crate) fn traffic_probes(self) -> impl Iterator<Item = &'a Detector> {
-        [&self.leg.pair.from, &self.leg.pair.to].into_iter().filter_map(move |region| self.traffic_probe(region))
+        [&self.direction.pair.from, &self.direction.pair.to]
+            .into_iter()
+            .filter_map(move |region| self.traffic_probe(region))
     }
 
     /// Returns the probes of the databases and the traffic of both regions.
@@ -131,7 +133,7 @@ impl<'a> Observed<'a> {
     /// Returns whether traffic has been seen to go to a region since the service last moved.
     pub(crate) fn traffic(self, region: &RegionName) -> Traffic {
         let Some(detector) = self.traffic_probe(region) else { return Traffic::Unobserved };
-        let moved_at = self.inputs.ledger.roles.get(self.leg.service()).and_then(|roles| roles.moved_at);
+        let moved_at = self.inputs.ledger.roles.get(self.direction.service()).and_then(|roles| roles.moved_at);
         let (now, moved_at) = (self.now.mono, moved_at.map(|at| self.now.mono_of(at)));
         // A clock that was set back must not put the move into the future.
         let moved_at = moved_at.filter(|at| *at <= now);
@@ -143,7 +145,7 @@ impl<'a> Observed<'a> {
             };
         }
         // A probe without a role may ask a resolver, and is of no use until that has dropped the former region.
-        let shows_former_region = |at: MonoTime| match *region == self.leg.pair.from {
+        let shows_former_region = |at: MonoTime| match *region == self.direction.pair.from {
             true => detector.last_up < Some(at),
             false => detector.last_bad < Some(at),
         };
@@ -164,7 +166,7 @@ impl<'a> Observed<'a> {
 
     /// True if the system that routes the traffic has reported on `to` before, but did not at the last attempt.
     pub(crate) fn is_routing_unavailable(self) -> bool {
-        let detector = self.traffic_probe(&self.leg.pair.to);
+        let detector = self.traffic_probe(&self.direction.pair.to);
         detector.is_some_and(|detector| detector.role().is_some() && detector.facts_at < detector.attempted_at())
     }
 }

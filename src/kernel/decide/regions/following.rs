@@ -2,14 +2,14 @@
 //! service is leaving it: a promotion within that region would create a second primary.
 
 use crate::decide::context::Inputs;
-use crate::decide::roles::stored::Leg;
+use crate::decide::regions::stored::Direction;
 use crate::journal::state::run::RunLedger;
 use crate::model::{Plan, RoleServer, RunId, ServiceName, Step};
 
 /// Returns the run that moves the service to another region.
 fn move_of<'a>(inputs: Inputs<'a>, service: &ServiceName) -> Option<&'a RunLedger> {
     let run = inputs.ledger.active_run_of(service)?;
-    Leg::named(inputs.settings, inputs, &run.scenario)?.active_move(inputs.ledger)
+    Direction::named(inputs.settings, inputs, &run.scenario)?.active_move(inputs.ledger)
 }
 
 fn has_left(inputs: Inputs<'_>, service: &ServiceName, expected: &RoleServer) -> bool {

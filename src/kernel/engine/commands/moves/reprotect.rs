@@ -1,0 +1,164 @@
+//! The command that makes a region a standby of the active region again.
+
+use crate::decide::context::Inputs;
+use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
+use crate::decide::placement::state::Database;
+use crate::decide::regions::observed::Observed;
+use crate::decide::regions::source::{DISCARD_PARAMETER, check_overwrite, check_source};
+use crate::decide::regions::standby::{describe_standby, standby_state};
+use crate::decide::regions::stored::{Direction, store_pending};
+use crate::decide::regions::target::is_rejoin_way_out;
+use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
+use crate::engine::commands::moves::lookup::{require_direction_to, require_directions};
+use crate::event::permissions::Authorized;
+use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
+use crate::journal::writer::require_recorded;
+use crate::model::response::service_roles::{Consent, PendingReason, PendingRegion};
+use crate::model::{AbortCause, Arguments, JournalEntry, Now, Plan, Requester, RunId};
+use crate::notify::context::Emitter;
+use crate::report::view::StandbyState;
+use crate::run::context::RunContext;
+use crate::run::drive::drive;
+use crate::run::placement::reprotect::start_reprotect;
+use crate::run::start::bind_plan;
+
+/// Handles `failoverd reprotect`. One region starts now, and the others follow it.
+pub(crate) fn reprotect(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    by: Authorized<'_>,
+    command: &Command,
+) -> Result<Answer, Refusal> {
+    let Command::Reprotect { service, region, discard } = command else {
+        return Err(refuse(RefusalCode::Internal, "no reprotect"));
+    };
+    let directions = require_directions(cx.settings, cx.inputs(), service)?;
+    let chosen = match region {
+        Some(region) => vec![require_direction_to(&directions, region)?],
+        None => regions_in_need(cx.inputs(), now, &directions)?,
+    };
+    let Some((&direction, others)) = chosen.split_first() else {
+        return Ok(Answer::new(format!("every other region of {service} is a standby already")));
+    };
+    let (plan, admitted) = check_reprotect(cx.inputs(), now, direction, *discard)?;
+    let change = plan_change(cx.decider, cx.runs, direction.scenario, &plan);
+    let by = match collect_approval(cx, now, by, &change, command)? {
+        Ok(approvers) => approvers.into_names(),
+        Err(pending) => return Ok(pending),
+    };
+    if let Some(run) = stopped_reprotect(cx.inputs(), direction) {
+        let cause = AbortCause::Restarted { operator: by.clone() };
+        cx.commit_or_refuse(now, JournalEntry::RunAborting { run, cause, compensate: false })?;
+        drive(cx, now);
+    }
+    if let Some(run) = cx.journal.ledger().active_run_of(service) {
+        let message = format!("run {} has been aborted and is ending; repeat the command when it has", run.id);
+        return Err(refuse(RefusalCode::NotNow, message));
+    }
+    let mut sharing: Vec<Direction<'_>> =
+        chosen.iter().flat_map(|direction| direction.moving_along(cx.settings, cx.inputs())).collect();
+    sharing.retain(|other| other.pending(cx.journal.ledger()).is_some());
+    for other in others.iter().chain(&sharing) {
+        let pending = authorized(cx.inputs(), now, *other);
+        require_recorded(store_pending(&mut cx.decide_context(), now, *other, Some(pending)))?;
+    }
+    let pending = authorized(cx.inputs(), now, direction);
+    let run = start_reprotect(cx, now, admitted, direction, pending, plan, Requester::Operator { by });
+    let run = run.ok_or_else(|| refuse(RefusalCode::State, "the journal cannot be written; see `failoverd status`"))?;
+    let then: String = others.iter().flat_map(|other| [", then ", other.pair.to.as_str()]).collect();
+    Ok(Answer::for_run(
+        format!("run {run} started: {} becomes a standby of {}{then}", direction.pair.to, direction.pair.from),
+        run,
+    ))
+}
+
+/// Returns the directions whose `to` has returned and is not a standby. One whose reprotect has stopped comes first.
+fn regions_in_need<'a>(
+    inputs: Inputs<'_>,
+    now: Now,
+    directions: &[Direction<'a>],
+) -> Result<Vec<Direction<'a>>, Refusal> {
+    let (mut needy, mut absent) = (Vec::new(), None);
+    for &direction in directions {
+        match standby_state(inputs, now, direction) {
+            StandbyState::Ready if direction.pending(inputs.ledger).is_none_or(|pending| !pending.needs_run) => {}
+            state @ (StandbyState::Down | StandbyState::Unknown) if !is_rising(inputs, now, direction) => {
+                absent = Some((direction, state))
+            }
+            _ => needy.push(direction),
+        }
+    }
+    needy.sort_by_key(|direction| direction.active_run(inputs.ledger).is_none());
+    let obstacle = if needy.is_empty() { absent } else { None };
+    match obstacle {
+        Some((direction, state)) => {
+            let message = format!(
+                "{}; `--region {}` starts the reprotect anyway",
+                describe_standby(direction, state),
+                direction.pair.to
+            );
+            Err(refuse(RefusalCode::NotNow, message))
+        }
+        None => Ok(needy),
+    }
+}
+
+/// True if a former primary in the direction's `to` has answered its last probe, which may not count as up yet.
+fn is_rising(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    direction.pending(inputs.ledger).is_some_and(|pending| pending.is_stale)
+        && Observed::new(inputs, now, direction).targets().all(|target| target.is_responding())
+}
+
+/// Returns the service's reprotect run if it waits for an operator. The command replaces it.
+fn stopped_reprotect(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<RunId> {
+    let run = inputs.ledger.active_run_of(direction.service())?;
+    (run.is_reprotect() && run.is_parked() && run.abort.is_none()).then(|| run.id.clone())
+}
+
+/// Returns the plan if it may start now.
+fn check_reprotect(
+    inputs: Inputs<'_>,
+    now: Now,
+    direction: Direction<'_>,
+    discard: bool,
+) -> Result<(Plan, Admitted), Refusal> {
+    let refusal =
+        |reason: String| refuse(RefusalCode::Guard, format!("{} cannot be reprotected: {reason}", direction.pair.to));
+    let name = direction.pair.reprotect.as_ref();
+    let parameters = name.and_then(|name| inputs.settings.plan(name)).into_iter().flat_map(|plan| &plan.parameters);
+    let parameters = parameters.filter(|parameter| discard && parameter.name == DISCARD_PARAMETER);
+    let arguments: Arguments = parameters.map(|parameter| (parameter.name.clone(), true.into())).collect();
+    let plan = bind_plan(inputs.settings, name, &arguments);
+    let plan =
+        plan.ok_or_else(|| refusal(format!("scenario {} has no usable `reprotect` plan", direction.scenario.name)))?;
+    let replaced = stopped_reprotect(inputs, direction);
+    let request = Request { despite: replaced.as_ref(), ..Request::new(Occasion::Reprotect, direction.scenario) };
+    let admitted = admit(inputs, now, request).map_err(|reason| refusal(reason.to_string()))?;
+    if !is_rejoin_way_out(inputs, now, direction) {
+        check_source(inputs, now, direction).map_err(|reason| refusal(reason.to_string()))?;
+    }
+    check_overwrite(inputs, now, direction, discard).map_err(|reason| refusal(reason.to_string()))?;
+    Ok((plan, admitted))
+}
+
+/// Returns the region's state with new attempts, which start in mode `approve` too.
+fn authorized(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> PendingRegion {
+    let pending = direction.pending(inputs.ledger).cloned().unwrap_or_default();
+    let is_primary = matches!(Observed::new(inputs, now, direction).target(), Database::Writable | Database::Fenced);
+    let is_stale = pending.is_stale || is_primary;
+    let reason = if is_primary && pending.reason != PendingReason::WasActive {
+        PendingReason::Abandoned
+    } else {
+        pending.reason
+    };
+    PendingRegion {
+        is_stale,
+        needs_run: true,
+        reason,
+        consent: Consent::Given,
+        is_away: false,
+        fences: 0,
+        attempts: 0,
+        ..pending
+    }
+}
