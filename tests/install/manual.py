@@ -97,10 +97,14 @@ def fill(text: str, values: dict[str, str]) -> str:
 
 
 def pattern(shown: str) -> str:
-    """Matches output as a page shows it. `…` is any text, and numbers with their units may differ."""
+    """Matches output as a page shows it. `…` is any text, and numbers with their units may differ.
+
+    A time of day has a date in front of it if it is not today, as happens around midnight.
+    """
     parts = [re.escape(" ".join(part.split())) for part in shown.split("…")]
     number = r"\d[\d.]*(\\ min\\ \d+\\ s\b|\\ (ms|s|min)\b)?"
-    return ".*".join(re.sub(number, r"\\d[\\d.]*( min \\d+ s| ms| s| min)?", part) for part in parts)
+    any_number = r"(\\d+ [A-Z][a-z]{2} (?=\\d\\d:))?\\d[\\d.]*( min \\d+ s| ms| s| min)?"
+    return ".*".join(re.sub(number, any_number, part) for part in parts)
 
 
 class Terminal:
