@@ -16,7 +16,7 @@ use kernel::report::incident::Report;
 use kernel::report::matrix::EvidenceView;
 use kernel::report::scorecard::Scorecard;
 use kernel::report::view::{
-    EventView, IncidentView, NoticeView, Page, ReadinessRequested, ReadinessView, RunView, StatusView,
+    ChoiceView, EventView, IncidentView, NoticeView, Page, ReadinessRequested, ReadinessView, RunView, StatusView,
 };
 use kernel::{Answer, Command, Refusal};
 
@@ -58,6 +58,11 @@ pub trait Handle: Send + Sync + 'static {
     }
     /// Returns the recovery-time matrix, budgets and drills of all plans, or `None` during shutdown.
     async fn evidence(&self) -> Option<EvidenceView>;
+    /// Returns the choices of each service that needs a decision, the cheapest of a service first.
+    #[doc(hidden)]
+    async fn choices(&self) -> Vec<ChoiceView> {
+        Vec::new()
+    }
     /// Returns the copies that reprotects have saved, or `None` during shutdown.
     async fn saved_copies(&self) -> Option<Vec<SavedCopy>> {
         Some(Vec::new())

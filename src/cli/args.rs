@@ -42,6 +42,15 @@ impl Cli {
         {
             cli.verb = CliCommand::ServiceStatus { service: service.clone(), all: status.get_flag("all") };
         }
+        if let CliCommand::Failover(failover::FailoverArgs { scenario: Some(service), .. }) = &mut cli.verb
+            && let Some(region) = matches.subcommand_matches("failover").and_then(|own| own.get_one::<String>("to"))
+        {
+            if service.contains('@') {
+                let message = format!("`{service}` names a region already; leave out `--to`\n");
+                clap::Error::raw(clap::error::ErrorKind::ArgumentConflict, message).exit();
+            }
+            *service = format!("{service}@{region}");
+        }
         cli
     }
 }
@@ -291,6 +300,7 @@ pub enum CliCommand {
         mode: mode::ModeArg,
     },
     /// Fail a service over now, or retry its failover if a step has failed
+    #[command(arg = Arg::new("to").long("to").value_name("REGION").conflicts_with("region").help("Region to make the primary; the same as SERVICE@REGION"))]
     Failover(failover::FailoverArgs),
     /// Bring a service back to its first region without losing a write
     ///

@@ -26,7 +26,7 @@ use kernel::report::incident_context::IncidentContext;
 use kernel::report::matrix::EvidenceView;
 use kernel::report::scorecard::Scorecard;
 use kernel::report::view::{
-    EventView, IncidentView, NoticeView, Page, ReadinessRequested, ReadinessView, RunView, StatusView,
+    ChoiceView, EventView, IncidentView, NoticeView, Page, ReadinessRequested, ReadinessView, RunView, StatusView,
 };
 use kernel::{Answer, Command, Refusal};
 use providers::sdk::traits::JournalError;
@@ -44,6 +44,7 @@ pub(crate) enum Request {
     Runs(Page, oneshot::Sender<Vec<RunView>>),
     Run(RunId, oneshot::Sender<Option<RunView>>),
     Notices(oneshot::Sender<Vec<NoticeView>>),
+    Choices(oneshot::Sender<Vec<ChoiceView>>),
     Evidence(oneshot::Sender<EvidenceView>),
     SavedCopies(oneshot::Sender<Vec<SavedCopy>>),
     Scorecard(Page, oneshot::Sender<Scorecard>),
@@ -199,6 +200,10 @@ impl crate::api::Handle for DaemonHandle {
 
     async fn notices(&self) -> Vec<NoticeView> {
         self.request(Request::Notices).await.unwrap_or_default()
+    }
+
+    async fn choices(&self) -> Vec<ChoiceView> {
+        self.request(Request::Choices).await.unwrap_or_default()
     }
 
     async fn evidence(&self) -> Option<EvidenceView> {

@@ -246,7 +246,11 @@ pub(super) fn recovery(
         (is_for_outage
             || matches!(
                 run.purpose,
-                Purpose::Manual { .. } | Purpose::Reinstate { .. } | Purpose::LiftFence | Purpose::Scheduled
+                Purpose::Manual { .. }
+                    | Purpose::Reinstate { .. }
+                    | Purpose::LiftFence
+                    | Purpose::RestoreTraffic
+                    | Purpose::Scheduled
             ))
             && (run.counts() || run.ended.is_none())
             && expectation.covers(run.outage_start.since(trace.origin))

@@ -61,8 +61,12 @@ const READERS: [(&str, &[&str]); 7] = [
         ],
     ),
     (
-        "the kind of an action that runs the user's own code or request",
-        &["report::readiness::findings::defer_created_resources", "run::guards::failed_fence::failed_fence"],
+        "the kind of an action that runs the user's own code or request, or that proves a router",
+        &[
+            "plan::router_check",
+            "report::readiness::findings::defer_created_resources",
+            "run::guards::failed_fence::failed_fence",
+        ],
     ),
     (
         "a view or a sentence, only to word another one",

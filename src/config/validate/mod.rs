@@ -100,7 +100,7 @@ pub fn validate(
             .map(|(name, _)| name.as_str().into())
             .collect(),
     };
-    services::unite_shared_databases(&mut settings, report);
+    services::unite_services(&mut settings, report);
     recovery::objectives::validate(&settings, report);
     hazards::validate(file, &settings, report);
     witnesses::validate_quorum(&settings, file, report);

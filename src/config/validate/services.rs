@@ -4,25 +4,27 @@ use std::collections::BTreeSet;
 
 use crate::config::raw::File;
 use kernel::model::{ScenarioSettings, ServiceSettings, Settings, Slo};
-use kernel::plan::SharedDatabases;
+use kernel::plan::Units;
 use providers::registry::touches;
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::diagnostics::suggest;
 use providers::sdk::config::path::Path;
 use providers::sdk::config::validators::{report_unknown_name, validate_name_key, validate_nonzero};
 
-/// Gives the services that share a database their strictest settings, and warns of each that this changes.
-pub(super) fn unite_shared_databases(settings: &mut Settings, report: &mut Report<'_>) {
-    let shared = SharedDatabases::new(settings, &touches);
+/// Gives the services that share a database or their traffic their strictest settings, and warns of each that this
+/// changes.
+pub(super) fn unite_services(settings: &mut Settings, report: &mut Report<'_>) {
+    let shared = Units::new(settings, &touches);
     let changed = shared.apply_strictest(settings);
     for group in shared.groups() {
         for service in group.iter().filter(|service| changed.contains(*service)) {
             let others = group.iter().filter(|other| *other != service);
             let Some(stricter) = others.min_by_key(|other| changed.contains(*other)) else { continue };
+            let resource = if shared.shares_only_traffic(service, stricter) { "its traffic" } else { "a database" };
             report.warn(
                 "shared_database",
                 &Path::from_keys(&["services", service.as_str()]),
-                format!("{service} shares a database with {stricter}, so they move together, under the strictest settings of all its services"),
+                format!("{service} shares {resource} with {stricter}, so they move together, under the strictest settings of all its services"),
                 "give them the same `mode`, `rpo`, `approvals` and `on_no_answer`",
             );
         }

@@ -10,17 +10,21 @@ use crate::console::snapshot::Records;
 use kernel::Command;
 use kernel::model::{Decision, HoldReason, HumanDuration, IncidentId, ServiceName, Truth};
 use kernel::report::view::{
-    EventMember, EventView, MemberState, MovedView, PlacementView, RequestView, RequestedLoss, RequestedService,
-    RunView, ScenarioView, StandbyState, StandbyView, StatusView, UnreadyPlan,
+    ChoiceView, EventMember, EventView, MemberState, MovedView, PlacementView, RequestView, RequestedLoss,
+    RequestedService, RunView, ScenarioView, StandbyState, StandbyView, StatusView, UnreadyPlan,
 };
 
 const FIRST: &str = "INC-20260730-001";
 
 fn view_at(address: &str, status: StatusView, role: Role, link: Option<&Claim>) -> Live {
-    let mut history = LagHistory::default();
-    history.record(Duration::ZERO, &status);
     let is_down = status.scenarios.iter().any(|scenario| scenario.incident.is_some());
     let records = Records { incidents: Vec::from_iter(is_down.then(sample::incident)), ..Records::default() };
+    view_with(address, status, records, role, link)
+}
+
+fn view_with(address: &str, status: StatusView, records: Records, role: Role, link: Option<&Claim>) -> Live {
+    let mut history = LagHistory::default();
+    history.record(Duration::ZERO, &status);
     let snapshot = Snapshot { status: Arc::new(status), records: Arc::new(records), evidence: None };
     let (identity, target) = (Identity { by: "ann".into(), role }, Target::parse(&address.parse().unwrap(), link));
     build(&snapshot, &history, NOW, Viewer { identity: &identity, link, base: "/dr" }, &target)
@@ -334,16 +338,25 @@ fn link_is_bound_to_event_plan_and_deadline() {
 }
 
 #[test]
-fn service_in_conflict_has_a_button_for_each_region_that_answers() {
-    let labels = |state, role| -> Vec<String> {
-        let mut status = declared(state);
-        status.placements[0].conflict = Some("the database in the active region is fenced".into());
-        view_at("/services/shop", status, role, None).buttons().map(|button| button.label.clone()).collect()
+fn service_in_conflict_has_a_button_for_each_of_its_choices_in_their_order() {
+    let choice = |service: &str, region: &str| ChoiceView {
+        service: service.into(),
+        region: region.into(),
+        sentence: format!("To run in {region}, which loses nothing"),
+        command: kernel::Command::Failover {
+            scenario: format!("{service}@{region}").as_str().into(),
+            allow_data_loss: None,
+        },
     };
-    assert_eq!(
-        labels(StandbyState::Ready, Role::Approver),
-        ["Make us-east-1 the primary", "Make us-west-2 the primary"]
-    );
-    assert_eq!(labels(StandbyState::Down, Role::Approver), ["Make us-east-1 the primary"]);
-    assert!(labels(StandbyState::Ready, Role::Operator).is_empty());
+    let choices = vec![choice("shop", "us-west-2"), choice("shop", "us-east-1"), choice("blog", "eu-west-1")];
+    let buttons = |role| -> Vec<_> {
+        let mut status = declared(StandbyState::Ready);
+        status.placements[0].conflict = Some("the database in the active region is fenced".into());
+        let records = Records { choices: choices.clone(), ..Records::default() };
+        let live = view_with("/services/shop", status, records, role, None);
+        live.buttons().map(|button| (button.label.clone(), button.commands.clone())).collect()
+    };
+    let expected = |at: usize| (format!("Make {} the primary", choices[at].region), vec![choices[at].command.clone()]);
+    assert_eq!(buttons(Role::Approver), [expected(0), expected(1)]);
+    assert!(buttons(Role::Operator).is_empty());
 }

@@ -15,7 +15,7 @@ use crate::api::Handle;
 use crate::sync::lock;
 use kernel::model::{IncidentId, RunId};
 use kernel::report::matrix::EvidenceView;
-use kernel::report::view::{EventView, IncidentView, Page, RunView, StatusView};
+use kernel::report::view::{ChoiceView, EventView, IncidentView, Page, RunView, StatusView};
 
 const CACHE_TTL: Duration = Duration::from_millis(900);
 /// Drills and measurements change rarely, and their view costs as much as the configuration is large. This
@@ -43,6 +43,7 @@ pub(super) struct Records {
     pub(super) incidents: Vec<IncidentView>,
     /// Newest first.
     pub(super) runs: Vec<RunView>,
+    pub(super) choices: Vec<ChoiceView>,
 }
 
 #[derive(Default)]
@@ -144,8 +145,8 @@ async fn newest_records(handle: &dyn Handle, status: &StatusView) -> Records {
     let recent = moves.filter(|since| status.at.since(*since) < SHOW_FINISHED_FOR).count();
     let limit = (open + recent + status.runs.len() + MIN_RECORDS).min(MAX_RECORDS);
     let page = || Page { limit: Some(limit), ..Page::default() };
-    let (incidents, runs) = tokio::join!(handle.incidents(page()), handle.runs(page()));
-    Records { event: None, incidents, runs }
+    let (incidents, runs, choices) = tokio::join!(handle.incidents(page()), handle.runs(page()), handle.choices());
+    Records { event: None, incidents, runs, choices }
 }
 
 /// Fetches an incident, its event, and the event's newest incidents and runs, in a fixed number of requests.
@@ -175,7 +176,7 @@ async fn event_records(handle: &dyn Handle, id: &IncidentId) -> Records {
     if !incidents.iter().any(|incident| incident.id == own.id) {
         incidents.push(own);
     }
-    Records { event, incidents, runs }
+    Records { event, incidents, runs, choices: handle.choices().await }
 }
 
 impl Snapshot {

@@ -48,7 +48,8 @@ pub(crate) mod plan {
         schedule_recoveries as back_together,
     };
     pub use crate::plan::{
-        TightestService as Tightest, target_region as new_region, with_target_scenarios as with_new_homes,
+        TightestService as Tightest, Units as SharedDatabases, target_region as new_region,
+        with_target_scenarios as with_new_homes,
     };
     pub mod arithmetic {
         pub use crate::plan::{

@@ -16,7 +16,7 @@ use crate::model::{
 use crate::notify::notifier::carry_over;
 use crate::plan::correlation::{RelatedScenarios, related_scenarios};
 use crate::plan::service_index::ServiceIndex;
-use crate::plan::{RecordTtl, SharedDatabases};
+use crate::plan::{RecordTtl, Units};
 
 /// The decision state that is not in the journal.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ pub(crate) struct Decider {
     pub(super) due_requests: BTreeMap<(IncidentId, Severity), DueRequest>,
     /// The scenarios with `from` and `to` of each service.
     directions: HashMap<ServiceName, Vec<ScenarioIndex>>,
-    shared_databases: SharedDatabases,
+    units: Units,
     /// True if an active region or a switchover request has changed since the scenarios were last evaluated.
     pub(super) have_roles_changed: bool,
 }
@@ -64,7 +64,7 @@ impl Decider {
             pending_commands: Vec::new(),
             due_requests: BTreeMap::new(),
             directions: index_directions(&settings),
-            shared_databases: SharedDatabases::default(),
+            units: Units::default(),
             have_roles_changed: false,
             settings,
         };
@@ -129,13 +129,13 @@ impl Decider {
         self.directions.get(service).map_or(&[], Vec::as_slice)
     }
 
-    pub(crate) fn shared_databases(&self) -> &SharedDatabases {
-        &self.shared_databases
+    pub(crate) fn units(&self) -> &Units {
+        &self.units
     }
 
-    pub(crate) fn set_shared_databases(&mut self, shared: SharedDatabases) {
+    pub(crate) fn set_units(&mut self, shared: Units) {
         if !is_caused(Harm::SharedDatabaseIgnored) {
-            self.shared_databases = shared;
+            self.units = shared;
         }
     }
 

@@ -12,14 +12,14 @@ use crate::decide::guards::evaluate::{all_guards, first_blocking_stage, startup_
 use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::{StandbyApplication, lacks_only_application, target_guards_with};
 use crate::decide::outlook::predict_outlook;
-use crate::decide::placement::choices::{describe_choices, describe_stay};
-use crate::decide::placement::state::Database;
+use crate::decide::placement::advice::{describe_choices, with_other_choices};
+use crate::decide::placement::observe::assess;
+use crate::decide::placement::situation::{Database, Writes};
 use crate::decide::policy::{effective_mode, plan_duration, time_to_decide};
 use crate::decide::regions::fault::unproven_benefit;
-use crate::decide::regions::observed::Observed;
 use crate::decide::regions::source::check_overwrite;
-use crate::decide::regions::stored::active_directions;
-use crate::decide::regions::target::is_rejoin_way_out;
+use crate::decide::regions::stored::Direction;
+use crate::decide::regions::target::time_for_rejoin;
 use crate::journal::queries::has_approval_request;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
@@ -106,14 +106,10 @@ fn ways_out(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> String {
         return String::new();
     }
     let text = match remedy(cx, id, reason) {
-        Some(remedy) => {
-            let stay =
-                if inputs.ledger.paused.is_none() { describe_stay(inputs, now, &scenario.service) } else { None };
-            match stay {
-                Some(stay) => format!(". {remedy}. {stay}"),
-                None => format!(". {remedy}"),
-            }
-        }
+        Some(remedy) => match Direction::named(inputs.settings, inputs, &scenario.name) {
+            Some(direction) => with_other_choices(inputs, now, direction, remedy),
+            None => format!(". {remedy}"),
+        },
         None if scenario.regions.is_some() => describe_choices(inputs, now, &scenario.service),
         None if admit(inputs, now, Request::new(Occasion::Command, scenario)).is_ok() => {
             format!(". To fail over all the same: `failoverd failover {}`", scenario.name)
@@ -135,7 +131,7 @@ fn remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> Option<String
                 None => Some(format!("To fail over all the same: `failoverd approve {id}`")),
             }
         }
-        Hold::LagUnknown { .. } => match describe_rejoin(inputs, now, &scenario.service) {
+        Hold::LagUnknown { .. } | Hold::LagAboveRpo { .. } => match describe_rejoin(inputs, now, &scenario.service) {
             Some(rejoin) => reason.remedy(id).map(|remedy| format!("{rejoin}. {remedy}")),
             None => reason.remedy(id),
         },
@@ -145,10 +141,13 @@ fn remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> Option<String
 
 /// Describes the reprotect after which the service can move without loss, if only its application has failed.
 fn describe_rejoin(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> Option<String> {
-    active_directions(inputs.settings, inputs, service).into_iter().find_map(|direction| {
+    let assessment = assess(inputs.settings, inputs, now, service)?;
+    assessment.situation.others().find_map(|id| {
+        let (direction, region) = (assessment.direction(id), assessment.situation[id]);
         let plan = inputs.settings.plan(direction.pair.reprotect.as_ref()?)?;
-        let is_possible = Observed::new(inputs, now, direction).target() == Database::Fenced
-            && is_rejoin_way_out(inputs, now, direction)
+        let is_possible = matches!(region.database, Database::Fenced | Database::Writable)
+            && region.extra == Writes::None
+            && time_for_rejoin(inputs, now, direction).is_some()
             && check_overwrite(inputs, now, direction, false).is_ok();
         if !is_possible {
             return None;

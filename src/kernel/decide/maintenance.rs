@@ -60,7 +60,7 @@ pub(crate) fn blocking_window<'a>(inputs: Inputs<'a>, scenario: &ScenarioSetting
     let probes = subjects.map(|subject| &subject.probe).chain(scenario.replication.iter().map(|pair| &pair.standby));
     let of_probes = probes.filter_map(|probe| maintenance.of_probe(probe));
     let sharing = match scenario.regions {
-        Some(_) => inputs.decider.shared_databases().group_of(&scenario.service),
+        Some(_) => inputs.decider.units().group_of(&scenario.service),
         None => &[],
     };
     let of_services = sharing.iter().chain([&scenario.service]).filter_map(|service| maintenance.of_service(service));

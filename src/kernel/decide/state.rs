@@ -1,6 +1,10 @@
 //! The in-memory state of a scenario.
 
+use serde::{Deserialize, Serialize};
+
 use crate::decide::downtime::{Downtime, DowntimeLimits};
+use crate::decide::placement::decision::Conflict;
+use crate::decide::placement::situation::RegionId;
 use crate::detect::voting::quorum_loss::Outage;
 use crate::model::{MonoTime, Truth};
 
@@ -26,12 +30,23 @@ pub(crate) struct ScenarioState {
     pub(crate) silenced_until: Option<MonoTime>,
     /// The time since which the databases or the traffic have differed from the stored roles.
     pub(crate) differs_since: Option<MonoTime>,
+    /// The conflict that this process has reported last.
+    pub(crate) reported_conflict: Option<ReportedConflict>,
+    /// The time since which clients have been sent only to regions that cannot serve them.
+    pub(crate) astray_since: Option<MonoTime>,
     /// The time at which the databases were last probed out of turn, because of an outage.
     pub(crate) reports_requested: Option<MonoTime>,
     /// The time at which the decision may change without new events.
     pub(crate) wake: Option<MonoTime>,
     /// True if only a new event can change the scenario.
     pub(crate) is_settled: bool,
+}
+
+/// What makes a conflict a new one. Its text also has amounts, which keep changing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ReportedConflict {
+    pub(crate) conflict: (Conflict, RegionId),
+    pub(crate) first_offer: Option<RegionId>,
 }
 
 impl Default for ScenarioState {
@@ -47,6 +62,8 @@ impl Default for ScenarioState {
             is_silenced: false,
             silenced_until: None,
             differs_since: None,
+            reported_conflict: None,
+            astray_since: None,
             reports_requested: None,
             wake: None,
             is_settled: false,

@@ -86,6 +86,8 @@ pub(crate) struct StoredRoles {
     pub(crate) stale: HashSet<usize>,
     /// Probes whose targets were standbys of a former active region, and have not been reprotected since.
     pub(crate) orphaned: HashSet<usize>,
+    /// Probes whose targets have data that the active region has lost.
+    pub(crate) fuller: HashSet<usize>,
 }
 
 impl Monitor {
@@ -213,6 +215,11 @@ impl Monitor {
         setback.is_some_and(|setback| {
             setback.kind == SetbackKind::Replaced && !std::mem::replace(&mut setback.is_reported, true)
         })
+    }
+
+    /// True if the probe's target has data that the active region has lost.
+    pub(crate) fn is_fuller_copy(&self, probe: &ProbeName) -> bool {
+        self.index_of(probe).is_some_and(|index| self.roles.fuller.contains(&index))
     }
 
     pub(crate) fn set_stale(&mut self, probe: &ProbeName, is_stale: bool) {

@@ -8,9 +8,9 @@ use crate::decide::confirm::{confirm, confirm_silently};
 use crate::decide::decision::{RecordedDecision, announce, decide_and_record};
 use crate::decide::incident::{close_incident, close_orphans, record_evidence, track_incident};
 use crate::decide::new_side::{evaluate_condition, is_dormant};
-use crate::decide::placement::control::adopt_scenario_epoch;
+use crate::decide::placement::observe::control::adopt_scenario_epoch;
 use crate::decide::regions::stored::{Direction, reset_removed_regions};
-use crate::decide::regions::target::is_spare;
+use crate::decide::regions::target::is_left_to_other;
 use crate::decide::replication::role_sync::sync_roles;
 use crate::decide::state::ScenarioState;
 use crate::engine::Engine;
@@ -23,10 +23,10 @@ use crate::notify::context::Emitter;
 use crate::notify::due::send_due_notifications;
 use crate::notify::tasks::remind_of_tasks;
 use crate::run::budgets::check_budgets;
+use crate::run::drain::give_way_to_drain;
 use crate::run::drills::schedule::run_scheduled_drills;
 use crate::run::drive::{drive, resume_drill};
 use crate::run::pace::set_paces;
-use crate::run::placement::give_way::give_way_to_drain;
 use crate::run::placement::schedule::run_scheduled_switchovers;
 use crate::run::placement::supervise::supervise;
 use crate::run::resize::supervise::supervise_resizes;
@@ -139,17 +139,18 @@ impl Engine {
             let outage = evaluate_condition(self.inputs(), now, scenario);
             // 2. Track how long it has been met. Notify if it is unknown or flapping.
             let direction = Direction::at(&settings, index);
-            let truth = match direction.filter(|direction| is_spare(self.inputs(), now, *direction, outage.truth)) {
-                Some(_) => confirm_silently(&mut self.decide_context(), now, index, scenario, outage),
-                None => confirm(&mut self.decide_context(), now, index, scenario, outage),
-            };
+            let truth =
+                match direction.filter(|direction| is_left_to_other(self.inputs(), now, *direction, outage.truth)) {
+                    Some(_) => confirm_silently(&mut self.decide_context(), now, index, scenario, outage),
+                    None => confirm(&mut self.decide_context(), now, index, scenario, outage),
+                };
             // Reconcile the roles of a service with several regions. This may pass its incident to another scenario.
             let is_supervised = match direction {
                 Some(direction) => supervise(&mut self.run_context(), now, direction),
                 None => give_way_to_drain(&mut self.run_context(), now, index),
             };
             let is_owner = direction.is_none_or(|direction| {
-                direction.is_active(self.journal.ledger()) && !is_spare(self.inputs(), now, direction, truth)
+                direction.is_active(self.journal.ledger()) && !is_left_to_other(self.inputs(), now, direction, truth)
             });
             // 3. Open or look up the outage's incident.
             let incident =

@@ -42,7 +42,7 @@ use crate::journal::writer::{Journal, nothing_depends_on};
 use crate::model::{JournalEntry, JournalFormat, JournalRecord, MonoTime, Now, Settings, WallTime};
 use crate::notify::context::{Emitter, NotifyContext};
 use crate::notify::notifier::Notifier;
-use crate::plan::SharedDatabases;
+use crate::plan::Units;
 use crate::run::context::RunContext;
 use crate::run::drills::schedule::report_missed_drills;
 use crate::run::drive::on_outcome;
@@ -122,9 +122,8 @@ impl Engine {
     /// Recomputes which changes require several approvers and which services share a database, from the settings and
     /// the resources that actions change.
     fn index_resources(&mut self) {
-        let shared =
-            SharedDatabases::new(&self.settings, &|spec, parameters| self.runs.facts().touches(spec, parameters));
-        self.decider.set_shared_databases(shared);
+        let shared = Units::new(&self.settings, &|spec, parameters| self.runs.facts().touches(spec, parameters));
+        self.decider.set_units(shared);
         let raised = self.runs.update_approval_requirements(&self.settings);
         self.decider.set_raised_approvals(raised);
     }

@@ -44,10 +44,16 @@ pub fn format_dated(at: WallTime) -> String {
 /// Formats the argument with which an operator accepts this data loss. It is rounded up, because the loss may grow in
 /// the meantime.
 pub fn format_allowance(loss: Duration) -> String {
-    match loss.as_secs() {
-        seconds @ 0..55 => format!("{}s", (seconds / 5 + 1) * 5),
-        seconds => format!("{}m", seconds / 60 + 1),
+    match allowance_for(loss).as_secs() {
+        seconds @ 0..60 => format!("{seconds}s"),
+        seconds => format!("{}m", seconds / 60),
     }
+}
+
+/// Rounds a loss up to the next five seconds, or from 55 seconds on to the next minute.
+pub(crate) fn allowance_for(loss: Duration) -> Duration {
+    let step = if loss.as_secs() < 55 { 5 } else { 60 };
+    Duration::from_secs((loss.as_secs() / step + 1).saturating_mul(step))
 }
 
 /// Truncates to milliseconds; finer precision is noise to a human reader.

@@ -10,9 +10,10 @@ pub(crate) mod moves;
 pub(crate) mod recovery_schedule;
 mod recovery_time;
 mod region;
+pub(crate) mod router_check;
 pub(crate) mod service_index;
-mod shared_databases;
 mod step_graph;
+mod units;
 
 pub use application::is_pilot_light;
 pub use correlation::{correlation_budget, correlation_budgets};
@@ -26,9 +27,11 @@ pub use recovery_time::{
 };
 pub(crate) use recovery_time::{indexed_recovery_budget, longest_ttl};
 pub use region::{RegionOutlook, TightestService, Wave, predict_regions};
-pub use shared_databases::SharedDatabases;
+#[doc(hidden)]
+pub use router_check::checked_route;
 pub use step_graph::{CriticalPath, Cycle, ancestors, ancestors_by_distance, critical_path, topological_order};
 pub(crate) use step_graph::{StepGraph, critical_path_total};
+pub use units::Units;
 
 #[doc(hidden)]
 pub use crate::compat::plan::*;

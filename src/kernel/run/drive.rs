@@ -162,7 +162,7 @@ fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: Ste
         ActivityState::Ready { before } if driver.precheck.is_open() => {
             let (before, gate) = (before.clone(), driver.gates.get(index.0).copied().flatten());
             let result = match gate {
-                _ if is_standby_run(cx.inputs(), run) || run.is_lifting_fence() => {
+                _ if is_standby_run(cx.inputs(), run) || run.is_own_reinstatement() => {
                     pass_evidence_gate(cx, now, driver, index)
                 }
                 Some(gate) => pass_gate(cx, now, driver, index, gate),

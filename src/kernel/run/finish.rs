@@ -1,7 +1,7 @@
 //! Ends a run and reports its result.
 
 use crate::decide::new_side::new_side_incident;
-use crate::decide::placement::choices::describe_alternatives;
+use crate::decide::placement::advice::describe_alternatives;
 use crate::decide::sizes::pending::resize_after_run;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::{Applied, EffectKind, Importance, JournalEntry, NoticeKind, Now, RunResult};

@@ -3,6 +3,7 @@
 pub(crate) mod abandon;
 pub(crate) mod budgets;
 pub(crate) mod context;
+pub(crate) mod drain;
 pub mod drills;
 pub(crate) mod drive;
 pub(crate) mod finish;

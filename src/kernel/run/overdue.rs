@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::decide::placement::choices::{describe_alternatives, stuck_run};
+use crate::decide::placement::advice::describe_alternatives;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
@@ -70,8 +70,7 @@ pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driv
         }
         _ => return,
     };
-    let stuck = stuck_run(cx.inputs(), now, &run.service);
-    let subject = subject + &stuck.map(|run| describe_alternatives(cx.inputs(), now, run)).unwrap_or_default();
+    let subject = subject + &describe_alternatives(cx.inputs(), now, run);
     driver.overdue.has_warned |= warn_at.is_some_and(|at| at <= now.mono);
     cx.notify_run(now, NoticeKind::RunOverdue, Importance::Page, &id, subject);
 }

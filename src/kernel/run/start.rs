@@ -1,19 +1,27 @@
 //! Starts runs, and resumes those that an earlier process or leader left.
 
+use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
-use crate::decide::placement::control::take_control;
+use crate::decide::placement::observe::control::take_control;
+use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::situation::{Database, Traffic};
 use crate::decide::regions::all_active::{open_healthy_regions, size_for_load};
 use crate::decide::regions::fault::lossless_plan;
 use crate::decide::regions::shared::lead_of;
 use crate::decide::regions::stored::{Direction, is_standby_run};
 use crate::journal::state::incident::Incident;
 use crate::journal::state::run::StepState;
+use crate::model::EffectKind;
+use crate::model::Step;
+use crate::model::execution::touch::ResourceKind;
 use crate::model::text::without_output;
 use crate::model::{
     Arguments, Importance, JournalEntry, NoticeKind, Now, Plan, PlanName, Purpose, RunId, RunKind, ScenarioSettings,
     Settings,
 };
 use crate::notify::context::Emitter;
+use crate::plan::moves::steps_before;
+use crate::plan::router_check::{insert_router_checks, router_checks};
 use crate::run::context::RunContext;
 use crate::run::drills::lifecycle::preempt_drill;
 use crate::run::guards::precheck::begin_precheck;
@@ -62,6 +70,10 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
         open_healthy_regions(cx.inputs(), now, scenario, &mut plan);
     }
     let direction = Direction::named(cx.settings, cx.inputs(), &scenario.name);
+    if admitted.moves() && direction.is_some_and(|direction| may_cut_off_clients(cx.inputs(), now, direction, &plan)) {
+        let checks = checks_of(cx, &plan);
+        insert_router_checks(&mut plan, checks);
+    }
     if admitted.takes_control()
         && direction.is_some_and(|direction| !take_control(&mut cx.decide_context(), now, direction))
     {
@@ -119,7 +131,7 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
     let subject = format!("{} {}: run {run} started, {purpose}{note}", scenario.severity, scenario.label());
     let is_routine = started.is_planned_switchover()
         || purpose.is_automatic_failback()
-        || started.is_lifting_fence()
+        || started.is_own_reinstatement()
         || is_standby_run(cx.inputs(), started)
         || lead_of(cx.journal.ledger(), started).is_some();
     cx.notify_run(
@@ -130,6 +142,25 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
         subject,
     );
     Some(run)
+}
+
+/// True if the database that a move leaves may work and have the clients, now or by the time of its fence.
+fn may_cut_off_clients(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, plan: &Plan) -> bool {
+    let observed = Observed::new(inputs, now, direction);
+    let is_fence_late = || !steps_before(plan, EffectKind::Fence).is_empty();
+    let may_work = match observed.source() {
+        _ if observed.is_source_lost() => is_fence_late(),
+        source => matches!(source, Database::Writable | Database::Unspecified | Database::Unknown),
+    };
+    may_work && observed.traffic(&direction.pair.from) != Traffic::Elsewhere
+}
+
+/// Returns the steps that prove the routers of a move. This daemon's own switches need no proof.
+pub(crate) fn checks_of(cx: &RunContext<'_>, plan: &Plan) -> Vec<Step> {
+    router_checks(plan, |route| {
+        let touches = cx.runs.facts().touches(route, &plan.parameters);
+        touches.iter().any(|touch| touch.bucket().0 != ResourceKind::HealthSwitch)
+    })
 }
 
 /// Resumes the runs that the previous process or leader left. Their in-flight calls have unknown outcomes.

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use super::dns::SetRecord;
 use super::settings::CloudflareDns;
-use crate::sdk::action::router::{Router, ttl_or_assumed};
+use crate::sdk::action::router::{Rewrite, Router, ttl_or_assumed};
+use crate::sdk::clients::Clients;
 use crate::sdk::clients::limited_api::LimitedApi;
 use crate::sdk::probe::traffic::ReadTraffic;
 use crate::sdk::prober::ProbeContext;
@@ -27,5 +28,9 @@ impl Router for CloudflareDns {
 
     fn build_probe(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ParameterError> {
         Ok(SetRecord::new(self.clone(), Arc::clone(&context.clients.apis))?.into_probe(context))
+    }
+
+    fn build_rewrite(&self, _: &Arc<Clients>) -> Result<Option<Box<dyn Rewrite>>, ParameterError> {
+        Ok(None)
     }
 }

@@ -1,10 +1,12 @@
 //! How a dynamic update moves traffic.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::settings::DnsUpdate;
 use super::update::Update;
-use crate::sdk::action::router::{Router, ttl_or_assumed};
+use crate::sdk::action::router::{Rewrite, Router, ttl_or_assumed};
+use crate::sdk::clients::Clients;
 use crate::sdk::clients::limited_api::LimitedApi;
 use crate::sdk::probe::traffic::ReadTraffic;
 use crate::sdk::prober::ProbeContext;
@@ -25,5 +27,9 @@ impl Router for DnsUpdate {
 
     fn build_probe(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ParameterError> {
         Ok(Update::new(self.clone())?.into_probe(context))
+    }
+
+    fn build_rewrite(&self, _: &Arc<Clients>) -> Result<Option<Box<dyn Rewrite>>, ParameterError> {
+        Ok(Some(Box::new(Update::new(self.clone())?)))
     }
 }

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant, SystemTime};
 
 use base64::Engine;
+use futures::future::BoxFuture;
 use hickory_resolver::proto::op::update_message::UpdateMessage;
 use hickory_resolver::proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_resolver::proto::rr::rdata::TXT;
@@ -14,6 +15,7 @@ use serde_json::Value;
 
 use super::{DnsKeyAlgorithm, DnsUpdate, sentinel};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::router::Rewrite;
 use crate::sdk::failure::{Failure, FailureKind, WriteFailure};
 use crate::sdk::net::dns;
 use crate::sdk::probe::traffic::{ReadTraffic, Traffic, points_to};
@@ -206,13 +208,8 @@ impl Update {
         }
     }
 
-    /// Builds the atomic update. Its prerequisites make it fail if anything changed since `state` was read.
-    fn build_update(
-        &self,
-        context: &ActionContext,
-        state: &ZoneState,
-        to: Option<&RecordSet>,
-    ) -> Result<Message, RecordError> {
+    /// Begins an atomic update. Its prerequisites make it fail if anything changed since `state` was read.
+    fn begin_update(&self, state: &ZoneState) -> Result<Message, RecordError> {
         let mut message = Message::new(rand_id(), MessageType::Query, OpCode::Update);
         let mut zone = Query::query(self.zone.clone(), RecordType::SOA);
         zone.set_query_class(DNSClass::IN);
@@ -221,15 +218,34 @@ impl Update {
             Some(route) => require_unchanged(&mut message, self.to_records(route)?),
             None => message.add_pre_requisite(empty_record(&self.name, self.record, DNSClass::NONE)),
         }
+        match (&self.sentinel, &state.sentinel) {
+            (Some(_), Some((record, _))) => require_unchanged(&mut message, vec![record.clone()]),
+            (Some(name), None) => message.add_pre_requisite(empty_record(name, RecordType::TXT, DNSClass::NONE)),
+            (None, _) => {}
+        }
+        Ok(message)
+    }
+
+    /// Builds an update that adds the records that exist, which changes nothing (RFC 2136, section 3.4.2.2).
+    fn build_rewrite(&self, state: &ZoneState) -> Result<Message, RecordError> {
+        let mut message = self.begin_update(state)?;
+        let route = state.route.as_ref().map(|route| self.to_records(route)).transpose()?.unwrap_or_default();
+        message.add_updates(route.into_iter().chain(state.sentinel.iter().map(|(record, _)| record.clone())));
+        Ok(message)
+    }
+
+    fn build_update(
+        &self,
+        context: &ActionContext,
+        state: &ZoneState,
+        to: Option<&RecordSet>,
+    ) -> Result<Message, RecordError> {
+        let mut message = self.begin_update(state)?;
         message.add_update(empty_record(&self.name, self.record, DNSClass::ANY));
         for record in to.map(|to| self.to_records(to)).transpose()?.unwrap_or_default() {
             message.add_update(record);
         }
         if let Some(name) = &self.sentinel {
-            match &state.sentinel {
-                Some((record, _)) => require_unchanged(&mut message, vec![record.clone()]),
-                None => message.add_pre_requisite(empty_record(name, RecordType::TXT, DNSClass::NONE)),
-            }
             let text = RData::TXT(TXT::new(vec![sentinel::format_sentinel(context)]));
             message.add_update(empty_record(name, RecordType::TXT, DNSClass::ANY));
             message.add_update(Record::from_rdata(name.clone(), DEFAULT_TTL, text));
@@ -259,8 +275,18 @@ impl Update {
         to: Option<&RecordSet>,
         deadline: Instant,
     ) -> ActionResult<Applied> {
+        let message = self.build_update(context, state, to).map_err(|error| Failure::refused(error.to_string()))?;
+        self.send(context, message, &self.describe(to), deadline).await
+    }
+
+    async fn send(
+        &self,
+        context: &ActionContext,
+        mut message: Message,
+        description: &str,
+        deadline: Instant,
+    ) -> ActionResult<Applied> {
         let server = self.resolve_server(deadline).await?;
-        let mut message = self.build_update(context, state, to).map_err(|error| Failure::refused(error.to_string()))?;
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
         let sign_failed = |_| Failure::refused("the update could not be signed");
         let verifier = message.finalize(&self.signer()?, now).map_err(sign_failed)?;
@@ -276,7 +302,7 @@ impl Update {
         }
         let is_authentic = verifier.is_some_and(|mut verifier| verifier.verify(&response).is_ok());
         Ok(if is_authentic {
-            Applied::Accepted { evidence: format!("{server} accepted {}", self.describe(to)) }
+            Applied::Accepted { evidence: format!("{server} accepted {description}") }
         } else {
             Applied::Unknown {
                 reason: format!("{server} accepted the update, but its response is not signed correctly"),
@@ -372,6 +398,17 @@ impl ReadTraffic for Update {
             Err(_) => None,
         };
         Ok(Traffic { is_routed, epoch })
+    }
+}
+
+impl Rewrite for Update {
+    fn rewrite<'a>(&'a self, context: &'a ActionContext) -> BoxFuture<'a, ActionResult<Applied>> {
+        Box::pin(async move {
+            let deadline = call_deadline(context, WRITE_TIMEOUT);
+            let state = self.fetch_fenced_state(context, deadline).await?;
+            let message = self.build_rewrite(&state).map_err(|error| Failure::refused(error.to_string()))?;
+            self.send(context, message, &format!("the same {}", self.params.name), deadline).await
+        })
     }
 }
 

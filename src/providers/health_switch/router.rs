@@ -1,10 +1,12 @@
 //! How a health switch moves traffic.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::probe::SwitchReader;
 use super::settings::HealthSwitchSet;
-use crate::sdk::action::router::Router;
+use crate::sdk::action::router::{Rewrite, Router};
+use crate::sdk::clients::Clients;
 use crate::sdk::clients::limited_api::LimitedApi;
 use crate::sdk::probe::traffic::ReadTraffic;
 use crate::sdk::prober::ProbeContext;
@@ -26,5 +28,9 @@ impl Router for HealthSwitchSet {
 
     fn build_probe(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ParameterError> {
         Ok(SwitchReader::new(self.clone())?.into_probe(context))
+    }
+
+    fn build_rewrite(&self, _: &Arc<Clients>) -> Result<Option<Box<dyn Rewrite>>, ParameterError> {
+        Ok(None)
     }
 }

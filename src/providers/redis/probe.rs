@@ -1,7 +1,7 @@
 //! Probes a Redis server: its response to PING, its role and its replication link.
 //!
-//! Commands: <https://redis.io/docs/latest/commands/role/>, <https://redis.io/docs/latest/commands/info/> (section
-//! `replication`).
+//! Commands: <https://redis.io/docs/latest/commands/role/>, <https://redis.io/docs/latest/commands/info/> (sections
+//! `replication` and `persistence`).
 
 pub(crate) mod marks;
 
@@ -240,13 +240,23 @@ impl Probe for Redis {
     }
 }
 
+/// Returns a number that changes with every write of a client, unlike the offset, which also grows with the pings that
+/// a master sends to its replicas. A snapshot resets the server's own count, and so counts as a write.
+fn write_counter(persistence: &str) -> Option<u64> {
+    let number = |field| info_field(persistence, field)?.parse::<u64>().ok();
+    Some(number("rdb_last_save_time")?.wrapping_mul(1_000_000).wrapping_add(number("rdb_changes_since_last_save")?))
+}
+
 /// Sends PING, ROLE and INFO in one round trip. Before Redis 7, INFO takes one section at a time.
 async fn query_facts(connection: &mut MultiplexedConnection) -> Result<Facts, ProbeError> {
     let mut pipe = redis::pipe();
-    pipe.cmd("PING").ignore().cmd("ROLE").cmd("INFO").arg("replication").cmd("INFO").arg("keyspace");
-    pipe.cmd("INFO").arg("cluster");
-    let reply: Result<(redis::Value, String, String, String), RedisError> = pipe.query_async(connection).await;
-    let (role, info, keyspace, cluster) = reply.map_err(|error| classify_error(&error))?;
+    pipe.cmd("PING").ignore().cmd("ROLE");
+    // The changes are counted before the offset is read, so that the offset covers each of them.
+    for section in ["persistence", "replication", "keyspace", "cluster"] {
+        pipe.cmd("INFO").arg(section);
+    }
+    let reply: Result<(redis::Value, String, String, String, String), RedisError> = pipe.query_async(connection).await;
+    let (role, persistence, info, keyspace, cluster) = reply.map_err(|error| classify_error(&error))?;
     if info_field(&cluster, "cluster_enabled") == Some("1") {
         let reply: Result<String, RedisError> = redis::cmd("CLUSTER").arg("INFO").query_async(connection).await;
         check_cluster(&reply.map_err(|error| classify_error(&error))?)?;
@@ -271,6 +281,7 @@ async fn query_facts(connection: &mut MultiplexedConnection) -> Result<Facts, Pr
     Ok(Facts {
         commits_hang: refuses_writes.then_some(Duration::ZERO),
         keys: Some(count_keys(&keyspace)),
+        completed: write_counter(&persistence).filter(|_| is_master),
         read_only: if is_writable_replica(&info) { Some(false) } else { is_fenced.then_some(true) },
         ..parse_replication(role, &info)
     })

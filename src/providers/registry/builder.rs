@@ -7,10 +7,12 @@ use super::expansion::possible_actions;
 use crate::ActionConfig;
 use crate::registry::touches;
 use crate::sdk::action::router::ASSUMED_TTL;
+use crate::sdk::action::router_check::RouterCheck;
 use crate::sdk::clients::Clients;
 use crate::sdk::traits::AnyAction;
 use kernel::ActionFacts;
 use kernel::model::{ActionKind, ActionSpec, InvalidValue, Parameter};
+use kernel::plan::checked_route;
 
 /// An error building an action. `check` reports it before any run.
 #[derive(Debug, thiserror::Error)]
@@ -62,12 +64,19 @@ pub fn record_ttl(spec: &ActionSpec, parameters: &[Parameter]) -> Option<Duratio
 /// # Errors
 /// Returns [`BuildError`] if the parameters are invalid.
 pub fn build(spec: &ActionSpec, clients: &Arc<Clients>) -> Result<Box<dyn AnyAction>, BuildError> {
-    let config = ActionConfig::from_spec(spec).map_err(BuildError::Params)?;
+    let checked = checked_route(spec);
+    let config = ActionConfig::from_spec(checked.as_ref().unwrap_or(spec)).map_err(BuildError::Params)?;
     let clients = match &spec.role {
         Some(role) => Arc::new(clients.acting_as(Some(role))),
         None => clients.clone(),
     };
-    config.build(clients).map_err(|reason| BuildError::Invalid { kind: spec.kind.clone(), reason })
+    let invalid = |reason| BuildError::Invalid { kind: spec.kind.clone(), reason };
+    if checked.is_none() {
+        return config.build(clients).map_err(invalid);
+    }
+    let rewrite = config.parameters().router().map(|router| router.build_rewrite(&clients)).transpose();
+    let rewrite = rewrite.map_err(|error| invalid(error.to_string()))?.flatten();
+    Ok(Box::new(RouterCheck { route: config.build(clients).map_err(invalid)?, rewrite }))
 }
 
 #[cfg(test)]

@@ -24,6 +24,7 @@ use kernel::model::{
     CallOutcome, EffectKind, JournalEntry, JournalRecord, MonoTime, Notice, Now, Observation, ProbeName, RegionName,
     RunResult, Settings, StepCall, VantageId, WallTime,
 };
+use kernel::plan::checked_route;
 use kernel::plan::layout::is_in;
 use kernel::{Engine, EngineEvent};
 
@@ -204,7 +205,8 @@ impl Environment for World<'_> {
             false => is_lost(databases.probe_of(*server).and_then(|probe| model.region_of(probe))),
         });
         // The services that route traffic are built to outlive a region.
-        let is_api_lost = call.spec.effect != EffectKind::Route && is_lost(call.spec.region.as_ref());
+        let calls_router = call.spec.effect == EffectKind::Route || checked_route(&call.spec).is_some();
+        let is_api_lost = !calls_router && is_lost(call.spec.region.as_ref());
         let is_reachable = !self.is_isolated && !is_server_lost && !is_api_lost;
         self.steps.answer(call, &run.plan.name, is_reachable, now.mono)
     }

@@ -15,7 +15,7 @@ use super::{
     ActionUnderTest, clients, expect_accepted, expect_done, expect_impossible, expect_refused, expect_unknown,
     expect_unobservable, secret_file,
 };
-use crate::actions::expect_not_yet;
+use crate::actions::{expect_not_done, expect_not_yet};
 use crate::fleet::merged;
 use crate::fleet::servers::dns::{Dns, TsigKey};
 
@@ -333,6 +333,36 @@ async fn concurrent_write_rejects_update() -> Result<()> {
         action.run().await?;
         assert_eq!(dns.dig(RECORD_NAME, "A").await?, ["10.0.0.2"]);
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn router_check_needs_the_key_and_changes_nothing() -> Result<()> {
+    let dns = start_zone(&["api 300 IN A 10.0.0.1"]).await?;
+    let updates = UpdateBuilder::new(&dns)?;
+    let check = |overrides| updates.action(dns.addr(), overrides).at_epoch(6).router_check();
+    check(json!({})).run().await?;
+    assert_eq!(dns.dig(RECORD_NAME, "A").await?, ["10.0.0.1"]);
+    assert!(dns.dig(SENTINEL_NAME, "TXT").await?.is_empty());
+
+    updates.action(dns.addr(), json!({})).run().await?;
+    check(json!({ "values": ["10.0.0.1"] })).run().await?;
+    assert_eq!(dns.dig(RECORD_NAME, "A").await?, ["10.0.0.2"]);
+    assert_eq!(dns.dig(SENTINEL_NAME, "TXT").await?, ["\"epoch=5 run=RUN-20261101-001\""]);
+
+    let without_key = check(json!({ "key_name": "nobody" }));
+    expect_not_done(without_key.observe().await)?;
+    ensure!(expect_refused(without_key.apply().await, false)?.contains("BADKEY"), "a read is no proof");
+    Ok(())
+}
+
+#[tokio::test]
+async fn router_check_does_not_undo_a_concurrent_write() -> Result<()> {
+    let dns = start_zone(&["api 60 IN A 10.0.0.1"]).await?;
+    let updates = UpdateBuilder::new(&dns)?;
+    let (address, _) = start_fault_proxy(&dns, UpdateFault::ConcurrentWrite).await?;
+    expect_refused(updates.action(address, json!({})).router_check().apply().await, true)?;
+    assert_eq!(dns.dig(RECORD_NAME, "A").await?, ["10.0.0.50"]);
     Ok(())
 }
 

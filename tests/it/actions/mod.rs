@@ -59,6 +59,8 @@ impl Authority for FakeAuthority {
 /// An action under test, with the context that it is called in.
 pub struct ActionUnderTest {
     action: Box<dyn AnyAction>,
+    spec: ActionSpec,
+    clients: Arc<Clients>,
     /// The `route` probe of the step, if it routes traffic.
     route_probe: Option<Box<dyn providers::sdk::traits::AnyProbe>>,
     pub context: ActionContext,
@@ -100,7 +102,15 @@ impl ActionUnderTest {
         let probe_context = ProbeContext::new(ProbeClients::system().with_apis(Arc::clone(clients)), WAIT_TIMEOUT);
         let route = serde_json::from_value::<providers::ProbeKind>(json!({ "route": { "step": spec.params } }));
         let route_probe = route.ok().and_then(|route| route.build(&probe_context).ok());
-        Self { action, route_probe, context, permits, call_timeout: WAIT_TIMEOUT }
+        Self { action, spec, clients: Arc::clone(clients), route_probe, context, permits, call_timeout: WAIT_TIMEOUT }
+    }
+
+    /// Returns the step that proves the router of this one.
+    pub fn router_check(self) -> Self {
+        let params = json!({ "kind": self.spec.kind, "parameters": self.spec.params });
+        let spec = ActionSpec { kind: "router.check".into(), params, ..self.spec.clone() };
+        let action = providers::registry::build(&spec, &self.clients).unwrap_or_else(|error| panic!("{error}"));
+        Self { action, spec, ..self }
     }
 
     /// Describes what the step's `route` probe reports, such as `routed, epoch 5`.

@@ -149,8 +149,10 @@ async fn operator_says_which_of_two_primaries_stays() -> Result<()> {
     daemon.resume()?;
     daemon.wait_for_page("two primaries").await?;
 
+    let explanation = daemon.output(&["explain", "shop"]).await?;
+    assert!(explanation.contains("To stay in east") && explanation.contains("To run in west"), "{explanation}");
     let refusal = daemon.run(&["failover", "shop@east", "--yes"]).await.expect_err("it may lose writes");
     assert!(refusal.to_string().contains("west may have writes that east lacks"), "{refusal}");
-    daemon.run(&["failover", "shop@east", "--allow-data-loss", "1h", "--yes"]).await?;
+    daemon.run(&["failover", "shop", "--to", "east", "--allow-data-loss", "1h", "--yes"]).await?;
     daemon.wait_until_protected(&regions, EAST).await
 }

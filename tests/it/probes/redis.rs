@@ -60,6 +60,30 @@ async fn frozen_server_times_out() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test]
+async fn pings_to_a_replica_are_not_counted_as_writes() -> Result<()> {
+    let primary = Redis::primary(RedisOptions::default()).await?;
+    let _replica = primary.replica().await?;
+    primary.call::<()>(&["CONFIG", "SET", "repl-ping-replica-period", "1"]).await?;
+    let probe = build_probe(json!({ "redis": { "url": primary.url() } }));
+    let idle = eventually(LONG_TIMEOUT, "a ping", async || {
+        let facts = expect_facts(&probe).await;
+        ensure!(facts.streaming == Some(true) && facts.offset > Some(0), "{facts:?}");
+        Ok(facts)
+    })
+    .await?;
+    let pinged = eventually(LONG_TIMEOUT, "another ping", async || {
+        let facts = expect_facts(&probe).await;
+        ensure!(facts.offset > idle.offset, "{facts:?}");
+        Ok(facts)
+    })
+    .await?;
+    assert!(idle.completed.is_some() && pinged.completed == idle.completed, "{idle:?} {pinged:?}");
+    primary.call::<()>(&["SET", "k", "v"]).await?;
+    assert_ne!(expect_facts(&probe).await.completed, idle.completed);
+    Ok(())
+}
+
 /// The age of the replica's last message distinguishes a primary that only failoverd cannot reach from one that hangs.
 #[tokio::test]
 async fn replica_reports_age_of_last_message() -> Result<()> {

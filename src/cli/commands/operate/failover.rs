@@ -6,7 +6,7 @@ use super::watch::{Until, start_run, watch};
 use crate::cli::context::{Context, confirm, now};
 use crate::cli::exit::{Exit, Failure, not_found, print_stderr};
 use crate::cli::options::{RegionArgs, region_as_destination, region_as_source};
-use crate::cli::render::operate::impact::{format_impact, format_question, format_voters};
+use crate::cli::render::operate::impact::{choices_of, format_impact, format_question, format_voters};
 use crate::cli::render::style::sanitize;
 use crate::cli::service_names::failover_scenario;
 use kernel::Command;
@@ -78,6 +78,11 @@ pub(crate) async fn failover(context: &Context, args: &FailoverArgs) -> Result<(
     let choice =
         scenario_name.split_once('@').and_then(|(service, region)| Some((view.placement(&service.into())?, region)));
     let question = if let Some((placement, region)) = choice {
+        let scenario = view.scenarios.iter().find(|scenario| scenario.name == placement.scenario);
+        scenario
+            .into_iter()
+            .flat_map(choices_of)
+            .for_each(|choice| print_stderr(&format!("  choice       {choice}\n")));
         let cost = match args.allow_data_loss {
             Some(loss) => format!(
                 "You give up the writes that only another region has: up to {loss}, or any amount if it is unknown."

@@ -15,11 +15,12 @@ use crate::cli::render::setup::check::{merge_directions, objectives, render_obje
 use crate::cli::render::style::Tone;
 use crate::config::Loaded;
 use crate::readiness::locations::Locator;
+use kernel::model::ServiceName;
 use kernel::model::time_format::format_span;
 use kernel::plan::layout::Shortfall;
-use kernel::plan::{cache_time_of, left_region, predict_regions, recovery_budgets};
+use kernel::plan::{Units, cache_time_of, left_region, predict_regions, recovery_budgets};
 use providers::loader;
-use providers::registry::record_ttl;
+use providers::registry::{record_ttl, touches};
 use providers::sdk::config::diagnostics::diagnostic::{Diagnostics, Level};
 use providers::sdk::config::diagnostics::report::file_diagnostic;
 use providers::sdk::config::text_file;
@@ -38,6 +39,7 @@ pub fn check(global: &Global, inspect: bool, explain: bool) -> Result<(), Failur
     let mut notes = Vec::from_iter(resolver_note(&loaded));
     notes.extend(aws_timing_notes(&loaded, &budgets));
     notes.extend(layout_notes(&loaded));
+    notes.extend(unit_notes(&loaded));
     let receivers: Vec<&str> = loaded.file.notify.keys().map(String::as_str).collect();
     let explanations = if explain {
         crate::cli::render::setup::narrative::describe_scenarios(settings, &objectives, &receivers)
@@ -116,6 +118,16 @@ fn resolver_note(loaded: &Loaded) -> Option<String> {
     let times = loaded.settings.scenarios.iter().map(|scenario| cache_time_of(&loaded.settings, scenario, record_ttl));
     let longest = times.max().filter(|time| !time.is_zero())?;
     Some(format!("PLAN includes up to {} in which resolvers keep the old answer.", format_span(longest)))
+}
+
+/// Names the services that can only move together.
+fn unit_notes(loaded: &Loaded) -> Vec<String> {
+    let units = Units::new(&loaded.settings, &touches);
+    let note = |group: &Vec<ServiceName>| {
+        let names: BTreeSet<&str> = group.iter().map(ServiceName::as_str).collect();
+        format!("These share a database or a traffic record, and move together: {}.", Vec::from_iter(names).join(", "))
+    };
+    units.groups().iter().map(note).collect()
 }
 
 /// Names the regions whose loss would leave nobody to act, and says where the daemon belongs.

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::status::{format_decision, truth_label};
-use crate::cli::render::operate::impact::format_subject;
+use crate::cli::render::operate::impact::{choices_of, format_subject};
 use crate::cli::render::style::{Style, Tone, render_table, sanitize};
 use crate::cli::render::time::{format_span, relative, timestamp};
 use kernel::model::{Decision, HoldReason, Mode, Truth, WallTime};
@@ -103,6 +103,9 @@ fn render_scenario(scenario: &ScenarioView, all_guards: bool, now: WallTime, sty
         let loss = scenario.predicted_loss.map_or("an unknown amount".into(), |loss| format_span(loss.get()));
         let _ =
             writeln!(text, "  loss       {loss} of data if it fails over now; the RPO is {}", format_span(rpo.get()));
+    }
+    for choice in choices_of(scenario) {
+        let _ = writeln!(text, "  choice     {choice}");
     }
     let shown: Vec<&GuardView> = scenario.guards.iter().filter(|guard| all_guards || !guard.passes).collect();
     if !scenario.guards.is_empty() {

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use crate::cli::render::style::{Style, Tone, sanitize};
 use crate::cli::render::time::{format_span, timestamp};
 use kernel::model::{HumanDuration, Truth, WallTime};
-use kernel::report::view::{ScenarioView, VantageView};
+use kernel::report::view::{ChoiceView, ScenarioView, VantageView};
 
 /// Formats the expected cost and risks of failing over.
 pub(crate) fn format_impact(
@@ -54,6 +54,11 @@ pub(crate) fn format_impact(
         let _ = writeln!(text, "{}", style.paint(Tone::Warn, &line));
     }
     text
+}
+
+/// Returns the sentences on the choices of the scenario's service, the cheapest first.
+pub(crate) fn choices_of(scenario: &ScenarioView) -> impl Iterator<Item = String> {
+    scenario.stakes.iter().filter_map(|line| line.strip_prefix(ChoiceView::LABEL)).map(sanitize)
 }
 
 /// Formats a direction of a declared service as `shop (east → west)`, and any other scenario by its name.

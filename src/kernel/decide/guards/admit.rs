@@ -1,14 +1,13 @@
 //! The one gate before every run. A plan starts only with the [`Admitted`] that [`admit`] returns.
 
 use crate::decide::context::Inputs;
-use crate::decide::guards::dependencies::dependency_guard;
 use crate::decide::guards::evaluate::{base_guards, control_guard, maintenance_guard, standalone_guard};
 use crate::decide::guards::guard::{GuardContext, GuardName};
 use crate::decide::guards::shared::{Initiator, shared_database_hold};
 use crate::decide::guards::target::{StandbyApplication, data_loss_hold, target_guards_with};
 use crate::decide::new_side::is_dormant;
-use crate::decide::placement::control::{can_adopt, is_other_daemon_alive, unknown_epoch};
-use crate::decide::placement::own_fence::is_target_cut_off;
+use crate::decide::placement::observe::control::{can_adopt, is_other_daemon_alive, unknown_epoch};
+use crate::decide::placement::observe::fences::is_target_cut_off;
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::Direction;
 use crate::event::{Refusal, RefusalCode, refuse};
@@ -36,6 +35,8 @@ pub(crate) enum Occasion {
     AutomaticReprotect,
     /// The daemon lifts its own fence or hold from the active region.
     LiftFence,
+    /// The daemon sends the clients back to the active region.
+    RestoreTraffic,
     /// An operator makes the active region the primary again.
     Reinstate,
     /// The daemon gives a region the size that its role calls for.
@@ -68,15 +69,13 @@ enum Check {
     Loss,
     /// The other services of a shared database may move too.
     Shared,
-    /// The services in `after` have recovered.
-    After,
 }
 
 impl Occasion {
     /// The table of guards. A switchover and a failback wait for the last write, so their runs check the loss.
     #[rustfmt::skip]
     fn checks(self) -> &'static [Check] {
-        use Check::{Acts, After, Alone, Auto, Cluster, Idle, Loss, Ours, Shared, Target, Window};
+        use Check::{Acts, Alone, Auto, Cluster, Idle, Loss, Ours, Shared, Target, Window};
         match self {
             Self::Outage              => &[Acts, Idle, Ours,  Window, Cluster,               Shared],
             Self::Command             => &[Acts, Idle, Alone,                  Target, Loss, Shared],
@@ -84,12 +83,13 @@ impl Occasion {
             Self::ScheduledSwitchover => &[Acts, Idle, Ours,  Window, Cluster, Target,       Shared],
             Self::Failback            => &[Acts, Idle],
             Self::AutomaticFailback   => &[Auto, Idle, Ours,  Window, Cluster],
-            Self::SharedDatabase      => &[Acts, Idle, Ours,                                 After],
+            Self::SharedDatabase      => &[Acts, Idle, Ours],
             Self::Fence               => &[Acts, Idle, Ours,  Window, Cluster],
             Self::FenceReturned       => &[Auto, Idle, Ours,  Window],
             Self::Reprotect           => &[Acts, Idle, Alone],
             Self::AutomaticReprotect  => &[Acts, Idle, Ours,  Window, Cluster],
             Self::LiftFence           => &[Acts, Idle, Ours,  Window, Cluster],
+            Self::RestoreTraffic      => &[Auto, Idle, Ours,  Window, Cluster],
             Self::Reinstate           => &[Acts, Idle, Alone],
             Self::Resize              => &[Acts, Idle, Ours,  Window, Cluster],
             Self::Schedule            => &[Acts, Idle,                Cluster],
@@ -123,6 +123,11 @@ impl Admitted {
     /// True if the run is an operator's word that this daemon's journal counts.
     pub(crate) fn takes_control(&self) -> bool {
         self.0.checks().contains(&Check::Alone)
+    }
+
+    /// True if the run may move a service that has `regions`.
+    pub(crate) fn moves(&self) -> bool {
+        self.leads() || self.0 == Occasion::SharedDatabase
     }
 
     /// True if the other services of a shared database accompany the run.
@@ -184,7 +189,6 @@ pub(crate) fn admit(inputs: Inputs<'_>, now: Now, request: Request<'_>) -> Resul
                 let initiator = if heeds_windows { Initiator::Daemon } else { Initiator::Operator };
                 direction.and_then(|direction| shared_database_hold(cx, direction, initiator))
             }
-            Check::After => dependency_guard(cx).hold_reason,
         };
         if let Some(reason) = hold {
             return Err(NotAdmitted::Hold(reason));

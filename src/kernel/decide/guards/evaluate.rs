@@ -1,20 +1,21 @@
 //! Evaluates the guards of a scenario, in order.
 
 use crate::decide::context::Inputs;
+use crate::decide::guards::choice::choice_guard;
 use crate::decide::guards::correlate::correlation_guards;
 use crate::decide::guards::dependencies::dependency_guard;
 use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
 use crate::decide::guards::limits::{flapping_guard, limit_guards, unless_approved};
 use crate::decide::guards::target::target_guards;
 use crate::decide::maintenance::blocking_window;
-use crate::decide::placement::conflict::describe_conflict;
-use crate::decide::placement::control::control;
-use crate::decide::placement::next_move::Conflict;
-use crate::decide::placement::state::Control;
+use crate::decide::placement::advice::describe_conflict;
+use crate::decide::placement::decision::Conflict;
+use crate::decide::placement::observe::assess;
+use crate::decide::placement::observe::control::control;
+use crate::decide::placement::situation::{ACTIVE, Control};
 use crate::decide::regions::all_active::is_reopened;
 use crate::decide::regions::fault::{settled_at, standby_recovered_at};
 use crate::decide::regions::following::awaited_run;
-use crate::decide::regions::stored::Direction;
 use crate::decide::replication::replica_veto::replica_veto;
 use crate::detect::monitor::Monitor;
 use crate::journal::state::run::RunLedger;
@@ -28,7 +29,7 @@ const PRECHECK_PAGE_THRESHOLD: u32 = 3;
 type GuardStage = fn(GuardContext<'_>, ScenarioIndex) -> Vec<Guard>;
 
 /// The guards in evaluation order. The first one that blocks gives the reason for the decision.
-const STAGES: [GuardStage; 12] = [
+const STAGES: [GuardStage; 13] = [
     |cx, _| base_guards(cx),
     |cx, _| vec![already_run_guard(cx)],
     |cx, _| maintenance_guard(cx).into_iter().collect(),
@@ -38,6 +39,7 @@ const STAGES: [GuardStage; 12] = [
     |cx, _| vec![Guard::new(GuardName::Replicas, replica_veto(cx.inputs, cx.now, cx.scenario))],
     correlation_guards,
     |cx, index| target_guards(cx, cx.inputs.decider.state(index).lacks_quorum),
+    |cx, index| choice_guard(cx, index).into_iter().collect(),
     |cx, _| {
         std::iter::once(dependency_guard(cx)).chain(limit_guards(cx).map(|guard| unless_approved(cx, guard))).collect()
     },
@@ -167,12 +169,9 @@ pub(crate) fn control_guard(cx: GuardContext<'_>) -> Option<Guard> {
         Control::UnknownEpoch => Conflict::UnknownEpoch,
         Control::OtherDaemon => Conflict::OtherDaemon,
     };
-    let what = describe_conflict(
-        cx.inputs,
-        cx.now,
-        Direction::named(cx.inputs.settings, cx.inputs, &cx.scenario.name)?,
-        conflict,
-    );
+    cx.scenario.regions.as_ref()?;
+    let assessment = assess(cx.inputs.settings, cx.inputs, cx.now, &cx.scenario.service)?;
+    let what = describe_conflict(cx.inputs, cx.now, &assessment, (conflict, ACTIVE));
     Some(Guard::new(GuardName::Placement, Some(Hold::StateInDoubt { what })))
 }
 

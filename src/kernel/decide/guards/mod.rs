@@ -1,6 +1,7 @@
 //! The guards that can block a failover or a failback.
 
 pub(crate) mod admit;
+pub(crate) mod choice;
 pub(crate) mod correlate;
 pub(crate) mod dependencies;
 pub(crate) mod evaluate;

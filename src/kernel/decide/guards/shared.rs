@@ -3,8 +3,8 @@
 use crate::decide::guards::guard::{GuardContext, GuardName};
 use crate::decide::guards::target::target_guards;
 use crate::decide::maintenance::blocking_window;
-use crate::decide::placement::state::Database;
-use crate::decide::regions::observed::Observed;
+use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::situation::Database;
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::model::{Hold, ServiceName};
 
@@ -22,7 +22,7 @@ pub(crate) fn shared_database_hold(
     direction: Direction<'_>,
     initiator: Initiator,
 ) -> Option<Hold> {
-    let group = cx.inputs.decider.shared_databases().group_of(direction.service());
+    let group = cx.inputs.decider.units().group_of(direction.service());
     group
         .iter()
         .filter(|other| *other != direction.service())
@@ -36,8 +36,9 @@ fn hold_for(
     initiator: Initiator,
 ) -> Option<Hold> {
     let GuardContext { inputs, now, .. } = cx;
+    let shared = inputs.decider.units().what_is_shared(direction.service(), service);
     let veto = |reason: String| {
-        Some(Hold::Vetoed { condition: format!("{service} shares the database and would move too: {reason}") })
+        Some(Hold::Vetoed { condition: format!("{service} shares the {shared} and would move too: {reason}") })
     };
     let mut directions = active_directions(inputs.settings, inputs, service);
     directions.retain(|other| other.pair.from == direction.pair.from);
@@ -50,7 +51,13 @@ fn hold_for(
     }
     let incident = directions.iter().find_map(|other| inputs.ledger.open_incident(&other.scenario.name));
     // A service that is down already has nothing to lose, and must not keep the others down.
-    let is_serving = incident.is_none() && Observed::new(inputs, now, direction).source() == Database::Writable;
+    let own_database = if inputs.decider.units().shares_only_traffic(direction.service(), service) {
+        directions[0]
+    } else {
+        direction
+    };
+    let is_serving = incident.is_none()
+        && matches!(Observed::new(inputs, now, own_database).source(), Database::Writable | Database::Absent);
     let Some(other) = directions.into_iter().find(|other| other.pair.to == direction.pair.to) else {
         return if is_serving { veto(format!("it cannot run in {}", direction.pair.to)) } else { None };
     };
@@ -66,7 +73,7 @@ fn hold_for(
             return veto(format!("{} has denied that", denial.by));
         }
     }
-    let has_own_database = !inputs.decider.shared_databases().covers(direction.service(), service);
+    let has_own_database = !inputs.decider.units().covers(direction.service(), service);
     let applies = |name: GuardName| match name {
         GuardName::Standby => is_serving,
         GuardName::DataLoss => has_own_database && initiator == Initiator::Daemon,

@@ -36,6 +36,24 @@ pub(crate) fn target_guards_with(
     application: StandbyApplication,
 ) -> Vec<Guard> {
     let GuardContext { inputs, now, scenario, incident } = cx;
+    let [vetoes, requirements] = fitness_guards(cx, without_quorum, application);
+    let allowed = incident
+        .and_then(|incident| current_authorization(inputs, now, scenario, incident))
+        .and_then(|authorization| Some((authorization.allow_data_loss?, authorization.loss_shown)));
+    vec![
+        vetoes,
+        requirements,
+        Guard::new(GuardName::DataLoss, data_loss_hold(inputs.monitor, scenario, now.mono, allowed)),
+    ]
+}
+
+/// Returns the guards on `unless` and on `requires`.
+pub(crate) fn fitness_guards(
+    cx: GuardContext<'_>,
+    without_quorum: bool,
+    application: StandbyApplication,
+) -> [Guard; 2] {
+    let GuardContext { inputs, now, scenario, .. } = cx;
     let truth = |condition: &Condition| match without_quorum {
         true => inputs.monitor.truth_without_quorum(condition, now.mono),
         false => inputs.monitor.truth(condition, now.mono),
@@ -50,14 +68,7 @@ pub(crate) fn target_guards_with(
         scenario.requires.iter().find(|requirement| truth(requirement) != Truth::True && !is_waived(requirement));
     let unhealthy = unhealthy.map(|requirement| Condition::Not(Box::new(requirement.clone())).to_string());
     let unhealthy = unhealthy.map(|condition| Hold::StandbyUnhealthy { condition });
-    let allowed = incident
-        .and_then(|incident| current_authorization(inputs, now, scenario, incident))
-        .and_then(|authorization| Some((authorization.allow_data_loss?, authorization.loss_shown)));
-    vec![
-        Guard::new(GuardName::Unless, vetoed),
-        Guard::new(GuardName::Standby, unhealthy),
-        Guard::new(GuardName::DataLoss, data_loss_hold(inputs.monitor, scenario, now.mono, allowed)),
-    ]
+    [Guard::new(GuardName::Unless, vetoed), Guard::new(GuardName::Standby, unhealthy)]
 }
 
 /// Enforces S5: no promotion while the lag is unknown or above the RPO, unless an operator accepted that loss.

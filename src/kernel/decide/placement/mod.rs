@@ -1,14 +1,18 @@
-//! Where a service runs, and what follows from that: the placement, the evidence for it, and the table of moves.
+//! From which region can a service serve, and at what cost?
+//!
+//! ```text
+//! servers, traffic ─┐                                   ┌─→ record, or a run (run/placement)
+//!                   ├─→ situation ─→ choices ─→ decision
+//! journal ──────────┘                   └─→ advice
+//! ```
+//!
+//! Read `situation`, `choices` and `decision` in that order. They are pure, and know no clock, probe or text. `observe`
+//! builds the situation, and `advice` words the choices. `tests/sim/model_check` searches every history of a small
+//! world.
 
+pub(crate) mod advice;
 pub(crate) mod choices;
-pub(crate) mod conflict;
-pub(crate) mod control;
-pub(crate) mod lineage;
-pub(crate) mod next_move;
+pub(crate) mod decision;
 pub(crate) mod observe;
-pub(crate) mod own_fence;
 pub(crate) mod record;
-pub(crate) mod state;
-
-#[cfg(test)]
-mod tests;
+pub(crate) mod situation;

@@ -1,85 +1,77 @@
-//! Carries out the moves that change only the journal: it adopts what the servers say, or reports a conflict.
+//! Carries out the decisions that change only the journal: it adopts what the servers say, or reports a conflict.
 
 use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
-use crate::decide::placement::conflict::describe_conflict;
-use crate::decide::placement::control::{can_adopt, take_control, unknown_epoch};
-use crate::decide::placement::next_move::{Conflict, Move};
-use crate::decide::regions::observed::Observed;
-use crate::decide::regions::stored::{Direction, roles_after_move, store_roles, wake_at};
+use crate::decide::placement::advice::{describe_conflict, first_offer};
+use crate::decide::placement::decision::{Action, Conflict, Decision};
+use crate::decide::placement::observe::Assessment;
+use crate::decide::placement::observe::control::{can_adopt, take_control, unknown_epoch};
+use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::situation::{ACTIVE, RegionId, Writes};
+use crate::decide::regions::stored::{roles_after_move, store_roles, wake_at};
 use crate::decide::sizes::pending::resize_after_move;
+use crate::decide::state::ReportedConflict;
 use crate::event::EngineEffect;
+use crate::model::response::service_roles::Consent;
 use crate::model::{Alert, AlertCause, AlertKey, Importance, Notice, NoticeKind, Now, ServiceRoles};
 use crate::notify::context::Emitter;
 
 /// The time that a difference must last before it counts, so that all probes have seen the change. An operator may
 /// also be in the middle of a move.
-const MIN_DURATION: Duration = Duration::from_secs(10);
+pub(crate) const MIN_DURATION: Duration = Duration::from_secs(10);
 
-/// The change of the journal that the moves of a service call for.
-enum Finding<'a> {
+/// The change of the journal that a decision calls for.
+#[derive(Clone, Copy)]
+enum Finding {
     /// The reported conflict is over.
     Resolved,
-    Conflict(String),
-    /// The service has been moved along this direction.
-    Moved(Direction<'a>),
+    Conflict(ReportedConflict),
+    /// The service has been moved to this region.
+    Moved(RegionId),
     /// It runs where an old journal says.
     Confirmed,
 }
 
-fn find<'a>(
-    inputs: Inputs<'_>,
-    now: Now,
-    moves: &[(Direction<'a>, Move)],
-    reported: Option<&String>,
-) -> Option<Finding<'a>> {
-    let mut conflicts = Vec::new();
-    for &(direction, next) in moves {
-        let is_adoptable =
-            || unknown_epoch(inputs.ledger, direction.service()).is_none_or(|epoch| can_adopt(inputs, epoch));
-        match next {
-            Move::Adopt | Move::AdoptEpochs if !is_adoptable() => conflicts.push((Conflict::UnknownEpoch, direction)),
-            Move::Adopt => return Some(Finding::Moved(direction)),
-            Move::AdoptEpochs => return Some(Finding::Confirmed),
-            // A run waits for the same probes, and its command would be refused meanwhile.
-            Move::Page(Conflict::TrafficUnknown) if inputs.ledger.active_run_of(direction.service()).is_some() => {}
-            Move::Page(conflict) => conflicts.push((conflict, direction)),
-            // If this lasts, the run is not admitted or has failed.
-            Move::LiftFence => conflicts.push((Conflict::ActiveIsFenced, direction)),
-            _ => {}
-        }
-    }
-    if let Some((conflict, direction)) = conflicts.into_iter().min_by_key(|(conflict, _)| *conflict) {
-        let text = describe_conflict(inputs, now, direction, conflict);
-        return (reported != Some(&text)).then_some(Finding::Conflict(text));
-    }
-    let is_in_order = moves.iter().all(|(_, next)| matches!(next, Move::Stay | Move::Rejoin));
-    (is_in_order && reported.is_some()).then_some(Finding::Resolved)
+fn find(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, decision: &Decision) -> Option<Finding> {
+    let service = assessment.service();
+    let is_reported = inputs.ledger.roles.get(service).is_some_and(|roles| roles.conflict.is_some());
+    let is_adoptable = || unknown_epoch(inputs.ledger, service).is_none_or(|epoch| can_adopt(inputs, epoch));
+    let conflict = match decision.action {
+        Action::Adopt(_) | Action::AdoptEpochs if !is_adoptable() => (Conflict::UnknownEpoch, ACTIVE),
+        Action::Adopt(region) => return Some(Finding::Moved(region)),
+        Action::AdoptEpochs => return Some(Finding::Confirmed),
+        Action::Stay => return is_reported.then_some(Finding::Resolved),
+        _ => decision.conflict?,
+    };
+    let conflict = ReportedConflict { conflict, first_offer: first_offer(inputs, now, assessment) };
+    let reported = inputs.decider.state(assessment.direction(ACTIVE).index).reported_conflict;
+    (!is_reported || reported != Some(conflict)).then_some(Finding::Conflict(conflict))
 }
 
-/// Adopts or reports what differs from the journal, once it has lasted. `moves` has the active directions of one
-/// service.
-pub(crate) fn record_findings(cx: &mut DecideContext<'_>, now: Now, moves: &[(Direction<'_>, Move)]) {
-    let Some(&(first, _)) = moves.first() else { return };
-    let reported = cx.journal.ledger().roles.get(first.service()).and_then(|roles| roles.conflict.as_ref());
-    let Some(finding) = find(cx.inputs(), now, moves, reported) else {
+/// Adopts or reports what differs from the journal, once it has lasted.
+pub(crate) fn record_findings(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, decision: &Decision) {
+    let first = assessment.direction(ACTIVE);
+    let Some(finding) = find(cx.inputs(), now, assessment, decision) else {
         cx.decider.scenarios[first.index].differs_since = None;
         return;
     };
     let duration = match finding {
         Finding::Resolved => Duration::ZERO,
-        Finding::Moved(direction) if direction.scenario.replication.is_empty() => MIN_DURATION,
+        Finding::Moved(_) if first.scenario.replication.is_empty() => MIN_DURATION,
         // The service is not watched where it runs until this is adopted.
         Finding::Moved(_) | Finding::Confirmed => first.scenario.confirm_for.get().min(MIN_DURATION),
+        // The decision has waited already.
+        Finding::Conflict(ReportedConflict { conflict: (Conflict::MoveIsStuck, _), .. }) => Duration::ZERO,
         Finding::Conflict(_) => MIN_DURATION,
     };
     if cx.decider.scenarios[first.index].differs_since.is_none() && !duration.is_zero() {
         // Traffic is probed less often than databases, so its last result may be from before the change.
-        let probes =
-            moves.iter().flat_map(|(direction, _)| Observed::new(cx.inputs(), now, *direction).traffic_probes());
-        let requests: Vec<EngineEffect> =
-            probes.map(|probe| EngineEffect::ProbeNow(probe.settings.name.clone())).collect();
+        let observed = assessment.directions.iter().map(|direction| Observed::new(cx.inputs(), now, *direction));
+        let requests: Vec<EngineEffect> = observed
+            .flat_map(Observed::traffic_probes)
+            .map(|probe| EngineEffect::ProbeNow(probe.settings.name.clone()))
+            .collect();
         cx.effects.extend(requests);
     }
     let due = *cx.decider.scenarios[first.index].differs_since.get_or_insert(now.mono) + duration;
@@ -87,11 +79,11 @@ pub(crate) fn record_findings(cx: &mut DecideContext<'_>, now: Now, moves: &[(Di
         return wake_at(cx, first, due);
     }
     cx.decider.scenarios[first.index].differs_since = None;
-    record(cx, now, first, finding);
+    record(cx, now, assessment, finding);
 }
 
-fn record(cx: &mut DecideContext<'_>, now: Now, first: Direction<'_>, finding: Finding<'_>) {
-    let (service, from) = (first.service(), &first.pair.from);
+fn record(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, finding: Finding) {
+    let (first, service, from) = (assessment.direction(ACTIVE), assessment.service(), assessment.name(ACTIVE));
     let was_old = unknown_epoch(cx.journal.ledger(), service).is_some();
     if matches!(finding, Finding::Moved(_) | Finding::Confirmed) && !take_control(cx, now, first) {
         return;
@@ -99,43 +91,45 @@ fn record(cx: &mut DecideContext<'_>, now: Now, first: Direction<'_>, finding: F
     let before = first.roles(cx.journal.ledger());
     let has_paged = before.conflict.is_some();
     let key = AlertKey::new(AlertCause::Conflict, service);
-    let (importance, alert, subject) = match &finding {
-        Finding::Moved(direction) => {
-            let (to, how) = (&direction.pair.to, if was_old { "after this state was saved" } else { "by hand" });
-            (
-                Importance::Page,
-                None,
-                format!("{service} was moved from {from} to {to} {how}; {to} is now its active region"),
-            )
+    let earlier = cx.decider.scenarios[first.index].reported_conflict.take();
+    let (importance, alert, subject, roles) = match finding {
+        Finding::Moved(region) => {
+            let (to, how) = (assessment.name(region), if was_old { "after this state was saved" } else { "by hand" });
+            let (roles, caveat) = adopt(cx, now, assessment, region);
+            let subject =
+                format!("{service} was moved from {from} to {to} {how}; {to} is now its active region{caveat}");
+            (Importance::Page, None, subject, roles)
         }
         Finding::Confirmed => (
             Importance::Info,
             has_paged.then(|| Alert::resolved(key)),
             format!("{service}: the state was older than the servers, which confirm that it runs in {from}"),
+            ServiceRoles { conflict: None, ..before },
         ),
-        // A conflict that changes its form has already paged.
-        Finding::Conflict(conflict) => (
-            if has_paged { Importance::Info } else { Importance::Page },
-            Some(Alert::firing(key)),
-            format!("{service}: {conflict}"),
+        Finding::Conflict(reported) => {
+            cx.decider.scenarios[first.index].reported_conflict = Some(reported);
+            let text = describe_conflict(cx.inputs(), now, assessment, reported.conflict);
+            if before.conflict.as_ref() == Some(&text) {
+                return;
+            }
+            // It pages again only if whoever read the first page must now do something else.
+            let is_news = !has_paged
+                || earlier.is_some_and(|earlier| earlier.first_offer != reported.first_offer)
+                || !assessment.situation.all().any(|region| assessment.situation.serves(region));
+            let importance = if is_news { Importance::Page } else { Importance::Info };
+            (
+                importance,
+                Some(Alert::firing(key)),
+                format!("{service}: {text}"),
+                ServiceRoles { conflict: Some(text), ..before },
+            )
+        }
+        Finding::Resolved => (
+            Importance::Info,
+            Some(Alert::resolved(key)),
+            format!("{service} runs only in {from} again"),
+            ServiceRoles { conflict: None, ..before },
         ),
-        Finding::Resolved => {
-            (Importance::Info, Some(Alert::resolved(key)), format!("{service} runs only in {from} again"))
-        }
-    };
-    let roles = match finding {
-        Finding::Moved(direction) => {
-            // The old region may be healthy and still have clients, as in a switchover.
-            resize_after_move(
-                cx,
-                now,
-                direction,
-                direction.pair.switchover.as_ref().or(direction.scenario.plan.as_ref()),
-            );
-            roles_after_move(cx.inputs(), now, direction, None)
-        }
-        Finding::Conflict(conflict) => ServiceRoles { conflict: Some(conflict), ..before },
-        Finding::Confirmed | Finding::Resolved => ServiceRoles { conflict: None, ..before },
     };
     if store_roles(cx, now, service, roles) {
         let is_silenced = cx.notifier.maintenance.is_silenced(&first.scenario.name);
@@ -143,5 +137,29 @@ fn record(cx: &mut DecideContext<'_>, now: Now, first: Direction<'_>, finding: F
         let notice = cx.notice(now, NoticeKind::Protection, importance, None, subject);
         let notice = notice.about_scenario(&first.scenario.name, &first.scenario.severity);
         cx.effects.notify(Notice { alert: alert.map(Box::new), ..notice });
+    }
+}
+
+/// Returns the roles after a move by hand, and the end of its page. The old side keeps what may be more than the RPO.
+fn adopt(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    assessment: &Assessment<'_>,
+    region: RegionId,
+) -> (ServiceRoles, String) {
+    let (direction, service, from) = (assessment.direction(region), assessment.service(), assessment.name(ACTIVE));
+    // The old region may be healthy and still have clients, as in a switchover.
+    resize_after_move(cx, now, direction, direction.pair.switchover.as_ref().or(direction.scenario.plan.as_ref()));
+    let mut roles = roles_after_move(cx.inputs(), now, direction, None);
+    match roles.pending.get_mut(from) {
+        Some(pending) if assessment.situation[region].lacks > Writes::WithinRpo => {
+            pending.consent = Consent::Refused;
+            let caveat = format!(
+                ". {from} may have more writes of its own than the RPO allows to lose, so it is made a standby only by \
+                 `failoverd reprotect {service}`"
+            );
+            (roles, caveat)
+        }
+        _ => (roles, String::new()),
     }
 }

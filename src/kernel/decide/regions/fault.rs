@@ -12,8 +12,8 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
+use crate::decide::placement::observe::servers::Observed;
 use crate::decide::policy::{plan_duration, time_to_decide};
-use crate::decide::regions::observed::Observed;
 use crate::decide::regions::stored::{Direction, last_run_end};
 use crate::detect::detector::Detector;
 use crate::journal::state::incident::Incident;

@@ -1,10 +1,10 @@
-//! The roles of the regions of a service: the stored ones, the observed ones, and the choice of a target.
+//! What the journal keeps about the regions of a service, and what follows from that for its scenarios.
 
 pub(crate) mod all_active;
 pub(crate) mod edited;
 pub(crate) mod fault;
 pub(crate) mod following;
-pub(crate) mod observed;
+pub(crate) mod parts;
 pub(crate) mod shared;
 pub(crate) mod source;
 pub(crate) mod standby;

@@ -29,7 +29,7 @@ pub(crate) fn lead_of<'a>(ledger: &'a Ledger, run: &RunLedger) -> Option<&'a Run
 /// True if it is for this service to fence and rejoin the database in the direction's `to`, and not for one before it
 /// in its group.
 pub(crate) fn is_keeper(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
-    let shared = inputs.decider.shared_databases();
+    let shared = inputs.decider.units();
     let mut earlier = shared.group_of(direction.service()).iter().take_while(|other| *other != direction.service());
     !earlier.any(|other| {
         let roles = inputs.ledger.roles.get(other).filter(|roles| roles.active == direction.pair.from);

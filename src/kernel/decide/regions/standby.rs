@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
-use crate::decide::placement::lineage::is_fuller_copy;
-use crate::decide::placement::state::Database;
+use crate::decide::placement::observe::identity::is_fuller_copy;
+use crate::decide::placement::observe::servers::{Observed, is_empty, streams_from};
+use crate::decide::placement::situation::{Database, Traffic};
 use crate::decide::policy::effective_mode;
-use crate::decide::regions::observed::{Observed, is_empty, streams_from};
 use crate::decide::regions::stored::{Direction, store_pending, wake_at};
 use crate::decide::replication::loss::record_loss_of;
 use crate::detect::detector::Detector;
@@ -111,7 +111,7 @@ fn next_state(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<
         }
         Database::Writable | Database::Fenced => pending.is_stale = true,
         _ if observed.target_follows() && observed.source().can_serve() => {
-            pending.is_stale = false;
+            (pending.is_stale, pending.served_since) = (false, None);
             // An operator who made the old primary a standby by hand is not asked to repeat that.
             let is_done_by_hand = pending.reason == PendingReason::WasActive
                 && !direction.scenario.replication.is_empty()
@@ -122,6 +122,12 @@ fn next_state(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<
             }
         }
         _ => {}
+    }
+    let has_clients = observed.target().takes_writes() && observed.traffic(&direction.pair.to) == Traffic::Here;
+    // An operator who makes the active region the primary has given those writes up.
+    let is_given_up = inputs.ledger.active_run_of(direction.service()).is_some_and(RunLedger::is_reinstatement);
+    if pending.is_stale && has_clients && !is_given_up {
+        pending.served_since.get_or_insert(now.wall);
     }
     if !is_busy && pending.fences + pending.attempts > 0 {
         if pending.is_away && has_returned(inputs, now, direction) {

@@ -2,13 +2,14 @@
 
 use crate::decide::context::{DecideContext, Inputs};
 use crate::event::EngineEffect;
+use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::response::service_roles::{Consent, PendingReason, PendingRegion};
 use crate::model::{
-    EffectKind, Importance, JournalEntry, MonoTime, NoticeKind, Now, Placement, Purpose, RegionName, RegionPair,
+    EffectKind, Importance, JournalEntry, MonoTime, NoticeKind, Now, Placement, Purpose, RegionName, RegionPair, Role,
     ScenarioName, ScenarioSettings, ServiceName, ServiceRoles, Settings,
 };
 use crate::notify::context::Emitter;
@@ -63,7 +64,7 @@ impl<'a> Direction<'a> {
 
     /// Returns the directions of the same direction of the services that share a database with this one.
     pub(crate) fn sharing(self, settings: &'a Settings, inputs: Inputs<'_>) -> impl Iterator<Item = Self> {
-        let group = inputs.decider.shared_databases().group_of(self.service());
+        let group = inputs.decider.units().group_of(self.service());
         let indexes = group
             .iter()
             .filter(move |other| *other != self.service())
@@ -121,6 +122,14 @@ pub(crate) fn active_directions<'a>(
 ) -> Vec<Direction<'a>> {
     let directions = inputs.decider.directions_of(service).iter().filter_map(|index| Direction::at(settings, *index));
     directions.filter(|direction| direction.is_active(inputs.ledger)).collect()
+}
+
+/// Returns the open incident of one of these directions, and its direction.
+pub(crate) fn open_incident<'a, 'i>(
+    inputs: Inputs<'i>,
+    directions: &[Direction<'a>],
+) -> Option<(Direction<'a>, &'i Incident)> {
+    directions.iter().find_map(|direction| Some((*direction, inputs.ledger.open_incident(&direction.scenario.name)?)))
 }
 
 /// True for a run that fences, reprotects or resizes a region. It is never undone, because that would lift the fence.
@@ -189,7 +198,13 @@ pub(crate) fn store_pending(
 #[must_use]
 pub(crate) fn store_abandoned(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>) -> bool {
     let earlier = direction.pending(cx.journal.ledger()).cloned().unwrap_or_default();
-    let pending = PendingRegion { reason: PendingReason::Abandoned, is_stale: true, needs_run: true, ..earlier };
+    let pending = PendingRegion {
+        reason: PendingReason::Abandoned,
+        is_stale: true,
+        needs_run: true,
+        served_since: None,
+        ..earlier
+    };
     store_pending(cx, now, direction, Some(pending))
 }
 
@@ -226,12 +241,24 @@ pub(crate) fn roles_after_move(
             is_away: false,
             fences: 0,
             attempts: 0,
+            served_since: None,
             ..earlier.clone()
         },
         None => PendingRegion { reason: PendingReason::Orphaned, needs_run: true, consent, ..Default::default() },
     };
+    let was_primary = |probe| inputs.monitor.detector(probe).is_some_and(|server| server.role() == Some(Role::Primary));
     let regions = placement(inputs.settings, direction.service()).into_iter().flat_map(|placement| &placement.regions);
     let others = regions.filter(|region| **region != direction.pair.to);
+    // A move of ours has also given up what a third region had taken as a primary.
+    let former_primaries: Vec<&RegionName> = active_directions(inputs.settings, inputs, direction.service())
+        .into_iter()
+        .filter(|other| run.is_some() && other.scenario.replication.iter().any(|pair| was_primary(&pair.standby)))
+        .map(|other| &other.pair.to)
+        .collect();
+    let pending = |region: &RegionName| {
+        let pending = pending(region);
+        PendingRegion { is_stale: pending.is_stale || former_primaries.contains(&region), ..pending }
+    };
     ServiceRoles {
         moved_at: Some(now.wall),
         moved_by: run.map(|run| run.id.clone()),

@@ -19,6 +19,9 @@ pub(crate) fn sync_roles(cx: &mut DecideContext<'_>) {
             if pending.is_some_and(|pending| pending.is_stale) {
                 roles.stale.extend(scenario.replication.iter().filter_map(|pair| probe_index(&pair.standby)));
             }
+            if ledger.roles.get(&scenario.service).is_some_and(|stored| stored.fuller_copies.contains(&pair.to)) {
+                roles.fuller.extend(scenario.replication.iter().filter_map(|pair| probe_index(&pair.standby)));
+            }
             if pending.is_some_and(|pending| pending.is_orphan(pair)) {
                 roles.orphaned.extend(scenario.replication.iter().filter_map(|pair| probe_index(&pair.standby)));
             }

@@ -4,13 +4,11 @@ use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::new_side::is_dormant;
-use crate::decide::placement::next_move::{Move, next_moves};
-use crate::decide::placement::observe::observe_placement;
-use crate::decide::placement::state::Progress;
+use crate::decide::placement::decision::{Upkeep, decide};
+use crate::decide::placement::observe::assess;
 use crate::decide::policy::effective_mode;
-use crate::decide::regions::stored::Direction;
+use crate::decide::regions::stored::{Direction, active_directions};
 use crate::detect::detector::Detector;
-use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::same_cluster;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{EffectKind, Importance, Mode, MonoTime, NoticeKind, Now, ProbeName, Role, ScenarioSettings};
@@ -18,6 +16,9 @@ use crate::notify::context::Emitter;
 
 /// The time after which an inconclusive result is evaluated again. An unchanged observation wakes nothing.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The time that a run gets to fence one of the two before they are reported. It may be waiting for evidence.
+const TIME_TO_FENCE: Duration = Duration::from_secs(3);
 
 /// The pairs in which both servers accept writes, or `None` if that is unknown.
 type SplitPairs = Option<Vec<(ProbeName, ProbeName)>>;
@@ -30,9 +31,23 @@ fn may_have_swapped(former: &Detector, promoted: &Detector) -> bool {
     former.attempted_at() < promoted.attempted_at().min(promoted_by)
 }
 
+/// Returns the same database in the regions that come before the scenario's target. Two of those may take writes while
+/// the active region does not.
+fn earlier_standbys<'a>(
+    inputs: Inputs<'a>,
+    scenario: &'a ScenarioSettings,
+    position: usize,
+) -> impl Iterator<Item = &'a Detector> {
+    let directions = active_directions(inputs.settings, inputs, &scenario.service).into_iter();
+    let earlier =
+        directions.take_while(move |other| scenario.regions.is_some() && other.scenario.name != scenario.name);
+    earlier.filter_map(move |other| inputs.monitor.detector(&other.scenario.replication.get(position)?.standby))
+}
+
 /// Returns the pairs in which both servers accepted writes when last observed. Observations from before `since` are
 /// inconclusive.
-fn two_primaries(monitor: &Monitor, scenario: &ScenarioSettings, since: MonoTime, now: MonoTime) -> SplitPairs {
+fn two_primaries(inputs: Inputs<'_>, scenario: &ScenarioSettings, since: MonoTime, now: MonoTime) -> SplitPairs {
+    let monitor = inputs.monitor;
     let observed_at = |detector: &Detector| detector.latest.as_ref().map(|latest| latest.started);
     let accepts_writes = |detector: &Detector| {
         // Do not use the vote's age, because the vote may expire while a returning server is rising.
@@ -40,9 +55,13 @@ fn two_primaries(monitor: &Monitor, scenario: &ScenarioSettings, since: MonoTime
         detector.has_current_facts(now) && facts.role == Some(Role::Primary) && facts.read_only != Some(true)
     };
     let (mut is_conclusive, mut pairs) = (true, Vec::new());
-    for pair in &scenario.replication {
+    for (position, pair) in scenario.replication.iter().enumerate() {
         let standby = monitor.detector(&pair.standby);
-        let (Some(standby), Some(primary)) = (standby, monitor.primary_of(scenario, pair)) else { continue };
+        let (Some(standby), Some(mut primary)) = (standby, monitor.primary_of(scenario, pair)) else { continue };
+        if accepts_writes(standby) && !accepts_writes(primary) {
+            primary =
+                earlier_standbys(inputs, scenario, position).find(|other| accepts_writes(other)).unwrap_or(primary);
+        }
         if observed_at(standby).min(observed_at(primary)) < Some(since) {
             is_conclusive = false;
         } else if accepts_writes(standby) && accepts_writes(primary) && same_cluster(primary, standby) {
@@ -64,6 +83,7 @@ pub(crate) fn split_pairs(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSetti
     if let Some(run) = inputs.ledger.active_run_of(&scenario.service) {
         let fences = || run.steps_with(EffectKind::Fence).map(|index| &run.steps[index]);
         let is_advancing = !run.is_parked()
+            && (scenario.regions.is_none() || now.wall.since(run.started) < TIME_TO_FENCE)
             && run.paused.is_none()
             && inputs.ledger.paused.is_none()
             && effective_mode(inputs.settings, inputs.ledger, scenario) != Mode::AlertOnly;
@@ -74,15 +94,15 @@ pub(crate) fn split_pairs(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSetti
             return None;
         }
         let since = fences().filter_map(|fence| fence.changed).fold(run.started, Ord::max);
-        return two_primaries(inputs.monitor, scenario, now.mono_of(since), now.mono);
+        return two_primaries(inputs, scenario, now.mono_of(since), now.mono);
     }
     // Fast path: there is almost always one primary, and the end time of the last run is then not needed.
-    if two_primaries(inputs.monitor, scenario, MonoTime::ZERO, now.mono).is_some_and(|pairs| pairs.is_empty()) {
+    if two_primaries(inputs, scenario, MonoTime::ZERO, now.mono).is_some_and(|pairs| pairs.is_empty()) {
         return Some(Vec::new());
     }
     let ended = inputs.times.since_run(&scenario.service, now.mono);
     let since = ended.map_or(MonoTime::ZERO, |ago| now.mono.minus(ago));
-    two_primaries(inputs.monitor, scenario, since, now.mono)
+    two_primaries(inputs, scenario, since, now.mono)
 }
 
 /// Pages once per pair for each occurrence of two primaries. Returns the old primary until its fence has been
@@ -147,6 +167,8 @@ pub(crate) fn notify_two_primaries(
 }
 
 fn is_to_be_fenced(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
-    let placement = observe_placement(inputs, now, &[direction], |_, _| Progress::Undecided);
-    placement.is_some_and(|placement| next_moves(&placement) == [Move::Fence])
+    assess(inputs.settings, inputs, now, direction.service()).is_some_and(|assessment| {
+        let upkeep = decide(&assessment.situation).upkeep;
+        assessment.target_of(direction).is_some_and(|region| upkeep.contains(&(region, Upkeep::Fence)))
+    })
 }

@@ -1,9 +1,9 @@
 //! What the journal and the probes say about a region whose size is to change.
 
 use crate::decide::context::Inputs;
-use crate::decide::placement::state::{Database, Traffic};
+use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::situation::{Database, Traffic};
 use crate::decide::regions::all_active::{drains, is_drained, sized_region};
-use crate::decide::regions::observed::Observed;
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{Health, MonoTime, Now, RegionName, ScenarioSettings, ServiceName, Truth};

@@ -4,7 +4,7 @@
 //! promoted separately both have a timeline 2.
 
 use crate::detect::detector::Detector;
-use crate::detect::replication::setback::SetbackKind;
+use crate::detect::replication::setback::{SetbackKind, continues};
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{Facts, Hold, OffsetUnit, ProbeName, Role, Writes};
 
@@ -104,12 +104,16 @@ fn setback_since_stream(primary: &Detector, other: &Detector) -> Option<SetbackK
     primary.setback.as_ref().filter(|setback| Some(setback.at) > other.streamed_at).map(|setback| setback.kind)
 }
 
-/// True if the primary is no longer the server that the other one was a copy of.
-pub(crate) fn was_replaced_beside(primary: &Detector, other: &Detector) -> bool {
-    // A newly made server holds no epoch.
-    let is_original = other.role() == Some(Role::Replica) || other.epoch() > primary.epoch();
+/// True if the primary is no longer the server that the other one was a copy of. `is_original` says whether the other
+/// is the service's cluster, should the two differ.
+pub(crate) fn was_replaced_beside(primary: &Detector, other: &Detector, is_original: bool) -> bool {
+    let is_upgraded = primary.facts.as_ref().zip(other.facts.as_ref()).is_some_and(|(new, old)| continues(old, new));
+    was_emptied_beside(primary, other) || (!same_cluster(primary, other) && is_original && !is_upgraded)
+}
+
+/// True if the primary was seen to come back as another server, or without most of its data.
+pub(crate) fn was_emptied_beside(primary: &Detector, other: &Detector) -> bool {
     setback_since_stream(primary, other) == Some(SetbackKind::Replaced)
-        || (!same_cluster(primary, other) && is_original)
 }
 
 /// True if a former primary may have returned without data that its promoted standby has.

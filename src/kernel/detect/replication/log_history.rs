@@ -5,6 +5,7 @@
 //! lag that they report or how long a link has been silent.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +38,14 @@ impl Empty for LogHistory {
         static EMPTY: LogHistory = LogHistory { history: None, marks: VecDeque::new() };
         &EMPTY
     }
+}
+
+/// Returns the time for an amount of log, at the rate between two marks. Returns `None` if it did not grow between
+/// them.
+fn time_to_write(amount: u64, from: &Mark, to: &Mark) -> Option<Duration> {
+    let growth = u128::from(to.offset.checked_sub(from.offset)?);
+    let millis = to.first.since(from.first).as_millis().saturating_mul(u128::from(amount)).checked_div(growth)?;
+    Some(Duration::from_millis(u64::try_from(millis).unwrap_or(u64::MAX).max(1)))
 }
 
 impl LogHistory {
@@ -91,6 +100,28 @@ impl LogHistory {
     /// Returns the time at which the newest acknowledged write was first observed.
     pub(crate) fn last_write(&self) -> Option<MonoTime> {
         self.marks.back().map(|mark| mark.first)
+    }
+
+    /// Returns the number of observations after `since` that found new writes, and the time up to the last of them.
+    pub(crate) fn writes_since(&self, since: MonoTime) -> (usize, Duration) {
+        let earlier = self.marks.partition_point(|mark| mark.first <= since);
+        (self.marks.len() - earlier, self.last_write().map_or(Duration::ZERO, |at| at.since(since)))
+    }
+
+    /// Returns the time in which the log beyond `offset` was written, or `None` if nothing bounds it.
+    ///
+    /// Nobody saw when the log passed `offset`. That part takes as long as the clients usually need for so much, by
+    /// this log or else by their `other` one, and no longer than the gap between the observations.
+    pub(crate) fn time_beyond(&self, offset: u64, other: &Self) -> Option<Duration> {
+        let (beyond, newest) = (self.marks.partition_point(|mark| mark.offset <= offset), self.marks.back()?);
+        let Some(next) = self.marks.get(beyond) else { return Some(Duration::ZERO) };
+        let (amount, before) = (next.offset - offset, beyond.checked_sub(1).map(|index| &self.marks[index]));
+        let usual =
+            [(self.marks.front(), before), (Some(next), Some(newest)), (other.marks.front(), other.marks.back())]
+                .into_iter()
+                .find_map(|(from, to)| time_to_write(amount, from?, to?));
+        let gap = before.map(|before| next.first.since(before.last));
+        Some(gap.into_iter().chain(usual).min()?.saturating_add(newest.first.since(next.first)))
     }
 
     /// Returns the last time at which the log was observed to end before `offset`.

@@ -194,11 +194,14 @@ impl Monitor {
         Ok(worst)
     }
 
-    /// Another cluster is a mistake in an address, unless a run has put that server there. A restored dump is one.
+    /// Another cluster is a mistake in an address, unless the primary is the stranger, or a run has restored a dump.
     pub(crate) fn unless_restored(&self, scenario: &ScenarioSettings, unknown: UnknownLoss) -> UnknownLoss {
         let (UnknownLoss::OtherCluster { standby, .. }, Some(pair)) = (&unknown, &scenario.regions) else {
             return unknown;
         };
+        if self.is_fuller_copy(standby) {
+            return UnknownLoss::OtherHistory { standby: standby.clone(), why: "its primary has been replaced".into() };
+        }
         let steps = scenario.plan.iter().filter_map(|plan| self.settings().plan(plan)).flat_map(|plan| &plan.steps);
         let mut servers = steps.flat_map(|step| &step.terms.roles.uses);
         if servers.any(|used| used.region.as_deref() == Some(pair.to.as_str()) && used.address != used.configured) {

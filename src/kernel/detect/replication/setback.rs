@@ -20,6 +20,14 @@ pub(crate) enum SetbackKind {
     Replaced,
 }
 
+/// True if a cluster with a new identity goes on where the old one stopped. `pg_upgrade` carries over the next
+/// transaction ID and the position in the log, and a new cluster begins both from the start.
+/// <https://github.com/postgres/postgres/blob/master/src/bin/pg_upgrade/pg_upgrade.c> (`copy_xact_xlog_xid`)
+pub(super) fn continues(old: &Facts, new: &Facts) -> bool {
+    let is_further = |old: Option<u64>, new: Option<u64>| old.is_some() && old <= new;
+    is_further(old.transaction, new.transaction) && is_further(old.offset, new.offset)
+}
+
 impl Setback {
     /// Compares two consecutive reports of one server.
     pub(crate) fn between(before: &Facts, after: &Facts, at: MonoTime) -> Option<Self> {
@@ -29,6 +37,7 @@ impl Setback {
         let is_another = before.identity().zip(after.identity()).is_some_and(|(before, after)| before != after);
         let earlier_offset = after.offset.filter(|offset| Some(*offset) < before.offset);
         let kind = match before.keys.zip(after.keys) {
+            _ if is_another && continues(before, after) => return None,
             _ if is_another => SetbackKind::Replaced,
             // Redis may count from zero after any restart, so only the keys show what it has kept.
             Some((had, has)) if before.history != after.history => {

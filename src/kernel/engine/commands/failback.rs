@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::decide::context::Inputs;
 use crate::decide::failback::{failback_scenario, stored_loss};
 use crate::decide::guards::admit::{Occasion, Request, admit};
-use crate::decide::placement::control::epoch_ahead;
+use crate::decide::placement::observe::control::epoch_ahead;
 use crate::decide::replication::loss::{Comparison, compare_primaries};
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::UnknownLoss;

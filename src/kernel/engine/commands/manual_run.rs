@@ -3,6 +3,7 @@
 use crate::decide::failback::{MoveKind, scenario_moved_by};
 use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
 use crate::decide::guards::target::StandbyApplication;
+use crate::decide::regions::parts::{leave_out, without};
 use crate::decide::regions::stored::Direction;
 use crate::decide::regions::target::take_over_incident;
 use crate::engine::cluster::standalone::standalone_incident;
@@ -12,7 +13,7 @@ use crate::engine::commands::lookup::{require_open_for_scenario, require_plan};
 use crate::engine::commands::moves::lookup::{
     FailoverTarget, needs_recovery, refuse_last_fence, refuse_reprotect_plan, require_active, require_failover_target,
 };
-use crate::engine::commands::moves::primary::{reinstate, replace_run, run_to_replace};
+use crate::engine::commands::moves::primary::{Order, check_order, reinstate, replace_run};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
 use crate::model::{
@@ -106,7 +107,7 @@ fn start_manual_run(
     now: Now,
     by: Authorized<'_>,
     scenario: &ScenarioSettings,
-    plan: Plan,
+    mut plan: Plan,
     command: &Command,
 ) -> Result<Answer, Refusal> {
     let (kind, allow_data_loss) = match command {
@@ -125,8 +126,10 @@ fn start_manual_run(
         Command::Failover { .. } => Direction::named(cx.settings, cx.inputs(), &scenario.name),
         _ => None,
     };
-    let replaced =
-        direction.map(|direction| run_to_replace(cx.inputs(), now, direction, allow_data_loss)).transpose()?.flatten();
+    let order = direction.map(|direction| check_order(cx.inputs(), now, direction, allow_data_loss)).transpose()?;
+    let Order { replaced, missing } = order.unwrap_or_default();
+    leave_out(cx.settings, scenario, &missing, &mut plan);
+    let scenario = &*without(scenario, &missing);
     let is_outage = incident.is_some() || direction.is_some_and(|direction| needs_recovery(cx.inputs(), direction));
     // In an outage, the operator may know better than the standby's health check.
     let application = if is_outage { StandbyApplication::Waived } else { StandbyApplication::Required };

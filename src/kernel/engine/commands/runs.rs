@@ -1,7 +1,10 @@
 //! The commands that pause, resume and abort runs.
 
+use crate::decide::context::Inputs;
 use crate::decide::drills::record_drill_verdict;
-use crate::decide::placement::choices::stuck_run;
+use crate::decide::placement::choices::choice;
+use crate::decide::placement::observe::assess;
+use crate::decide::placement::situation::{ACTIVE, Database, MoveStage, Pace, Writes};
 use crate::decide::regions::stored::{Direction, is_standby_run, store_pending};
 use crate::decide::sizes::pending::remove_resize;
 use crate::engine::commands::lookup::require_active_run;
@@ -119,7 +122,7 @@ pub(crate) fn abort(
     if is_standby_run(cx.inputs(), run) {
         return stop_reprotecting(cx, now, by, id);
     }
-    let is_stuck = !run.stops.is_empty() || (!run.has_routed() && stuck_run(cx.inputs(), now, &run.service).is_some());
+    let is_stuck = !run.stops.is_empty() || can_give_up(cx.inputs(), now, run);
     if run.is_reinstatement() || (is_stuck && run.past_no_return()) {
         return abandon_run(cx, now, by, id);
     }
@@ -138,6 +141,18 @@ pub(crate) fn abort(
     }
     cx.commit_or_refuse(now, JournalEntry::RunAborting { run: id.clone(), cause: by_operator(by), compensate: true })?;
     Ok(Answer::for_run(format!("aborting run {id}: what was done is undone, in the reverse order"), id))
+}
+
+/// True for a move that has not routed the traffic, and that does not advance or can be taken back without a loss.
+fn can_give_up(inputs: Inputs<'_>, now: Now, run: &RunLedger) -> bool {
+    let Some(assessment) = assess(inputs.settings, inputs, now, &run.service) else { return false };
+    let situation = &assessment.situation;
+    situation.current_move().filter(|_| !run.has_routed()).is_some_and(|current| {
+        let stay = choice(situation, ACTIVE);
+        let is_free = current.stage < MoveStage::Routed && stay.obstacle.is_none() && stay.loss == Writes::None;
+        let is_troubled = run.is_parked() || !matches!(current.pace, Pace::Advancing | Pace::Halted);
+        is_free || is_troubled || situation[current.to].database == Database::Down
+    })
 }
 
 fn by_operator(by: Authorized<'_>) -> AbortCause {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::decide::approval::pending::PendingCommand;
 use crate::decide::downtime::Downtime;
-use crate::decide::state::ScenarioState;
+use crate::decide::state::{ReportedConflict, ScenarioState};
 use crate::detect::detector::Detector;
 use crate::detect::monitor::MonitorState;
 use crate::detect::voting::quorum::PeerVote;
@@ -139,6 +139,10 @@ struct ScenarioSnapshot {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     differs_since: Option<MonoTime>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    reported_conflict: Option<ReportedConflict>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    astray_since: Option<MonoTime>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     reports_requested: Option<MonoTime>,
     wake: Option<MonoTime>,
 }
@@ -176,6 +180,8 @@ impl ScenarioSnapshot {
             is_silenced: state.is_silenced,
             silenced_until: state.silenced_until,
             differs_since: state.differs_since,
+            reported_conflict: state.reported_conflict,
+            astray_since: state.astray_since,
             reports_requested: state.reports_requested,
             wake,
         }
@@ -204,6 +210,8 @@ impl ScenarioSnapshot {
             is_silenced: self.is_silenced,
             silenced_until: self.silenced_until,
             differs_since: self.differs_since,
+            reported_conflict: self.reported_conflict,
+            astray_since: self.astray_since,
             reports_requested: self.reports_requested,
             wake,
             is_settled: false,

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::regions::standby::standby_state;
+use crate::decide::regions::stored::open_incident;
 use crate::decide::regions::stored::{Direction, active_directions};
-use crate::decide::regions::target::{best_direction, open_incident};
+use crate::decide::regions::target::best_direction;
 use crate::journal::state::ledger::Ledger;
 use crate::model::{EffectKind, HumanDuration, Now, ServiceSettings};
 use crate::plan::moves::effect;

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use crate::decide::context::Inputs;
 use crate::decide::guards::guard::GuardName;
 use crate::decide::maintenance::blocking_window;
-use crate::decide::regions::observed::Observed;
+use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::situation::Database;
 use crate::decide::regions::shared::awaited_move;
 use crate::decide::regions::standby::{describe_standby, standby_state};
-use crate::decide::regions::stored::{Direction, active_directions};
-use crate::decide::regions::target::is_promoted;
+use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::engine::views::region_loss::RegionLoss;
 use crate::journal::state::run::RunLedger;
 use crate::model::sabotage::{Sabotage, is_broken};
-use crate::model::{Mode, Now, Role, ScenarioSettings, ServiceName, Truth};
+use crate::model::{Hold, Mode, Now, PolicyDecision, Role, ScenarioSettings, ServiceName, Truth};
 use crate::plan::layout::Layout;
 use crate::plan::{home_region, target_region};
 use crate::report::protection::{Protection, Reason, Unprotected};
@@ -94,9 +94,8 @@ fn target_protection(
     if let Some(conflict) = inputs.ledger.roles.get(direction.service()).and_then(|roles| roles.conflict.as_ref()) {
         protection.mark_unprotected(Reason::RoleConflict, || conflict.clone());
     }
-    if let Some(other) =
-        directions.iter().find(|other| other.index != direction.index && is_promoted(inputs, now, **other))
-    {
+    let takes_writes = |other: &Direction<'_>| Observed::new(inputs, now, *other).target() == Database::Writable;
+    if let Some(other) = directions.iter().find(|other| other.index != direction.index && takes_writes(other)) {
         protection.mark_unprotected(Reason::NeedsReprotect, || describe_standby(*other, StandbyState::NeedsReprotect));
     }
     let state = standby_state(inputs, now, direction);
@@ -107,7 +106,23 @@ fn target_protection(
         _ => Some(Reason::NoStandby),
     };
     reason.into_iter().for_each(|reason| protection.mark_unprotected(reason, || describe_standby(direction, state)));
-    protection.unprotected.or_else(|| loss.check_move(direction, &directions))
+    protection.unprotected.or_else(|| loss.check_move(direction)).or_else(|| {
+        Some(Unprotected { reason: Reason::Vetoed, detail: left_to_operator(inputs, &directions, view.mode)? })
+    })
+}
+
+/// Returns why the open incident does not lead to a failover by itself, although its mode and its guards would allow
+/// one.
+fn left_to_operator(inputs: Inputs<'_>, directions: &[Direction<'_>], mode: Mode) -> Option<String> {
+    match open_incident(inputs, directions)?.1.policy_decision.as_ref()? {
+        PolicyDecision::Hold(hold @ (Hold::Denied { .. } | Hold::NoAnswer | Hold::AlreadyRun { .. })) => {
+            Some(hold.to_string())
+        }
+        PolicyDecision::AskApproval { .. } if mode == Mode::Auto => {
+            Some("its failover waits for an approval".to_owned())
+        }
+        _ => None,
+    }
 }
 
 /// True if the standby has no primary to replicate from. The data-loss guard then says whether it may take over.

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use crate::decide::approval::authorization::APPROVAL_TTL;
 use crate::decide::location::moved_services;
 use crate::decide::new_side::is_dormant;
+use crate::decide::placement::advice::choice_views;
 use crate::decide::policy::daemon_mode;
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::detect::voting::verdict::ProbeStatus;
@@ -39,7 +40,7 @@ use crate::report::matrix::EvidenceView;
 use crate::report::protection::mark_dependents;
 use crate::report::scorecard::{Scorecard, scorecard};
 use crate::report::slo::service_levels;
-use crate::report::view::{EventView, IncidentView, Page, RunView, ScenarioView, StatusView};
+use crate::report::view::{ChoiceView, EventView, IncidentView, Page, RunView, ScenarioView, StatusView};
 
 impl Engine {
     /// Returns a probe's current vote and verdict, or `None` if there is no such probe.
@@ -214,6 +215,12 @@ impl Engine {
     /// Returns the measured evidence for all plans.
     pub fn plan_evidence(&self, now: Now) -> EvidenceView {
         crate::report::matrix::build_evidence(&self.settings, self.journal.ledger(), now.wall, self.decider.record_ttl)
+    }
+
+    /// Returns the choices of each service that needs a decision, the cheapest of a service first.
+    #[doc(hidden)]
+    pub fn choices(&self, now: Now) -> Vec<ChoiceView> {
+        self.settings.services.iter().flat_map(|service| choice_views(self.inputs(), now, &service.name)).collect()
     }
 
     /// Returns the run with this id.

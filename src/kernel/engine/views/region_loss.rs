@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, HashMap};
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
-use crate::decide::placement::conflict::describe_conflict;
-use crate::decide::placement::next_move::{Move, next_moves};
-use crate::decide::placement::observe::observe_placement;
-use crate::decide::placement::state::{Database, Progress, ServiceHealth};
+use crate::decide::placement::advice::describe_conflict;
+use crate::decide::placement::decision::{Action, Objection, Upkeep, decide, failover_objection};
+use crate::decide::placement::observe::assess;
+use crate::decide::placement::situation::{ACTIVE, Database, Outage, OutageStage, Router, Run};
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{Hold, Mode, Now, RegionName, ScenarioSettings, VantageId};
@@ -53,18 +53,35 @@ impl<'a> RegionLoss<'a> {
         Some(Unprotected { reason: Reason::Blind, detail })
     }
 
-    /// Returns the reason that no failover would start along `direction`, which is one of its service's active
-    /// `directions`.
-    pub(super) fn check_move(&mut self, direction: Direction<'_>, directions: &[Direction<'_>]) -> Option<Unprotected> {
-        let mut placement = observe_placement(self.inputs, self.now, directions, |_, _| Progress::Undecided)?;
-        placement.active.health = ServiceHealth::Failed;
-        if placement.active.database != Database::Absent {
-            placement.active.database = Database::Down;
+    /// Returns the reason that no failover would start in this active direction, or that it would reach no client.
+    pub(super) fn check_move(&mut self, direction: Direction<'_>) -> Option<Unprotected> {
+        let (inputs, now) = (self.inputs, self.now);
+        let assessment = assess(inputs.settings, inputs, now, direction.service())?;
+        let (region, mut after_loss) = (assessment.target_of(direction)?, assessment.situation.clone());
+        let stage = OutageStage::Confirmed;
+        after_loss.outage = Some(Outage { stage, spares_databases: false, is_late: false, is_approved: false });
+        // Any other run gives way.
+        after_loss.run = after_loss.run.filter(|run| matches!(run, Run::Move(_)));
+        if after_loss[ACTIVE].database != Database::Absent {
+            after_loss.regions[ACTIVE.0].database = Database::Down;
         }
-        let position = directions.iter().position(|other| other.index == direction.index)?;
-        let detail = match next_moves(&placement)[position] {
-            Move::FailOver => return self.check_gate(direction),
-            Move::Page(conflict) => describe_conflict(self.inputs, self.now, direction, conflict),
+        let decision = decide(&after_loss);
+        if decision.conflict.is_none()
+            && let Some(Objection::OtherServes(other) | Objection::WritesElsewhere(other)) =
+                failover_objection(&after_loss, region)
+        {
+            let detail = format!("{} may have writes that {} lacks", assessment.name(other), direction.pair.to);
+            return Some(Unprotected { reason: Reason::DataLoss, detail });
+        }
+        let detail = match (decision.conflict, decision.action) {
+            (Some(conflict), _) => describe_conflict(inputs, now, &assessment, conflict),
+            (None, Action::FailOver(_)) if after_loss.router == Router::Fails => {
+                let detail = "its traffic cannot be moved, because the provider does not answer".to_owned();
+                return Some(Unprotected { reason: Reason::PlanNotReady, detail });
+            }
+            (None, Action::FailOver(_)) if !decision.upkeep.contains(&(region, Upkeep::Fence)) => {
+                return self.check_gate(direction);
+            }
             _ => format!("the roles of {} and {} are changing", direction.pair.from, direction.pair.to),
         };
         Some(Unprotected { reason: Reason::RoleConflict, detail })
@@ -72,7 +89,7 @@ impl<'a> RegionLoss<'a> {
 
     fn check_gate(&mut self, direction: Direction<'_>) -> Option<Unprotected> {
         let (inputs, now) = (self.inputs, self.now);
-        let group = inputs.decider.shared_databases().group_of(direction.service());
+        let group = inputs.decider.units().group_of(direction.service());
         if group.is_empty() {
             return refusal(inputs, now, direction);
         }

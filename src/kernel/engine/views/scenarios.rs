@@ -10,6 +10,7 @@ use crate::decide::guards::guard::{GuardContext, GuardName};
 use crate::decide::guards::limits::restraint;
 use crate::decide::guards::local_failover::reporters;
 use crate::decide::new_side::evaluate_condition;
+use crate::decide::placement::advice::choice_views;
 use crate::decide::policy::{decide_by, effective_mode, plan_duration};
 use crate::decide::regions::fault::unproven_benefit;
 use crate::decide::regions::stored::Direction;
@@ -18,7 +19,7 @@ use crate::engine::cluster::follower::not_leading;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{HumanDuration, Now, OnNoAnswer, ScenarioSettings};
-use crate::report::view::{GuardView, ScenarioView};
+use crate::report::view::{ChoiceView, GuardView, ScenarioView};
 
 pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> ScenarioView {
     let scenario = &inputs.settings.scenarios[index];
@@ -32,6 +33,11 @@ pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) 
     let service = inputs.decider.service(&scenario.service);
     let region = crate::plan::home_region(inputs.settings, scenario);
     let target_region = incident.and_then(|_| crate::plan::target_region(inputs.settings, scenario));
+    let mut stakes = outage_start.map(|start| describe_stakes(inputs, now, scenario, start)).unwrap_or_default();
+    if scenario.regions.is_some() {
+        let choices = choice_views(inputs, now, &scenario.service);
+        stakes.extend(choices.into_iter().map(|choice| format!("{}{}", ChoiceView::LABEL, choice.sentence)));
+    }
     ScenarioView {
         name: scenario.name.clone(),
         service: Some(scenario.service.clone()),
@@ -61,7 +67,7 @@ pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) 
         predicted_loss: loss,
         predicted_writes: inputs.monitor.predicted_writes(scenario, now.mono),
         two_primaries: split_pairs(inputs, now, scenario).and_then(|pairs| pairs.into_iter().next()),
-        stakes: outage_start.map(|start| describe_stakes(inputs, now, scenario, start)).unwrap_or_default(),
+        stakes,
         outage_start,
         recovered: incident.and_then(|incident| match (&incident.left_by, inputs.ledger.newest_run_of(incident)) {
             // The service had left this region before the incident, so it was never down.
@@ -203,6 +209,7 @@ fn passing_detail(guard: GuardName) -> &'static str {
         GuardName::Denied => "nobody denied it",
         GuardName::Cluster
         | GuardName::Placement
+        | GuardName::Choice
         | GuardName::Maintenance
         | GuardName::Leads
         | GuardName::Quorum

@@ -33,6 +33,9 @@ pub(super) struct StoredRoles {
     other_daemons: BTreeMap<RegionName, String>,
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     fuller_copies: BTreeSet<RegionName>,
+    /// Earlier releases ignore it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    identities: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     shared_move: Option<SharedMove>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -61,6 +64,7 @@ impl From<StoredRoles> for ServiceRoles {
             adopted_epoch: stored.adopted_epoch,
             other_daemons: stored.other_daemons,
             fuller_copies: stored.fuller_copies,
+            identities: stored.identities,
             shared_move: stored.shared_move,
             asked_in_auto: stored.asked_in_auto,
             fenced_by: stored.fenced_by,
@@ -85,6 +89,7 @@ impl From<ServiceRoles> for StoredRoles {
             adopted_epoch: roles.adopted_epoch,
             other_daemons: roles.other_daemons,
             fuller_copies: roles.fuller_copies,
+            identities: roles.identities,
             shared_move: roles.shared_move,
             asked_in_auto: roles.asked_in_auto,
             fenced_by: roles.fenced_by,
@@ -111,26 +116,42 @@ struct StoredPending {
     attempts: u32,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_abandoned: bool,
+    /// Earlier releases ignore it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    served_since: Option<WallTime>,
 }
 
 impl From<StoredPending> for PendingRegion {
     fn from(stored: StoredPending) -> Self {
-        let StoredPending { failover, is_stale, needs_run, is_away, fences, attempts, .. } = stored;
+        let StoredPending { failover, is_stale, needs_run, is_away, fences, attempts, served_since, .. } = stored;
         let reason = if stored.is_abandoned { PendingReason::Abandoned } else { stored.reason };
         let consent = if stored.is_authorized { Consent::Given } else { Consent::ByMode };
         let consent = if stored.is_held { consent.after_abort() } else { consent };
-        Self { reason, failover, is_stale, needs_run, consent, is_away, fences, attempts }
+        Self { reason, failover, is_stale, needs_run, consent, is_away, fences, attempts, served_since }
     }
 }
 
 impl From<PendingRegion> for StoredPending {
     fn from(pending: PendingRegion) -> Self {
-        let PendingRegion { reason, failover, is_stale, needs_run, consent, is_away, fences, attempts } = pending;
+        let PendingRegion { reason, failover, is_stale, needs_run, consent, is_away, fences, attempts, served_since } =
+            pending;
         let is_abandoned = reason == PendingReason::Abandoned;
         let reason = if is_abandoned { PendingReason::Lost } else { reason };
         let is_authorized = matches!(consent, Consent::Given | Consent::Withdrawn);
         let is_held = matches!(consent, Consent::Refused | Consent::Withdrawn);
-        Self { reason, failover, is_stale, needs_run, is_authorized, is_held, is_away, fences, attempts, is_abandoned }
+        Self {
+            reason,
+            failover,
+            is_stale,
+            needs_run,
+            is_authorized,
+            is_held,
+            is_away,
+            fences,
+            attempts,
+            is_abandoned,
+            served_since,
+        }
     }
 }
 

@@ -13,6 +13,7 @@ const SCHEDULE: &str = "schedule";
 const SHARED_DATABASE_PREFIX: &str = "failoverd, with the database of ";
 const FAILBACK_POLICY: &str = "the policy";
 const FENCE_LIFTER: &str = "failoverd, to lift its fence";
+const TRAFFIC_RESTORER: &str = "failoverd, to send the traffic back";
 const RESIZER: &str = "failoverd, to resize";
 const SCHEDULER: &str = "failoverd, on schedule";
 /// The end of the plan's name in a run that makes the active region the primary again.
@@ -117,6 +118,7 @@ impl Trigger {
             }
             Self::NoAnswer => Purpose::NoAnswer,
             Self::Manual { by, .. } if by == FENCE_LIFTER => Purpose::LiftFence,
+            Self::Manual { by, .. } if by == TRAFFIC_RESTORER => Purpose::RestoreTraffic,
             Self::Manual { by, .. } if by == SCHEDULER => Purpose::Scheduled,
             Self::Manual { by, allow_data_loss } => Purpose::Manual { by: decode_requester(by), allow_data_loss },
             Self::Failback { by, discards, allow_data_loss } => {
@@ -152,6 +154,7 @@ impl From<Purpose> for Trigger {
             Purpose::Reprotect { by } => Self::Reprotect { by: encode_requester(by) },
             Purpose::Resize => Self::Reprotect { by: RESIZER.to_owned() },
             Purpose::LiftFence => manual(FENCE_LIFTER),
+            Purpose::RestoreTraffic => manual(TRAFFIC_RESTORER),
             Purpose::Reinstate { by, allow_data_loss } => Self::Manual { by, allow_data_loss },
             Purpose::Scheduled => manual(SCHEDULER),
         }

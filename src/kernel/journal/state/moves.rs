@@ -15,11 +15,12 @@ use crate::plan::moves::{effect, includes_moves, is_move, moves};
 impl RunLedger {
     /// True for a run that makes the active region of its service the primary again.
     pub(crate) fn is_reinstatement(&self) -> bool {
-        matches!(self.purpose, Purpose::Reinstate { .. } | Purpose::LiftFence)
+        matches!(self.purpose, Purpose::Reinstate { .. }) || self.is_own_reinstatement()
     }
 
-    pub(crate) fn is_lifting_fence(&self) -> bool {
-        matches!(self.purpose, Purpose::LiftFence)
+    /// True for such a run that the daemon has started by itself.
+    pub(crate) fn is_own_reinstatement(&self) -> bool {
+        matches!(self.purpose, Purpose::LiftFence | Purpose::RestoreTraffic)
     }
 
     pub(crate) fn is_scheduled(&self) -> bool {
@@ -137,12 +138,26 @@ impl RunLedger {
         })
     }
 
-    /// True if a step that follows a promotion may have sent clients or workers to the promoted server.
-    pub(crate) fn has_acted_after_promotion(&self) -> bool {
+    /// True if an operator has skipped a change of the traffic. Nothing but a probe then shows where the clients are.
+    pub(crate) fn has_skipped_route(&self) -> bool {
+        self.steps_with(EffectKind::Route)
+            .any(|step| matches!(self.steps[step].state, StepState::Ended(StepEnd::Skipped { .. })))
+    }
+
+    /// True if a step that follows a promotion may have sent clients or workers to the promoted server. In a plan that
+    /// has no step for the traffic, any call may do that.
+    pub(crate) fn may_have_sent_writers(&self) -> bool {
+        let has_route = self.steps_with(EffectKind::Route).next().is_some();
         let may_have_acted = |index: &StepIndex| match &self.plan.steps[*index].work {
             Work::Action(spec) => {
-                matches!(spec.effect, EffectKind::Route | EffectKind::Scale | EffectKind::Call)
-                    && (self.steps[*index].attempts > 0 || self.is_done(*index))
+                let is_refused = matches!(self.steps[*index].state, StepState::Applied(Applied::Refused { .. }));
+                let was_sent = self.steps[*index].attempts > u32::from(is_refused) || self.is_done(*index);
+                was_sent
+                    && match spec.effect {
+                        EffectKind::Route | EffectKind::Scale => true,
+                        EffectKind::Call => !has_route,
+                        _ => false,
+                    }
             }
             Work::Task { .. } => self.is_step_ready(*index),
             _ => false,
@@ -151,6 +166,12 @@ impl RunLedger {
             let before = crate::plan::ancestors(&self.plan, &self.plan.steps[index].name);
             self.promotions().any(|promotion| before.contains(&self.plan.steps[promotion].name))
         })
+    }
+
+    /// Returns the time at which the steps before this one had ended.
+    pub(crate) fn ready_at(&self, index: StepIndex) -> WallTime {
+        let before = self.plan.steps[index].after.iter().filter_map(|name| self.step_index(name));
+        before.filter_map(|before| self.steps[before].changed).max().unwrap_or(self.started)
     }
 
     pub(crate) fn is_done(&self, index: StepIndex) -> bool {
@@ -186,6 +207,7 @@ impl RunLedger {
             | Purpose::Drill { .. }
             | Purpose::Switchover { .. }
             | Purpose::Reprotect { .. }
+            | Purpose::RestoreTraffic
             | Purpose::Resize => false,
         }
     }

@@ -75,8 +75,8 @@ pub struct Facts {
     /// primary has assigned up to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transaction: Option<u64>,
-    /// Primary only: the number of completed transactions. While this is constant, nothing written to the log has been
-    /// acknowledged to a client.
+    /// Primary only: a counter of the completed transactions. While this is constant, nothing written to the log has
+    /// been acknowledged to a client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completed: Option<u64>,
     /// The history that the log belongs to (PostgreSQL's timeline, Redis' replication id). Positions in different

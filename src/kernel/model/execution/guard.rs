@@ -40,6 +40,13 @@ pub enum StopReason {
     PromotedEarlier,
 }
 
+impl StopReason {
+    /// True if an operator who overrules the stop accepts a loss of writes.
+    pub(crate) fn is_loss(self) -> bool {
+        !matches!(self, Self::ConditionCleared | Self::TargetDown)
+    }
+}
+
 /// The journal's record of a stop by a guard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GuardStop {

@@ -118,6 +118,8 @@ pub enum Purpose {
     Resize,
     /// The daemon lifts its own fence or hold from the active region.
     LiftFence,
+    /// The daemon sends the clients back to the active region, from one that cannot serve them.
+    RestoreTraffic,
     /// An operator makes the active region the primary again (`failoverd failover SERVICE@REGION`).
     Reinstate {
         /// The operator, or all approvers.
@@ -162,6 +164,7 @@ impl Purpose {
             | Self::Reprotect { .. }
             | Self::Resize
             | Self::LiftFence
+            | Self::RestoreTraffic
             | Self::Scheduled => None,
         }
     }
@@ -190,6 +193,7 @@ impl fmt::Display for Purpose {
             Self::Reprotect { by } => write!(f, "reprotect by {by}"),
             Self::Resize => f.write_str("automatic, to resize"),
             Self::LiftFence => f.write_str("automatic, to lift a fence or a hold"),
+            Self::RestoreTraffic => f.write_str("automatic, to send the traffic back"),
             Self::Reinstate { by, .. } => write!(f, "by hand: {by}"),
             Self::Scheduled => f.write_str("on schedule"),
         }

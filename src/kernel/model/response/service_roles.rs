@@ -45,6 +45,9 @@ pub struct ServiceRoles {
     /// The regions that have data which the active region has lost.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) fuller_copies: BTreeSet<RegionName>,
+    /// The identities of the service's database clusters, for those that have one.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) identities: BTreeSet<String>,
     /// The move of a database that this service shares.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) shared_move: Option<SharedMove>,
@@ -83,6 +86,7 @@ impl ServiceRoles {
             adopted_epoch: None,
             other_daemons: BTreeMap::new(),
             fuller_copies: BTreeSet::new(),
+            identities: BTreeSet::new(),
             shared_move: None,
             asked_in_auto: None,
             fenced_by: None,
@@ -158,6 +162,9 @@ pub(crate) struct PendingRegion {
     pub(crate) fences: u32,
     /// The number of reprotect runs since it returned.
     pub(crate) attempts: u32,
+    /// The time at which it was first seen to take writes and have the traffic, although it had been left behind.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) served_since: Option<WallTime>,
 }
 
 impl PendingRegion {

@@ -22,6 +22,8 @@ pub use event::{
 pub use incident::{ApprovalView, IncidentView, TimelineView};
 pub use notification::{DeclaredView, DutyView, EscalationView, NoticeState, NoticeView};
 pub use page::Page;
+#[doc(hidden)]
+pub use placement::ChoiceView;
 pub use placement::{PlacementView, StandbyState, StandbyView, TargetRoleView};
 pub use probe::{ProbeView, VantageView};
 pub use readiness::{PlanReadinessView, ReadinessRequested, ReadinessView, ReceiverReadiness};

@@ -5,9 +5,26 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::event::Command;
 use crate::model::{
     Assignment, HumanDuration, PlanName, RegionName, RunId, ScenarioName, ServiceName, TargetRole, WallTime,
 };
+
+/// A region from which a service could serve, with the command that brings it there.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq)]
+pub struct ChoiceView {
+    pub service: ServiceName,
+    pub region: RegionName,
+    /// The cost and the command, as a page words them.
+    pub sentence: String,
+    pub command: Command,
+}
+
+impl ChoiceView {
+    /// What precedes each choice among the `stakes` of a scenario.
+    pub const LABEL: &str = "choice: ";
+}
 
 /// A role of a target that a run has given to another server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -30,6 +30,8 @@ struct DirectedPair<'a> {
     target: &'a Detector,
     /// The evidence recorded when the run started.
     stored: Option<&'a ReplicationEvidence>,
+    /// True if the target has the service's data, and the source has lost it.
+    is_fuller: bool,
 }
 
 impl DirectedPair<'_> {
@@ -45,7 +47,7 @@ impl DirectedPair<'_> {
         is_behind
             || self.target.has_shortfall()
             || self.target.emptied_at.is_some()
-            || self.source.is_some_and(|source| !same_cluster(source, self.target))
+            || (!self.is_fuller && self.source.is_some_and(|source| !same_cluster(source, self.target)))
     }
 
     fn source_name(&self) -> &str {
@@ -61,6 +63,7 @@ impl RunGuards<'_> {
                 source: self.inputs.monitor.primary_of(&self.scenario, pair),
                 target: self.detector(&pair.standby)?,
                 stored: self.run.replication.iter().find(|stored| stored.standby == pair.standby),
+                is_fuller: self.inputs.monitor.is_fuller_copy(&pair.standby),
             })
         })
     }
@@ -74,7 +77,7 @@ impl RunGuards<'_> {
         }
         let Self { inputs, now, run, gate, .. } = *self;
         if let Some(lead) = lead_of(inputs.ledger, run)
-            && inputs.decider.shared_databases().covers(&lead.service, &run.service)
+            && inputs.decider.units().covers(&lead.service, &run.service)
         {
             // The lead knows what was predicted and accepted. Once it has moved its traffic, there is no way back.
             if lead.has_routed() || lead.is_recovered() {
@@ -114,6 +117,15 @@ impl RunGuards<'_> {
     /// True if an operator started the run and accepted an unknown loss.
     fn accepts_unknown(&self) -> bool {
         self.run.purpose.allowed_loss().is_some() && self.run.predicted_loss.is_none()
+    }
+
+    /// True if an operator has accepted the predicted loss and every write since. A restart forgets when a server was
+    /// promoted by hand, but not that bound.
+    fn accepts_all_since_start(&self) -> bool {
+        let elapsed = self.now.wall.since(self.run.started);
+        self.run
+            .predicted_loss
+            .is_some_and(|predicted| Some(predicted.get().saturating_add(elapsed)) <= self.accepted_loss())
     }
 
     fn loss(&self, sides: DirectedPair<'_>) -> Result<Duration, UnknownLoss> {
@@ -164,11 +176,7 @@ impl RunGuards<'_> {
     /// Returns the earliest time at which a promotion may have been sent: the end of the steps before it.
     fn promotion_began(&self) -> Option<WallTime> {
         let begun = self.run.promotions().filter(|step| self.run.steps[*step].attempts > 0);
-        let ready_at = |step: StepIndex| {
-            let before = self.run.plan.steps[step].after.iter().filter_map(|name| self.run.step_index(name));
-            before.filter_map(|before| self.run.steps[before].changed).max().unwrap_or(self.run.started)
-        };
-        begun.filter(|step| self.run.may_have_changed(*step)).map(ready_at).min()
+        begun.filter(|step| self.run.may_have_changed(*step)).map(|step| self.run.ready_at(step)).min()
     }
 
     /// True if the old side may have served clients since then. Without log positions, that is the only sign of writes.
@@ -200,6 +208,9 @@ impl RunGuards<'_> {
         let is_within = match &loss {
             Err(UnknownLoss::OtherCluster { .. }) => false,
             _ if is_unbounded || is_broken(Sabotage::RpoGuard) => true,
+            Err(UnknownLoss::OtherHistory { .. }) if !is_replica && !sides.has_regressed() => {
+                self.accepts_all_since_start()
+            }
             loss => loss.as_ref().is_ok_and(|loss| *loss <= self.loss_limit(sides)),
         };
         let mut grace = self.grace();

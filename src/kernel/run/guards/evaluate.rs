@@ -7,8 +7,9 @@ use crate::decide::context::Inputs;
 use crate::decide::failback::failback_scenario;
 use crate::decide::guards::evaluate::control_guard;
 use crate::decide::guards::guard::GuardContext;
-use crate::decide::placement::own_fence::is_target_cut_off;
+use crate::decide::placement::observe::fences::is_target_cut_off;
 use crate::decide::policy::effective_mode;
+use crate::decide::regions::parts::scenario_of_run;
 use crate::decide::regions::shared::lead_of;
 use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
@@ -74,7 +75,7 @@ impl<'a> RunGuards<'a> {
         let scenario = if run.is_failback() {
             Cow::Owned(failback_scenario(inputs.monitor, scenario))
         } else {
-            Cow::Borrowed(scenario)
+            scenario_of_run(inputs.settings, scenario, Some(run))
         };
         Some(Self { inputs, run, scenario, step, gate, now })
     }

@@ -4,13 +4,14 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
-use crate::decide::placement::conflict::describe_conflict;
-use crate::decide::placement::next_move::{Conflict, Move};
-use crate::decide::placement::state::Traffic;
+use crate::decide::placement::advice::describe_conflict;
+use crate::decide::placement::decision::{Action, decide};
+use crate::decide::placement::observe::assess;
+use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::situation::{ACTIVE, Control, Traffic};
 use crate::decide::policy::effective_mode;
-use crate::decide::regions::observed::Observed;
 use crate::decide::regions::source::{check_overwrite, discards};
-use crate::decide::regions::stored::{Direction, active_directions};
+use crate::decide::regions::stored::Direction;
 use crate::decide::sizes::region::observe_region;
 use crate::decide::sizes::turn::{Turn, turn};
 use crate::detect::detector::Detector;
@@ -24,7 +25,6 @@ use crate::plan::moves::effect;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::guards::gate::GateResult;
-use crate::run::guards::placement::plan_moves;
 use crate::run::state::activity::GateWait;
 use crate::run::state::driver::Driver;
 
@@ -69,7 +69,7 @@ pub(crate) fn pass_evidence_gate(
     };
     let wake = since + probes.iter().map(|probe| probe.settings.max_age.get()).fold(MIN_PATIENCE, Duration::max);
     // Nobody takes writes meanwhile, and the run holds back both the page and the failover.
-    let is_refuted = run.is_lifting_fence()
+    let is_refuted = run.is_own_reinstatement()
         && requested.is_empty()
         && inputs.ledger.roles.get(&run.service).is_some_and(|roles| !roles.fuller_copies.is_empty());
     if now.mono >= wake || is_refuted {
@@ -119,33 +119,38 @@ fn check_evidence(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, run: &
             _ => Err(no_evidence()),
         };
     }
-    let moves = plan_moves(inputs, now, &active_directions(inputs.settings, inputs, direction.service()));
-    if run.is_lifting_fence() {
-        let is_writable = |active: &Direction<'_>| {
-            let observed = Observed::new(inputs, now, *active);
-            observed.source().can_serve() && observed.traffic(&active.pair.to) != Traffic::Here
+    let assessment = assess(inputs.settings, inputs, now, direction.service()).ok_or_else(no_evidence)?;
+    let (situation, decision) = (&assessment.situation, decide(&assessment.situation));
+    if run.is_own_reinstatement() {
+        let has_no_rival = situation.others().all(|other| !situation.serves(other));
+        let is_called_for = match decision.action {
+            Action::LiftFence | Action::RestoreTraffic => true,
+            // Its earlier steps have had their effect.
+            _ => {
+                situation[ACTIVE].database.can_serve()
+                    && situation[ACTIVE].traffic != Traffic::Elsewhere
+                    && has_no_rival
+            }
         };
-        let is_called_for = moves.iter().all(|(active, next)| *next == Move::LiftFence || is_writable(active));
         return is_called_for
             .then_some(())
             .ok_or_else(|| format!("{} may no longer be the primary", direction.pair.to));
     }
-    let leaves_region =
-        |(active, next): &(Direction<'_>, Move)| *next == Move::FenceOldSide && active.pair.from == direction.pair.to;
-    match moves.iter().find(|(active, _)| active.index == direction.index).map(|(_, next)| *next) {
-        Some(Move::Page(conflict @ (Conflict::OtherDaemon | Conflict::UnknownEpoch))) => {
-            Err(describe_conflict(inputs, now, direction, conflict))
+    let Some(region) = assessment.target_of(direction) else {
+        let leaves_region = decision.action == Action::FenceOldSide && *assessment.name(ACTIVE) == direction.pair.to;
+        return (leaves_region && !run.is_reprotect()).then_some(()).ok_or_else(no_evidence);
+    };
+    let has_upkeep = decision.upkeep.iter().any(|(other, _)| *other == region);
+    let overwrite = |discard| check_overwrite(inputs, now, direction, discard).map_err(|why| why.to_string());
+    match decision.conflict {
+        Some(conflict) if situation.control != Control::Ours => {
+            Err(describe_conflict(inputs, now, &assessment, conflict))
         }
-        // The operator's word takes the place of the lineage.
-        Some(_) if run.is_reprotect_by_operator() => {
-            check_overwrite(inputs, now, direction, discards(&run.plan)).map_err(|why| why.to_string())
-        }
-        Some(Move::Fence | Move::Rejoin) if run.is_reprotect() => {
-            check_overwrite(inputs, now, direction, false).map_err(|why| why.to_string())
-        }
-        Some(Move::Fence | Move::Rejoin) => Ok(()),
-        Some(Move::Page(conflict)) => Err(describe_conflict(inputs, now, direction, conflict)),
-        None if !run.is_reprotect() && moves.iter().any(leaves_region) => Ok(()),
-        _ => Err(no_evidence()),
+        // The operator's word takes the place of the measurement.
+        _ if run.is_reprotect_by_operator() => overwrite(discards(&run.plan)),
+        _ if has_upkeep && run.is_reprotect() => overwrite(false),
+        _ if has_upkeep => Ok(()),
+        Some(conflict) => Err(describe_conflict(inputs, now, &assessment, conflict)),
+        None => Err(no_evidence()),
     }
 }

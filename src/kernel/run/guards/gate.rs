@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-use crate::decide::placement::choices::{is_target_exposed, with_alternatives};
-use crate::decide::regions::stored::Direction;
+use crate::decide::placement::advice::with_alternatives;
+use crate::decide::placement::observe::assess;
+use crate::decide::placement::situation::Writes;
 use crate::event::EngineEffect;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
@@ -140,10 +141,14 @@ fn stop_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepI
     let run = driver.run.clone();
     let step = cx.journal.run(&run).plan.steps[index].name.clone();
     let Objection { stop, problem, cost_to_continue, cost_to_stay, .. } = objection;
-    let direction = Direction::named(cx.settings, cx.inputs(), &cx.journal.run(&run).scenario);
-    let cost_to_stay = match direction.filter(|direction| is_target_exposed(cx.inputs(), now, *direction)) {
-        Some(direction) if stop.reason == StopReason::TargetDown => {
-            &format!("gives up {}, and whatever was written there", direction.pair.to)
+    let assessment = assess(cx.settings, cx.inputs(), now, &cx.journal.run(&run).service);
+    let written_target = assessment.and_then(|assessment| {
+        let to = assessment.situation.current_move()?.to;
+        (assessment.situation[to].extra != Writes::None).then(|| assessment.name(to))
+    });
+    let cost_to_stay = match written_target {
+        Some(target) if stop.reason == StopReason::TargetDown => {
+            &format!("gives up {target}, and whatever was written there")
         }
         _ => cost_to_stay,
     };

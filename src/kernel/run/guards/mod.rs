@@ -6,6 +6,4 @@ pub(super) mod evaluate;
 pub(crate) mod evidence;
 mod failed_fence;
 pub(crate) mod gate;
-pub(crate) mod obstacle;
-pub(crate) mod placement;
 pub(crate) mod precheck;

@@ -1,7 +1,6 @@
-//! The runs that keep a service with several regions protected: fences, reprotects and switchovers.
+//! Carries out the decisions about a service with several regions: it starts and ends their runs.
 
-pub(crate) mod give_up;
-pub(crate) mod give_way;
+pub(crate) mod ending;
 pub(crate) mod outcome;
 pub(crate) mod reinstate;
 pub(crate) mod reprotect;

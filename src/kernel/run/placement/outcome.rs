@@ -1,19 +1,21 @@
 //! Records what a run did to the roles of its service, and reports the end of a fence, a reprotect or a switchover.
 
 use crate::decide::context::Inputs;
-use crate::decide::placement::own_fence::{has_fenced_source, is_source_cut_off};
-use crate::decide::placement::state::Database;
+use crate::decide::placement::observe::fences::{has_fenced_source, is_source_cut_off};
+use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::situation::Database;
 use crate::decide::policy::time_to_decide;
-use crate::decide::regions::observed::Observed;
 use crate::decide::regions::standby::{MAX_ATTEMPTS, may_reprotect};
+use crate::decide::regions::stored::open_incident;
+use crate::decide::regions::stored::placement;
 use crate::decide::regions::stored::{
     Direction, active_directions, is_standby_run, roles_after_move, store_abandoned, store_pending, store_roles,
 };
-use crate::decide::regions::target::open_incident;
 use crate::decide::sizes::pending::resize_after_move;
 use crate::event::EngineEffect;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
+use crate::model::Purpose;
 use crate::model::response::saved_copy::SavedCopy;
 use crate::model::response::service_roles::PendingRegion;
 use crate::model::{
@@ -68,6 +70,10 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
     cx.effects.extend(probes.cloned().map(EngineEffect::ProbeNow));
     let ledger = cx.journal.ledger();
     if run.is_reinstatement() {
+        let traffic = placement(cx.settings, direction.service())
+            .into_iter()
+            .flat_map(|placement| placement.traffic_probes.values());
+        cx.effects.extend(traffic.cloned().map(EngineEffect::ProbeNow));
         return await_application(cx, now, direction, result);
     }
     if result == RunResult::Aborted && direction.is_active(ledger) && !is_standby_run(cx.inputs(), run) {
@@ -238,7 +244,8 @@ impl SavedWrites {
 pub(crate) fn describe_end(inputs: Inputs<'_>, run: &RunLedger, result: RunResult) -> Option<(Importance, String)> {
     if run.is_reinstatement() && result == RunResult::Done {
         let region = &direction_of(inputs.settings, inputs, run)?.pair.to;
-        return Some((Importance::Info, format!("{} takes writes in {region} again (run {})", run.service, run.id)));
+        let state = if run.purpose == Purpose::RestoreTraffic { "has its clients" } else { "takes writes" };
+        return Some((Importance::Info, format!("{} {state} in {region} again (run {})", run.service, run.id)));
     }
     let direction = direction_of(inputs.settings, inputs, run)?;
     if !run.is_planned_switchover() && !is_standby_run(inputs, run) {

@@ -5,32 +5,35 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
-use crate::decide::placement::own_fence::fencing_move;
-use crate::decide::placement::state::{Database, Traffic};
-use crate::decide::regions::observed::Observed;
-use crate::decide::regions::stored::{Direction, active_directions, last_run_end, store_roles, wake_at};
+use crate::decide::placement::observe::fences::fencing_move;
+use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::situation::{Database, Traffic};
+use crate::decide::regions::stored::{Direction, last_run_end, store_roles, wake_at};
 use crate::journal::state::run::RunLedger;
 use crate::model::{
-    AbortCause, Arguments, EffectKind, Now, Plan, PlanName, Purpose, RunId, RunKind, ScenarioSettings, ServiceRoles,
-    Work,
+    Arguments, EffectKind, Now, Plan, PlanName, Purpose, RunId, RunKind, ScenarioSettings, ServiceRoles, Work,
 };
 use crate::plan::application::scales_beside_promotion;
 use crate::plan::edit::remove_steps;
 use crate::plan::moves::effect;
+use crate::plan::router_check::insert_router_checks;
 use crate::run::context::RunContext;
-use crate::run::placement::give_way::clear_the_way;
-use crate::run::start::{NewRun, bind_plan, start_plan};
+use crate::run::start::{NewRun, bind_plan, checks_of, start_plan};
 
-/// Maximum number of attempts to lift one fence.
-const MAX_LIFTS: u32 = 3;
-/// The wait before the second attempt. It doubles with each further one.
+/// The wait before the second attempt to lift a fence. It doubles with each further one.
 const FIRST_BACKOFF: Duration = Duration::from_secs(5);
+/// Maximum number of times that the traffic is sent back within [`RESTORE_WINDOW`]. Whatever keeps changing it has a
+/// reason, or will not stop.
+const MAX_RESTORES: usize = 3;
+const RESTORE_WINDOW: Duration = Duration::from_hours(1);
 
 /// A run that makes the active region the primary again.
 pub(crate) struct Reinstatement {
     /// The active region's condition and objectives, under the name of the scenario that leads there.
     scenario: ScenarioSettings,
     pub(crate) plan: Plan,
+    /// True if its fence stops a region that has the clients.
+    cuts_off_clients: bool,
 }
 
 impl Reinstatement {
@@ -39,10 +42,14 @@ impl Reinstatement {
         let back = direction.reversed(inputs.settings, inputs)?.scenario;
         let mut plan = bind_plan(inputs.settings, back.plan.as_ref(), &Arguments::new())?;
         let (observed, growth) = (Observed::new(inputs, now, direction), scales_beside_promotion(&plan));
+        let keeps_traffic = has_left_traffic(inputs, now, direction);
+        // Such a region is fenced once the router shows that the clients have left it.
+        let may_have_clients = !keeps_traffic && observed.traffic(&direction.pair.to) == Traffic::Unknown;
         remove_steps(&mut plan, |step| match (&step.work, effect(step)) {
-            (_, Some(EffectKind::Fence)) => observed.target() == Database::Standby,
+            (_, Some(EffectKind::Fence)) => observed.target() == Database::Standby || may_have_clients,
+            (_, Some(EffectKind::Route)) => keeps_traffic,
             // The health check guards only a change of the traffic.
-            (Work::VerifyProbe { .. }, _) => observed.traffic(&direction.pair.from) == Traffic::Here,
+            (Work::VerifyProbe { .. }, _) => keeps_traffic || observed.traffic(&direction.pair.from) == Traffic::Here,
             // The active region has never shrunk, and a resize starts what the move has stopped.
             _ => growth.contains(&step.name) || step.terms.sizing().is_some(),
         });
@@ -50,13 +57,16 @@ impl Reinstatement {
         plan.point_of_no_return = None;
         let scenario =
             ScenarioSettings { name: back.name.clone(), replication: Vec::new(), ..direction.scenario.clone() };
-        Some(Self { scenario, plan })
+        let cuts_off_clients =
+            observed.target().takes_writes() && observed.traffic(&direction.pair.to) == Traffic::Here;
+        Some(Self { scenario, plan, cuts_off_clients })
     }
 
-    /// Returns the run that only makes the databases in the direction's `from` writable, because nothing has moved.
-    pub(crate) fn of_databases(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<Self> {
+    /// Returns the run with only the steps of one kind: those that make the databases in the direction's `from`
+    /// writable, or those that send the clients there.
+    pub(crate) fn only(kind: EffectKind, inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<Self> {
         let mut run = Self::back_from(inputs, now, direction)?;
-        remove_steps(&mut run.plan, |step| effect(step) != Some(EffectKind::Promote));
+        remove_steps(&mut run.plan, |step| effect(step) != Some(kind));
         (!run.plan.steps.is_empty()).then_some(run)
     }
 
@@ -67,51 +77,71 @@ impl Reinstatement {
         admitted: Admitted,
         purpose: Purpose,
     ) -> Option<RunId> {
-        let Self { scenario, plan } = self;
+        let Self { scenario, mut plan, cuts_off_clients } = self;
+        if cuts_off_clients {
+            let checks = checks_of(cx, &plan);
+            insert_router_checks(&mut plan, checks);
+        }
         let new = NewRun { scenario: &scenario, incident: None, purpose, plan, kind: RunKind::Ungraceful };
         start_plan(cx, now, admitted, new)
     }
 }
 
-/// Lifts this daemon's fence or hold from the active region of the direction's service.
-pub(crate) fn lift_fence(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
-    let (inputs, roles) = (cx.inputs(), direction.roles(cx.journal.ledger()));
-    let active = inputs.ledger.active_run_of(direction.service());
-    if roles.lifts >= MAX_LIFTS
-        || active.is_some_and(RunLedger::is_reinstatement)
-        || is_left_to_other(inputs, direction)
-    {
+/// True if a move in this direction was begun, and has left the traffic as it was. The way back then needs no router.
+fn has_left_traffic(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let fencing = || fencing_move(inputs, now, &[direction]).map(|(_, run)| run);
+    let Some(run) = direction.active_move(inputs.ledger).or_else(fencing) else { return false };
+    let (observed, mut routes) = (Observed::new(inputs, now, direction), run.steps_with(EffectKind::Route));
+    match (observed.traffic(&direction.pair.from), observed.traffic(&direction.pair.to)) {
+        (Traffic::Here, Traffic::Elsewhere) => !run.has_routed() && !routes.any(|step| run.is_done(step)),
+        (Traffic::Elsewhere, _) | (_, Traffic::Here | Traffic::Unobserved) => false,
+        _ => routes.all(|step| run.steps[step].attempts == 0 && !run.is_done(step)),
+    }
+}
+
+/// Lifts this daemon's fence or hold from the active region. `directions` are the service's active directions.
+pub(super) fn lift_fence(cx: &mut RunContext<'_>, now: Now, directions: &[Direction<'_>]) {
+    let (Some(&first), inputs) = (directions.first(), cx.inputs()) else { return };
+    let Ok(admitted) = admit(inputs, now, Request::new(Occasion::LiftFence, first.scenario)) else { return };
+    if is_lifted_by_other(inputs, first) {
         return;
     }
-    let request =
-        Request { despite: active.map(|run| &run.id), ..Request::new(Occasion::LiftFence, direction.scenario) };
-    let Ok(admitted) = admit(inputs, now, request) else { return };
-    if let Some(run) = active.map(|run| run.id.clone()) {
-        let reason = format!("the database in {} takes no writes", direction.pair.from);
-        return clear_the_way(cx, now, &run, AbortCause::GaveWay { reason });
-    }
+    let roles = first.roles(inputs.ledger);
     if roles.lifts > 0 {
-        let due = last_run_end(inputs, now, direction.service()).unwrap_or_default()
-            + FIRST_BACKOFF * (1 << (roles.lifts - 1));
+        let last_try = last_run_end(inputs, now, first.service()).unwrap_or_default();
+        let due = last_try + FIRST_BACKOFF * (1 << (roles.lifts - 1));
         if now.mono < due {
-            return wake_at(&mut cx.decide_context(), direction, due);
+            return wake_at(&mut cx.decide_context(), first, due);
         }
     }
-    let run = match fencing_move(inputs, now, &active_directions(cx.settings, inputs, direction.service())) {
+    let run = match fencing_move(inputs, now, directions) {
         Some((given_up, _)) => Reinstatement::back_from(inputs, now, given_up),
-        None => Reinstatement::of_databases(inputs, now, direction),
+        None => Reinstatement::only(EffectKind::Promote, inputs, now, first),
     };
     let roles = ServiceRoles { lifts: roles.lifts + 1, ..roles };
     if let Some(run) = run
-        && store_roles(&mut cx.decide_context(), now, direction.service(), roles)
+        && store_roles(&mut cx.decide_context(), now, first.service(), roles)
     {
         run.start(cx, now, admitted, Purpose::LiftFence);
     }
 }
 
+/// Sends the clients back to the region that this active direction leaves.
+pub(super) fn restore_traffic(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
+    let inputs = cx.inputs();
+    let Ok(admitted) = admit(inputs, now, Request::new(Occasion::RestoreTraffic, direction.scenario)) else { return };
+    let is_restore = |run: &RunLedger| run.purpose == Purpose::RestoreTraffic && run.service == *direction.service();
+    let recent = inputs.ledger.runs.newest(None).take_while(|run| now.wall.since(run.started) < RESTORE_WINDOW);
+    if recent.filter(|run| is_restore(run)).count() < MAX_RESTORES
+        && let Some(run) = Reinstatement::only(EffectKind::Route, inputs, now, direction)
+    {
+        run.start(cx, now, admitted, Purpose::RestoreTraffic);
+    }
+}
+
 /// True if another service of the same database has begun to lift the fence.
-fn is_left_to_other(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
-    let shared = inputs.decider.shared_databases();
+fn is_lifted_by_other(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
+    let shared = inputs.decider.units();
     shared.group_of(direction.service()).iter().filter(|other| *other != direction.service()).any(|other| {
         inputs.ledger.roles.get(other).is_some_and(|roles| roles.lifts > 0) && shared.covers(other, direction.service())
     })

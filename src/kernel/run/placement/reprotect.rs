@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
-use crate::decide::placement::next_move::Move;
-use crate::decide::placement::state::Database;
+use crate::decide::placement::decision::Upkeep;
+use crate::decide::placement::observe::Assessment;
+use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::situation::{ACTIVE, Database, MoveStage, Traffic};
 use crate::decide::policy::plan_duration;
-use crate::decide::regions::observed::Observed;
 use crate::decide::regions::shared::is_keeper;
 use crate::decide::regions::source::check_source;
 use crate::decide::regions::standby::{RESUME_TIMEOUT, has_returned, is_reachable, may_reprotect};
@@ -15,26 +16,28 @@ use crate::decide::regions::stored::{Direction, last_run_end, store_pending, wak
 use crate::decide::regions::target::time_for_rejoin;
 use crate::journal::state::run::StepState;
 use crate::journal::writer::nothing_depends_on;
+use crate::model::Step;
 use crate::model::response::service_roles::{PendingReason, PendingRegion};
 use crate::model::{
     AbortCause, Arguments, EffectKind, MonoTime, Now, Plan, Purpose, Requester, RunId, RunKind, ScenarioSettings, Truth,
 };
+use crate::plan::router_check::insert_router_checks;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
-use crate::run::start::{NewRun, bind_plan, start_plan};
+use crate::run::start::{NewRun, bind_plan, checks_of, start_plan};
 
 /// Maximum number of fences after one return.
 const MAX_FENCES: u32 = 10;
 /// The wait before the second fence or reprotect. It doubles with each further one.
 const FIRST_BACKOFF: Duration = Duration::from_secs(5);
 
-/// Carries out [`Move::Fence`] or [`Move::Rejoin`] for the direction's `to`: it starts the fence or the reprotect that
-/// is due.
-pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, next: Move) {
+/// Carries out [`Upkeep::Fence`] or [`Upkeep::Rejoin`] for the direction's `to`: it starts the fence or the reprotect
+/// that is due.
+pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, next: Upkeep) {
     let pending = direction.pending(cx.journal.ledger()).cloned().unwrap_or_default();
     // The other services of a shared database wait until it follows. Their runs are for their compute and their steps.
     if !is_keeper(cx.inputs(), direction)
-        && (next == Move::Fence || !Observed::new(cx.inputs(), now, direction).target_follows())
+        && (next == Upkeep::Fence || !Observed::new(cx.inputs(), now, direction).target_follows())
     {
         return;
     }
@@ -97,7 +100,7 @@ fn fence_due(
     now: Now,
     direction: Direction<'_>,
     pending: &PendingRegion,
-    next: Move,
+    next: Upkeep,
 ) -> Option<MonoTime> {
     let observed = Observed::new(inputs, now, direction);
     let failed_at = observed.targets().filter_map(|detector| detector.last_bad).max();
@@ -112,7 +115,7 @@ fn fence_due(
         && direction.pair.reprotect_when.is_some()
         && has_returned(inputs, now, direction)
         && !may_reprotect(inputs, direction, pending);
-    let is_needed = next == Move::Fence || is_about_to_start;
+    let is_needed = next == Upkeep::Fence || is_about_to_start;
     if !is_needed || is_handled || direction.pair.fence.is_none() || pending.fences >= MAX_FENCES {
         return None;
     }
@@ -155,7 +158,7 @@ fn would_end_outage(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> b
         return false;
     };
     direction.scenario.requires.iter().all(|need| inputs.monitor.truth(need, now.mono) == Truth::True)
-        && plan_duration(inputs.ledger, plan) < time_for_rejoin(inputs, now, direction)
+        && Some(plan_duration(inputs.ledger, plan)) < time_for_rejoin(inputs, now, direction)
 }
 
 /// Returns another region's reprotect if it is parked or its database is down, and so must give way to the first
@@ -183,12 +186,14 @@ fn start_fence(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, pend
     // A standby that took writes follows again once it is fenced, but is no true copy.
     let pending = PendingRegion { needs_run: true, fences: pending.fences + 1, ..pending };
     if store_pending(&mut cx.decide_context(), now, direction, Some(pending)) {
-        run_fence(cx, now, direction, direction);
+        run_fence(cx, now, direction, direction, Vec::new());
     }
 }
 
-/// Carries out [`Move::FenceOldSide`]: fences `from` while the run along this direction goes on.
-pub(crate) fn fence_old_side(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
+/// Fences the active region while the move away from it goes on.
+pub(super) fn fence_old_side(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>) {
+    let Some(current) = assessment.situation.current_move() else { return };
+    let direction = assessment.direction(current.to);
     let (inputs, ledger) = (cx.inputs(), cx.journal.ledger());
     let Some((back, run)) = direction.reversed(cx.settings, inputs).zip(direction.active_move(ledger)) else { return };
     let own_fence = run.steps_with(EffectKind::Fence).filter_map(|step| run.steps[step].changed).max();
@@ -199,16 +204,20 @@ pub(crate) fn fence_old_side(cx: &mut RunContext<'_>, now: Now, direction: Direc
     // The wait grows with the run, so that a fence that keeps failing does not fill the journal.
     let is_due = last_try.is_none_or(|at| now.mono >= at + (at.since(started) / 2).max(FIRST_BACKOFF));
     if is_seen_since && is_due && ledger.active_run_of(&back.fence_lane()).is_none() {
-        run_fence(cx, now, direction, back);
+        let may_have_clients = matches!(assessment.situation[ACTIVE].traffic, Traffic::Here | Traffic::Unknown);
+        let needs_proof = may_have_clients && current.stage != MoveStage::Routed;
+        let checks = if needs_proof { checks_of(cx, &run.plan) } else { Vec::new() };
+        run_fence(cx, now, direction, back, checks);
     }
 }
 
 /// Starts the fence plan of `direction` in its own lane. `active` is the service's active direction between the same
 /// regions.
-fn run_fence(cx: &mut RunContext<'_>, now: Now, active: Direction<'_>, direction: Direction<'_>) {
+fn run_fence(cx: &mut RunContext<'_>, now: Now, active: Direction<'_>, direction: Direction<'_>, checks: Vec<Step>) {
     let Some(admitted) = admit_beside(cx.inputs(), now, Occasion::Fence, active.scenario) else { return };
     let plan = bind_plan(cx.settings, direction.pair.fence.as_ref(), &Arguments::new());
-    let (Some(plan), Some(pair)) = (plan, direction.scenario.replication.first()) else { return };
+    let (Some(mut plan), Some(pair)) = (plan, direction.scenario.replication.first()) else { return };
+    insert_router_checks(&mut plan, checks);
     let scenario = &ScenarioSettings { service: direction.fence_lane(), ..direction.scenario.clone() };
     let purpose = Purpose::TwoPrimaries { old: pair.standby.clone() };
     start_plan(cx, now, admitted, NewRun { scenario, incident: None, purpose, plan, kind: RunKind::Graceful });

@@ -2,19 +2,17 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Occasion, Request, admit};
-use crate::decide::placement::state::Database;
+use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::situation::Database;
 use crate::decide::policy::effective_mode;
-use crate::decide::regions::observed::Observed;
 use crate::decide::regions::shared::awaited_move;
 use crate::decide::regions::stored::{Direction, store_roles};
 use crate::decide::regions::target::take_over_incident;
 use crate::journal::state::run::RunLedger;
-use crate::journal::writer::nothing_depends_on;
 use crate::model::response::service_roles::SharedMove;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{AbortCause, Arguments, Mode, Now, Plan, Purpose, Requester, RunId, RunKind, ServiceRoles};
+use crate::model::{Arguments, Mode, Now, Plan, Purpose, Requester, RunId, RunKind, ServiceRoles};
 use crate::plan::application::grow_beside_promotion;
-use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::start::{NewRun, bind_plan, start_plan};
 
@@ -22,15 +20,12 @@ use crate::run::start::{NewRun, bind_plan, start_plan};
 pub(crate) fn accompany(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
     let Some(lead) = awaited_move(cx.inputs(), direction) else { return };
     let lead_id = lead.id.clone();
-    if let Some(run) = cx.journal.ledger().active_run_of(direction.service()) {
-        if run.is_reprotect() && run.abort.is_none() {
-            let cause = AbortCause::GaveWay { reason: format!("run {lead_id} moves the database") };
-            nothing_depends_on(abandon(cx, now, &run.id.clone(), cause));
-        }
-        return;
-    }
     // The lead's promotion is taken on trust, so one that is over must still be in effect.
-    if lead.ended.is_some() && Observed::new(cx.inputs(), now, direction).target() != Database::Writable {
+    let has_same_database = !cx.decider.units().shares_only_traffic(&lead.service, direction.service());
+    if lead.ended.is_some()
+        && has_same_database
+        && Observed::new(cx.inputs(), now, direction).target() != Database::Writable
+    {
         return;
     }
     let Ok(admitted) = admit(cx.inputs(), now, Request::new(Occasion::SharedDatabase, direction.scenario)) else {
@@ -95,7 +90,7 @@ fn promoting_run(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Opti
     let epoch = Observed::new(inputs, now, direction).targets().filter_map(|target| target.epoch()).max()?;
     let last_moves = inputs.ledger.roles.values().filter_map(|roles| inputs.ledger.runs.get(roles.moved_by.as_ref()?));
     let run = inputs.ledger.active_runs().chain(last_moves).find(|run| run.epoch == epoch)?;
-    let is_unknown_sharing = run.service != *direction.service()
-        && !inputs.decider.shared_databases().is_same_group(&run.service, direction.service());
+    let is_unknown_sharing =
+        run.service != *direction.service() && !inputs.decider.units().is_same_group(&run.service, direction.service());
     (is_unknown_sharing && run.may_have_promoted()).then(|| run.id.clone())
 }

@@ -7,14 +7,14 @@ use crate::journal::state::run::RunLedger;
 use crate::model::indexes::StepIndex;
 use crate::model::response::service_roles::SharedMove;
 use crate::model::{ActionSpec, EffectKind, Now, RunId};
-use crate::plan::moves::steps_before;
+use crate::plan::moves::{moves, steps_before};
 use crate::run::context::RunContext;
 use crate::run::parameters::ActionFacts;
 use crate::run::state::shared::SharedStep;
 
 /// Records for each other service that it must accompany this run.
 pub(crate) fn enlist_services(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, lead: &RunId) {
-    if cx.journal.run(lead).promotions().next().is_none() {
+    if moves(&cx.journal.run(lead).plan).next().is_none() {
         return;
     }
     for other in direction.moving_along(cx.settings, cx.inputs()) {
@@ -26,10 +26,10 @@ pub(crate) fn enlist_services(cx: &mut RunContext<'_>, now: Now, direction: Dire
 }
 
 /// Returns the steps of an accompanying run that its lead does for it: the fences and promotions of the same servers,
-/// and the waits for their replication.
+/// the waits for their replication, and the same change of the traffic.
 pub(crate) fn delegated_steps(inputs: Inputs<'_>, facts: &ActionFacts, run: &RunLedger) -> Vec<SharedStep> {
     let Some(lead) = lead_of(inputs.ledger, run) else { return Vec::new() };
-    let is_covered = inputs.decider.shared_databases().covers(&lead.service, &run.service);
+    let is_covered = inputs.decider.units().covers(&lead.service, &run.service);
     let before_promotion = steps_before(&run.plan, EffectKind::Promote);
     let is_of_database = |spec: &ActionSpec| {
         let mut promotions = run.promotions().filter_map(|step| run.plan.steps[step].work.action());
@@ -43,7 +43,7 @@ pub(crate) fn delegated_steps(inputs: Inputs<'_>, facts: &ActionFacts, run: &Run
             EffectKind::Fence | EffectKind::Promote if is_of_database(spec) => {
                 facts.touches(spec, &run.plan.parameters) == facts.touches(lead_spec, &lead.plan.parameters)
             }
-            EffectKind::Fence => spec.params == lead_spec.params,
+            EffectKind::Fence | EffectKind::Route => spec.params == lead_spec.params,
             EffectKind::Verify if before_promotion.contains(&own.name) && own.name == other.name => {
                 spec.params == lead_spec.params || (is_covered && is_of_database(spec))
             }

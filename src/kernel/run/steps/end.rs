@@ -2,8 +2,8 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::drills::record_drill_verdict;
-use crate::decide::placement::choices::with_alternatives;
-use crate::decide::placement::control::record_epoch;
+use crate::decide::placement::advice::with_alternatives;
+use crate::decide::placement::observe::control::record_epoch;
 use crate::decide::regions::stored::is_standby_run;
 use crate::event::EngineEffect;
 use crate::journal::state::run::{RunLedger, StepState};
@@ -16,6 +16,7 @@ use crate::model::{
     Applied, DrillVerdict, Importance, JournalEntry, NoticeKind, Now, OnError, Outputs, Phase, RunId, StepEnd, WallTime,
 };
 use crate::notify::context::Emitter;
+use crate::plan::router_check::is_router_check;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::state::activity::{Activity, ActivityState};
@@ -211,9 +212,12 @@ pub(crate) fn cancel_instead_of_stop(
 ) -> bool {
     let run = cx.journal.run(&driver.run);
     let is_reversible = !run.past_no_return() && !driver.observed_past_no_return(run) && !run.is_recovered();
-    let is_lifting = run.is_lifting_fence() && !run.promotions().all(|step| run.is_done(step));
+    let is_lifting = run.is_own_reinstatement() && !run.promotions().all(|step| run.is_done(step));
     let is_fence = is_lifting || (is_standby_run(cx.inputs(), run) && !run.purpose.is_upkeep());
-    let is_cancelled = is_reversible && ((run.is_switchover() && !run.may_have_promoted()) || is_fence);
+    // In an outage, the failover in its place would need the router too.
+    let awaits_router = run.is_outage_switchover() && is_router_check(&run.plan.steps[index]);
+    let is_switchover = run.is_switchover() && !run.may_have_promoted() && !awaits_router;
+    let is_cancelled = is_reversible && (is_switchover || is_fence);
     (is_cancelled || run.is_scheduled()) && abort_at(cx, now, driver, index, reason)
 }
 

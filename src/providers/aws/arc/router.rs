@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::settings::ArcRoutingControl;
-use crate::sdk::action::router::{ASSUMED_TTL, Router};
+use crate::sdk::action::router::{ASSUMED_TTL, Rewrite, Router};
+use crate::sdk::clients::Clients;
 use crate::sdk::clients::limited_api::LimitedApi;
 use crate::sdk::probe::traffic::ReadTraffic;
 use crate::sdk::prober::ProbeContext;
@@ -32,5 +33,9 @@ impl Router for ArcRoutingControl {
     #[cfg(not(feature = "arc"))]
     fn build_probe(&self, _: &ProbeContext) -> Result<Box<dyn AnyProbe>, ParameterError> {
         Err(ParameterError::provider(crate::sdk::features::MissingFeature("arc")))
+    }
+
+    fn build_rewrite(&self, _: &Arc<Clients>) -> Result<Option<Box<dyn Rewrite>>, ParameterError> {
+        Ok(None)
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use aws_sdk_route53::types::{Change, ChangeAction, ResourceRecordSet, RrType};
+use futures::future::BoxFuture;
 use serde_json::Value;
 
 use super::api::{HostedZone, Listing};
@@ -12,11 +13,12 @@ use super::records::{Sentinel, build_change, is_in_domain, normalize_name, senti
 use super::settings::RecordScope;
 use crate::aws;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
+use crate::sdk::action::router::Rewrite;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::readiness::{check_targets, finding_from_failure};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+use kernel::model::{Applied, Aspect, Epoch, Finding, Observed, Verified};
 
 /// The changes of one batch.
 pub(super) type Changes = Vec<(ChangeAction, ResourceRecordSet)>;
@@ -108,6 +110,10 @@ impl RecordAction {
             sentinel,
             clients,
         }
+    }
+
+    pub(super) fn into_sentinel_rewrite(self) -> Option<SentinelRewrite> {
+        Some(SentinelRewrite { name: self.sentinel.clone()?, records: self })
     }
 
     /// Returns the cache key for the ID of the last change.
@@ -215,8 +221,7 @@ impl RecordAction {
         if failure.code.as_deref() != Some("InvalidChangeBatch") {
             return false;
         }
-        let conflicts = ["Tried to delete resource record set", "Tried to create resource record set"];
-        conflicts.iter().any(|phrase| failure.reason.contains(phrase))
+        is_stale_batch(failure)
             || !self
                 .fetch_state(deadline)
                 .await
@@ -253,6 +258,41 @@ impl RecordAction {
             result => Some(result),
         }
     }
+}
+
+/// Replaces the sentinel with itself, or creates one with epoch 0, which means the same as none.
+pub(super) struct SentinelRewrite {
+    name: String,
+    records: RecordAction,
+}
+
+impl Rewrite for SentinelRewrite {
+    fn rewrite<'a>(&'a self, context: &'a ActionContext) -> BoxFuture<'a, ActionResult<Applied>> {
+        Box::pin(async move {
+            let (records, deadline) = (&self.records, call_deadline(context, WRITE_TIMEOUT));
+            let (_, sentinel) = records.fetch_records(deadline).await?;
+            let sentinel = sentinel.as_ref().map(Sentinel::parse).transpose()?;
+            let stored = sentinel.as_ref().and_then(|sentinel| sentinel.set.resource_records().first());
+            let value = stored.map_or_else(|| sentinel_value(Epoch(0), None), |entry| entry.value().to_owned());
+            let changes = swap_sentinel(&self.name, sentinel.as_ref(), &value)
+                .map_err(|error| Failure::refused(format!("route53: {error}")))?;
+            match records.open_zone(deadline).await?.change(context, changes).await {
+                Ok(id) => Ok(Applied::Accepted {
+                    evidence: format!("Route 53 accepted the same {} as change {id}", self.name),
+                }),
+                Err(ActionError::Write(WriteFailure(failure))) if is_stale_batch(&failure) => {
+                    Err(WriteFailure(Failure { kind: FailureKind::Again, ..failure }).into())
+                }
+                Err(error) => Err(error),
+            }
+        })
+    }
+}
+
+/// True if Route 53 says that a record of the batch is not as it was read.
+fn is_stale_batch(failure: &Failure) -> bool {
+    let conflicts = ["Tried to delete resource record set", "Tried to create resource record set"];
+    conflicts.iter().any(|phrase| failure.reason.contains(phrase))
 }
 
 impl TryAction for RecordAction {

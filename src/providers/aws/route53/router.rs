@@ -6,7 +6,8 @@ use std::time::Duration;
 use super::settings::Route53UpsertAlias;
 use super::shift_settings::Route53Shift;
 use super::traffic::RecordReader;
-use crate::sdk::action::router::{ASSUMED_TTL, Router, ttl_or_assumed};
+use crate::sdk::action::router::{ASSUMED_TTL, Rewrite, Router, ttl_or_assumed};
+use crate::sdk::clients::Clients;
 use crate::sdk::clients::limited_api::LimitedApi;
 use crate::sdk::probe::traffic::ReadTraffic;
 use crate::sdk::prober::ProbeContext;
@@ -28,6 +29,10 @@ impl Router for Route53UpsertAlias {
     fn build_probe(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ParameterError> {
         Ok(RecordReader::for_upsert(self.clone(), Arc::clone(&context.clients.apis))?.into_probe(context))
     }
+
+    fn build_rewrite(&self, clients: &Arc<Clients>) -> Result<Option<Box<dyn Rewrite>>, ParameterError> {
+        Ok(RecordReader::for_upsert(self.clone(), Arc::clone(clients))?.into_rewrite())
+    }
 }
 
 impl Router for Route53Shift {
@@ -45,5 +50,9 @@ impl Router for Route53Shift {
 
     fn build_probe(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ParameterError> {
         Ok(RecordReader::for_shift(self.clone(), Arc::clone(&context.clients.apis)).into_probe(context))
+    }
+
+    fn build_rewrite(&self, clients: &Arc<Clients>) -> Result<Option<Box<dyn Rewrite>>, ParameterError> {
+        Ok(RecordReader::for_shift(self.clone(), Arc::clone(clients)).into_rewrite())
     }
 }

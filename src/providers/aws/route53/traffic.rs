@@ -10,6 +10,7 @@ use super::record_action::RecordAction;
 use super::records::Route;
 use super::upsert_alias::Upsert;
 use super::{Route53Shift, Route53UpsertAlias};
+use crate::sdk::action::router::Rewrite;
 use crate::sdk::clients::Clients;
 use crate::sdk::failure::Failure;
 use crate::sdk::probe::traffic::{ReadTraffic, Traffic, points_to};
@@ -41,6 +42,11 @@ impl RecordReader {
     pub(crate) fn for_shift(params: Route53Shift, clients: Arc<Clients>) -> Self {
         let records = RecordAction::new(&params.scope(), params.clone(), clients);
         Self { records, destination: Destination::SetIdentifiers(params) }
+    }
+
+    /// Returns `None` without a sentinel, because failoverd owns no other record that it could write for nothing.
+    pub(super) fn into_rewrite(self) -> Option<Box<dyn Rewrite>> {
+        Some(Box::new(self.records.into_sentinel_rewrite()?))
     }
 }
 

@@ -26,6 +26,7 @@ pub mod progress;
 pub mod requirements;
 #[doc(hidden)]
 pub mod router;
+pub(crate) mod router_check;
 #[doc(hidden)]
 pub mod server_use;
 pub(crate) mod sizes;

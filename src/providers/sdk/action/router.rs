@@ -1,11 +1,15 @@
 //! What an action that moves traffic declares about itself. Predictions, pacing and the `route` probe all read it here.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
+use crate::sdk::clients::Clients;
 use crate::sdk::clients::limited_api::LimitedApi;
 use crate::sdk::prober::ProbeContext;
-use crate::sdk::traits::{AnyProbe, ParameterError};
-use kernel::model::HumanDuration;
+use crate::sdk::traits::{ActionContext, ActionResult, AnyProbe, ParameterError};
+use kernel::model::{Applied, HumanDuration};
 
 /// The TTL that is assumed if a step names none. New records get it by default.
 pub(crate) const ASSUMED_TTL: Duration = Duration::from_secs(60);
@@ -27,6 +31,19 @@ pub trait Router {
     /// # Errors
     /// Fails if the parameters contradict each other, or if this build lacks the provider.
     fn build_probe(&self, context: &ProbeContext) -> Result<Box<dyn AnyProbe>, ParameterError>;
+
+    /// Builds the write that proves the router; `None` if it has no conditional write.
+    ///
+    /// # Errors
+    /// Fails if the parameters contradict each other.
+    fn build_rewrite(&self, clients: &Arc<Clients>) -> Result<Option<Box<dyn Rewrite>>, ParameterError>;
+}
+
+/// A write that changes no routing, and needs no permission but that of the step.
+#[doc(hidden)]
+pub trait Rewrite: Send + Sync {
+    /// Writes back what it has just read, on the condition that nobody has changed it in between.
+    fn rewrite<'a>(&'a self, context: &'a ActionContext) -> BoxFuture<'a, ActionResult<Applied>>;
 }
 
 /// Returns the TTL that a step names, or else the assumed one.

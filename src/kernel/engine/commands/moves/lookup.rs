@@ -2,10 +2,10 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::new_side::is_dormant;
-use crate::decide::placement::state::Traffic;
-use crate::decide::regions::observed::Observed;
+use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::situation::Traffic;
+use crate::decide::regions::stored::open_incident;
 use crate::decide::regions::stored::{Direction, active_directions};
-use crate::decide::regions::target::open_incident;
 use crate::engine::commands::lookup::no_such_scenario;
 use crate::event::{Refusal, RefusalCode, refuse};
 use crate::model::sabotage::{Harm, is_caused};
@@ -116,7 +116,8 @@ pub(crate) fn refuse_last_fence(
     // A region that waits for its rejoin may be fenced at any moment.
     let is_pending = inputs.ledger.roles.get(service).is_some_and(|roles| roles.pending.contains_key(from));
     let is_replaced = match observed.traffic(to) {
-        Traffic::Elsewhere => true,
+        // Just after a move, the probe may still show the traffic where it was.
+        Traffic::Elsewhere => !is_pending || observed.source().can_serve(),
         _ if is_pending => false,
         Traffic::Here => observed.traffic(from) == Traffic::Here && observed.source().can_serve(),
         Traffic::Unknown | Traffic::Unobserved => observed.source().can_serve(),

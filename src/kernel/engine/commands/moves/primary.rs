@@ -1,25 +1,29 @@
-//! `failoverd failover SERVICE@REGION`: an operator's word on which region is the primary.
+//! `failoverd failover SERVICE@REGION`: an operator's word on which region is the primary. It replaces any run.
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Occasion, Request, admit};
-use crate::decide::placement::choices::{
-    Stay, check_stay, describe_choices, is_target_exposed, primary_command, rival_of_active, stuck_run,
-};
-use crate::decide::placement::own_fence::fencing_move;
-use crate::decide::placement::state::Traffic;
-use crate::decide::regions::observed::Observed;
-use crate::decide::regions::stored::{Direction, active_directions, store_abandoned};
+use crate::decide::placement::advice::{describe_choices, describe_cost, failover_command, is_stay_contested};
+use crate::decide::placement::choices::{Obstacle, choice};
+use crate::decide::placement::observe::fences::fencing_move;
+use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::writes::Amount;
+use crate::decide::placement::observe::{Assessment, assess};
+use crate::decide::placement::situation::{ACTIVE, Data, Database, MoveKind, MoveStage, Pace, RegionId, Traffic};
+use crate::decide::regions::parts::missing_databases;
+use crate::decide::regions::stored::{Direction, store_abandoned};
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
 use crate::journal::writer::require_recorded;
+use crate::model::time_format::format_span;
 use crate::model::{AbortCause, HumanDuration, Now, Purpose, RegionName, Role, RunId};
-use crate::run::abandon::abandon;
+use crate::model::{EffectKind, ProbeName, ServiceName, Settings};
 use crate::run::context::RunContext;
 use crate::run::drive::drive;
+use crate::run::placement::ending::dismiss;
 use crate::run::placement::reinstate::Reinstatement;
 
-/// Makes the active region the primary again: it gives up a stuck move, lifts the fence, and takes the traffic back.
+/// Makes the active region the primary again: it ends the run, lifts the fence, and takes the traffic back.
 pub(crate) fn reinstate(
     cx: &mut RunContext<'_>,
     now: Now,
@@ -29,25 +33,23 @@ pub(crate) fn reinstate(
     command: &Command,
 ) -> Result<Answer, Refusal> {
     let (inputs, service, region) = (cx.inputs(), first.service(), &first.pair.from);
-    let directions = active_directions(cx.settings, inputs, service);
-    match check_stay(inputs, now, &directions) {
-        Stay::Possible => {}
-        Stay::Unneeded => return Ok(Answer::new(format!("{region} is the primary of {service} already"))),
-        Stay::Impossible => {
-            let choices = describe_choices(inputs, now, service);
-            return Err(refuse(RefusalCode::Guard, format!("{service} does not answer in {region}{choices}")));
-        }
+    let assessment = require_assessment(cx.settings, inputs, now, service)?;
+    if choice(&assessment.situation, ACTIVE).obstacle == Some(Obstacle::Down) {
+        let choices = describe_choices(inputs, now, service);
+        return Err(refuse(RefusalCode::Guard, format!("{service} does not answer in {region}{choices}")));
     }
-    let stuck = stuck_run(inputs, now, service).map(|run| run.id.clone());
-    let running = inputs.ledger.active_run_of(service).filter(|run| run.is_reinstatement() && run.abort.is_none());
-    if let (Some(run), None) = (running, &stuck) {
+    if !is_stay_contested(&assessment.situation) {
+        return Ok(Answer::new(format!("{region} is the primary of {service} already")));
+    }
+    let active = inputs.ledger.active_run_of(service);
+    if let Some(run) = active.filter(|run| run.is_reinstatement() && run.abort.is_none() && !run.is_parked()) {
         return Ok(Answer::for_run(format!("run {} is making {region} the primary already", run.id), run.id.clone()));
     }
-    let request = Request { despite: stuck.as_ref(), ..Request::new(Occasion::Reinstate, first.scenario) };
+    let replaced = active.map(|run| run.id.clone());
+    let request = Request { despite: replaced.as_ref(), ..Request::new(Occasion::Reinstate, first.scenario) };
     let admitted = admit(inputs, now, request)?;
-    let rival = rival_of_active(inputs, now, &directions);
-    require_accepted_loss(rival, region, allowed_loss)?;
-    let run = choose_run(inputs, now, &directions).ok_or_else(|| {
+    require_accepted_loss(inputs, now, &assessment, ACTIVE, allowed_loss)?;
+    let run = choose_run(inputs, now, &assessment).ok_or_else(|| {
         refuse(RefusalCode::Guard, format!("no scenario of {service} has a plan that promotes {region}; add one"))
     })?;
     let change = plan_change(cx.decider, cx.runs, first.scenario, &run.plan);
@@ -55,12 +57,14 @@ pub(crate) fn reinstate(
         Ok(approvers) => approvers.into_names(),
         Err(pending) => return Ok(pending),
     };
-    if let Some(stuck) = stuck {
-        replace_run(cx, now, &stuck, &by, region)?;
+    if let Some(replaced) = replaced {
+        replace_run(cx, now, &replaced, &by, region)?;
     }
-    for &direction in &directions {
+    for &direction in &assessment.directions {
         if was_primary(cx.inputs(), now, direction) {
-            for direction in direction.moving_along(cx.settings, cx.inputs()).into_iter().chain([direction]) {
+            let mut sharing = direction.moving_along(cx.settings, cx.inputs());
+            sharing.retain(|other| !cx.decider.units().shares_only_traffic(service, other.service()));
+            for direction in sharing.into_iter().chain([direction]) {
                 require_recorded(store_abandoned(&mut cx.decide_context(), now, direction))?;
             }
         }
@@ -68,11 +72,19 @@ pub(crate) fn reinstate(
     let purpose = Purpose::Reinstate { by, allow_data_loss: allowed_loss.map(HumanDuration::get) };
     let run = run.start(cx, now, admitted, purpose);
     let run = run.ok_or_else(|| refuse(RefusalCode::State, "the journal cannot be written; see `failoverd status`"))?;
-    let cost = match rival {
-        Some(rival) => format!("without the writes that only {} has", rival.pair.to),
-        None => "which loses nothing".to_owned(),
-    };
+    let cost = describe_cost(&assessment, ACTIVE);
     Ok(Answer::for_run(format!("run {run} started: {service} stays in {region}, {cost}"), run))
+}
+
+fn require_assessment<'a>(
+    settings: &'a Settings,
+    inputs: Inputs<'_>,
+    now: Now,
+    service: &ServiceName,
+) -> Result<Assessment<'a>, Refusal> {
+    assess(settings, inputs, now, service).ok_or_else(|| {
+        refuse(RefusalCode::NotFound, format!("{service} has no active region; see `failoverd services`"))
+    })
 }
 
 /// True if a database in the direction's `to` was a primary at its last answer.
@@ -81,61 +93,86 @@ fn was_primary(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
 }
 
 /// Returns the run that takes the service back from wherever it has begun to move.
-fn choose_run(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> Option<Reinstatement> {
-    let has_begun = |direction: &Direction<'_>| {
-        let observed = Observed::new(inputs, now, *direction);
-        let may_have_traffic = match observed.traffic(&direction.pair.to) {
-            Traffic::Here => true,
-            Traffic::Unobserved => was_primary(inputs, now, *direction),
+fn choose_run(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Option<Reinstatement> {
+    let situation = &assessment.situation;
+    let has_begun = |id: &RegionId| {
+        let may_have_traffic = match situation[*id].traffic {
+            Traffic::Here => situation[ACTIVE].database != Database::Writable,
+            Traffic::Unobserved => was_primary(inputs, now, assessment.direction(*id)),
             _ => false,
         };
-        direction.active_move(inputs.ledger).is_some() || may_have_traffic || observed.target().takes_writes()
+        let is_target = situation.current_move().is_some_and(|current| current.to == *id);
+        is_target || may_have_traffic || situation[*id].database.takes_writes()
     };
-    match directions
-        .iter()
-        .copied()
-        .find(has_begun)
-        .or_else(|| fencing_move(inputs, now, directions).map(|(direction, _)| direction))
-    {
+    let fencing = || fencing_move(inputs, now, &assessment.directions).map(|(direction, _)| direction);
+    let missing =
+        if situation[ACTIVE].database == Database::Writable { EffectKind::Route } else { EffectKind::Promote };
+    match situation.others().find(has_begun).map(|id| assessment.direction(id)).or_else(fencing) {
         Some(direction) => Reinstatement::back_from(inputs, now, direction),
-        None => Reinstatement::of_databases(inputs, now, *directions.first()?),
+        None => Reinstatement::only(missing, inputs, now, assessment.direction(ACTIVE)),
     }
 }
 
-/// Refuses to leave the writes of the rival's `to` behind, unless the operator has accepted a loss.
+/// Refuses to leave the writes of a region other than the active one behind, unless the operator has accepted that. The
+/// run's own guard looks after those of the active region.
 fn require_accepted_loss(
-    rival: Option<Direction<'_>>,
-    chosen: &RegionName,
+    inputs: Inputs<'_>,
+    now: Now,
+    assessment: &Assessment<'_>,
+    chosen: RegionId,
     allowed_loss: Option<HumanDuration>,
 ) -> Result<(), Refusal> {
-    let (Some(rival), None) = (rival, allowed_loss) else { return Ok(()) };
-    let (other, command) = (&rival.pair.to, primary_command(rival.service(), chosen, Some("1h")));
-    let message = format!("{other} may have writes that {chosen} lacks. To accept a loss of unknown size: {command}");
-    Err(refuse(RefusalCode::Guard, message))
+    let is_unaccepted = |holder: &RegionId| !assessment.amount_only_in(*holder, chosen).is_accepted(allowed_loss);
+    let Some(holder) = assessment.situation.others().find(is_unaccepted) else { return Ok(()) };
+    let amount = match assessment.amount_only_in(holder, chosen) {
+        Amount::UpTo(span) => format!("up to {} of them", format_span(span)),
+        Amount::None | Amount::Unknown => "a loss of unknown size".to_owned(),
+    };
+    let (other, name) = (assessment.name(holder), assessment.name(chosen));
+    let command = failover_command(inputs, now, assessment, chosen);
+    Err(refuse(RefusalCode::Guard, format!("{other} may have writes that {name} lacks. To accept {amount}: {command}")))
 }
 
-/// Returns the stuck run that a failover along this direction replaces. One that moves the same way is continued
-/// instead.
-pub(crate) fn run_to_replace(
+/// What it takes to fail over to the region that an operator has chosen.
+#[derive(Default)]
+pub(crate) struct Order {
+    pub(crate) replaced: Option<RunId>,
+    /// The probes of the databases that the service goes without.
+    pub(crate) missing: Vec<ProbeName>,
+}
+
+/// Checks the choice of the direction's `to`. A move that is on its way there is not replaced.
+pub(crate) fn check_order(
     inputs: Inputs<'_>,
     now: Now,
     direction: Direction<'_>,
     allowed_loss: Option<HumanDuration>,
-) -> Result<Option<RunId>, Refusal> {
-    if direction.active_move(inputs.ledger).is_some() {
-        return Ok(None);
+) -> Result<Order, Refusal> {
+    let assessment = require_assessment(inputs.settings, inputs, now, direction.service())?;
+    let Some(region) = assessment.target_of(direction) else { return Ok(Order::default()) };
+    let (situation, service, name) = (&assessment.situation, direction.service(), &direction.pair.to);
+    if situation[region].data == Data::Foreign {
+        let message =
+            format!("the database in {name} is not a copy of that of {service}: it belongs to another cluster");
+        return Err(refuse(RefusalCode::Guard, message));
     }
-    let Some(stuck) = stuck_run(inputs, now, direction.service()) else { return Ok(None) };
-    let mut directions = active_directions(inputs.settings, inputs, direction.service()).into_iter();
-    require_accepted_loss(
-        directions.find(|other| is_target_exposed(inputs, now, *other)),
-        &direction.pair.to,
-        allowed_loss,
-    )?;
-    Ok(Some(stuck.id.clone()))
+    require_accepted_loss(inputs, now, &assessment, region, allowed_loss)?;
+    let missing = missing_databases(inputs, direction);
+    if let (Some(probe), None) = (missing.first(), allowed_loss) {
+        let command = failover_command(inputs, now, &assessment, region);
+        let message = format!("{probe} is down. To run in {name} without that database and its data: {command}");
+        return Err(refuse(RefusalCode::Guard, message));
+    }
+    let is_on_its_way = situation.current_move().is_some_and(|current| {
+        let is_failover = matches!(current.kind, MoveKind::Failover | MoveKind::Ordered);
+        current.to == region
+            && (current.stage >= MoveStage::Promoted || (is_failover && current.pace == Pace::Advancing))
+    });
+    let replaced = inputs.ledger.active_run_of(service).filter(|_| !is_on_its_way).map(|run| run.id.clone());
+    Ok(Order { replaced, missing })
 }
 
-/// Ends a stuck run, so that the one for the chosen region can start.
+/// Ends a run, so that the one for the chosen region can start.
 pub(crate) fn replace_run(
     cx: &mut RunContext<'_>,
     now: Now,
@@ -143,9 +180,8 @@ pub(crate) fn replace_run(
     by: &str,
     chosen: &RegionName,
 ) -> Result<(), Refusal> {
-    if abandon(cx, now, run, AbortCause::Superseded { reason: format!("{by} has chosen {chosen}") }) {
-        drive(cx, now);
-    }
+    dismiss(cx, now, run, AbortCause::Superseded { reason: format!("{by} has chosen {chosen}") });
+    drive(cx, now);
     if cx.journal.ledger().is_active(run) {
         let message = format!("run {run} waits for the outcome of a call; repeat the command in 30 seconds");
         return Err(refuse(RefusalCode::NotNow, message));

@@ -2,12 +2,12 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
-use crate::decide::placement::state::Database;
-use crate::decide::regions::observed::Observed;
+use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::situation::Database;
 use crate::decide::regions::source::{DISCARD_PARAMETER, check_overwrite, check_source};
 use crate::decide::regions::standby::{describe_standby, standby_state};
 use crate::decide::regions::stored::{Direction, store_pending};
-use crate::decide::regions::target::is_rejoin_way_out;
+use crate::decide::regions::target::time_for_rejoin;
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
 use crate::engine::commands::moves::lookup::{require_direction_to, require_directions};
 use crate::event::permissions::Authorized;
@@ -134,7 +134,7 @@ fn check_reprotect(
     let replaced = stopped_reprotect(inputs, direction);
     let request = Request { despite: replaced.as_ref(), ..Request::new(Occasion::Reprotect, direction.scenario) };
     let admitted = admit(inputs, now, request).map_err(|reason| refusal(reason.to_string()))?;
-    if !is_rejoin_way_out(inputs, now, direction) {
+    if time_for_rejoin(inputs, now, direction).is_none() {
         check_source(inputs, now, direction).map_err(|reason| refusal(reason.to_string()))?;
     }
     check_overwrite(inputs, now, direction, discard).map_err(|reason| refusal(reason.to_string()))?;
@@ -159,6 +159,7 @@ fn authorized(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Pending
         is_away: false,
         fences: 0,
         attempts: 0,
+        served_since: None,
         ..pending
     }
 }

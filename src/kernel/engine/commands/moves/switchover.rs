@@ -128,7 +128,7 @@ fn choose_for_region<'a>(
     for service in settings.services.iter().filter(|service| !except.contains(&service.name)) {
         let directions = active_directions(settings, inputs, &service.name);
         if directions.iter().any(|direction| direction.pair.from == *region) {
-            let shared = inputs.decider.shared_databases();
+            let shared = inputs.decider.units();
             if let Some(other) = except.iter().find(|other| shared.is_same_group(other, &service.name)) {
                 obstacles.push(format!("{} cannot move without {other}, which shares its database", service.name));
             }

@@ -67,8 +67,9 @@ fn same_faults_have_the_same_consequences_before_during_and_after_an_upgrade() {
 fn move_that_is_given_up_gets_an_invented_stop_only_for_older_members() {
     let [old, new] = [u64::MAX, 0].map(|upgraded_at_ms| {
         let mut sim = Simulation::new(Setup { upgraded_at_ms, ..Setup::default() });
-        sim.world.refused = Some("route");
         sim.command(switchover(SHOP, B)).expect("started");
+        sim.expect(10, |sim| !sim.world.is_writable(SHOP, A));
+        sim.world.refused = Some("route");
         sim.expect(60, |sim| sim.records.iter().any(|record| matches!(record.entry, JournalEntry::StepParked { .. })));
         assert!(sim.world.is_writable(SHOP, B), "{}", sim.trace());
         sim.world.refused = None;

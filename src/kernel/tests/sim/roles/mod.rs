@@ -1,10 +1,11 @@
-//! A simulation of services with several regions: losses, returns, switchovers, crashes and hand-overs in any order. Two
-//! primaries never accept writes in silence, no acknowledged write disappears, and the services end protected.
+//! A simulation of services with several regions: losses, returns, switchovers, crashes and hand-overs in any order.
+//! Two primaries never accept writes in silence, no acknowledged write disappears, and the services end protected.
 //!
 //! `SIM_SEED=17 cargo test --package failoverd-kernel --test sim roles::seeds -- --nocapture` runs one seed.
 
 mod benefit;
 mod cases;
+mod choices;
 mod commands;
 mod formats;
 mod harm;

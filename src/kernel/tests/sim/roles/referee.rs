@@ -8,7 +8,7 @@ use failoverd_kernel::model::*;
 use failoverd_kernel::{Answer, Command, Engine};
 
 use super::setup::{REGIONS, RPO_SECS, SERVICES, Setup};
-use super::world::{Daemon, TICK_MS, World, addressed};
+use super::world::{Daemon, MARK_TTL_MS, Partition, ROUTER_CHECK, TICK_MS, World, addressed};
 use crate::trace::{Violation, ensure};
 
 /// Maximum time for which two primaries may accept writes before a page, in milliseconds.
@@ -54,6 +54,7 @@ enum Condition {
         service: usize,
     },
     DaemonsSeeEachOther,
+    FirstDaemonIsCutOff,
 }
 
 #[derive(Default)]
@@ -87,6 +88,7 @@ fn is_automatic(purpose: &Purpose) -> bool {
             | Purpose::TwoPrimaries { .. }
             | Purpose::Reprotect { by: Requester::Daemon }
             | Purpose::LiftFence
+            | Purpose::RestoreTraffic
     )
 }
 
@@ -142,7 +144,7 @@ impl Scene<'_> {
 impl Referee {
     /// Gives a daemon that has just started, or lost what it knew, the time to observe.
     pub fn restart_clocks(&mut self) {
-        self.since.clear();
+        self.since.retain(|condition, _| *condition == Condition::FirstDaemonIsCutOff);
     }
 
     /// The same for the first service, which is new to the daemon under another name.
@@ -194,7 +196,10 @@ impl Referee {
     pub fn check_state(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
         let can_meet = scene.has_two_daemons && scene.world.partition.is_none() && !scene.world.is_up.contains(&false);
         let have_met = self.duration(scene.time, Condition::DaemonsSeeEachOther, can_meet) >= NOTICE_MS;
-        self.have_daemons_met = scene.has_two_daemons && (self.have_daemons_met || have_met);
+        // A daemon that reaches nothing until its marks expire cannot be told from one that was stopped.
+        let is_cut_off = scene.world.partition == Some(Partition::Daemon);
+        let seems_stopped = self.duration(scene.time, Condition::FirstDaemonIsCutOff, is_cut_off) >= MARK_TTL_MS;
+        self.have_daemons_met = scene.has_two_daemons && !seems_stopped && (self.have_daemons_met || have_met);
         for service in 0..scene.setup.services {
             self.track_fuller_copies(scene, service);
             self.check_primaries(scene, service)?;
@@ -289,7 +294,9 @@ impl Referee {
     pub fn check_change(&mut self, scene: Scene<'_>, call: &StepCall) -> Result<(), Violation> {
         let run = &scene.engine.ledger().runs[&call.run];
         let verb = call.step.as_str();
-        if ["grow", "shrink"].contains(&verb) || self.surprised_at.is_some_and(|at| scene.time <= at + RACE_MS) {
+        if ["grow", "shrink", ROUTER_CHECK].contains(&verb)
+            || self.surprised_at.is_some_and(|at| scene.time <= at + RACE_MS)
+        {
             return Ok(());
         }
         ensure(!self.have_daemons_met || !is_automatic(&run.purpose), "marks", || {

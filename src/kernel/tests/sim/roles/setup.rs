@@ -1,7 +1,7 @@
 //! The expanded configuration of services with several regions.
 
 use failoverd_kernel::model::*;
-use failoverd_kernel::plan::SharedDatabases;
+use failoverd_kernel::plan::Units;
 use failoverd_kernel::run::parameters::touches_from_target;
 use serde_json::json;
 
@@ -40,6 +40,8 @@ pub struct Setup {
     pub is_managed: bool,
     /// True if all services use the first one's database.
     pub shares_database: bool,
+    /// True if all services are reached under the first one's name.
+    pub shares_traffic: bool,
     /// The interval of the traffic probes. The others run every second.
     pub traffic_interval_secs: u64,
     /// True once the first service has another name, and with it its probes, scenarios and plans.
@@ -62,6 +64,7 @@ impl Default for Setup {
             standby: Standby::Unchecked,
             is_managed: false,
             shares_database: false,
+            shares_traffic: false,
             traffic_interval_secs: 1,
             is_renamed: false,
             upgraded_at_ms: 0,
@@ -259,6 +262,9 @@ impl Setup {
         if self.shares_database {
             share_database(&mut settings);
         }
+        if self.shares_traffic {
+            share_traffic(&mut settings);
+        }
         if self.traffic_interval_secs > 1 {
             slow_down_traffic_probes(&mut settings, self.traffic_interval_secs);
         }
@@ -337,7 +343,17 @@ fn share_database(settings: &mut Settings) {
             spec.params["service"] = json!(0);
         }
     }
-    SharedDatabases::new(settings, &|spec, _| touches_from_target(spec)).apply_strictest(settings);
+    Units::new(settings, &|spec, _| touches_from_target(spec)).apply_strictest(settings);
+}
+
+fn share_traffic(settings: &mut Settings) {
+    for step in settings.plans.iter_mut().flat_map(|plan| &mut plan.steps).filter(|step| step.name.as_str() == "route")
+    {
+        if let Work::Action(spec) = &mut step.work {
+            spec.target = "record".to_owned();
+            spec.params["service"] = json!(0);
+        }
+    }
 }
 
 fn slow_down_traffic_probes(settings: &mut Settings, seconds: u64) {

@@ -56,6 +56,7 @@ impl Simulation {
         };
         sim.world.has_pilot_lights = setup.standby == Standby::PilotLight;
         sim.world.shares_database = setup.shares_database;
+        sim.world.shares_traffic = setup.shares_traffic;
         if setup.is_managed {
             let lag = Duration::from_secs(90);
             sim.world.provider = Some(Provider { is_multi_az: false, status: Status::Available, lag });

@@ -135,9 +135,30 @@ fn hold_ends_while_the_standby_is_away_and_pages_nobody() {
 }
 
 #[test]
-fn hold_stays_without_evidence() {
-    let faults: [fn(&mut Simulation); 4] = [
+fn hold_stays_if_another_region_may_have_more() {
+    let faults: [fn(&mut Simulation); 3] = [
         |sim| sim.world.restore_disk(SHOP, A),
+        |sim| {
+            (sim.world.is_up[B], sim.world.hanging) = (false, Some("route"));
+            sim.run_for(6);
+        },
+        |sim| {
+            sim.world.move_by_hand(SHOP, B);
+            sim.run_for(1);
+            sim.world.is_up[B] = false;
+        },
+    ];
+    for (index, fault) in faults.into_iter().enumerate() {
+        let mut sim = Simulation::new(Setup { mode: Mode::Approve, traffic_interval_secs: 5, ..Setup::default() });
+        fault(&mut sim);
+        sim.world.restart_held(A);
+        assert!(!sim.run_until(60, |sim| sim.world.is_writable(SHOP, A)), "fault {index}: {}", sim.trace());
+    }
+}
+
+#[test]
+fn hold_ends_if_no_other_region_can_have_more() {
+    let faults: [fn(&mut Simulation); 3] = [
         |sim| sim.world.hanging = Some("route"),
         |sim| sim.world.services[SHOP].traffic = B,
         |sim| {
@@ -147,10 +168,11 @@ fn hold_stays_without_evidence() {
         },
     ];
     for fault in faults {
-        let mut sim = Simulation::new(Setup { mode: Mode::Approve, traffic_interval_secs: 5, ..Setup::default() });
+        let mut sim = Simulation::new(Setup { traffic_interval_secs: 5, ..Setup::default() });
         fault(&mut sim);
         sim.world.restart_held(A);
-        assert!(!sim.run_until(60, |sim| sim.world.is_writable(SHOP, A)), "{}", sim.trace());
+        sim.expect(30, |sim| sim.world.serves(SHOP, A));
+        assert_eq!(sim.missing_writes(SHOP), 0);
     }
 }
 

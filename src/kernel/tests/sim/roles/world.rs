@@ -5,15 +5,18 @@ use std::ops::Range;
 use std::time::Duration;
 
 use failoverd_kernel::model::*;
+use failoverd_kernel::plan::checked_route;
 use serde_json::json;
 
 /// A write, identified by the time of its acknowledgement in milliseconds.
 pub type Write = u64;
 
+/// The step that the engine adds before it fences the side that has the clients.
+pub const ROUTER_CHECK: &str = "check-route";
 /// The step of virtual time, in milliseconds.
 pub const TICK_MS: u64 = 200;
 /// The time for which a daemon's mark counts as alive, in milliseconds.
-const MARK_TTL_MS: u64 = 10_000;
+pub const MARK_TTL_MS: u64 = 10_000;
 
 /// One of two daemons that do not share a journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,6 +123,8 @@ pub struct World {
     pub partition: Option<Partition>,
     /// True if all services use the first one's servers. Each keeps its own traffic and compute.
     pub shares_database: bool,
+    /// True if one record sends the clients of all services.
+    pub shares_traffic: bool,
     /// True if the servers report that a promotion is final, as under Sentinel.
     pub has_manager: bool,
     /// True if the servers report how many keys they have, as only Redis does.
@@ -136,7 +141,8 @@ pub struct World {
 
 /// Returns the service, the region and the source that a call names.
 pub fn addressed(call: &StepCall) -> [usize; 3] {
-    ["service", "region", "source"].map(|key| call.spec.params[key].as_u64().expect("an index") as usize)
+    let spec = checked_route(&call.spec).unwrap_or_else(|| call.spec.clone());
+    ["service", "region", "source"].map(|key| spec.params[key].as_u64().expect("an index") as usize)
 }
 
 impl World {
@@ -160,6 +166,7 @@ impl World {
             provider: None,
             partition: None,
             shares_database: false,
+            shares_traffic: false,
             has_manager: false,
             counts_keys: true,
             unreachable: None,
@@ -446,6 +453,7 @@ impl World {
         let (verb, [_, region, source]) = (call.step.as_str(), addressed(call));
         match verb {
             _ if self.hanging == Some(verb) => false,
+            ROUTER_CHECK => self.hanging != Some("route") && self.reaches_traffic(daemon),
             "route" => self.reaches_traffic(daemon),
             "follow" if !self.is_up[source] || !self.are_linked(region, source) => false,
             _ => self.is_up[region] && self.reaches(daemon, region),
@@ -462,8 +470,26 @@ impl World {
         }
     }
 
+    /// Writes to the router without changing anything.
+    fn check_router(&self, daemon: Daemon, call: &StepCall) -> CallOutcome {
+        let (evidence, reason) = ("as requested".to_owned(), "no response".to_owned());
+        match (call.phase, self.is_delivered(daemon, call)) {
+            (Phase::Observe, false) => CallOutcome::Observed(Observed::Unknown { reason }),
+            (Phase::Observe, true) => CallOutcome::Observed(Observed::NotDone { evidence, before: json!(null) }),
+            (Phase::Verify, _) => CallOutcome::Verified(Verified::yes(evidence)),
+            (_, false) => CallOutcome::Applied(Applied::Unknown { reason }),
+            _ if self.refused == Some("route") => {
+                CallOutcome::Applied(Applied::Refused { reason: "it is not possible".into(), again: false })
+            }
+            _ => CallOutcome::Applied(Applied::Accepted { evidence }),
+        }
+    }
+
     /// Performs one phase of a step, whose name is its verb.
     pub fn perform(&mut self, daemon: Daemon, call: &StepCall) -> CallOutcome {
+        if call.step.as_str() == ROUTER_CHECK {
+            return self.check_router(daemon, call);
+        }
         let held = self.epoch_mut(call).map_or(Epoch(0), |held| *held);
         let (verb, [service, region, source]) = (call.step.as_str(), addressed(call));
         let server = &self.services[service].servers[region];
@@ -519,6 +545,7 @@ impl World {
                     "fence" if server.source.is_some() => self.server_mut(service, region).accepts_writes = false,
                     "fence" => self.services[service].servers[region].is_fenced = is_apply,
                     "promote" => self.promote(service, region),
+                    "route" if self.shares_traffic => self.services.iter_mut().for_each(|user| user.traffic = region),
                     "route" => self.services[service].traffic = region,
                     "follow" => self.follow(service, region, source),
                     _ => self.services[service].servers[region].is_large = (verb == "grow") == is_apply,

@@ -75,6 +75,22 @@ async fn record_is_updated_with_sentinel() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test]
+async fn router_check_writes_the_sentinel_and_changes_nothing() -> Result<()> {
+    let (moto, zone, action) = setup_zone().await?;
+    let check = upsert_action(&zone, &aws_clients(moto.port())).at_epoch(6).router_check();
+    let before = (action.traffic().await, alias_target(&moto, &zone).await?);
+    check.run().await?;
+    assert_eq!(moto.calls_of(CHANGE_RECORDS).await?.len(), 1);
+    assert_eq!((action.traffic().await, alias_target(&moto, &zone).await?), before);
+
+    action.run().await?;
+    check.run().await?;
+    assert_eq!(moto.calls_of(CHANGE_RECORDS).await?.len(), 3);
+    assert_eq!(sentinel_value(&moto, &zone).await?, "\"epoch=5 run=RUN-20261101-001\"");
+    Ok(())
+}
+
 /// The zone may belong to another account.
 #[tokio::test]
 async fn step_assumes_its_role() -> Result<()> {

@@ -1,9 +1,9 @@
-//! The roles that the databases and the traffic of a service report.
+//! Reads the roles that the databases and the traffic of a service report.
 
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
-use crate::decide::placement::state::{Database, Traffic};
+use crate::decide::placement::situation::{Database, Traffic};
 use crate::decide::regions::stored::{Direction, last_run_end, placement};
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::check_lineage;
@@ -162,6 +162,17 @@ impl<'a> Observed<'a> {
             Some(Health::Up) => Traffic::Here,
             Some(Health::Down) => Traffic::Elsewhere,
         }
+    }
+
+    /// True if a database in `from` is down, or cannot be observed any more.
+    pub(crate) fn is_source_lost(self) -> bool {
+        self.sources().any(|source| matches!(source.health(), Some(Health::Down | Health::Unknown)))
+    }
+
+    /// Like [`Self::is_routing_unavailable`], for as many attempts as it takes a probe to fall.
+    pub(crate) fn is_router_silent(self) -> bool {
+        let detector = self.traffic_probe(&self.direction.pair.to);
+        self.is_routing_unavailable() && detector.is_some_and(|detector| detector.health() == Some(Health::Unknown))
     }
 
     /// True if the system that routes the traffic has reported on `to` before, but did not at the last attempt.

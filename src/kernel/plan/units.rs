@@ -1,4 +1,4 @@
-//! Finds the services that share a database, and so can only move together.
+//! Finds the services that share a database or a traffic record, and so can only move together.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -6,10 +6,11 @@ use crate::model::execution::touch::Touch;
 use crate::model::{ActionSpec, EffectKind, OnNoAnswer, Parameter, ServiceName, Settings};
 use crate::plan::moves::moves;
 
-/// The groups of services with `regions` whose failovers promote the same server, directly or through a third service.
+/// The groups of services with `regions` whose failovers promote the same server or change the same record, directly or
+/// through a third service.
 #[derive(Debug, Default)]
 #[doc(hidden)]
-pub struct SharedDatabases {
+pub struct Units {
     groups: Vec<Vec<ServiceName>>,
     members: HashMap<ServiceName, Member>,
 }
@@ -20,10 +21,11 @@ struct Member {
     servers: BTreeSet<Touch>,
 }
 
-impl SharedDatabases {
+impl Units {
     /// Finds the groups. `touches` returns the resources that an action changes.
     pub fn new(settings: &Settings, touches: &dyn Fn(&ActionSpec, &[Parameter]) -> BTreeSet<Touch>) -> Self {
         let mut servers: BTreeMap<&ServiceName, BTreeSet<Touch>> = BTreeMap::new();
+        let mut records: BTreeMap<&ServiceName, BTreeSet<Touch>> = BTreeMap::new();
         let mut users: BTreeMap<Touch, Vec<&ServiceName>> = BTreeMap::new();
         let mut with_return_probe = BTreeSet::new();
         for scenario in &settings.scenarios {
@@ -34,6 +36,12 @@ impl SharedDatabases {
                 users.entry(server.clone()).or_default().push(&scenario.service);
                 servers.entry(&scenario.service).or_default().insert(server);
             }
+            let routes = moves(plan).filter(|spec| spec.effect == EffectKind::Route);
+            for record in routes.flat_map(|spec| touches(spec, &plan.parameters)) {
+                users.entry(record.clone()).or_default().push(&scenario.service);
+                records.entry(&scenario.service).or_default().insert(record);
+                servers.entry(&scenario.service).or_default();
+            }
             if pair.reprotect_when.is_some() {
                 with_return_probe.insert(&scenario.service);
             }
@@ -43,7 +51,8 @@ impl SharedDatabases {
             let (mut found, mut open) = (Vec::new(), vec![first]);
             while let Some(service) = open.pop() {
                 let Some(own) = servers.remove(service) else { continue };
-                open.extend(own.iter().filter_map(|server| users.remove(server)).flatten());
+                let resources = own.iter().chain(records.get(service).into_iter().flatten());
+                open.extend(resources.filter_map(|resource| users.remove(resource)).flatten());
                 found.push((service.clone(), Member { group: shared.groups.len(), servers: own }));
             }
             if found.len() > 1 {
@@ -87,7 +96,7 @@ impl SharedDatabases {
         changed
     }
 
-    /// Returns the group of a service, including itself, or nothing if it shares no database.
+    /// Returns the group of a service, including itself, or nothing if it shares nothing.
     pub(crate) fn group_of(&self, service: &ServiceName) -> &[ServiceName] {
         self.members.get(service).map_or(&[], |member| &self.groups[member.group])
     }
@@ -96,9 +105,20 @@ impl SharedDatabases {
         self.members.get(service).zip(self.members.get(other)).is_some_and(|(own, other)| own.group == other.group)
     }
 
+    /// True for two services of one unit that have no server in common.
+    pub fn shares_only_traffic(&self, service: &ServiceName, other: &ServiceName) -> bool {
+        let both = self.members.get(service).zip(self.members.get(other));
+        both.is_some_and(|(own, other)| own.group == other.group && own.servers.is_disjoint(&other.servers))
+    }
+
+    /// Names what ties two services of one unit together.
+    pub fn what_is_shared(&self, service: &ServiceName, other: &ServiceName) -> &'static str {
+        if self.shares_only_traffic(service, other) { "traffic" } else { "database" }
+    }
+
     /// True if `service` has every database of `other`.
     pub(crate) fn covers(&self, service: &ServiceName, other: &ServiceName) -> bool {
         let both = self.members.get(service).zip(self.members.get(other));
-        both.is_some_and(|(own, other)| own.servers.is_superset(&other.servers))
+        both.is_some_and(|(own, other)| !other.servers.is_empty() && own.servers.is_superset(&other.servers))
     }
 }

@@ -1,15 +1,15 @@
-//! Determines whether the active region refuses writes only because of this daemon: a fence of a move that did not
-//! finish, or a hold after a restart.
+//! Finds the fences and holds that are this daemon's own. They are never evidence of an outage.
 
 use crate::decide::context::{DecideContext, Inputs};
-use crate::decide::placement::state::{Database, FenceOwner, Traffic};
-use crate::decide::regions::observed::Observed;
+use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::situation::{Database, FenceOwner};
 use crate::decide::regions::stored::{Direction, last_run_end};
 use crate::detect::detector::Detector;
-use crate::detect::replication::setback::SetbackKind;
 use crate::journal::state::run::{RunLedger, StepState};
-use crate::model::response::service_roles::PendingReason;
 use crate::model::{Applied, EffectKind, Facts, Now, Role, Truth};
+
+/// Maximum number of attempts to lift one fence. After that, it is left to an operator.
+const MAX_LIFTS: u32 = 3;
 
 /// True if a fence that was sent to the direction's `from` for this run may still be in effect.
 pub(crate) fn has_fenced_source(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, run: &RunLedger) -> bool {
@@ -63,51 +63,19 @@ fn is_reported_on(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> boo
 }
 
 /// Returns who may lift the fence of the active region. `directions` are the service's active directions.
-pub(crate) fn fence_owner(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> FenceOwner {
+pub(super) fn fence_owner(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> FenceOwner {
     let Some(&first) = directions.first() else { return FenceOwner::Operator };
     let is_by_move = fencing_move(inputs, now, directions).is_some();
     let is_explained = |source: &Detector| {
         source.role() != Some(Role::Replica) && (is_by_move || !source.is_fenced() || source.has_flag(Facts::HELD))
     };
-    let is_own = Observed::new(inputs, now, first).sources().all(is_explained);
-    if is_own && !directions.iter().any(|direction| may_have_more(inputs, now, *direction)) {
+    let has_attempts = inputs.ledger.roles.get(first.service()).is_none_or(|roles| roles.lifts < MAX_LIFTS)
+        || inputs.ledger.active_run_of(first.service()).is_some_and(RunLedger::is_own_reinstatement);
+    if has_attempts && Observed::new(inputs, now, first).sources().all(is_explained) {
         FenceOwner::Daemon
     } else {
         FenceOwner::Operator
     }
-}
-
-/// True if the direction's `to` may have writes that the active region lacks, and that nobody has given up. Its last
-/// answer counts, because it may be down now.
-fn may_have_more(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
-    let pending = direction.pending(inputs.ledger).filter(|pending| pending.is_stale);
-    let was_promoted = direction.active_move(inputs.ledger).is_some_and(RunLedger::may_have_promoted)
-        || pending.is_some_and(|pending| pending.reason == PendingReason::Abandoned);
-    let observed = Observed::new(inputs, now, direction);
-    let is_accounted_for = was_promoted
-        || direction.pending(inputs.ledger).is_some()
-        || observed.traffic(&direction.pair.to) == Traffic::Elsewhere;
-    let is_standby = direction.pending(inputs.ledger).is_none_or(|pending| pending.reason == PendingReason::Lost);
-    observed.pairs().any(|(source, target)| {
-        // A standby's position shows whether a shorter log lacks anything. That of a promoted server does not.
-        let setback = source.setback.as_ref().filter(|setback| Some(setback.at) > target.streamed_at);
-        let has_gone_backwards = setback.is_some_and(|setback| was_promoted || setback.kind == SetbackKind::Replaced);
-        let is_promoted_by_hand = target.role() == Some(Role::Primary) && pending.is_none() && !was_promoted;
-        has_gone_backwards
-            || (is_standby && is_held_behind(source, target))
-            || is_promoted_by_hand
-            || (target.role().is_none() && !is_accounted_for)
-    })
-}
-
-/// True if a restarted primary does not show the position that its standby has reached.
-fn is_held_behind(source: &Detector, standby: &Detector) -> bool {
-    if standby.role() != Some(Role::Replica) {
-        return false;
-    }
-    let received = standby.received.as_ref();
-    source.has_flag(Facts::HELD)
-        && source.facts.as_ref().and_then(|facts| facts.offset) < received.map(|received| received.proven())
 }
 
 /// Forgets the fence once the active region takes writes, so that a later one by an operator is not taken for ours.

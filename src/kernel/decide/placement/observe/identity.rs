@@ -1,0 +1,122 @@
+//! Determines whose data a region holds, and records the evidence that would not last.
+
+use std::collections::BTreeSet;
+
+use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::placement::observe::servers::{Observed, is_empty};
+use crate::decide::placement::situation::{Data, Database};
+use crate::decide::regions::stored::Direction;
+use crate::detect::detector::Detector;
+use crate::detect::replication::lineage::{UnknownLoss, has_lost_log_of, same_cluster, was_replaced_beside};
+use crate::model::response::service_roles::PendingReason;
+use crate::model::sabotage::{Harm, is_caused};
+use crate::model::{Importance, Now, Role};
+
+pub(super) fn data(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direction<'_>) -> Data {
+    let is_foreign = |(source, target): (&Detector, &Detector)| {
+        let (standby, primary) = (target.settings.name.clone(), source.settings.name.clone());
+        let reason = inputs.monitor.unless_restored(direction.scenario, UnknownLoss::OtherCluster { standby, primary });
+        matches!(reason, UnknownLoss::OtherCluster { .. })
+    };
+    let is_emptied = |(source, target): (&Detector, &Detector)| is_empty(target) && !is_empty(source);
+    if is_fuller_copy(inputs, direction) {
+        Data::Fuller
+    } else if observed.pairs().filter(|(source, target)| !same_cluster(source, target)).any(is_foreign) {
+        Data::Foreign
+    } else if observed.pairs().next().is_some() && observed.pairs().all(is_emptied) {
+        Data::Empty
+    } else {
+        Data::Service
+    }
+}
+
+/// Records the identities of the active databases, once the journal has anything to say about the service. A fence
+/// leaves its epoch on any server, so only these show afterwards which of two clusters is the service's.
+pub(crate) fn track_identities(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<'_>]) {
+    let (Some(&first), inputs) = (directions.first(), cx.inputs()) else { return };
+    let Some(roles) = inputs.ledger.roles.get(first.service()).filter(|roles| roles.fuller_copies.is_empty()) else {
+        return;
+    };
+    let observed = Observed::new(inputs, now, first);
+    let identities: BTreeSet<String> = observed.sources().filter_map(|source| source.cluster.clone()).collect();
+    if identities == roles.identities || identities.is_empty() || observed.source() != Database::Writable {
+        return;
+    }
+    // A standby that follows confirms a new identity, as after an upgrade or a restore.
+    let is_confirmed = directions.iter().any(|direction| Observed::new(inputs, now, *direction).target_follows());
+    if is_confirmed || roles.identities.is_empty() {
+        first.update_roles(cx, now, |roles| roles.identities = identities);
+    }
+}
+
+/// True if the direction's `to` is recorded to have data that the active region has lost.
+pub(crate) fn is_fuller_copy(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
+    inputs.ledger.roles.get(direction.service()).is_some_and(|roles| roles.fuller_copies.contains(&direction.pair.to))
+}
+
+/// Records that the direction's `to` has data that the active region has lost, until it replicates again. The evidence
+/// does not last: new writes soon take the active database past its former position.
+pub(crate) fn track_fuller_copy(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>) {
+    let (inputs, region) = (cx.inputs(), &direction.pair.to);
+    let observed = Observed::new(inputs, now, direction);
+    let (is_recorded, follows) = (is_fuller_copy(inputs, direction), observed.target_follows());
+    if is_recorded && follows {
+        direction.update_roles(cx, now, |roles| {
+            roles.fuller_copies.remove(region);
+        });
+    } else if !is_recorded && !follows && has_active_lost_data(inputs, observed, direction) {
+        direction.update_roles(cx, now, |roles| {
+            roles.fuller_copies.insert(region.clone());
+        });
+    }
+}
+
+fn has_active_lost_data(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direction<'_>) -> bool {
+    let is_moving = inputs.ledger.active_run_of(direction.service()).is_some_and(|run| run.may_have_promoted());
+    if is_moving || !observed.source().answers() || is_caused(Harm::SetbackIgnored) {
+        return false;
+    }
+    // After a failover, the other regions are expected to have writes that the active one lacks.
+    let was_standby = direction.pending(inputs.ledger).is_none_or(|pending| pending.reason == PendingReason::Lost);
+    let recorded = inputs.ledger.roles.get(direction.service()).map(|roles| &roles.identities);
+    let is_among = |server: &Detector, identities: &BTreeSet<String>| {
+        server.cluster.as_ref().is_some_and(|identity| identities.contains(identity))
+    };
+    observed.pairs().filter(|(_, target)| !is_empty(target)).any(|(source, target)| {
+        let is_copy = was_standby || has_gone_back_in_shared_history(source, target);
+        let is_original = match recorded {
+            Some(identities) if is_among(source, identities) || is_among(target, identities) => {
+                !is_among(source, identities)
+            }
+            // A newly made server holds no epoch.
+            _ => target.role() == Some(Role::Replica) || target.epoch() > source.epoch(),
+        };
+        let has_lost_log = is_copy && same_cluster(source, target) && has_lost_log_of(source, target);
+        was_replaced_beside(source, target, is_original) || has_lost_log
+    })
+}
+
+/// True if the primary was seen to go backwards, and the standby has replicated from it since its promotion, whatever
+/// the journal says. The name of the history alone proves nothing: a former primary that restarts may begin a timeline
+/// with the same number, and pass it on to a third region.
+fn has_gone_back_in_shared_history(primary: &Detector, standby: &Detector) -> bool {
+    let history = standby.received.as_ref().and_then(|received| received.history.as_deref());
+    primary.setback.is_some() && history.is_some() && history == primary.log_history.history()
+}
+
+/// Pages once when a database of the active region has returned without its data. A Redis replica copies that within
+/// seconds, and nothing shows it afterwards.
+pub(crate) fn report_replaced_database(cx: &mut DecideContext<'_>, now: Now, direction: Direction<'_>) {
+    for probe in direction.scenario.replication.iter().filter_map(|pair| pair.primary.as_ref()) {
+        if cx.monitor.take_unreported_replacement(probe)
+            && Observed::new(cx.inputs(), now, direction).source() == Database::Writable
+        {
+            let (service, region) = (direction.service(), &direction.pair.from);
+            let subject = format!(
+                "{service}: the database in {region} has returned without its data, and accepts writes. Check at once \
+                 whether a standby still has that data"
+            );
+            direction.notify(cx, now, Importance::Page, subject);
+        }
+    }
+}

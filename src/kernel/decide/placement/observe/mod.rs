@@ -1,0 +1,262 @@
+//! Builds the situation of a service from its probes and the journal. Nothing else builds one.
+
+pub(crate) mod control;
+pub(crate) mod fences;
+pub(crate) mod identity;
+mod run;
+pub(crate) mod servers;
+mod standing;
+pub(crate) mod writes;
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use self::control::control;
+use self::fences::{fence_owner, is_source_cut_off, is_target_cut_off};
+use self::identity::data;
+use self::run::{observe_run, router};
+use self::servers::Observed;
+use self::standing::standing;
+use self::writes::{Amount, Measurement, measure};
+use crate::decide::approval::authorization::current_authorization;
+use crate::decide::context::Inputs;
+use crate::decide::guards::guard::GuardContext;
+use crate::decide::guards::target::{StandbyApplication, fitness_guards};
+use crate::decide::placement::situation::{
+    ACTIVE, Database, FenceOwner, Fitness, Outage, OutageStage, Region, RegionId, Replication, Situation, Standing,
+    Traffic, Writes,
+};
+use crate::decide::policy::{plan_duration, time_to_decide};
+use crate::decide::regions::fault::is_application_failure;
+use crate::decide::regions::parts::missing_databases;
+use crate::decide::regions::shared::{awaited_move, is_keeper};
+use crate::decide::regions::stored::{Direction, active_directions, open_incident, placement};
+use crate::detect::replication::unseen;
+use crate::journal::state::run::RunLedger;
+use crate::model::sabotage::{Harm, is_caused};
+use crate::model::{Health, Now, RegionName, ServiceName, Settings, Truth};
+use crate::plan::application::application_probes;
+
+/// A situation, with the names and the amounts that people need.
+pub(crate) struct Assessment<'a> {
+    pub(crate) situation: Situation,
+    /// The directions that leave the active region. There is at least one.
+    pub(crate) directions: Vec<Direction<'a>>,
+    measurements: Vec<Measurement>,
+}
+
+impl<'a> Assessment<'a> {
+    pub(crate) fn service(&self) -> &'a ServiceName {
+        self.directions[0].service()
+    }
+
+    /// Returns the direction to a region. For the active one, that is any direction that leaves it.
+    pub(crate) fn direction(&self, id: RegionId) -> Direction<'a> {
+        self.directions[id.0.saturating_sub(1)]
+    }
+
+    pub(crate) fn name(&self, id: RegionId) -> &'a RegionName {
+        let pair = self.direction(id).pair;
+        if id == ACTIVE { &pair.from } else { &pair.to }
+    }
+
+    /// Returns the region that a direction leads to, if it leaves the active one.
+    pub(crate) fn target_of(&self, direction: Direction<'_>) -> Option<RegionId> {
+        self.situation.others().find(|id| self.direction(*id).index == direction.index)
+    }
+
+    /// Returns the amount behind [`Situation::writes_only_in`].
+    pub(crate) fn amount_only_in(&self, holder: RegionId, other: RegionId) -> Amount {
+        match holder {
+            _ if holder == other => Amount::None,
+            ACTIVE => self.measurements[other.0 - 1].lacks,
+            _ => self.measurements[holder.0 - 1].extra,
+        }
+    }
+
+    /// Returns the most that the choice of a region gives up of any other's writes.
+    pub(crate) fn loss(&self, region: RegionId) -> Amount {
+        self.situation.all().map(|holder| self.amount_only_in(holder, region)).max().unwrap_or(Amount::None)
+    }
+}
+
+/// Returns `None` for a service without `regions`. The result borrows only `settings`.
+pub(crate) fn assess<'a>(
+    settings: &'a Settings,
+    inputs: Inputs<'_>,
+    now: Now,
+    service: &ServiceName,
+) -> Option<Assessment<'a>> {
+    let directions = active_directions(settings, inputs, service);
+    let observed = Observed::new(inputs, now, *directions.first()?);
+    let database = match observed.source() {
+        Database::Down if is_source_cut_off(inputs, now, &directions) => Database::Fenced,
+        observed => observed,
+    };
+    let mut regions = vec![Region::new(database, observed.traffic(&directions[0].pair.from))];
+    let mut measurements = Vec::new();
+    for direction in &directions {
+        let (region, measurement) = observe_region(inputs, now, &directions, *direction);
+        regions.push(region);
+        measurements.push(measurement);
+    }
+    let awaited = directions.iter().position(|direction| awaited_move(inputs, *direction).is_some());
+    let mut situation = Situation {
+        control: control(inputs.ledger, service),
+        regions,
+        fence: if database == Database::Fenced { fence_owner(inputs, now, &directions) } else { FenceOwner::Operator },
+        router: router(inputs, now, &directions),
+        outage: outage(inputs, now, &directions),
+        run: observe_run(inputs, now, &directions),
+        unit_moves_to: awaited.map(|position| RegionId(position + 1)),
+    };
+    if is_caused(Harm::StoredStateFences) {
+        trust_stored_state(&mut situation);
+    }
+    let mut assessment = Assessment { situation, directions, measurements };
+    rank_regions(inputs, now, &mut assessment);
+    Some(assessment)
+}
+
+fn observe_region(
+    inputs: Inputs<'_>,
+    now: Now,
+    directions: &[Direction<'_>],
+    direction: Direction<'_>,
+) -> (Region, Measurement) {
+    let observed = Observed::new(inputs, now, direction);
+    let database = if is_target_cut_off(inputs, now, direction) { Database::Fenced } else { observed.target() };
+    let traffic = match observed.traffic(&direction.pair.to) {
+        _ if database.takes_writes() && serves_other_service(inputs, now, direction) => Traffic::Here,
+        own => own,
+    };
+    let replication = match database {
+        Database::Writable if observed.source_follows() => Replication::ToActive,
+        _ if observed.target_replicates() => Replication::FromActive,
+        _ => Replication::None,
+    };
+    let incident = open_incident(inputs, directions).map(|(_, incident)| incident);
+    let mut runs = incident.into_iter().flat_map(|incident| inputs.ledger.runs_of(&incident.id));
+    let mut region = Region {
+        is_partly_promoted: database == Database::Writable && !observed.is_target_all_writable(),
+        data: data(inputs, observed, direction),
+        replication,
+        fitness: fitness(inputs, now, direction),
+        awaits_rejoin: direction.pending(inputs.ledger).is_some(),
+        was_tried: runs.any(|run| run.is_superseded() && run.scenario == direction.scenario.name),
+        ..Region::new(database, traffic)
+    };
+    region.standing = standing(inputs, observed, direction, &region);
+    let measurement = measure(inputs, now, direction, &region);
+    (region.lacks, region.extra) = measurement.classes;
+    region.is_in_use = measurement.is_in_use;
+    (region, measurement)
+}
+
+fn fitness(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Fitness {
+    let scenario = direction.scenario;
+    let lacks_quorum = inputs.decider.state(direction.index).lacks_quorum;
+    let holds = |scenario, application| {
+        fitness_guards(GuardContext { inputs, now, scenario, incident: None }, lacks_quorum, application)
+    };
+    let passes = |scenario, application| holds(scenario, application).iter().all(|guard| guard.hold_reason.is_none());
+    // Until its promotion, an application may be down by design.
+    let is_down = |probe| {
+        inputs.monitor.index_of(probe).is_some_and(|at| inputs.monitor.verdict(at, now.mono).health() == Health::Down)
+    };
+    let has_failed_after_promotion = direction.active_move(inputs.ledger).is_some_and(RunLedger::may_have_promoted)
+        && application_probes(inputs.settings, scenario).into_iter().any(is_down);
+    if scenario.plan.is_none() {
+        return Fitness::Unfit;
+    }
+    if passes(scenario, StandbyApplication::Required) {
+        return if has_failed_after_promotion { Fitness::ApplicationFails } else { Fitness::Ready };
+    }
+    let [veto, requirements] = holds(scenario, StandbyApplication::Waived).map(|guard| guard.hold_reason);
+    match (veto, requirements) {
+        (Some(_), _) => Fitness::Unfit,
+        (None, None) => Fitness::ApplicationFails,
+        // Its promotion lifts the fence that hides it from its probes.
+        _ if is_target_cut_off(inputs, now, direction) => Fitness::ApplicationFails,
+        _ if !missing_databases(inputs, direction).is_empty() => Fitness::PartMissing,
+        _ => Fitness::Unfit,
+    }
+}
+
+fn outage(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> Option<Outage> {
+    let (direction, incident) = open_incident(inputs, directions)?;
+    let scenario = direction.scenario;
+    if inputs.monitor.outage(&scenario.when, now.mono).truth == Truth::False {
+        return None;
+    }
+    let stage = match inputs.decider.state(direction.index).met_since {
+        _ if inputs.monitor.truth_by_newest_results(&scenario.when, now.mono) != Truth::True => OutageStage::Passing,
+        Some(since) if now.mono >= since + scenario.confirm_for.get() => OutageStage::Confirmed,
+        _ => OutageStage::Confirming,
+    };
+    Some(Outage {
+        stage,
+        spares_databases: is_application_failure(inputs, now, direction, incident),
+        is_late: time_to_decide(inputs, now, scenario, incident).is_zero(),
+        is_approved: current_authorization(inputs, now, scenario, incident).is_some(),
+    })
+}
+
+/// True if a fence of the direction's `to` would take the database from a service that has stayed there.
+fn serves_other_service(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    if direction.pending(inputs.ledger).is_none() || !is_keeper(inputs, direction) {
+        return false;
+    }
+    direction.sharing(inputs.settings, inputs).any(|other| {
+        let is_leaving = inputs.ledger.active_run_of(other.service()).is_some_and(RunLedger::may_have_promoted);
+        !is_leaving && Observed::new(inputs, now, other).traffic(&direction.pair.to) == Traffic::Here
+    })
+}
+
+/// What orders the regions whose losses are of one class. The smaller one ranks first.
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Effort {
+    lost_bytes: u64,
+    /// The log that it has received since the primary was last seen, which no prediction covers.
+    unseen: Reverse<u64>,
+    plan_time: Duration,
+    /// The position of the region in `regions`.
+    position: Option<usize>,
+}
+
+fn rank_regions(inputs: Inputs<'_>, now: Now, assessment: &mut Assessment<'_>) {
+    let mut order: Vec<RegionId> = assessment.situation.all().collect();
+    order.sort_by_cached_key(|id| {
+        let effort = match (*id, assessment.directions.len()) {
+            (ACTIVE, _) => None,
+            (_, 1) => Some(Effort::default()),
+            _ => Some(effort(inputs, now, assessment.direction(*id))),
+        };
+        (assessment.loss(*id), effort)
+    });
+    for (rank, id) in order.into_iter().enumerate() {
+        assessment.situation.regions[id.0].rank = rank;
+    }
+}
+
+fn effort(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Effort {
+    let scenario = direction.scenario;
+    let plan = scenario.plan.as_ref().and_then(|plan| inputs.settings.plan(plan));
+    let regions = placement(inputs.settings, direction.service()).map(|placement| &placement.regions);
+    let unseen = scenario.replication.iter().filter_map(|pair| unseen::received(inputs.monitor, pair, now.mono));
+    Effort {
+        lost_bytes: inputs.monitor.predicted_writes(scenario, now.mono).bytes.unwrap_or_default(),
+        unseen: Reverse(unseen.fold(0, u64::saturating_add)),
+        plan_time: plan.map(|plan| plan_duration(inputs.ledger, plan)).unwrap_or_default(),
+        position: regions.and_then(|regions| regions.iter().position(|region| *region == direction.pair.to)),
+    }
+}
+
+/// The deliberate bug of [`Harm::StoredStateFences`].
+fn trust_stored_state(situation: &mut Situation) {
+    for id in situation.others().filter(|id| situation[*id].database.takes_writes()).collect::<Vec<_>>() {
+        situation.regions[ACTIVE.0].traffic = Traffic::Here;
+        let region = &mut situation.regions[id.0];
+        (region.traffic, region.standing, region.extra) = (Traffic::Elsewhere, Standing::Replaced, Writes::None);
+    }
+}

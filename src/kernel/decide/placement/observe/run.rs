@@ -1,0 +1,277 @@
+//! Reads from the journal what a service's run is doing, how it is getting on, and what it shows about the router.
+
+use std::time::Duration;
+
+use crate::decide::context::Inputs;
+use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::standing::last_move;
+use crate::decide::placement::situation::{Authority, Move, MoveKind, MoveStage, Pace, RegionId, Router, Run};
+use crate::decide::policy::{decide_by, plan_duration};
+use crate::decide::regions::fault::MIN_SWITCHOVER_TIME;
+use crate::decide::regions::parts::scenario_of_run;
+use crate::decide::regions::shared::lead_of;
+use crate::decide::regions::stored::Direction;
+use crate::detect::detector::Detector;
+use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::indexes::StepIndex;
+use crate::model::sabotage::{Harm, is_caused};
+use crate::model::{Applied, EffectKind, Gate, GuardStop, Now, Purpose, StopReason, Truth, WallTime, Work};
+use crate::plan::router_check::is_router_check;
+
+/// Minimum time that trouble must last. The service's `confirm_for` applies if it is longer.
+const MIN_PATIENCE: Duration = Duration::from_secs(5);
+/// The same for a router that fails, which may be throttling, and for a fence whose server has stopped answering.
+const MIN_PATIENCE_WITH_CALL: Duration = Duration::from_secs(10);
+/// The same for a step that has failed, which is checked again every ten seconds and may then continue.
+const MIN_PATIENCE_WITH_STEP: Duration = Duration::from_secs(30);
+/// Maximum number of moves that are replaced in one incident. The next one waits for an operator.
+const MAX_SUPERSEDED: usize = 3;
+
+pub(super) fn observe_run(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> Option<Run> {
+    let first = directions.first()?;
+    let run = inputs.ledger.active_run_of(first.service())?;
+    if let Some(position) = directions.iter().position(|direction| direction.active_move(inputs.ledger).is_some()) {
+        let watch = Watch { inputs, now, direction: directions[position], run };
+        if !watch.is_maintenance() {
+            return Some(Run::Move(watch.as_move(RegionId(position + 1))));
+        }
+    }
+    let watch = Watch { inputs, now, direction: *first, run };
+    Some(if run.abort.is_some() || lead_of(inputs.ledger, run).is_some() {
+        Run::Other
+    } else if run.has_moved_roles {
+        Run::AfterMove
+    } else if run.is_reprotect() {
+        Run::Rejoin { is_by_operator: run.is_reprotect_by_operator(), is_stopped: run.is_parked() }
+    } else if run.is_reinstatement() {
+        let allowed = plan_duration(inputs.ledger, &run.plan).saturating_mul(2).max(MIN_PATIENCE_WITH_STEP);
+        let is_overdue = run.is_own_reinstatement() && inputs.times.since_start(&run.id, now.mono) > Some(allowed);
+        Run::Reinstate { is_overdue }
+    } else if watch.is_maintenance() {
+        Run::Maintenance
+    } else {
+        Run::Other
+    })
+}
+
+pub(super) fn router(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> Router {
+    let has_failed = |direction: &Direction<'_>| {
+        let run = inputs.ledger.active_run_of(direction.service());
+        Observed::new(inputs, now, *direction).is_router_silent()
+            || run.is_some_and(|run| Watch { inputs, now, direction: *direction, run }.router_failing_for().is_some())
+    };
+    if directions.iter().any(has_failed) { Router::Fails } else { Router::Works }
+}
+
+#[derive(Clone, Copy)]
+struct Watch<'a> {
+    inputs: Inputs<'a>,
+    now: Now,
+    direction: Direction<'a>,
+    run: &'a RunLedger,
+}
+
+impl Watch<'_> {
+    fn as_move(self, to: RegionId) -> Move {
+        let run = self.run;
+        let kind = match run.purpose {
+            _ if run.is_outage_switchover() => MoveKind::Lossless,
+            Purpose::Switchover { .. } => MoveKind::Planned,
+            _ if run.purpose.is_manual() => MoveKind::Ordered,
+            _ => MoveKind::Failover,
+        };
+        Move {
+            to,
+            kind,
+            stage: self.stage(),
+            pace: self.pace(),
+            authority: self.authority(),
+            is_source_lost: self.observed().is_source_lost() && (!run.has_begun_move() || self.has_overdue_fence()),
+            awaits_router_check: self.open_steps().any(|step| is_router_check(&run.plan.steps[step])),
+        }
+    }
+
+    fn observed(&self) -> Observed<'_> {
+        Observed::new(self.inputs, self.now, self.direction)
+    }
+
+    fn stage(self) -> MoveStage {
+        let Self { inputs, direction, run, .. } = self;
+        let has_routed = |other: Direction<'_>| {
+            let has_arrived = inputs.ledger.active_region(other.service()) == Some(&direction.pair.to)
+                && !last_move(inputs, other).is_some_and(RunLedger::has_skipped_route);
+            has_arrived || other.active_move(inputs.ledger).is_some_and(RunLedger::has_routed)
+        };
+        if run.has_routed() {
+            MoveStage::Routed
+        } else if run.may_have_promoted() {
+            // Sentinel sends the clients to the server that it has promoted, so that counts as moved traffic.
+            let is_routed = self.observed().targets().any(Detector::is_promoted_for_good)
+                || direction.sharing(inputs.settings, inputs).any(has_routed)
+                || is_caused(Harm::ReturnedSideAlwaysFenced);
+            if is_routed { MoveStage::Routed } else { MoveStage::Promoted }
+        } else if run.has_begun_move() || run.past_no_return() {
+            MoveStage::Fenced
+        } else {
+            MoveStage::Preparing
+        }
+    }
+
+    fn authority(self) -> Authority {
+        let Self { inputs, run, .. } = self;
+        let earlier = run.incident.iter().flat_map(|id| inputs.ledger.runs_of(id)).filter(|run| run.is_superseded());
+        match lead_of(inputs.ledger, run) {
+            _ if run.abort.is_some() => Authority::None,
+            Some(lead) if inputs.decider.units().covers(&lead.service, &run.service) => Authority::None,
+            Some(_) => Authority::Fence,
+            None if earlier.count() >= MAX_SUPERSEDED => Authority::Fence,
+            None => Authority::Replace,
+        }
+    }
+
+    fn pace(self) -> Pace {
+        let Self { inputs, now, direction, run } = self;
+        let scenario = scenario_of_run(inputs.settings, direction.scenario, Some(run));
+        let is_stopped = self.has_long_stop();
+        let is_unfit = || scenario.requires.iter().any(|need| inputs.monitor.truth(need, now.mono) == Truth::False);
+        let stops = || run.stops.iter().map(|(_, stop)| *stop);
+        // An operator who has moved a healthy service is asked, not overruled.
+        let is_operators_choice = matches!(run.purpose, Purpose::Manual { .. }) && run.incident.is_none();
+        let is_overtaken = run.may_have_promoted() && stops().any(|stop| stop.reason == StopReason::StrandedWrites);
+        if self.is_target_lost() || (is_stopped && is_unfit()) {
+            Pace::TargetLost
+        } else if is_overtaken && !is_operators_choice {
+            Pace::Overtaken
+        } else if is_stopped && run.purpose == Purpose::Automatic && stops().any(is_for_failed_fence) {
+            Pace::FenceFailed
+        } else if run.paused.is_some() || self.open_steps().any(|step| self.is_for_person(step)) {
+            Pace::Halted
+        } else if self.is_overdue() {
+            Pace::Overdue
+        } else if is_stopped || self.router_failing_for() >= Some(self.patience(MIN_PATIENCE_WITH_CALL)) {
+            Pace::Stuck
+        } else if run.is_parked() {
+            Pace::Halted
+        } else {
+            Pace::Advancing
+        }
+    }
+
+    fn patience(self, minimum: Duration) -> Duration {
+        self.direction.scenario.confirm_for.get().max(minimum)
+    }
+
+    /// Returns the steps of the recovery that have begun or may begin.
+    fn open_steps(self) -> impl Iterator<Item = StepIndex> {
+        let run = self.run;
+        run.step_indexes().filter(move |step| {
+            !run.steps[*step].is_finished() && !run.plan.steps[*step].terms.post_recovery && run.is_step_ready(*step)
+        })
+    }
+
+    fn is_for_person(self, step: StepIndex) -> bool {
+        matches!(self.run.plan.steps[step].work, Work::Approval { .. } | Work::Task { .. })
+    }
+
+    /// Returns the time since which an open step has been at work. A retry begins it anew.
+    fn open_for(self, step: StepIndex) -> Duration {
+        let resumed = self.run.steps[step].changed.filter(|_| self.run.steps[step].state == StepState::Pending);
+        self.now.wall.since(resumed.into_iter().fold(self.run.ready_at(step), Ord::max))
+    }
+
+    /// Returns the time for which a step has tried in vain to write to the router.
+    fn router_failing_for(self) -> Option<Duration> {
+        let run = self.run;
+        let is_failing = |step: &StepIndex| match &run.steps[*step].state {
+            StepState::Applied(Applied::Accepted { .. }) => false,
+            StepState::Parked { .. } => run.guard_stop(*step).is_none(),
+            StepState::Applied(_) => true,
+            _ => run.steps[*step].attempts > 1 || self.observed().is_routing_unavailable(),
+        };
+        let calls_router = |step: &StepIndex| {
+            is_router_check(&run.plan.steps[*step]) || run.steps_with(EffectKind::Route).any(|route| route == *step)
+        };
+        self.open_steps().filter(calls_router).filter(is_failing).map(|step| self.open_for(step)).max()
+    }
+
+    /// True if a guard or a failure has stopped a step for long enough.
+    fn has_long_stop(self) -> bool {
+        let run = self.run;
+        let mut stopped = run.step_indexes().filter(|step| matches!(run.steps[*step].state, StepState::Parked { .. }));
+        stopped.any(|step| {
+            let has_failed = run.guard_stop(step).is_none_or(is_for_failed_fence);
+            let patience = self.patience(if has_failed { MIN_PATIENCE_WITH_STEP } else { MIN_PATIENCE });
+            !self.is_for_person(step) && run.steps[step].changed.is_some_and(|at| self.now.wall.since(at) >= patience)
+        })
+    }
+
+    /// True at the last moment at which another move could meet the RTO, if this one is not about to finish.
+    fn is_overdue(self) -> bool {
+        let Self { inputs, now, direction, run } = self;
+        // A failover is quicker than the switchover in its place. One that needs a new approval is not.
+        let is_slow_switchover = run.is_outage_switchover()
+            && run.purpose == Purpose::Automatic
+            && !run.may_have_promoted()
+            && inputs.times.since_start(&run.id, now.mono) >= Some(MIN_SWITCHOVER_TIME);
+        let has_overrun = |step: StepIndex| {
+            let (definition, state) = (&run.plan.steps[step], &run.steps[step].state);
+            // A provider finishes a promotion that it has accepted, and another would begin from nothing.
+            let is_promoting = run.has_outage()
+                && run.promotions().any(|promotion| promotion == step)
+                && matches!(state, StepState::Applied(Applied::Accepted { .. }));
+            let estimate = definition.estimate.get();
+            matches!(definition.work, Work::Action(_) | Work::VerifyProbe { .. })
+                && !is_promoting
+                && self.open_for(step) >= estimate + estimate.max(MIN_PATIENCE_WITH_CALL)
+        };
+        (is_slow_switchover || self.open_steps().any(has_overrun))
+            && self
+                .down_since()
+                .is_some_and(|since| now.wall >= decide_by(inputs.settings, inputs.ledger, direction.scenario, since))
+    }
+
+    /// Returns the time since which clients have not been served: that of the outage, or of a planned move's fence.
+    fn down_since(self) -> Option<WallTime> {
+        let run = self.run;
+        let interruptions = run.steps_with(EffectKind::Fence).chain(run.promotions());
+        let interrupted_at = interruptions.filter(|step| run.may_have_changed(*step)).map(|step| run.ready_at(step));
+        if run.has_outage() { Some(run.outage_start) } else { interrupted_at.min() }
+    }
+
+    /// True if a fence has taken twice its estimate. Until then, a silent server may be the fence's own effect.
+    fn has_overdue_fence(self) -> bool {
+        let run = self.run;
+        self.open_steps().filter(|step| run.steps_with(EffectKind::Fence).any(|fence| fence == *step)).any(|step| {
+            self.open_for(step) >= run.plan.steps[step].estimate.get().saturating_mul(2).max(MIN_PATIENCE_WITH_CALL)
+        })
+    }
+
+    /// True if a database of the target has been down for longer than the run explains: a promotion may restart it.
+    fn is_target_lost(self) -> bool {
+        let Self { inputs, now, direction, run } = self;
+        let scenario = scenario_of_run(inputs.settings, direction.scenario, Some(run));
+        let probes = scenario.replication.iter().filter_map(|pair| inputs.monitor.index_of(&pair.standby));
+        let Some(since) = probes.filter_map(|probe| inputs.monitor.down_since(probe, now.mono)).min() else {
+            return false;
+        };
+        let promoting = run.promotions().filter(|step| run.may_have_changed(*step) && !run.is_done(*step));
+        let restarts = promoting.map(|step| run.plan.steps[step].estimate.get().saturating_mul(2));
+        now.mono.since(since.max(now.mono_of(run.started))) >= restarts.fold(self.patience(MIN_PATIENCE), Duration::max)
+    }
+
+    fn is_maintenance(self) -> bool {
+        let Self { inputs, now, direction, run } = self;
+        let lost_at = inputs.decider.state(direction.index).met_since.map(|since| now.wall_of(since));
+        let mut stops = run.steps_with(EffectKind::Fence).chain(run.steps_with(EffectKind::Scale));
+        run.plan.steps.iter().any(|step| step.terms.roles.follows(&run.service))
+            && Some(run.started) < lost_at
+            && !run.past_no_return()
+            && !stops.any(|step| run.may_have_changed(step))
+    }
+}
+
+/// True if the promotion waits because a best-effort fence has failed. That step has ended, so the run never repeats
+/// it.
+fn is_for_failed_fence(stop: GuardStop) -> bool {
+    (stop.gate, stop.reason) == (Gate::BeforePromotion, StopReason::StrandedWrites)
+}

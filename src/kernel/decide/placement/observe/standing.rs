@@ -1,0 +1,80 @@
+//! Compares the journal's account of a region that was left behind with the epochs that the servers hold.
+
+use crate::decide::context::Inputs;
+use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::situation::{Data, Region, Replication, Standing};
+use crate::decide::regions::stored::Direction;
+use crate::detect::detector::Detector;
+use crate::journal::state::run::RunLedger;
+use crate::model::response::service_roles::{Consent, PendingReason};
+use crate::model::sabotage::{Harm, is_caused};
+use crate::model::{EffectKind, Epoch};
+
+pub(super) fn standing(
+    inputs: Inputs<'_>,
+    observed: Observed<'_>,
+    direction: Direction<'_>,
+    region: &Region,
+) -> Standing {
+    if region.replication == Replication::ToActive {
+        return Standing::Current;
+    }
+    if region.data == Data::Empty && region.database.takes_writes() && region.replication == Replication::None {
+        return Standing::Replaced;
+    }
+    let Some(pending) = direction.pending(inputs.ledger).filter(|pending| pending.is_stale) else {
+        return Standing::Current;
+    };
+    let is_replaced = match pending.reason {
+        // The operator who chose against it may have aborted that command.
+        PendingReason::Abandoned => pending.consent != Consent::Withdrawn,
+        PendingReason::WasActive => {
+            let is_promoted_again = observed.pairs().any(|(source, target)| was_promoted_later(source, target));
+            last_move(inputs, direction).is_some_and(|run| !run.has_skipped_route())
+                && (!is_promoted_again || is_caused(Harm::EpochsIgnored))
+        }
+        PendingReason::Lost | PendingReason::Orphaned => false,
+    };
+    if is_replaced { Standing::Replaced } else { Standing::Outdated }
+}
+
+/// True if the epochs of a former primary and its successor do not fit the move that the journal knows.
+pub(super) fn is_move_disputed(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direction<'_>) -> bool {
+    let pending = direction.pending(inputs.ledger).filter(|pending| pending.reason == PendingReason::WasActive);
+    let Some((pending, run)) = pending.zip(last_move(inputs, direction)) else { return false };
+    let is_untouched = has_missed_fence(run) && pending.attempts == 0;
+    let contradicts = |(source, target): (&Detector, &Detector)| {
+        let Some(held) = target.epoch().filter(|epoch| *epoch > Epoch(0)) else { return false };
+        // Only the promoted server got the run's epoch. So it has lost that since, or this one has been its copy.
+        let is_level = is_untouched && held <= run.epoch && source.epoch().is_some_and(|promoted| promoted <= held);
+        is_level || !is_own_epoch(inputs, direction, held)
+    };
+    observed.pairs().any(contradicts) && !is_caused(Harm::EpochsIgnored)
+}
+
+pub(super) fn last_move<'a>(inputs: Inputs<'a>, direction: Direction<'_>) -> Option<&'a RunLedger> {
+    inputs.ledger.runs.get(inputs.ledger.roles.get(direction.service())?.moved_by.as_ref()?)
+}
+
+/// True if the former primary has been promoted again, further along the log than its successor.
+fn was_promoted_later(source: &Detector, target: &Detector) -> bool {
+    let promoted_at = |detector: &Detector| detector.facts.as_ref()?.promoted_at;
+    promoted_at(source).zip(promoted_at(target)).is_some_and(|(source, target)| target > source)
+}
+
+/// True if the run would have fenced the old side, but never reached it.
+fn has_missed_fence(run: &RunLedger) -> bool {
+    let mut fences = run.steps_with(EffectKind::Fence).peekable();
+    fences.peek().is_some() && fences.all(|step| run.steps[step].attempts == 0 && !run.is_done(step))
+}
+
+/// True if a run on this database has had this epoch or a later one. An old journal grants the epochs that it has lost
+/// a second time, to other services.
+fn is_own_epoch(inputs: Inputs<'_>, direction: Direction<'_>, epoch: Epoch) -> bool {
+    let ledger = inputs.ledger;
+    let has_reached = |direction: Direction<'_>| {
+        !ledger.is_epoch_current(direction.service(), epoch) || !ledger.is_epoch_current(&direction.fence_lane(), epoch)
+    };
+    let adopted = ledger.roles.get(direction.service()).and_then(|roles| roles.adopted_epoch);
+    Some(epoch) <= adopted || has_reached(direction) || direction.sharing(inputs.settings, inputs).any(has_reached)
+}

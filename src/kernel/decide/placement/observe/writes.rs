@@ -1,0 +1,303 @@
+//! Measures the clients' writes that the active region and another one lack of each other.
+//!
+//! Log positions are the evidence. Without them, the time for which a server could have taken writes is the bound.
+
+use std::time::Duration;
+
+use crate::decide::context::Inputs;
+use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::standing::is_move_disputed;
+use crate::decide::placement::situation::{Data, Database, Region, Replication, Standing, Traffic, Writes};
+use crate::decide::regions::parts::scenario_of_run;
+use crate::decide::regions::stored::Direction;
+use crate::decide::replication::loss::{Comparison, compare_primaries};
+use crate::detect::detector::Detector;
+use crate::detect::replication::lineage::{check_lineage, may_have_returned_with_less, was_emptied_beside};
+use crate::journal::state::run::RunLedger;
+use crate::model::response::service_roles::PendingReason;
+use crate::model::{EffectKind, Facts, HumanDuration, MonoTime, Now, Role};
+
+/// The number of observations with new writes that this daemon's own cannot explain: an epoch, and a test of the
+/// promotion.
+const STEADY_WRITES: usize = 3;
+
+/// An amount of writes, as the time in which they were acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Amount {
+    None,
+    UpTo(Duration),
+    Unknown,
+}
+
+impl Amount {
+    fn of(span: Duration) -> Self {
+        if span.is_zero() { Self::None } else { Self::UpTo(span) }
+    }
+
+    /// True if a person who has allowed this loss has accepted the amount. Any allowance accepts an unknown one.
+    pub(crate) fn is_accepted(self, allowed: Option<HumanDuration>) -> bool {
+        match self {
+            Self::None => true,
+            Self::UpTo(span) => allowed.is_some_and(|allowed| span <= allowed.get()),
+            Self::Unknown => allowed.is_some(),
+        }
+    }
+
+    fn class(self, limit: Self) -> Writes {
+        match self {
+            Self::None => Writes::None,
+            _ if self <= limit => Writes::WithinRpo,
+            Self::UpTo(_) => Writes::BeyondRpo,
+            Self::Unknown => Writes::Unknown,
+        }
+    }
+}
+
+/// The amounts behind the fields of [`Region`] that have the same names.
+pub(super) struct Measurement {
+    pub(super) lacks: Amount,
+    pub(super) extra: Amount,
+    /// The classes of `lacks` and of `extra`.
+    pub(super) classes: (Writes, Writes),
+    pub(super) is_in_use: bool,
+}
+
+pub(super) fn measure(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, region: &Region) -> Measurement {
+    let meter = Meter { inputs, now, direction, region, observed: Observed::new(inputs, now, direction) };
+    let rpo = direction.scenario.rpo.map_or(Amount::None, |rpo| Amount::UpTo(rpo.get()));
+    let run = direction.active_move(inputs.ledger);
+    let accepted = match run {
+        Some(run) => accepted_loss(run),
+        // The guard on a standby's lag does not apply without an RPO.
+        None if rpo == Amount::None && !region.database.takes_writes() && region.standing == Standing::Current => {
+            Amount::Unknown
+        }
+        None => Amount::None,
+    };
+    let (lacks, extra) = (meter.lacks(run), meter.extra(run));
+    // The RPO is for standbys. It takes a person to go back to a region that was left behind.
+    let limit = if region.standing == Standing::Current { rpo.max(accepted) } else { accepted };
+    Measurement { lacks, extra, classes: (lacks.class(limit), extra.class(rpo)), is_in_use: meter.is_in_use(run) }
+}
+
+fn accepted_loss(run: &RunLedger) -> Amount {
+    let overruled = run.accepted.iter().filter(|stop| stop.reason.is_loss());
+    let overruled = overruled.map(|stop| stop.loss.map_or(Amount::Unknown, |loss| Amount::of(loss.get())));
+    let allowed = match (run.purpose.allowed_loss(), run.predicted_loss) {
+        (None, _) => Amount::None,
+        (Some(_), None) => Amount::Unknown,
+        (Some(allowed), Some(_)) => Amount::of(allowed),
+    };
+    overruled.fold(allowed, Amount::max)
+}
+
+struct Meter<'a> {
+    inputs: Inputs<'a>,
+    now: Now,
+    direction: Direction<'a>,
+    observed: Observed<'a>,
+    region: &'a Region,
+}
+
+impl Meter<'_> {
+    /// Returns the writes of the active region that the other one lacks.
+    fn lacks(&self, run: Option<&RunLedger>) -> Amount {
+        let (monitor, scenario) = (self.inputs.monitor, self.direction.scenario);
+        if self.region.replication == Replication::ToActive {
+            return Amount::None;
+        }
+        if self.region.standing != Standing::Current {
+            return self.written_since_move();
+        }
+        let scenario = scenario_of_run(self.inputs.settings, scenario, run);
+        let predicted = match monitor.predicted_loss(&scenario, self.now.mono) {
+            Ok(loss) => loss.map_or(Amount::None, |(loss, _)| Amount::of(loss.get())),
+            Err(_) => Amount::Unknown,
+        };
+        if self.region.database != Database::Writable || !self.observed.source().answers() {
+            return predicted;
+        }
+        // The prediction counts all the time in which the old side was not seen, but its log shows what it took.
+        let measured = match run {
+            Some(_) => scenario
+                .replication
+                .iter()
+                .map(|pair| match compare_primaries(monitor, self.now, pair) {
+                    Comparison::Diverged(divergence) if divergence.is_none() => Amount::None,
+                    Comparison::Diverged(divergence) => {
+                        divergence.time.map_or(Amount::Unknown, |time| Amount::of(time.get()))
+                    }
+                    Comparison::Follows | Comparison::Unknown(_) => Amount::Unknown,
+                })
+                .max(),
+            None => self.observed.pairs().map(|(source, target)| written_beyond_fork(source, target)).max(),
+        };
+        predicted.min(measured.unwrap_or(Amount::Unknown))
+    }
+
+    /// Returns what the region that the last move left has missed since.
+    fn written_since_move(&self) -> Amount {
+        let Some(roles) = self.inputs.ledger.roles.get(self.direction.service()) else { return Amount::Unknown };
+        // Of two former primaries, the journal does not say which one left last.
+        let mut former = roles.pending.iter().filter(|(_, pending)| pending.reason == PendingReason::WasActive);
+        let is_only =
+            former.next().is_some_and(|(region, _)| *region == self.direction.pair.to) && former.next().is_none();
+        let Some(moved_at) = roles.moved_at.filter(|_| is_only) else { return Amount::Unknown };
+        let last_write = |source: &Detector| match source.log_history.last_write() {
+            Some(at) if source.has_current_facts(self.now.mono) => at,
+            _ => self.now.mono,
+        };
+        let last_write = self.observed.sources().map(last_write).max().unwrap_or(self.now.mono);
+        // It may also lack what was written between the promotion and the end of the move.
+        let promoted_at = self.observed.sources().filter_map(|source| source.replica_at).min();
+        Amount::UpTo(last_write.since(promoted_at.into_iter().fold(self.now.mono_of(moved_at), Ord::min)))
+    }
+
+    /// Returns the writes of the other region that the active one lacks, and that nobody has given up.
+    fn extra(&self, run: Option<&RunLedger>) -> Amount {
+        let region = self.region;
+        match region.data {
+            Data::Fuller => return Amount::Unknown,
+            Data::Empty | Data::Foreign => return Amount::None,
+            Data::Service => {}
+        }
+        let per_database = self.observed.pairs().map(|(source, target)| match run {
+            Some(run) if run.may_have_promoted() => self.written_to_target(run, source, target),
+            _ if region.standing != Standing::Current => self.written_to_former_primary(target),
+            _ => match target.role() {
+                Some(Role::Primary) => self.written_after_promotion_by_hand(source, target),
+                Some(Role::Replica) if may_lack_log_of(source, target) || self.may_be_promoted_unseen() => {
+                    Amount::Unknown
+                }
+                Some(Role::Replica) => Amount::None,
+                // The journal or the traffic can vouch for a server that has never reported its role.
+                None if region.database == Database::Unspecified || region.awaits_rejoin => Amount::None,
+                None if self.may_have_clients(source) => Amount::Unknown,
+                None => Amount::None,
+            },
+        });
+        per_database.max().unwrap_or(Amount::None)
+    }
+
+    /// True if clients may be in the other region. Those who find the primary themselves stay where they can write.
+    fn may_have_clients(&self, source: &Detector) -> bool {
+        match self.region.traffic {
+            Traffic::Here | Traffic::Unknown => true,
+            Traffic::Elsewhere => false,
+            Traffic::Unobserved => source.role() != Some(Role::Primary) || source.is_fenced(),
+        }
+    }
+
+    /// True if a standby is silent, and people may have had a reason and the clients to promote it.
+    fn may_be_promoted_unseen(&self) -> bool {
+        !self.region.database.answers()
+            && matches!(self.region.traffic, Traffic::Here | Traffic::Unknown)
+            && self.observed.source() == Database::Fenced
+            && self.inputs.ledger.roles.get(self.direction.service()).is_none_or(|roles| roles.fenced_by.is_none())
+            && self
+                .inputs
+                .ledger
+                .active_run_of(self.direction.service())
+                .is_none_or(|run| !run.has_begun_move() || run.is_reinstatement())
+    }
+
+    /// Returns what the target of this daemon's own move has taken since its promotion.
+    fn written_to_target(&self, run: &RunLedger, source: &Detector, target: &Detector) -> Amount {
+        if target.is_promoted_for_good() || may_have_returned_with_less(source, target) {
+            return Amount::Unknown;
+        }
+        let (since, is_exposed) = (self.own_writes_end(run), self.is_exposed());
+        let (observations, span) = target.log_history.writes_since(since);
+        match observations {
+            _ if is_exposed && (!target.has_current_facts(self.now.mono) || target.log_history.is_empty()) => {
+                Amount::Unknown
+            }
+            STEADY_WRITES.. => Amount::UpTo(span),
+            1.. if is_exposed && run.promotions().all(|step| run.is_done(step)) => Amount::UpTo(span),
+            _ => Amount::None,
+        }
+    }
+
+    /// Returns the time after which the run has written nothing to its target.
+    fn own_writes_end(&self, run: &RunLedger) -> MonoTime {
+        let own = run.promotions().chain(run.steps_with(EffectKind::Verify));
+        self.now.mono_of(own.filter_map(|step| run.steps[step].changed).fold(run.started, Ord::max))
+    }
+
+    /// True if clients or workers may have been sent to the target of the move.
+    fn is_exposed(&self) -> bool {
+        let Self { inputs, now, direction, .. } = *self;
+        direction.sharing(inputs.settings, inputs).chain([direction]).any(|direction| {
+            // Without a traffic probe, clients may find the new primary themselves.
+            let traffic = Observed::new(inputs, now, direction).traffic(&direction.pair.to);
+            matches!(traffic, Traffic::Here | Traffic::Unobserved)
+                || direction.active_move(inputs.ledger).is_some_and(RunLedger::may_have_sent_writers)
+        })
+    }
+
+    /// What it took before was given up with it. It counts again once clients are sent back to it.
+    fn written_to_former_primary(&self, target: &Detector) -> Amount {
+        if self.region.database.takes_writes() && is_move_disputed(self.inputs, self.observed, self.direction) {
+            return Amount::Unknown;
+        }
+        let Some(seen) = self.direction.pending(self.inputs.ledger).and_then(|pending| pending.served_since) else {
+            return Amount::None;
+        };
+        let unnoticed = self.observed.traffic_probes().map(|probe| probe.settings.interval.get()).max();
+        match target.log_history.writes_since(self.now.mono_of(seen).minus(unnoticed.unwrap_or_default())) {
+            _ if target.log_history.is_empty() => Amount::Unknown,
+            (0, _) => Amount::None,
+            (_, span) => Amount::UpTo(span),
+        }
+    }
+
+    fn written_after_promotion_by_hand(&self, source: &Detector, target: &Detector) -> Amount {
+        let is_hidden = !self.region.database.answers() && self.may_have_clients(source);
+        if is_hidden || may_have_returned_with_less(source, target) {
+            return Amount::Unknown;
+        }
+        let (end, fork) = (target.log_history.newest().map(|(_, offset)| offset), target.forked_at());
+        let source_end = source.facts.as_ref().and_then(|facts| facts.offset);
+        if end.is_some() && end <= fork && (target.replica_at.is_some() || fork <= source_end) {
+            return Amount::None;
+        }
+        match (target.replica_at, target.log_history.last_write()) {
+            (Some(since), Some(last_write)) => Amount::UpTo(last_write.since(since)),
+            (Some(since), None) => Amount::UpTo(self.now.mono.since(since)),
+            (None, _) => Amount::Unknown,
+        }
+    }
+
+    fn is_in_use(&self, run: Option<&RunLedger>) -> bool {
+        let is_written_to = |target: &Detector| {
+            let recently = self.now.mono.minus(target.settings.max_age.get().saturating_mul(2));
+            let since = run.map_or(recently, |run| recently.max(self.own_writes_end(run)));
+            target.log_history.writes_since(since).0 >= STEADY_WRITES
+        };
+        self.region.database == Database::Writable && self.observed.targets().any(is_written_to)
+    }
+}
+
+/// Returns what a primary has written since another server left its log.
+fn written_beyond_fork(source: &Detector, target: &Detector) -> Amount {
+    // Positions are comparable only if the other server is known to have followed this log.
+    let has_followed = target.received.is_some() || target.cluster.is_some();
+    let fork = target.forked_at().filter(|_| has_followed && check_lineage(source, target).is_ok());
+    fork.and_then(|fork| source.log_history.time_beyond(fork, &target.log_history)).map_or(Amount::Unknown, Amount::of)
+}
+
+/// True if the active server is not known to have all that its standby has. It may be another server, have restarted
+/// from an older disk, or have become a standby itself.
+fn may_lack_log_of(active: &Detector, standby: &Detector) -> bool {
+    let reached = standby.received.as_ref().map(|received| received.proven());
+    if active.has_flag(Facts::HELD) && active.facts.as_ref().and_then(|facts| facts.offset) < reached {
+        return true;
+    }
+    match (active.role(), &active.received, &standby.received) {
+        (Some(Role::Replica), Some(own), Some(other)) => {
+            let has_other_history = own.history.is_some() && other.history.is_some() && own.history != other.history;
+            has_other_history || own.proven() < other.proven()
+        }
+        _ => was_emptied_beside(active, standby),
+    }
+}

@@ -1,0 +1,81 @@
+//! The step that proves the router by a harmless write, before a run cuts off the side that has the clients.
+
+use std::collections::BTreeSet;
+
+use serde_json::json;
+
+use crate::model::execution::reference::Reference;
+use crate::model::{ActionSpec, EffectKind, HumanDuration, OnError, Plan, SizeChange, Step, StepName, Terms, Work};
+use crate::plan::ancestors;
+use crate::plan::moves::{effect, steps_before};
+
+/// The kind of the check's action. No configuration can name it, and a release that does not know it calls nothing.
+const KIND: &str = "router.check";
+/// The keys of its parameters, which hold the kind and the parameters of the step that moves the traffic.
+const ROUTE_KIND: &str = "kind";
+const ROUTE_PARAMETERS: &str = "parameters";
+
+/// Returns the action that moves the traffic, if `spec` checks its router.
+#[doc(hidden)]
+pub fn checked_route(spec: &ActionSpec) -> Option<ActionSpec> {
+    if spec.kind != KIND.into() {
+        return None;
+    }
+    let (kind, params) = (spec.params.get(ROUTE_KIND)?.as_str()?.into(), spec.params.get(ROUTE_PARAMETERS)?.clone());
+    Some(ActionSpec { kind, params, effect: EffectKind::Route, ..spec.clone() })
+}
+
+pub(crate) fn is_router_check(step: &Step) -> bool {
+    step.work.action().is_some_and(|spec| spec.effect == EffectKind::Verify && spec.kind == KIND.into())
+}
+
+/// Returns a check for each router that the move needs after its promotion, and that `needs_proof`.
+pub(crate) fn router_checks(plan: &Plan, needs_proof: impl Fn(&ActionSpec) -> bool) -> Vec<Step> {
+    let drains = steps_before(plan, EffectKind::Promote);
+    let routes = plan.steps.iter().filter(|step| {
+        effect(step) == Some(EffectKind::Route)
+            && !drains.contains(&step.name)
+            && !step.terms.post_recovery
+            && !step.terms.is_conditional()
+    });
+    let mut targets = BTreeSet::new();
+    let check = |route: &Step| {
+        // The output of an earlier step is not known yet.
+        let spec =
+            route.work.action().filter(|spec| Reference::find_all(&spec.params).is_empty() && needs_proof(spec))?;
+        let params = json!({ ROUTE_KIND: spec.kind, ROUTE_PARAMETERS: spec.params });
+        targets.insert(spec.target.clone()).then(|| Step {
+            name: StepName::new(format!("check-{}", route.name)),
+            after: Vec::new(),
+            work: Work::Action(ActionSpec { kind: KIND.into(), effect: EffectKind::Verify, params, ..spec.clone() }),
+            on_error: OnError::Park,
+            estimate: HumanDuration::secs(1),
+            terms: Terms::default(),
+            ..route.clone()
+        })
+    };
+    routes.filter_map(check).collect()
+}
+
+/// Inserts the checks immediately before the plan first keeps clients from writing.
+pub(crate) fn insert_router_checks(plan: &mut Plan, mut checks: Vec<Step>) {
+    checks.retain(|check| plan.step(&check.name).is_none());
+    let is_fence = |step: &Step| {
+        matches!(effect(step), Some(EffectKind::Fence | EffectKind::Promote)) && !step.terms.post_recovery
+    };
+    // Workloads that must not run in two regions are stopped just before the fence.
+    let is_last_stop = |step: &Step| {
+        step.terms.sizing().is_some_and(|sizing| sizing.change == SizeChange::Stop)
+            && plan.steps.iter().any(|next| is_fence(next) && next.after.contains(&step.name))
+    };
+    let interruptions: BTreeSet<StepName> =
+        plan.steps.iter().filter(|step| is_fence(step) || is_last_stop(step)).map(|step| step.name.clone()).collect();
+    let is_first = |name: &StepName| interruptions.contains(name) && ancestors(plan, name).is_disjoint(&interruptions);
+    let firsts: Vec<usize> = (0..plan.steps.len()).filter(|index| is_first(&plan.steps[*index].name)).collect();
+    let Some(&position) = firsts.first() else { return };
+    let after = plan.steps[position].after.clone();
+    for index in firsts {
+        plan.steps[index].after.extend(checks.iter().map(|check| check.name.clone()));
+    }
+    plan.steps.splice(position..position, checks.into_iter().map(|check| Step { after: after.clone(), ..check }));
+}

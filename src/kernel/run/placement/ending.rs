@@ -1,0 +1,141 @@
+//! Ends the run of a service, for the reason that the decision or an operator gives.
+
+use std::time::Duration;
+
+use crate::decide::guards::admit::{Occasion, Request, admit};
+use crate::decide::placement::choices::{Obstacle, choice};
+use crate::decide::placement::decision::Ending;
+use crate::decide::placement::observe::Assessment;
+use crate::decide::placement::situation::{ACTIVE, Database, MoveKind, MoveStage, RegionId};
+use crate::decide::policy::effective_mode;
+use crate::journal::state::run::{RunLedger, StepState};
+use crate::journal::writer::nothing_depends_on;
+use crate::model::indexes::StepIndex;
+use crate::model::response::purpose::DAEMON_ACTOR;
+use crate::model::{AbortCause, JournalEntry, Mode, Now, RunId, StepEnd};
+use crate::notify::context::Emitter;
+use crate::plan::router_check::is_router_check;
+use crate::run::abandon::abandon;
+use crate::run::context::RunContext;
+
+pub(super) fn end_run(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, ending: Ending) {
+    let Some(run) = cx.journal.ledger().active_run_of(assessment.service()) else { return };
+    if !may_end(cx, now, assessment, run, ending) {
+        return;
+    }
+    let Some(cause) = cause(assessment, run, ending) else { return };
+    let id = run.id.clone();
+    if should_undo(assessment, run, ending) {
+        nothing_depends_on(cx.commit(now, JournalEntry::RunAborting { run: id, cause, compensate: true }));
+    } else {
+        dismiss(cx, now, &id, cause);
+    }
+}
+
+/// False if what is to follow could not start either.
+fn may_end(cx: &RunContext<'_>, now: Now, assessment: &Assessment<'_>, run: &RunLedger, ending: Ending) -> bool {
+    let scenario = assessment.direction(ACTIVE).scenario;
+    let is_admitted = |occasion| {
+        admit(cx.inputs(), now, Request { despite: Some(&run.id), ..Request::new(occasion, scenario) }).is_ok()
+    };
+    match ending {
+        Ending::ActiveIsDown | Ending::UnitMoves => true,
+        Ending::ActiveIsFenced => is_admitted(Occasion::LiftFence),
+        Ending::TrafficIsAstray => is_admitted(Occasion::RestoreTraffic),
+        Ending::SourceIsLost | Ending::OutOfTime | Ending::Overtaken | Ending::OtherServes(_) => {
+            !cx.is_suspended(&run.id)
+        }
+        Ending::FenceFailed | Ending::BetterChoice(_) => {
+            !cx.is_suspended(&run.id) && effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::AlertOnly
+        }
+    }
+}
+
+fn cause(assessment: &Assessment<'_>, run: &RunLedger, ending: Ending) -> Option<AbortCause> {
+    let active = assessment.name(ACTIVE);
+    let to = assessment.situation.current_move().map(|current| current.to);
+    let gave_way = |reason: String| Some(AbortCause::GaveWay { reason });
+    let given_up = |reason: String| {
+        let step = run.step_indexes().filter(|step| run.is_step_ready(*step) && !run.steps[*step].is_finished()).last();
+        Some(run.given_up_at(step?, reason))
+    };
+    match ending {
+        Ending::ActiveIsDown => gave_way(format!("the active region {active} is down")),
+        Ending::ActiveIsFenced => gave_way(format!("the database in {active} takes no writes")),
+        Ending::TrafficIsAstray => gave_way(format!("the clients are not sent to {active}")),
+        Ending::UnitMoves => gave_way("a service that it must move with is moving".to_owned()),
+        Ending::Overtaken => gave_way(format!(
+            "{active} serves again, still has the traffic, and has more new writes than may be lost; {} is given up",
+            assessment.name(to?)
+        )),
+        Ending::OtherServes(region) => {
+            gave_way(format!("somebody has moved the service to {}", assessment.name(region)))
+        }
+        Ending::SourceIsLost => given_up(format!("the database in {active} is lost too")),
+        Ending::OutOfTime => given_up("only a failover can still meet the RTO".to_owned()),
+        Ending::FenceFailed | Ending::BetterChoice(_) => {
+            Some(AbortCause::Superseded { reason: describe_obstacle(assessment, to?) })
+        }
+    }
+}
+
+fn describe_obstacle(assessment: &Assessment<'_>, to: RegionId) -> String {
+    let (situation, target) = (&assessment.situation, assessment.name(to));
+    match choice(situation, to).obstacle {
+        _ if situation[to].database == Database::Down => format!("its target {target} is lost"),
+        Some(Obstacle::Router) => format!("the traffic cannot be moved to {target}"),
+        _ if situation.serves(ACTIVE) => format!("{} serves again", assessment.name(ACTIVE)),
+        _ => format!("the move to {target} cannot finish"),
+    }
+}
+
+/// Undoing a step in a lost region takes minutes, which only a service that serves can afford. A switchover undoes its
+/// fence first.
+fn should_undo(assessment: &Assessment<'_>, run: &RunLedger, ending: Ending) -> bool {
+    let situation = &assessment.situation;
+    let Some(current) = situation.current_move().filter(|current| current.stage < MoveStage::Promoted) else {
+        return false;
+    };
+    let is_planned = current.kind == MoveKind::Planned;
+    run.can_be_undone()
+        && match ending {
+            // The fence is lifted, in case the failover is blocked. Growth alone stays, because the failover needs it.
+            Ending::SourceIsLost | Ending::OutOfTime => run.has_begun_move(),
+            Ending::ActiveIsDown => is_planned,
+            _ => situation.serves(ACTIVE) || (is_planned && situation[ACTIVE].database.answers()),
+        }
+}
+
+/// Ends a run where it stands. A move that has recovered cannot be aborted, so its remaining steps are skipped.
+pub(crate) fn dismiss(cx: &mut RunContext<'_>, now: Now, id: &RunId, cause: AbortCause) {
+    let run = cx.journal.run(id);
+    if run.has_moved_roles {
+        let steps = run.step_indexes().filter(|step| !run.is_follow_up_task(*step)).collect();
+        skip_steps(cx, now, id, steps, &cause.to_string());
+    } else if run.abort.is_none() {
+        nothing_depends_on(abandon(cx, now, id, cause));
+    }
+}
+
+pub(super) fn skip_router_checks(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>) {
+    let run = cx.journal.ledger().active_run_of(assessment.service());
+    let Some(run) = run.filter(|run| run.abort.is_none()) else { return };
+    let checks = run.step_indexes().filter(|step| is_router_check(&run.plan.steps[*step])).collect();
+    let reason = format!("{} serves no clients, so a fence cuts nobody off", assessment.name(ACTIVE));
+    skip_steps(cx, now, &run.id.clone(), checks, &reason);
+}
+
+/// Skips those of the steps that have not ended and are not sending their change.
+fn skip_steps(cx: &mut RunContext<'_>, now: Now, id: &RunId, steps: Vec<StepIndex>, reason: &str) {
+    for index in steps {
+        let run = cx.journal.run(id);
+        if !matches!(run.steps[index].state, StepState::Pending | StepState::Applied(_) | StepState::Parked { .. }) {
+            continue;
+        }
+        let (step, end) =
+            (run.plan.steps[index].name.clone(), StepEnd::Skipped { by: format!("{DAEMON_ACTOR}: {reason}") });
+        if !cx.commit(now, JournalEntry::StepEnded { run: id.clone(), step, end, took: Duration::ZERO }) {
+            return;
+        }
+    }
+}

@@ -1,0 +1,11 @@
+//! The kernel's pure files on where a service runs, under their own paths. They are private to it, so the model check
+//! compiles them a second time.
+
+#![allow(dead_code, reason = "the engine reads more of them than the model check does")]
+
+#[path = "../../decide/placement"]
+pub(crate) mod placement {
+    pub(crate) mod choices;
+    pub(crate) mod decision;
+    pub(crate) mod situation;
+}

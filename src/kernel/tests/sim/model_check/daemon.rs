@@ -1,0 +1,445 @@
+//! A double of what surrounds the real `decide`: the journal, the probes, and runs that take one step at a time.
+
+use super::world::{Api, Role, World};
+use crate::decide::placement::choices::{choice, choices};
+use crate::decide::placement::decision::{Action, Upkeep, decide, failover_objection};
+use crate::decide::placement::situation::{
+    ACTIVE, Authority, Control, Database, FenceOwner, Fitness, Move, MoveKind, MoveStage, Outage, OutageStage, Pace,
+    Region, RegionId, Replication, Router, Run, Situation, Standing, Traffic, Writes,
+};
+
+/// A rule of the design that the daemon is made to go without, by hiding from it what the rule depends on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Omitted {
+    /// The router is proved first.
+    Rule2,
+    /// Nothing beyond the RPO is given up without a person.
+    Rule4,
+    /// Unknown is not "none".
+    Rule5,
+}
+
+/// What the journal says about a region other than the active one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Entry {
+    None,
+    /// It is a standby that has yet to follow the active region.
+    Orphaned,
+    LeftBehind(Standing),
+    /// The same, and it is not rejoined without a command.
+    Kept,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Attempt {
+    to: usize,
+    kind: MoveKind,
+    stage: MoveStage,
+    is_router_proved: bool,
+    /// True once a step has tried the router in vain.
+    has_met_failure: bool,
+    is_loss_accepted: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Daemon {
+    active: usize,
+    entries: Vec<Entry>,
+    attempt: Option<Attempt>,
+    /// The regions that were down when it last started, and that it has not seen since.
+    unseen: Vec<bool>,
+    /// The regions to which a move was given up during this outage.
+    tried: Vec<bool>,
+    /// The regions other than the active one that were seen to take the clients' writes.
+    has_served: Vec<bool>,
+    /// True while a run that sends the clients back to the active region is stopped by the router.
+    is_return_refused: bool,
+    pub is_auto: bool,
+    /// The answer to the open request, in mode `approve`.
+    pub answer: Option<bool>,
+}
+
+impl Daemon {
+    pub fn new(regions: usize, is_auto: bool) -> Self {
+        let (entries, none) = (vec![Entry::None; regions], vec![false; regions]);
+        Self {
+            active: 0,
+            entries,
+            attempt: None,
+            unseen: none.clone(),
+            tried: none.clone(),
+            has_served: none,
+            is_return_refused: false,
+            is_auto,
+            answer: None,
+        }
+    }
+
+    pub fn restart(&mut self, world: &World) {
+        self.unseen = world.sites.iter().map(|site| !site.is_up).collect();
+    }
+
+    /// An accepted loss does not cover the writes that clients make afterwards.
+    pub fn outdate_acceptance(&mut self) {
+        self.attempt.iter_mut().for_each(|attempt| attempt.is_loss_accepted = false);
+    }
+
+    pub fn is_moving(&self) -> bool {
+        self.attempt.is_some()
+    }
+
+    pub fn knows_every_region(&self) -> bool {
+        !self.unseen.contains(&true)
+    }
+
+    /// False for a standby of a region other than the active one: writes are measured only against the active region.
+    pub fn measures(&self, world: &World, region: usize) -> bool {
+        !matches!(world.sites[region].role, Role::StandbyOf(source) if source != self.active)
+    }
+
+    /// Returns the regions in the order of the situation.
+    fn order(&self) -> Vec<usize> {
+        std::iter::once(self.active).chain((0..self.entries.len()).filter(|region| *region != self.active)).collect()
+    }
+
+    fn id_of(&self, region: usize) -> RegionId {
+        RegionId(self.order().iter().position(|other| *other == region).expect("a region"))
+    }
+
+    fn situation(&self, world: &World, omitted: Option<Omitted>) -> Situation {
+        let mut regions: Vec<Region> = self.order().into_iter().map(|region| self.observe(world, region)).collect();
+        let active = world.sites[self.active];
+        let mut by_loss: Vec<(u32, usize)> =
+            self.order().iter().enumerate().map(|(id, region)| (self.visible_loss(world, *region), id)).collect();
+        by_loss.sort_unstable();
+        by_loss.into_iter().enumerate().for_each(|(rank, (_, id))| regions[id].rank = rank);
+        for region in &mut regions {
+            for writes in [&mut region.lacks, &mut region.extra] {
+                match (omitted, *writes) {
+                    (Some(Omitted::Rule4), Writes::BeyondRpo) => *writes = Writes::WithinRpo,
+                    (Some(Omitted::Rule5), Writes::Unknown) => *writes = Writes::None,
+                    _ => {}
+                }
+            }
+        }
+        let has_failed = world.api == Api::Silent
+            || self.is_return_refused
+            || self.attempt.is_some_and(|attempt| attempt.has_met_failure);
+        let is_own_fence = self.attempt.is_some_and(|attempt| attempt.kind == MoveKind::Planned);
+        let is_down = !world.works(self.active) || (active.role != Role::Primary && world.traffic == self.active);
+        let outage = Outage {
+            stage: OutageStage::Confirmed,
+            spares_databases: world.is_writable(self.active),
+            is_late: false,
+            is_approved: self.answer == Some(true),
+        };
+        Situation {
+            control: Control::Ours,
+            regions,
+            fence: FenceOwner::Daemon,
+            router: if has_failed && omitted != Some(Omitted::Rule2) { Router::Fails } else { Router::Works },
+            outage: (is_down && !(is_own_fence && active.role == Role::Fenced)).then_some(outage),
+            run: self.attempt.map(|attempt| Run::Move(self.observe_move(world, attempt, omitted))),
+            unit_moves_to: None,
+        }
+    }
+
+    /// Returns the most batches that the choice of a region gives up of another's, as far as they still count.
+    fn visible_loss(&self, world: &World, region: usize) -> u32 {
+        let counts = |holder: &usize| !self.is_left_behind(*holder) || self.has_served[*holder];
+        let holders = (0..world.sites.len()).filter(counts);
+        holders.map(|holder| world.sites[holder].log.without(world.sites[region].log).count()).max().unwrap_or(0)
+    }
+
+    fn is_left_behind(&self, region: usize) -> bool {
+        matches!(self.entries[region], Entry::LeftBehind(_) | Entry::Kept)
+    }
+
+    fn observe(&self, world: &World, region: usize) -> Region {
+        let (site, active) = (world.sites[region], world.sites[self.active]);
+        let database = match site.role {
+            _ if !site.is_up => Database::Down,
+            Role::Primary => Database::Writable,
+            Role::Fenced => Database::Fenced,
+            Role::StandbyOf(_) => Database::Standby,
+        };
+        let traffic = match world.api {
+            Api::Silent => Traffic::Unknown,
+            _ if world.traffic == region => Traffic::Here,
+            _ => Traffic::Elsewhere,
+        };
+        let plain = Region::new(database, traffic);
+        if region == self.active {
+            return plain;
+        }
+        let class =
+            |count: u32| [Writes::None, Writes::WithinRpo].get(count as usize).copied().unwrap_or(Writes::BeyondRpo);
+        let (lacks, extra) = (active.log.without(site.log).count(), site.log.without(active.log).count());
+        let is_in_use = world.is_served() && world.traffic == region;
+        let own = self.attempt.filter(|attempt| attempt.to == region);
+        let is_accepted = own.is_some_and(|attempt| attempt.is_loss_accepted);
+        let is_target = own.is_some_and(|attempt| attempt.stage == MoveStage::Promoted);
+        Region {
+            replication: match world.source_of(region) {
+                Some(source) if source == self.active => Replication::FromActive,
+                _ if world.source_of(self.active) == Some(region) => Replication::ToActive,
+                _ => Replication::None,
+            },
+            fitness: match (site.is_up, site.is_application_up) {
+                (false, _) => Fitness::Unfit,
+                (true, false) => Fitness::ApplicationFails,
+                (true, true) => Fitness::Ready,
+            },
+            is_in_use,
+            lacks: match class(lacks) {
+                _ if is_accepted => Writes::WithinRpo,
+                _ if self.unseen[self.active] => Writes::Unknown,
+                Writes::None | Writes::WithinRpo if self.is_left_behind(region) => Writes::BeyondRpo,
+                lacks => lacks,
+            },
+            extra: match site.role {
+                _ if (self.is_left_behind(region) || is_target) && !self.has_served[region] => Writes::None,
+                _ if self.unseen[region] && traffic != Traffic::Elsewhere => Writes::Unknown,
+                Role::StandbyOf(_) => Writes::None,
+                _ if !site.is_up && traffic == Traffic::Here => Writes::Unknown,
+                _ => class(extra),
+            },
+            standing: match self.entries[region] {
+                Entry::LeftBehind(standing) => standing,
+                Entry::Kept => Standing::Outdated,
+                Entry::None | Entry::Orphaned => Standing::Current,
+            },
+            awaits_rejoin: self.entries[region] != Entry::None,
+            was_tried: self.tried[region],
+            ..plain
+        }
+    }
+
+    fn observe_move(&self, world: &World, attempt: Attempt, omitted: Option<Omitted>) -> Move {
+        let is_promoted = attempt.stage == MoveStage::Promoted;
+        let pace = match () {
+            () if !world.sites[attempt.to].is_up => Pace::TargetLost,
+            () if is_promoted && self.is_overtaken(world, attempt, omitted) => Pace::Overtaken,
+            () if !world.works(attempt.to) => Pace::Overdue,
+            () if attempt.has_met_failure && omitted != Some(Omitted::Rule2) => Pace::Stuck,
+            () => Pace::Advancing,
+        };
+        Move {
+            to: self.id_of(attempt.to),
+            kind: attempt.kind,
+            stage: attempt.stage,
+            pace,
+            authority: Authority::Replace,
+            is_source_lost: !world.sites[self.active].is_up,
+            awaits_router_check: !attempt.is_router_proved,
+        }
+    }
+
+    /// The guard of a run: true if its target lacks more than may be lost.
+    fn is_overtaken(&self, world: &World, attempt: Attempt, omitted: Option<Omitted>) -> bool {
+        let lacks = world.sites[self.active].log.without(world.sites[attempt.to].log).count();
+        lacks > 1 && !attempt.is_loss_accepted && omitted != Some(Omitted::Rule4)
+    }
+
+    /// Does the next thing that the decision calls for.
+    pub fn step(&mut self, world: &mut World, omitted: Option<Omitted>) {
+        self.track(world);
+        let situation = self.situation(world, omitted);
+        let (decision, order) = (decide(&situation), self.order());
+        if situation.outage.is_none() && self.attempt.is_none() {
+            self.answer = None;
+            self.tried.fill(false);
+        }
+        for (id, upkeep) in decision.upkeep {
+            let region = order[id.0];
+            match upkeep {
+                Upkeep::Fence => return world.sites[region].role = Role::Fenced,
+                Upkeep::Rejoin if self.may_rejoin(world, region) => return self.rejoin(world, region),
+                Upkeep::Rejoin => {}
+            }
+        }
+        match decision.action {
+            Action::FailOver(to) if self.is_auto || self.answer == Some(true) => {
+                let is_open = choice(&situation, to).is_affordable() && failover_objection(&situation, to).is_none();
+                let is_lossless = world.is_writable(self.active) && world.source_of(order[to.0]) == Some(self.active);
+                if is_open {
+                    self.start(world, order[to.0], if is_lossless { MoveKind::Lossless } else { MoveKind::Failover });
+                }
+            }
+            Action::LiftFence => self.reinstate(world),
+            Action::RestoreTraffic if self.is_auto => self.restore_traffic(world),
+            Action::Adopt(id) => {
+                let (old, is_kept) = (self.active, situation[id].lacks > Writes::WithinRpo);
+                self.activate(world, order[id.0], Standing::Outdated);
+                if is_kept {
+                    self.entries[old] = Entry::Kept;
+                }
+            }
+            Action::EndRun(_) => self.give_up(world),
+            Action::SkipRouterCheck => self.attempt.iter_mut().for_each(|attempt| attempt.is_router_proved = true),
+            Action::FenceOldSide if world.api == Api::Works || omitted == Some(Omitted::Rule2) => {
+                world.sites[self.active].role = Role::Fenced;
+            }
+            _ => self.drive(world, omitted),
+        }
+    }
+
+    fn track(&mut self, world: &World) {
+        self.is_return_refused &= world.api != Api::Works;
+        self.attempt.iter_mut().for_each(|attempt| attempt.has_met_failure &= world.api != Api::Works);
+        for (region, site) in world.sites.iter().enumerate().filter(|(_, site)| site.is_up) {
+            self.unseen[region] = false;
+            self.has_served[region] |= region != self.active && world.traffic == region && site.role == Role::Primary;
+            match (self.entries[region], site.role) {
+                (Entry::Orphaned, Role::Primary) if self.attempt.is_none() && world.is_writable(self.active) => {
+                    self.entries[region] = Entry::LeftBehind(Standing::Outdated);
+                }
+                _ if world.source_of(region) == Some(self.active) => self.entries[region] = Entry::None,
+                _ => {}
+            }
+        }
+    }
+
+    fn may_rejoin(&self, world: &World, region: usize) -> bool {
+        self.is_auto && world.sites[region].is_up && self.entries[region] != Entry::Kept && self.attempt.is_none()
+    }
+
+    fn rejoin(&mut self, world: &mut World, region: usize) {
+        (world.sites[region].role, world.sites[region].log) =
+            (Role::StandbyOf(self.active), world.sites[self.active].log);
+        (self.entries[region], self.has_served[region]) = (Entry::None, false);
+    }
+
+    fn start(&mut self, world: &World, to: usize, kind: MoveKind) {
+        let has_no_clients = world.api != Api::Silent && world.traffic != self.active;
+        self.answer = None;
+        self.attempt = Some(Attempt {
+            to,
+            kind,
+            stage: MoveStage::Preparing,
+            is_router_proved: !world.is_writable(self.active) || has_no_clients,
+            has_met_failure: false,
+            is_loss_accepted: false,
+        });
+    }
+
+    /// Takes the next step of the move, if it can be taken.
+    fn drive(&mut self, world: &mut World, omitted: Option<Omitted>) {
+        let Some(mut attempt) = self.attempt else { return };
+        let is_switchover = matches!(attempt.kind, MoveKind::Planned | MoveKind::Lossless);
+        match attempt.stage {
+            _ if !world.sites[attempt.to].is_up => {}
+            MoveStage::Preparing if !attempt.is_router_proved => {
+                attempt.is_router_proved = world.api == Api::Works || omitted == Some(Omitted::Rule2);
+                attempt.has_met_failure = !attempt.is_router_proved;
+            }
+            MoveStage::Preparing => {
+                if world.is_writable(self.active) {
+                    world.sites[self.active].role = Role::Fenced;
+                }
+                attempt.stage = MoveStage::Fenced;
+            }
+            MoveStage::Fenced => {
+                world.replicate();
+                let is_complete = world.sites[self.active].log.without(world.sites[attempt.to].log).count() == 0;
+                if (is_switchover && !is_complete) || self.is_overtaken(world, attempt, omitted) {
+                    // Its guard stops it, and nothing is promoted.
+                    return self.give_up(world);
+                }
+                (world.sites[attempt.to].role, attempt.stage) = (Role::Primary, MoveStage::Promoted);
+            }
+            _ if !world.works(attempt.to) || self.is_overtaken(world, attempt, omitted) => {}
+            _ if world.api != Api::Works => attempt.has_met_failure = true,
+            _ => {
+                world.traffic = attempt.to;
+                return self.activate(world, attempt.to, Standing::Replaced);
+            }
+        }
+        self.attempt = Some(attempt);
+    }
+
+    fn activate(&mut self, world: &World, to: usize, old_side: Standing) {
+        for region in 0..self.entries.len() {
+            self.entries[region] = match self.entries[region] {
+                _ if region == to => Entry::None,
+                _ if region == self.active => Entry::LeftBehind(old_side),
+                Entry::None if world.sites[region].role == Role::Primary => Entry::LeftBehind(Standing::Outdated),
+                Entry::None => Entry::Orphaned,
+                earlier => earlier,
+            };
+        }
+        (self.active, self.attempt, self.answer) = (to, None, None);
+        self.has_served.fill(false);
+        self.tried.fill(false);
+    }
+
+    fn give_up(&mut self, world: &World) {
+        let Some(attempt) = self.attempt.take() else { return };
+        self.tried[attempt.to] = true;
+        if attempt.stage == MoveStage::Promoted && world.sites[attempt.to].role == Role::Primary {
+            self.entries[attempt.to] = Entry::LeftBehind(Standing::Replaced);
+        }
+    }
+
+    fn reinstate(&mut self, world: &mut World) {
+        for region in 0..self.entries.len() {
+            if self.entries[region] == Entry::LeftBehind(Standing::Replaced) && world.is_writable(region) {
+                world.sites[region].role = Role::Fenced;
+            }
+        }
+        world.sites[self.active].role = Role::Primary;
+    }
+
+    /// Starts a switchover, if the service serves and the region is its standby.
+    pub fn switch_over(&mut self, world: &World, to: usize) -> bool {
+        let is_ready = self.attempt.is_none()
+            && (world.is_served() && world.traffic == self.active && world.api != Api::Silent)
+            && (world.source_of(to) == Some(self.active) && world.works(to));
+        if is_ready {
+            self.start(world, to, MoveKind::Planned);
+        }
+        is_ready
+    }
+
+    /// Returns the region of the first command that a page offers, unless that is where the run is going.
+    pub fn first_offer(&self, world: &World, omitted: Option<Omitted>) -> Option<usize> {
+        let situation = self.situation(world, omitted);
+        let target = situation.current_move().map(|current| current.to);
+        let has_work = |id: RegionId| id != ACTIVE || !world.is_writable(self.active) || world.traffic != self.active;
+        let mut offers = choices(&situation).into_iter().filter(|choice| choice.obstacle.is_none());
+        let offer = offers.find(|choice| Some(choice.region) != target && has_work(choice.region))?;
+        Some(self.order()[offer.region.0])
+    }
+
+    /// Carries out `failover SERVICE@REGION` with the loss accepted.
+    pub fn obey(&mut self, world: &mut World, region: usize) {
+        self.give_up(world);
+        if region != self.active {
+            self.start(world, region, MoveKind::Ordered);
+            return self.attempt.iter_mut().for_each(|attempt| attempt.is_loss_accepted = true);
+        }
+        if world.api == Api::Refuses && world.traffic != region && world.is_writable(world.traffic) {
+            // The proof of the router fails.
+            return self.restore_traffic(world);
+        }
+        for other in
+            (0..self.entries.len()).filter(|other| *other != region && world.sites[*other].role == Role::Primary)
+        {
+            self.entries[other] = Entry::LeftBehind(Standing::Replaced);
+        }
+        self.has_served.fill(false);
+        if world.api == Api::Silent {
+            world.sites[region].role = Role::Primary;
+        } else {
+            self.reinstate(world);
+        }
+        self.restore_traffic(world);
+    }
+
+    fn restore_traffic(&mut self, world: &mut World) {
+        if world.api == Api::Works {
+            world.traffic = self.active;
+        }
+        self.is_return_refused = world.traffic != self.active;
+    }
+}

@@ -1,0 +1,268 @@
+//! Searches every history of a small world for one in which the real `decide` does harm (stateright).
+//!
+//! Faults last until they are repaired, and may fall between any two steps of the daemon. The properties read only the
+//! world: where the clients are sent, whether they can write, and which of their writes each database holds.
+
+mod daemon;
+mod world;
+
+use stateright::{Checker, HasDiscoveries, Model, Path, Property};
+
+use self::daemon::{Daemon, Omitted};
+use self::world::{Api, Role, World};
+
+/// The debug build searches fewer, because it is ten times slower.
+const MAX_FAULTS: u8 = if cfg!(feature = "sabotage") { 3 } else { 2 };
+
+const HARM: &str = "the daemon does not keep clients from a region that could serve them";
+const FENCE: &str = "a region that serves is fenced only for a switchover";
+const LOSS: &str = "nothing beyond the RPO is given up without a person";
+const ADVICE: &str = "the first command loses no more than the RPO if another would not";
+const STUCK: &str = "in the end it serves, if a choice within the RPO is open";
+const ALONE: &str = "in mode auto, that takes no person while only machines fail";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Event {
+    DaemonActs,
+    TimePasses,
+    Answers(bool),
+    RunsFirstCommand,
+    Returns(usize),
+    ApplicationRecovers(usize),
+    ApiRecovers,
+    // The rest count as faults.
+    Lost(usize),
+    ApplicationFails(usize),
+    ApiFails(Api),
+    DaemonRestarts,
+    PromotedForTest(usize),
+    MovedByHand(usize),
+    RecordSet(usize),
+    FenceLiftedByHand(usize),
+    Switchover(usize),
+}
+
+impl Event {
+    fn is_by_person(self) -> bool {
+        use Event::{FenceLiftedByHand, MovedByHand, PromotedForTest, RecordSet, RunsFirstCommand};
+        matches!(self, PromotedForTest(_) | MovedByHand(_) | RecordSet(_) | FenceLiftedByHand(_) | RunsFirstCommand)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct State {
+    world: World,
+    daemon: Daemon,
+    faults: u8,
+    have_people_acted: bool,
+    /// True if a person has sent the clients to a database that could not take their writes.
+    is_misdirected: bool,
+    /// The property that the last event has broken.
+    broken: Option<&'static str>,
+}
+
+struct Search {
+    regions: usize,
+    omitted: Option<Omitted>,
+}
+
+impl Search {
+    fn is_at_rest(&self, state: &State) -> bool {
+        self.next_state(state, Event::DaemonActs).is_none()
+    }
+
+    /// Returns the regions that could serve within the RPO.
+    fn open_regions<'a>(&self, state: &'a State) -> impl Iterator<Item = usize> + use<'a> {
+        let world = &state.world;
+        // While the router is silent, nothing shows that a person has sent the clients to where they cannot write.
+        let is_hidden = state.is_misdirected && world.api == Api::Silent;
+        (0..self.regions).filter(move |region| {
+            let has_clients = world.traffic == *region && !is_hidden;
+            world.works(*region) && world.lacks(*region) <= 1 && (has_clients || world.api == Api::Works)
+        })
+    }
+
+    fn is_stuck(&self, state: &State) -> bool {
+        !state.world.is_served() && self.open_regions(state).next().is_some() && self.is_at_rest(state)
+    }
+
+    fn let_daemon_act(&self, state: &mut State) {
+        let (before, was_moving) = (state.world.clone(), state.daemon.is_moving());
+        state.daemon.step(&mut state.world, self.omitted);
+        let world = &mut state.world;
+        if before.is_served() && !world.is_served() && !was_moving {
+            state.broken = Some(FENCE);
+        }
+        let is_overwritten = |region: usize| before.sites[region].log.without(world.sites[region].log).and(world.owed);
+        let survivors = world.sites.iter().fold(world.owed.without(world.owed), |all, site| all.or(site.log));
+        let has_destroyed = (0..self.regions).any(|region| is_overwritten(region).without(survivors).count() > 1);
+        let is_newly_served = |world: &World| world.is_writable(world.traffic);
+        if is_newly_served(world) && (!is_newly_served(&before) || before.traffic != world.traffic) {
+            if world.lacks(world.traffic) > 1 {
+                state.broken = Some(LOSS);
+            }
+            world.settle_on(world.traffic);
+        }
+        if has_destroyed {
+            state.broken = Some(LOSS);
+        }
+    }
+
+    /// The person on call acts once the daemon has done all it will, and only if clients are not served.
+    fn run_first_command(&self, state: &mut State) -> Option<()> {
+        (!state.world.is_served() && self.is_at_rest(state)).then_some(())?;
+        let region = state.daemon.first_offer(&state.world, self.omitted)?;
+        // After moves by hand in both directions, each side has writes that speak for it.
+        let log = |region: usize| state.world.sites[region].log;
+        let is_cheaper = |other: usize| log(region).without(log(other)).count() <= 1;
+        let has_cheaper =
+            self.open_regions(state).any(|other| is_cheaper(other) && state.daemon.measures(&state.world, other));
+        if state.world.lacks(region) > 1 && has_cheaper && state.daemon.knows_every_region() {
+            state.broken = Some(ADVICE);
+        }
+        state.world.settle_on(region);
+        state.daemon.obey(&mut state.world, region);
+        Some(())
+    }
+
+    fn inject(&self, state: &mut State, fault: Event) -> Option<()> {
+        let world = &mut state.world;
+        let is_standby =
+            |world: &World, region: usize| world.source_of(region) == Some(world.traffic) && world.is_served();
+        match fault {
+            Event::Lost(region) => world.sites[region].is_up = false,
+            Event::ApplicationFails(region) => world.sites[region].is_application_up = false,
+            Event::ApiFails(api) => world.api = api,
+            Event::DaemonRestarts => state.daemon.restart(world),
+            Event::PromotedForTest(region) if is_standby(world, region) => world.sites[region].role = Role::Primary,
+            Event::MovedByHand(region) if world.sites[region].is_up && world.api == Api::Works => {
+                (world.sites[region].role, world.traffic) = (Role::Primary, region);
+            }
+            Event::RecordSet(region) if world.api == Api::Works => world.traffic = region,
+            Event::FenceLiftedByHand(region) if world.sites[region].role == Role::Fenced && world.traffic == region => {
+                world.sites[region].role = Role::Primary;
+            }
+            Event::Switchover(region) => state.daemon.switch_over(world, region).then_some(())?,
+            _ => return None,
+        }
+        Some(())
+    }
+}
+
+impl Model for Search {
+    type State = State;
+    type Action = Event;
+
+    fn init_states(&self) -> Vec<State> {
+        let state = |is_auto| State {
+            world: World::new(self.regions),
+            daemon: Daemon::new(self.regions, is_auto),
+            faults: 0,
+            have_people_acted: false,
+            is_misdirected: false,
+            broken: None,
+        };
+        vec![state(true), state(false)]
+    }
+
+    fn actions(&self, state: &State, events: &mut Vec<Event>) {
+        use Event::{ApplicationFails, FenceLiftedByHand, Lost, MovedByHand, PromotedForTest, RecordSet, Switchover};
+        events.extend([Event::DaemonActs, Event::TimePasses, Event::RunsFirstCommand, Event::ApiRecovers]);
+        events.extend([Event::Answers(true), Event::Answers(false)]);
+        events
+            .extend((0..self.regions).flat_map(|region| [Event::Returns(region), Event::ApplicationRecovers(region)]));
+        if state.faults < MAX_FAULTS {
+            events.extend([Event::ApiFails(Api::Silent), Event::ApiFails(Api::Refuses), Event::DaemonRestarts]);
+            let faults =
+                [Lost, ApplicationFails, PromotedForTest, MovedByHand, RecordSet, FenceLiftedByHand, Switchover];
+            events.extend((0..self.regions).flat_map(|region| faults.map(|fault| fault(region))));
+        }
+    }
+
+    fn next_state(&self, state: &State, event: Event) -> Option<State> {
+        let mut next = State { broken: None, ..state.clone() };
+        match event {
+            Event::DaemonActs => self.let_daemon_act(&mut next),
+            // The daemon is quick, so no batch of writes falls between two of its steps.
+            Event::TimePasses if self.is_at_rest(state) => {
+                if next.world.is_served() {
+                    next.daemon.outdate_acceptance();
+                }
+                next.world.advance();
+            }
+            Event::Answers(answer) if !state.daemon.is_auto && !state.world.is_served() => {
+                next.daemon.answer = Some(answer)
+            }
+            Event::TimePasses | Event::Answers(_) => return None,
+            Event::RunsFirstCommand => self.run_first_command(&mut next)?,
+            Event::Returns(region) => next.world.sites[region].is_up = true,
+            Event::ApplicationRecovers(region) => next.world.sites[region].is_application_up = true,
+            Event::ApiRecovers => next.world.api = Api::Works,
+            fault => {
+                self.inject(&mut next, fault)?;
+                next.faults += u8::from((&next.world, &next.daemon) != (&state.world, &state.daemon));
+            }
+        }
+        if (&next.world, &next.daemon) == (&state.world, &state.daemon) {
+            return None;
+        }
+        next.have_people_acted |= event.is_by_person();
+        let traffic = next.world.traffic;
+        if matches!(event, Event::MovedByHand(_) | Event::RecordSet(_) | Event::FenceLiftedByHand(_)) {
+            next.is_misdirected = next.world.sites[traffic].role != Role::Primary;
+        }
+        next.is_misdirected &= next.world.sites[traffic].role != Role::Primary;
+        // Who sends clients to a primary has given up what it lacks, once they can write there.
+        if event != Event::DaemonActs && next.world.is_writable(traffic) {
+            next.world.settle_on(traffic);
+        }
+        next.world.forget_common_batches();
+        Some(next)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::<Self>::always(HARM, |search, state| {
+                let (world, here) = (&state.world, state.world.traffic);
+                let is_kept_from_serving =
+                    world.sites[here].role == Role::Fenced && world.works(here) && world.lacks(here) == 0;
+                let is_known = state.daemon.knows_every_region();
+                !is_kept_from_serving || state.is_misdirected || !is_known || !search.is_at_rest(state)
+            }),
+            Property::<Self>::always(FENCE, |_, state| state.broken != Some(FENCE)),
+            Property::<Self>::always(LOSS, |_, state| state.broken != Some(LOSS)),
+            Property::<Self>::always(ADVICE, |_, state| state.broken != Some(ADVICE)),
+            Property::<Self>::always(STUCK, |search, state| {
+                !search.is_stuck(state) || search.next_state(state, Event::RunsFirstCommand).is_some()
+            }),
+            Property::<Self>::always(ALONE, |search, state| {
+                let is_standby = |region: usize| matches!(state.world.sites[region].role, Role::StandbyOf(_));
+                let is_alone = state.daemon.is_auto && !state.have_people_acted && state.daemon.knows_every_region();
+                !is_alone || !search.open_regions(state).any(is_standby) || !search.is_stuck(state)
+            }),
+        ]
+    }
+}
+
+#[test]
+fn no_history_makes_the_decision_do_harm() {
+    for regions in [2, 3] {
+        let checker = Search { regions, omitted: None }.checker().spawn_bfs().join();
+        println!("{regions} regions, {MAX_FAULTS} faults: {} states", checker.unique_state_count());
+        let describe = |(property, path): (&str, Path<State, Event>)| {
+            format!("not true that {property}:\n{:?}\n{:?}", path.clone().into_actions(), path.last_state())
+        };
+        let violations: Vec<String> = checker.discoveries().into_iter().map(describe).collect();
+        assert!(violations.is_empty(), "{}", violations.join("\n"));
+    }
+}
+
+#[test]
+fn search_fails_without_a_rule() {
+    for (rule, property) in [(Omitted::Rule2, HARM), (Omitted::Rule4, LOSS), (Omitted::Rule5, LOSS)] {
+        let search = Search { regions: 2, omitted: Some(rule) };
+        let checker = search.checker().finish_when(HasDiscoveries::AnyOf([property].into())).spawn_bfs().join();
+        let path = checker.discovery(property).unwrap_or_else(|| panic!("without {rule:?}, still {property}"));
+        println!("without {rule:?}: {:?}", path.into_actions());
+    }
+}

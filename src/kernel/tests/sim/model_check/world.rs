@@ -1,0 +1,134 @@
+//! A small world whose databases have contents, and what happens in it without a daemon.
+
+/// A set of batches of acknowledged writes. One batch is what the RPO allows to lose.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Batches(u8);
+
+/// Maximum number of batches that some region lacks. Clients make no more until the regions have caught up.
+const MAX_OPEN_BATCHES: u32 = 4;
+
+impl Batches {
+    pub fn without(self, other: Self) -> Self {
+        Self(self.0 & !other.0)
+    }
+
+    pub fn and(self, other: Self) -> Self {
+        Self(self.0 & other.0)
+    }
+
+    pub fn or(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    pub fn count(self) -> u32 {
+        self.0.count_ones()
+    }
+
+    /// Renumbers the batches so that only those of `kept` remain.
+    fn compact(self, kept: Self) -> Self {
+        let bits = (0..8).filter(|bit| kept.0 & (1 << bit) != 0).enumerate();
+        Self(bits.map(|(new, old)| ((self.0 >> old) & 1) << new).sum())
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Role {
+    Primary,
+    /// A primary that the daemon has fenced.
+    Fenced,
+    StandbyOf(usize),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Site {
+    pub is_up: bool,
+    pub is_application_up: bool,
+    pub role: Role,
+    pub log: Batches,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Api {
+    Works,
+    Silent,
+    /// It answers questions, and refuses changes.
+    Refuses,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct World {
+    pub sites: Vec<Site>,
+    pub traffic: usize,
+    pub api: Api,
+    /// The acknowledged writes that nobody has rightly given up.
+    pub owed: Batches,
+}
+
+impl World {
+    pub fn new(regions: usize) -> Self {
+        let site = |region| Site {
+            is_up: true,
+            is_application_up: true,
+            role: if region == 0 { Role::Primary } else { Role::StandbyOf(0) },
+            log: Batches::default(),
+        };
+        Self { sites: (0..regions).map(site).collect(), traffic: 0, api: Api::Works, owed: Batches::default() }
+    }
+
+    pub fn is_writable(&self, region: usize) -> bool {
+        self.sites[region].is_up && self.sites[region].role == Role::Primary
+    }
+
+    pub fn works(&self, region: usize) -> bool {
+        self.sites[region].is_up && self.sites[region].is_application_up
+    }
+
+    pub fn is_served(&self) -> bool {
+        self.is_writable(self.traffic) && self.works(self.traffic)
+    }
+
+    /// Returns the source that a standby is receiving from.
+    pub fn source_of(&self, region: usize) -> Option<usize> {
+        let Role::StandbyOf(source) = self.sites[region].role else { return None };
+        let (standby, upstream) = (self.sites[region], self.sites[source]);
+        (standby.is_up && upstream.is_up && standby.log.without(upstream.log).count() == 0).then_some(source)
+    }
+
+    /// Returns the number of owed batches that a region lacks.
+    pub fn lacks(&self, region: usize) -> u32 {
+        self.owed.without(self.sites[region].log).count()
+    }
+
+    /// Gives up what a region lacks.
+    pub fn settle_on(&mut self, region: usize) {
+        self.owed = self.owed.and(self.sites[region].log);
+    }
+
+    pub fn replicate(&mut self) {
+        for region in 0..self.sites.len() {
+            if let Some(source) = self.source_of(region) {
+                self.sites[region].log = self.sites[source].log;
+            }
+        }
+    }
+
+    /// Lets time pass: the standbys catch up, and the clients write what they then lack.
+    pub fn advance(&mut self) {
+        self.replicate();
+        self.forget_common_batches();
+        let open = self.sites.iter().fold(self.owed, |all, site| all.or(site.log)).count();
+        if self.is_served() && open < MAX_OPEN_BATCHES {
+            let batch = Batches(1 << open);
+            self.sites[self.traffic].log = self.sites[self.traffic].log.or(batch);
+            self.owed = self.owed.or(batch);
+        }
+    }
+
+    /// Drops the batches that every region has, and those that are gone, so that equal worlds compare equal.
+    pub fn forget_common_batches(&mut self) {
+        let logs = || self.sites.iter().map(|site| site.log);
+        let kept = logs().fold(self.owed, Batches::or).without(logs().fold(Batches(u8::MAX), Batches::and));
+        self.sites.iter_mut().for_each(|site| site.log = site.log.compact(kept));
+        self.owed = self.owed.compact(kept);
+    }
+}
