@@ -21,6 +21,12 @@ async fn fail_over(regions: &mut Regions, daemon: &Daemon, to: usize) -> Result<
     regions.write(to, "after-failover").await
 }
 
+/// A daemon that did not watch the move cannot bound what only the old primary has, and leaves its rejoin to a person.
+async fn rejoin_as_the_page_says(daemon: &Daemon, service: &str) -> Result<()> {
+    daemon.wait_for_page(&format!("a standby only by `failoverd reprotect {service}`")).await?;
+    daemon.run(&["reprotect", service]).await
+}
+
 #[tokio::test]
 async fn move_by_hand_is_adopted_and_the_old_primary_rejoins() -> Result<()> {
     let (regions, mut daemon) = start_protected(&["shop"]).await?;
@@ -32,6 +38,7 @@ async fn move_by_hand_is_adopted_and_the_old_primary_rejoins() -> Result<()> {
     regions.write(EAST, "stranded-order").await?;
 
     daemon.resume()?;
+    rejoin_as_the_page_says(&daemon, "shop").await?;
     daemon.wait_until_protected(&regions, WEST).await?;
     assert_eq!(regions.role_changes(WEST).await?, 1);
     regions.wait_for_key(EAST, "new-order").await
@@ -51,6 +58,7 @@ async fn two_primaries_that_both_have_traffic_are_left_alone() -> Result<()> {
     assert_eq!(daemon.run_count().await?, 0);
 
     daemon.set_switch(EAST, false)?;
+    rejoin_as_the_page_says(&daemon, "shop").await?;
     daemon.wait_until_protected(&regions, WEST).await?;
     regions.wait_for_key(EAST, "new-order").await
 }
@@ -116,6 +124,7 @@ async fn service_that_is_renamed_after_a_failover_stays_where_it_runs() -> Resul
     daemon.run(&["reload"]).await?;
 
     regions.recover_east().await?;
+    rejoin_as_the_page_says(&daemon, "store").await?;
     daemon.wait_until_protected(&regions, WEST).await?;
     regions.wait_for_key(EAST, "after-failover").await?;
     fail_over(&mut regions, &daemon, EAST).await
@@ -147,7 +156,7 @@ async fn operator_says_which_of_two_primaries_stays() -> Result<()> {
     regions.redis[WEST].call::<()>(&["REPLICAOF", "NO", "ONE"]).await?;
     daemon.set_switch(WEST, true)?;
     daemon.resume()?;
-    daemon.wait_for_page("two primaries").await?;
+    daemon.wait_for_page("Nothing proves which one serves").await?;
 
     let explanation = daemon.output(&["explain", "shop"]).await?;
     assert!(explanation.contains("To stay in east") && explanation.contains("To run in west"), "{explanation}");

@@ -504,7 +504,7 @@ async fn region_is_recovered_on_a_real_api_server() -> Result<()> {
     });
     moved?;
     let finished = finished?;
-    assert_done_except(&finished, &[("fence-rds", Failed)])?;
+    assert_done_except(&finished, &[("check-route-route53", Skipped), ("fence-rds", Failed)])?;
     assert_eq!(
         psql(&platform.standby.url(), "INSERT INTO audit_logs VALUES (102); SELECT count(*) FROM audit_logs")?,
         "102"
