@@ -2,14 +2,16 @@
 //! waits for the change.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use aws_sdk_route53::types::{Change, ChangeAction, ResourceRecordSet, RrType};
 use futures::future::BoxFuture;
 use serde_json::Value;
 
 use super::api::{HostedZone, Listing};
-use super::records::{Sentinel, build_change, is_in_domain, normalize_name, sentinel_value, swap_sentinel};
+use super::records::{
+    Sentinel, build_change, checked_value, is_in_domain, normalize_name, sentinel_value, swap_sentinel,
+};
 use super::settings::RecordScope;
 use crate::aws;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
@@ -18,7 +20,7 @@ use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::readiness::{check_targets, finding_from_failure};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Epoch, Finding, Observed, Verified};
+use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
 
 /// The changes of one batch.
 pub(super) type Changes = Vec<(ChangeAction, ResourceRecordSet)>;
@@ -260,7 +262,7 @@ impl RecordAction {
     }
 }
 
-/// Replaces the sentinel with itself, or creates one with epoch 0, which means the same as none.
+/// Replaces the sentinel with one of the same epoch, or creates one with epoch 0, which means the same as none.
 pub(super) struct SentinelRewrite {
     name: String,
     records: RecordAction,
@@ -272,13 +274,12 @@ impl Rewrite for SentinelRewrite {
             let (records, deadline) = (&self.records, call_deadline(context, WRITE_TIMEOUT));
             let (_, sentinel) = records.fetch_records(deadline).await?;
             let sentinel = sentinel.as_ref().map(Sentinel::parse).transpose()?;
-            let stored = sentinel.as_ref().and_then(|sentinel| sentinel.set.resource_records().first());
-            let value = stored.map_or_else(|| sentinel_value(Epoch(0), None), |entry| entry.value().to_owned());
+            let value = checked_value(sentinel.as_ref(), SystemTime::now());
             let changes = swap_sentinel(&self.name, sentinel.as_ref(), &value)
                 .map_err(|error| Failure::refused(format!("route53: {error}")))?;
             match records.open_zone(deadline).await?.change(context, changes).await {
                 Ok(id) => Ok(Applied::Accepted {
-                    evidence: format!("Route 53 accepted the same {} as change {id}", self.name),
+                    evidence: format!("Route 53 accepted the same epoch in {} as change {id}", self.name),
                 }),
                 Err(ActionError::Write(WriteFailure(failure))) if is_stale_batch(&failure) => {
                     Err(WriteFailure(Failure { kind: FailureKind::Again, ..failure }).into())

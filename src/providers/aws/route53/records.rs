@@ -1,6 +1,8 @@
 //! The records of `route53.upsert_alias`: the one that routes traffic, and the TXT record that holds the epoch (the
 //! sentinel). This module does no I/O.
 
+use std::time::SystemTime;
+
 use aws_sdk_route53::error::BuildError;
 use aws_sdk_route53::types::{AliasTarget, Change, ChangeAction, ResourceRecord, ResourceRecordSet, RrType};
 use serde::{Deserialize, Serialize};
@@ -267,6 +269,16 @@ pub(crate) fn sentinel_value(epoch: Epoch, run: Option<&RunId>) -> String {
         .take(100)
         .collect();
     format!("\"epoch={epoch} run={run}\"")
+}
+
+/// Returns the sentinel's epoch and run with the time of a check, which readers ignore. The value is new each time, so
+/// the batch is a real change, and does not create the very record that it deletes.
+pub(crate) fn checked_value(old: Option<&Sentinel>, now: SystemTime) -> String {
+    let stored = old.and_then(|old| old.set.resource_records().first());
+    let stored = stored.map_or_else(|| sentinel_value(Epoch(0), None), |entry| entry.value().to_owned());
+    let words: Vec<&str> = stored.trim().trim_matches('"').split_ascii_whitespace().take(2).collect();
+    let millis = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
+    format!("\"{} checked={millis}\"", words.join(" "))
 }
 
 pub(crate) fn parse_epoch(value: &str) -> Option<u64> {

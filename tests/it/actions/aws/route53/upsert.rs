@@ -1,5 +1,6 @@
 //! `route53.upsert_alias`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -85,9 +86,14 @@ async fn router_check_writes_the_sentinel_and_changes_nothing() -> Result<()> {
     assert_eq!((action.traffic().await, alias_target(&moto, &zone).await?), before);
 
     action.run().await?;
-    check.run().await?;
-    assert_eq!(moto.calls_of(CHANGE_RECORDS).await?.len(), 3);
-    assert_eq!(sentinel_value(&moto, &zone).await?, "\"epoch=5 run=RUN-20261101-001\"");
+    let mut values = BTreeSet::new();
+    for _ in 0..2 {
+        check.run().await?;
+        values.insert(sentinel_value(&moto, &zone).await?);
+    }
+    let has_same_epoch = |value: &String| value.starts_with("\"epoch=5 run=RUN-20261101-001 checked=");
+    assert!(values.len() == 2 && values.iter().all(has_same_epoch), "{values:?}");
+    assert_eq!(action.traffic().await, "routed, epoch 5");
     Ok(())
 }
 
