@@ -12,9 +12,9 @@ use crate::decide::guards::evaluate::{all_guards, first_blocking_stage, startup_
 use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::{StandbyApplication, lacks_only_application, target_guards_with};
 use crate::decide::outlook::predict_outlook;
-use crate::decide::placement::advice::{describe_choices, with_other_choices};
+use crate::decide::placement::advice::{describe_choices, describe_cost, with_other_choices};
 use crate::decide::placement::observe::assess;
-use crate::decide::placement::situation::{Database, Writes};
+use crate::decide::placement::situation::{ACTIVE, Database, Writes};
 use crate::decide::policy::{effective_mode, plan_duration, time_to_decide};
 use crate::decide::regions::fault::unproven_benefit;
 use crate::decide::regions::source::check_overwrite;
@@ -139,22 +139,29 @@ fn remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> Option<String
     }
 }
 
-/// Describes the reprotect after which the service can move without loss, if only its application has failed.
+/// Describes the reprotect after which the service can move with all its writes, if only its application has failed.
 fn describe_rejoin(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> Option<String> {
     let assessment = assess(inputs.settings, inputs, now, service)?;
     assessment.situation.others().find_map(|id| {
         let (direction, region) = (assessment.direction(id), assessment.situation[id]);
         let plan = inputs.settings.plan(direction.pair.reprotect.as_ref()?)?;
         let is_possible = matches!(region.database, Database::Fenced | Database::Writable)
-            && region.extra == Writes::None
+            && region.extra <= Writes::WithinRpo
             && time_for_rejoin(inputs, now, direction).is_some()
             && check_overwrite(inputs, now, direction, false).is_ok();
         if !is_possible {
             return None;
         }
-        let (region, duration) = (&direction.pair.to, format_span(plan_duration(inputs.ledger, plan)));
+        let (name, duration) = (&direction.pair.to, format_span(plan_duration(inputs.ledger, plan)));
+        let (goal, cost) = match region.extra {
+            Writes::None => ("lose nothing".to_owned(), String::new()),
+            _ => (
+                format!("keep the writes of {}", direction.pair.from),
+                format!(", {}", describe_cost(&assessment, ACTIVE)),
+            ),
+        };
         Some(format!(
-            "To lose nothing, first make {region} a standby (about {duration}): `failoverd reprotect {service}`"
+            "To {goal}, first make {name} a standby (about {duration}){cost}: `failoverd reprotect {service}`"
         ))
     })
 }
