@@ -149,6 +149,34 @@ fn kernel_uses_no_clock_randomness_io_or_async() {
     assert_none("add these to KERNEL_DEPENDENCIES if they do no I/O", unknown);
 }
 
+/// What may read a probe's results outside `observe`. Each also works for scenarios without `regions`.
+const PROBE_READERS: [&str; 9] = [
+    "decide::failback",
+    "decide::guards::correlate",
+    "decide::guards::dependencies",
+    "decide::new_side",
+    "decide::replication",
+    "decide::sizes::region",
+    "run::guards",
+    "run::pace",
+    "run::steps::begin",
+];
+
+#[test]
+fn placement_reads_probes_only_to_build_the_situation() {
+    let kernel = Crate::load("src/kernel");
+    let readers = kernel.modules.iter().filter(|(path, module)| {
+        let source = read(&module.file);
+        path.first().is_some_and(|top| top == "decide" || top == "run")
+            && ["Detector", ".detector(", ".detector_at(", ".primary_of("].iter().any(|word| source.contains(word))
+    });
+    let (inside, mut outside): (Vec<_>, Vec<_>) =
+        readers.map(|(path, _)| path.join("::")).partition(|path| path.starts_with("decide::placement::observe"));
+    assert!(!inside.is_empty(), "no reader was found");
+    outside.retain(|path| !PROBE_READERS.iter().any(|reader| path.starts_with(reader)));
+    assert_none("these must ask `decide::placement::observe` instead of a probe", outside);
+}
+
 /// The detection budget must assume the probe runner's actual concurrency.
 #[test]
 fn budget_and_probe_runner_agree_on_concurrency() {

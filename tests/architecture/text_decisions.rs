@@ -48,7 +48,7 @@ const READERS: [(&str, &[&str]); 7] = [
             "report::protection::is_alert_open",
             "report::readiness::dependency_proof::is_in_regions",
             "run::parameters::is_within",
-            "run::shared_move::lead::provider",
+            "run::steps::delegate::provider",
         ],
     ),
     (

@@ -1,10 +1,12 @@
 //! The state of each scenario, and the values derived from the settings that decisions need.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use crate::decide::approval::pending::{DueRequest, PendingCommand};
+use crate::decide::placement::members::MembersCache;
 use crate::decide::state::ScenarioState;
 use crate::journal::state::ledger::Ledger;
 use crate::model::indexes::ScenarioIndex;
@@ -45,6 +47,7 @@ pub(crate) struct Decider {
     /// The scenarios with `from` and `to` of each service.
     directions: HashMap<ServiceName, Vec<ScenarioIndex>>,
     units: Units,
+    pub(super) members: RefCell<MembersCache>,
     /// True if an active region or a switchover request has changed since the scenarios were last evaluated.
     pub(super) have_roles_changed: bool,
 }
@@ -65,6 +68,7 @@ impl Decider {
             due_requests: BTreeMap::new(),
             directions: index_directions(&settings),
             units: Units::default(),
+            members: RefCell::default(),
             have_roles_changed: false,
             settings,
         };
@@ -137,6 +141,11 @@ impl Decider {
         if !is_caused(Harm::SharedDatabaseIgnored) {
             self.units = shared;
         }
+    }
+
+    /// Drops what was derived from the members of units, because an observation or the journal may have changed.
+    pub(crate) fn invalidate_members(&mut self) {
+        self.members.get_mut().clear();
     }
 
     /// Returns true once after a change of roles that other scenarios depend on.

@@ -14,9 +14,9 @@ use crate::decide::guards::target::{StandbyApplication, lacks_only_application, 
 use crate::decide::outlook::predict_outlook;
 use crate::decide::placement::advice::{describe_choices, describe_cost, with_other_choices};
 use crate::decide::placement::observe::assess;
+use crate::decide::placement::observe::fault::unproven_benefit;
 use crate::decide::placement::situation::{ACTIVE, Database, Writes};
 use crate::decide::policy::{effective_mode, plan_duration, time_to_decide};
-use crate::decide::regions::fault::unproven_benefit;
 use crate::decide::regions::source::check_overwrite;
 use crate::decide::regions::stored::Direction;
 use crate::decide::regions::target::time_for_rejoin;

@@ -123,6 +123,7 @@ impl Engine {
             reset_removed_regions(&mut self.decide_context(), now);
         }
         self.monitor.begin_evaluation(now.mono);
+        self.decider.invalidate_members();
         let is_refreshed = scope != Scope::Unsettled;
         if is_refreshed {
             self.dependencies.refresh(&self.monitor, now.mono);

@@ -192,6 +192,7 @@ impl Engine {
             sync_roles(&mut self.decide_context());
         }
         self.monitor.invalidate_extents();
+        self.decider.invalidate_members();
         match event {
             EngineEvent::Observed { probe, started, observation } => {
                 self.on_observation(now, &probe, started, observation)

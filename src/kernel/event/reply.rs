@@ -25,6 +25,12 @@ pub struct Refusal {
     pub message: String,
 }
 
+impl Refusal {
+    /// The code of a command that is worth repeating soon, because a run that it replaces is about to end.
+    #[doc(hidden)]
+    pub const CALL_IN_FLIGHT: &'static str = "call_in_flight";
+}
+
 /// The values of [`Refusal::code`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RefusalCode {
@@ -32,6 +38,8 @@ pub(crate) enum RefusalCode {
     NotFound,
     /// The command does not apply in the current state.
     NotNow,
+    /// The run that the command replaces has yet to learn the outcome of a call.
+    CallInFlight,
     /// This member is not the leader.
     NotLeading,
     /// The caller's role is insufficient.
@@ -63,6 +71,7 @@ impl RefusalCode {
         match self {
             Self::NotFound => "not_found",
             Self::NotNow => "not_now",
+            Self::CallInFlight => Refusal::CALL_IN_FLIGHT,
             Self::NotLeading => "not_leading",
             Self::Role => "role",
             Self::Guard => "guard",

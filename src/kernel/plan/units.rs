@@ -19,6 +19,8 @@ pub struct Units {
 struct Member {
     group: usize,
     servers: BTreeSet<Touch>,
+    /// True if it has a server that some other member does not use.
+    has_own_server: bool,
 }
 
 impl Units {
@@ -53,9 +55,15 @@ impl Units {
                 let Some(own) = servers.remove(service) else { continue };
                 let resources = own.iter().chain(records.get(service).into_iter().flatten());
                 open.extend(resources.filter_map(|resource| users.remove(resource)).flatten());
-                found.push((service.clone(), Member { group: shared.groups.len(), servers: own }));
+                found.push((
+                    service.clone(),
+                    Member { group: shared.groups.len(), servers: own, has_own_server: false },
+                ));
             }
             if found.len() > 1 {
+                let servers = found.iter().map(|(_, member)| member.servers.clone());
+                let common = servers.reduce(|common, own| &common & &own).unwrap_or_default();
+                found.iter_mut().for_each(|(_, member)| member.has_own_server = member.servers != common);
                 // The first one rejoins the database for all, which may take its agent.
                 found.sort_by_key(|(service, _)| (!with_return_probe.contains(service), service.clone()));
                 shared.groups.push(found.iter().map(|(service, _)| service.clone()).collect());
@@ -114,6 +122,11 @@ impl Units {
     /// Names what ties two services of one unit together.
     pub fn what_is_shared(&self, service: &ServiceName, other: &ServiceName) -> &'static str {
         if self.shares_only_traffic(service, other) { "traffic" } else { "database" }
+    }
+
+    /// True if the service has a database that some other service of its unit does not use.
+    pub(crate) fn has_own_database(&self, service: &ServiceName) -> bool {
+        self.members.get(service).is_some_and(|member| member.has_own_server)
     }
 
     /// True if `service` has every database of `other`.

@@ -15,7 +15,6 @@ pub(crate) mod placement;
 pub(crate) mod resize;
 pub(crate) mod runs;
 pub(crate) mod schedule;
-pub(crate) mod shared_move;
 pub(crate) mod start;
 pub(crate) mod state;
 pub(crate) mod steps;

@@ -3,33 +3,33 @@
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
 use crate::decide::placement::observe::control::take_control;
+use crate::decide::placement::observe::fault::lossless_plan;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::situation::{Database, Traffic};
 use crate::decide::regions::all_active::{open_healthy_regions, size_for_load};
-use crate::decide::regions::fault::lossless_plan;
-use crate::decide::regions::shared::lead_of;
 use crate::decide::regions::stored::{Direction, is_standby_run};
 use crate::journal::state::incident::Incident;
 use crate::journal::state::run::StepState;
 use crate::model::EffectKind;
 use crate::model::Step;
 use crate::model::execution::touch::ResourceKind;
+use crate::model::response::service_roles::SharedMove;
 use crate::model::text::without_output;
 use crate::model::{
     Arguments, Importance, JournalEntry, NoticeKind, Now, Plan, PlanName, Purpose, RunId, RunKind, ScenarioSettings,
     Settings,
 };
 use crate::notify::context::Emitter;
-use crate::plan::moves::steps_before;
+use crate::plan::moves::{moves, steps_before};
 use crate::plan::router_check::{insert_router_checks, router_checks};
 use crate::run::context::RunContext;
 use crate::run::drills::lifecycle::preempt_drill;
 use crate::run::guards::precheck::begin_precheck;
-use crate::run::shared_move::lead::{delegated_steps, enlist_services};
 use crate::run::state::activity::Activity;
 use crate::run::state::driver::Driver;
 use crate::run::state::precheck::Precheck;
 use crate::run::steps::call::abandon_calls;
+use crate::run::steps::delegate::delegated_steps;
 use crate::run::steps::end::describe_stop;
 
 /// A run to be started, with its parameters filled in.
@@ -133,7 +133,7 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
         || purpose.is_automatic_failback()
         || started.is_own_reinstatement()
         || is_standby_run(cx.inputs(), started)
-        || lead_of(cx.journal.ledger(), started).is_some();
+        || cx.journal.ledger().lead_of(started).is_some();
     cx.notify_run(
         now,
         NoticeKind::RunStarted,
@@ -142,6 +142,19 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
         subject,
     );
     Some(run)
+}
+
+/// Records for each other service of the unit that it must accompany this run.
+fn enlist_services(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, lead: &RunId) {
+    if moves(&cx.journal.run(lead).plan).next().is_none() {
+        return;
+    }
+    for other in direction.moving_along(cx.settings, cx.inputs()) {
+        other.update_roles(&mut cx.decide_context(), now, |roles| {
+            roles.shared_move = Some(SharedMove { lead: lead.clone(), run: None });
+            roles.request = None;
+        });
+    }
 }
 
 /// True if the database that a move leaves may work and have the clients, now or by the time of its fence.
@@ -204,7 +217,7 @@ fn add_driver(cx: &mut RunContext<'_>, now: Now, run: &RunId, needs_precheck: bo
     let mut gates = crate::plan::moves::gates(&run.plan);
     // The lead passes the precheck and these gates for all services of its database.
     delegated.iter().for_each(|shared| gates[shared.step] = None);
-    let needs_precheck = needs_precheck && lead_of(cx.journal.ledger(), run).is_none();
+    let needs_precheck = needs_precheck && cx.journal.ledger().lead_of(run).is_none();
     let precheck = if needs_precheck { begin_precheck(cx, now, &scenario) } else { Precheck::Open };
     cx.runs.drivers.push(Driver {
         shared,

@@ -1,5 +1,7 @@
 //! `failoverd failover`: moves one service away from its region. Also the options of `failoverd failback`.
 
+use std::time::Duration;
+
 use clap::Args;
 
 use super::watch::{Until, start_run, watch};
@@ -9,9 +11,13 @@ use crate::cli::options::{RegionArgs, region_as_destination, region_as_source};
 use crate::cli::render::operate::impact::{choices_of, format_impact, format_question, format_voters};
 use crate::cli::render::style::sanitize;
 use crate::cli::service_names::failover_scenario;
-use kernel::Command;
 use kernel::model::{HumanDuration, ScenarioName};
 use kernel::report::view::{RunView, ScenarioView, StatusView, StepStateView, StepView};
+use kernel::{Command, Refusal};
+
+/// The wait before a command is repeated because of a call in flight. Each attempt leaves a line in the audit log.
+const CALL_WAIT: Duration = Duration::from_secs(2);
+const MAX_CALL_WAITS: u32 = 30;
 
 /// `failoverd failover`.
 #[derive(Clone, Debug, Args)]
@@ -109,7 +115,23 @@ pub(crate) async fn failover(context: &Context, args: &FailoverArgs) -> Result<(
     }
     lead_without_cluster(context, args).await?;
     let command = Command::Failover { scenario: name, allow_data_loss: args.allow_data_loss };
-    start_run(context, command, args.watch).await
+    start_when_free(context, command, args.watch).await
+}
+
+/// Sends the command until the run that it replaces has learned the outcome of its last call.
+async fn start_when_free(context: &Context, command: Command, watch: bool) -> Result<(), Failure> {
+    for attempt in 0..MAX_CALL_WAITS {
+        match start_run(context, command.clone(), watch).await {
+            Err(failure) if failure.code == Refusal::CALL_IN_FLIGHT => {
+                if attempt == 0 {
+                    print_stderr("The run that this replaces has a call in flight. Waiting for its outcome.\n");
+                }
+                tokio::time::sleep(CALL_WAIT).await;
+            }
+            result => return result,
+        }
+    }
+    start_run(context, command, watch).await
 }
 
 /// Returns the scenario's failover and its step, if that has failed and waits for a retry.

@@ -1,7 +1,7 @@
 //! What a failover would change and give up, for the person who decides on it.
 
 use crate::decide::context::Inputs;
-use crate::decide::regions::fault::lossless_plan;
+use crate::decide::placement::observe::fault::lossless_plan;
 use crate::model::{EffectKind, HumanDuration, Now, ScenarioSettings, Step};
 use crate::report::view::Impact;
 

@@ -11,6 +11,7 @@ use crate::decide::approval::prompt::{
 };
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::guards::limits::restraint;
+use crate::decide::placement::advice::other_choices;
 use crate::decide::policy::{effective_mode, time_to_decide};
 use crate::decide::regions::stored::Direction;
 use crate::journal::queries::has_approval_request;
@@ -207,6 +208,9 @@ fn send_single_request(cx: &mut DecideContext<'_>, now: Now, due: &DueRequest) {
     let scenario = &cx.settings.scenarios[index];
     let subject = format_approval_request(cx.inputs(), now, index, incident, due.deadline);
     let mut lines = describe_stakes(cx.inputs(), now, scenario, incident.outage_start);
+    if let Some(direction) = Direction::at(cx.settings, index) {
+        lines.extend(other_choices(cx.inputs(), now, direction).iter().map(|choice| format!("or else: {choice}")));
+    }
     if scenario.declared_direction().is_none() {
         lines.push(format!("plan {} ({})", plan_name(scenario), request.plan_hash.short()));
     }

@@ -3,8 +3,8 @@
 use crate::decide::context::Inputs;
 use crate::decide::guards::evaluate::{base_guards, control_guard, maintenance_guard, standalone_guard};
 use crate::decide::guards::guard::{GuardContext, GuardName};
-use crate::decide::guards::shared::{Initiator, shared_database_hold};
 use crate::decide::guards::target::{StandbyApplication, data_loss_hold, target_guards_with};
+use crate::decide::guards::unit::{busy_member_hold, member_loss_hold, reserved_member_hold, stranded_member_hold};
 use crate::decide::new_side::is_dormant;
 use crate::decide::placement::observe::control::{can_adopt, is_other_daemon_alive, unknown_epoch};
 use crate::decide::placement::observe::fences::is_target_cut_off;
@@ -25,8 +25,8 @@ pub(crate) enum Occasion {
     ScheduledSwitchover,
     Failback,
     AutomaticFailback,
-    /// Another service's run moves the shared database.
-    SharedDatabase,
+    /// Another service's run has begun to move the unit.
+    UnitMoves,
     /// The `fence` plan of a service with `regions`.
     Fence,
     /// The `fence_returned` plan of a scenario.
@@ -67,23 +67,23 @@ enum Check {
     Target,
     /// The predicted loss is within the RPO, or has been accepted.
     Loss,
-    /// The other services of a shared database may move too.
-    Shared,
+    /// The other services of the unit may move too.
+    Unit,
 }
 
 impl Occasion {
     /// The table of guards. A switchover and a failback wait for the last write, so their runs check the loss.
     #[rustfmt::skip]
     fn checks(self) -> &'static [Check] {
-        use Check::{Acts, Alone, Auto, Cluster, Idle, Loss, Ours, Shared, Target, Window};
+        use Check::{Acts, Alone, Auto, Cluster, Idle, Loss, Ours, Target, Unit, Window};
         match self {
-            Self::Outage              => &[Acts, Idle, Ours,  Window, Cluster,               Shared],
-            Self::Command             => &[Acts, Idle, Alone,                  Target, Loss, Shared],
-            Self::Switchover          => &[Acts, Idle, Ours,                   Target,       Shared],
-            Self::ScheduledSwitchover => &[Acts, Idle, Ours,  Window, Cluster, Target,       Shared],
+            Self::Outage              => &[Acts, Idle, Ours,  Window, Cluster,               Unit],
+            Self::Command             => &[Acts, Idle, Alone,                  Target, Loss, Unit],
+            Self::Switchover          => &[Acts, Idle, Ours,                   Target,       Unit],
+            Self::ScheduledSwitchover => &[Acts, Idle, Ours,  Window, Cluster, Target,       Unit],
             Self::Failback            => &[Acts, Idle],
             Self::AutomaticFailback   => &[Auto, Idle, Ours,  Window, Cluster],
-            Self::SharedDatabase      => &[Acts, Idle, Ours],
+            Self::UnitMoves           => &[Acts, Idle, Ours],
             Self::Fence               => &[Acts, Idle, Ours,  Window, Cluster],
             Self::FenceReturned       => &[Auto, Idle, Ours,  Window],
             Self::Reprotect           => &[Acts, Idle, Alone],
@@ -127,12 +127,12 @@ impl Admitted {
 
     /// True if the run may move a service that has `regions`.
     pub(crate) fn moves(&self) -> bool {
-        self.leads() || self.0 == Occasion::SharedDatabase
+        self.leads() || self.0 == Occasion::UnitMoves
     }
 
-    /// True if the other services of a shared database accompany the run.
+    /// True if the other services of the unit accompany the run.
     pub(crate) fn leads(&self) -> bool {
-        self.0.checks().contains(&Check::Shared)
+        self.0.checks().contains(&Check::Unit)
     }
 }
 
@@ -182,13 +182,19 @@ pub(crate) fn admit(inputs: Inputs<'_>, now: Now, request: Request<'_>) -> Resul
             }
             Check::Loss => {
                 let allowed = request.allowed_loss.map(|loss| (loss, inputs.monitor.loss_shown(scenario, now.mono)));
-                data_loss_hold(inputs.monitor, scenario, now.mono, allowed)
+                let of_members = || match occasion {
+                    Occasion::Drill => None,
+                    _ => member_loss_hold(inputs, now, direction?, request.allowed_loss),
+                };
+                data_loss_hold(inputs.monitor, scenario, now.mono, allowed).or_else(of_members)
             }
-            Check::Shared => {
-                let heeds_windows = occasion.checks().contains(&Check::Window);
-                let initiator = if heeds_windows { Initiator::Daemon } else { Initiator::Operator };
-                direction.and_then(|direction| shared_database_hold(cx, direction, initiator))
-            }
+            Check::Unit => direction.and_then(|direction| {
+                // An operator's command overrules windows and denials.
+                let heeds_people = occasion.checks().contains(&Check::Window);
+                busy_member_hold(inputs, now, direction)
+                    .or_else(|| if heeds_people { reserved_member_hold(inputs, direction) } else { None })
+                    .or_else(|| stranded_member_hold(inputs, now, direction))
+            }),
         };
         if let Some(reason) = hold {
             return Err(NotAdmitted::Hold(reason));

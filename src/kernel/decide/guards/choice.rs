@@ -1,11 +1,13 @@
-//! The guard that holds a failover to which the decision about the whole service objects.
+//! Lets a failover start only if the decision about the service calls for it, and has no objection to its target.
 
 use crate::decide::approval::authorization::current_authorization;
 use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
-use crate::decide::placement::decision::{Objection, failover_objection};
+use crate::decide::guards::unit::{member_loss_hold, stranded_member_hold};
+use crate::decide::placement::amount::Amount;
+use crate::decide::placement::decision::{Objection, failover_objection, has_cheaper_remedy};
 use crate::decide::placement::observe::assess;
-use crate::decide::placement::observe::writes::Amount;
 use crate::decide::placement::situation::ACTIVE;
+use crate::decide::policy::time_to_decide;
 use crate::decide::regions::stored::Direction;
 use crate::model::Hold;
 use crate::model::indexes::ScenarioIndex;
@@ -16,6 +18,14 @@ pub(crate) fn choice_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Option
     let (direction, incident) = (Direction::at(inputs.settings, index)?, incident?);
     let assessment = assess(inputs.settings, inputs, now, &scenario.service)?;
     let (active, to) = (assessment.name(ACTIVE), assessment.target_of(direction)?);
+    let allowed = || current_authorization(inputs, now, scenario, incident).and_then(|given| given.allow_data_loss);
+    if has_cheaper_remedy(&assessment.situation) {
+        let remaining = time_to_decide(inputs, now, scenario, incident);
+        let until = now.wall + remaining;
+        return Some(Guard::timed(GuardName::Choice, now.mono, Some(now.mono + remaining), || Hold::Confirming {
+            until,
+        }));
+    }
     let reason = match failover_objection(&assessment.situation, to)? {
         Objection::RouterFails => Hold::Vetoed {
             condition: format!(
@@ -26,9 +36,7 @@ pub(crate) fn choice_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Option
             Hold::Vetoed { condition: format!("{} has the clients, and takes their writes", assessment.name(region)) }
         }
         Objection::WritesElsewhere(region) => {
-            let allowed =
-                current_authorization(inputs, now, scenario, incident).and_then(|given| given.allow_data_loss);
-            if assessment.amount_only_in(region, to).is_accepted(allowed) {
+            if assessment.amount_only_in(region, to).is_accepted(allowed()) {
                 return None;
             }
             let probe = scenario.replication.first()?.standby.clone();
@@ -38,6 +46,8 @@ pub(crate) fn choice_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Option
             };
             Hold::LagUnknown { probe, why: format!("{} {amount} writes that it lacks", assessment.name(region)) }
         }
+        Objection::StrandsMember => stranded_member_hold(inputs, now, direction)?,
+        Objection::WritesOfMember => member_loss_hold(inputs, now, direction, allowed())?,
     };
     Some(Guard::new(GuardName::Choice, Some(reason)))
 }

@@ -7,6 +7,5 @@ pub(crate) mod dependencies;
 pub(crate) mod evaluate;
 pub(crate) mod guard;
 pub(crate) mod limits;
-pub(crate) mod local_failover;
-pub(crate) mod shared;
 pub(crate) mod target;
+pub(crate) mod unit;

@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::target::data_loss_hold;
+use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::{Choice, Obstacle, choice, choices};
 use crate::decide::placement::decision::Conflict;
 use crate::decide::placement::observe::control::{other_daemon, unknown_epoch};
-use crate::decide::placement::observe::writes::Amount;
+use crate::decide::placement::observe::servers::missing_databases;
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::situation::{
-    ACTIVE, Data, Database, Move, MoveStage, RegionId, Replication, Situation, Traffic,
+    ACTIVE, Data, Database, Move, MoveStage, RegionId, Replication, Situation, Traffic, Writes,
 };
 use crate::decide::policy::effective_mode;
-use crate::decide::regions::parts::missing_databases;
 use crate::decide::regions::source::check_source;
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::event::Command;
@@ -108,6 +108,14 @@ pub(crate) fn with_other_choices(inputs: Inputs<'_>, now: Now, direction: Direct
     let unlisted = (!offers.iter().any(is_own)).then(|| remedy.clone());
     let listed = offers.iter().map(|offer| if is_own(offer) { remedy.clone() } else { offer.sentence(&assessment) });
     unlisted.into_iter().chain(listed).flat_map(|sentence| [". ".to_owned(), sentence]).collect()
+}
+
+/// Returns the sentences on the choices other than the failover in this direction, for which approval is requested.
+pub(crate) fn other_choices(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Vec<String> {
+    let Some(assessment) = assess(inputs.settings, inputs, now, direction.service()) else { return Vec::new() };
+    let offers = offers(inputs, now, &assessment).into_iter();
+    let others = offers.filter(|offer| Some(offer.region) != assessment.target_of(direction));
+    others.map(|offer| offer.sentence(&assessment)).collect()
 }
 
 /// Like [`describe_choices`], for a page about a run. It is empty unless the run has left its service without a
@@ -329,6 +337,9 @@ fn allowance(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, region: 
         return None;
     }
     let is_growing = situation[ACTIVE].database == Database::Writable;
+    if situation[region].lacks_of_members > Writes::WithinRpo {
+        return Some(open_ended(assessment.loss(region)));
+    }
     match data_loss_hold(inputs.monitor, assessment.direction(region).scenario, now.mono, None) {
         Some(Hold::LagAboveRpo { predicted, .. }) if !is_growing => Some(allowance_for(predicted.get())),
         Some(Hold::LagAboveRpo { predicted, .. }) => Some(open_ended(Amount::UpTo(predicted.get()))),

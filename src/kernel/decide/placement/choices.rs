@@ -24,6 +24,8 @@ pub(crate) enum Obstacle {
     Router,
     /// The move there does not finish.
     Stuck,
+    /// Another service of the unit could not serve there.
+    Member,
     Application,
     PartMissing,
 }
@@ -77,6 +79,7 @@ fn obstacle(situation: &Situation, id: RegionId) -> Option<Obstacle> {
         Fitness::Unfit => Some(Obstacle::Unfit),
         _ if situation.router == Router::Fails && needs_router(situation, id) => Some(Obstacle::Router),
         _ if is_stuck(situation, id) => Some(Obstacle::Stuck),
+        _ if region.strands_member => Some(Obstacle::Member),
         Fitness::ApplicationFails => Some(Obstacle::Application),
         Fitness::Ready => has_failed.then_some(Obstacle::Application),
     }

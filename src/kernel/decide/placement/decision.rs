@@ -169,6 +169,10 @@ pub(crate) enum Objection {
     OtherServes(RegionId),
     /// It would give up more of this region's writes than the RPO allows.
     WritesElsewhere(RegionId),
+    /// Another service of the unit could not serve there.
+    StrandsMember,
+    /// It would give up more of another service's writes than the RPO allows.
+    WritesOfMember,
 }
 
 pub(crate) fn failover_objection(situation: &Situation, to: RegionId) -> Option<Objection> {
@@ -179,7 +183,20 @@ pub(crate) fn failover_objection(situation: &Situation, to: RegionId) -> Option<
         return Some(Objection::OtherServes(rival));
     }
     let has_more = |holder: &RegionId| situation.writes_only_in(*holder, to) > Writes::WithinRpo;
-    situation.others().find(has_more).map(Objection::WritesElsewhere)
+    if let Some(holder) = situation.others().find(has_more) {
+        Some(Objection::WritesElsewhere(holder))
+    } else if situation[to].strands_member {
+        Some(Objection::StrandsMember)
+    } else {
+        (situation[to].lacks_of_members > Writes::WithinRpo).then_some(Objection::WritesOfMember)
+    }
+}
+
+/// True while the decision is to end the outage without a failover. That is tried for as long as the RTO allows, unless
+/// a person has approved the failover.
+pub(crate) fn has_cheaper_remedy(situation: &Situation) -> bool {
+    situation.outage.is_some_and(|outage| !outage.is_late && !outage.is_approved)
+        && matches!(decide(situation).action, Action::Adopt(_) | Action::LiftFence)
 }
 
 /// True if people have moved the service to this region, and the daemon can follow them.

@@ -11,8 +11,10 @@
 //! world.
 
 pub(crate) mod advice;
+pub(crate) mod amount;
 pub(crate) mod choices;
 pub(crate) mod decision;
+pub(crate) mod members;
 pub(crate) mod observe;
 pub(crate) mod record;
 pub(crate) mod situation;

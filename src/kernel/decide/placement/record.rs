@@ -68,10 +68,8 @@ pub(crate) fn record_findings(cx: &mut DecideContext<'_>, now: Now, assessment: 
     if cx.decider.scenarios[first.index].differs_since.is_none() && !duration.is_zero() {
         // Traffic is probed less often than databases, so its last result may be from before the change.
         let observed = assessment.directions.iter().map(|direction| Observed::new(cx.inputs(), now, *direction));
-        let requests: Vec<EngineEffect> = observed
-            .flat_map(Observed::traffic_probes)
-            .map(|probe| EngineEffect::ProbeNow(probe.settings.name.clone()))
-            .collect();
+        let requests: Vec<EngineEffect> =
+            observed.flat_map(Observed::traffic_probe_names).map(EngineEffect::ProbeNow).collect();
         cx.effects.extend(requests);
     }
     let due = *cx.decider.scenarios[first.index].differs_since.get_or_insert(now.mono) + duration;
@@ -150,7 +148,7 @@ fn adopt(
     let (direction, service, from) = (assessment.direction(region), assessment.service(), assessment.name(ACTIVE));
     // The old region may be healthy and still have clients, as in a switchover.
     resize_after_move(cx, now, direction, direction.pair.switchover.as_ref().or(direction.scenario.plan.as_ref()));
-    let mut roles = roles_after_move(cx.inputs(), now, direction, None);
+    let mut roles = roles_after_move(cx.inputs(), now, direction, None, &[]);
     match roles.pending.get_mut(from) {
         Some(pending) if assessment.situation[region].lacks > Writes::WithinRpo => {
             pending.consent = Consent::Refused;

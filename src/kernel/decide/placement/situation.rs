@@ -4,7 +4,7 @@ use std::ops::Index;
 
 use serde::{Deserialize, Serialize};
 
-/// What the servers, the traffic and the journal say about a service.
+/// What the servers, the traffic and the journal say about a service and its unit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Situation {
     pub(crate) control: Control,
@@ -51,6 +51,10 @@ pub(crate) struct Region {
     pub(crate) lacks: Writes,
     /// The clients' writes that this region has and the active one lacks. Those that were given up do not count.
     pub(crate) extra: Writes,
+    /// Like `lacks`, for the databases that only other services of the unit use.
+    pub(crate) lacks_of_members: Writes,
+    /// True if another service of the unit would move there too, and could not serve.
+    pub(crate) strands_member: bool,
     pub(crate) standing: Standing,
     /// True if the journal says that it has yet to become a standby.
     pub(crate) awaits_rejoin: bool,
@@ -287,6 +291,8 @@ impl Region {
             is_in_use: false,
             lacks: Writes::None,
             extra: Writes::None,
+            lacks_of_members: Writes::None,
+            strands_member: false,
             standing: Standing::Current,
             awaits_rejoin: false,
             was_tried: false,
@@ -335,7 +341,7 @@ impl Situation {
     pub(crate) fn writes_only_in(&self, holder: RegionId, other: RegionId) -> Writes {
         match holder {
             _ if holder == other => Writes::None,
-            ACTIVE => self[other].lacks,
+            ACTIVE => self[other].lacks.max(self[other].lacks_of_members),
             // What the active region never had, it cannot have passed on.
             _ => self[holder].extra,
         }

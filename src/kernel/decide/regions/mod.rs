@@ -2,11 +2,8 @@
 
 pub(crate) mod all_active;
 pub(crate) mod edited;
-pub(crate) mod fault;
 pub(crate) mod following;
 pub(crate) mod parts;
-pub(crate) mod shared;
 pub(crate) mod source;
-pub(crate) mod standby;
 pub(crate) mod stored;
 pub(crate) mod target;

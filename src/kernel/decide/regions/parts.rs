@@ -4,15 +4,13 @@
 
 use std::borrow::Cow;
 
-use crate::decide::context::Inputs;
-use crate::decide::regions::stored::Direction;
 use crate::journal::state::run::RunLedger;
-use crate::model::{Condition, EffectKind, Health, Plan, ProbeName, ScenarioSettings, Settings, Step};
+use crate::model::{Condition, EffectKind, Plan, ProbeName, ScenarioSettings, Settings, Step};
 use crate::plan::edit::remove_steps;
 use crate::plan::moves::effect;
 
 /// Returns the probe of each database in the target, with the step that promotes it.
-fn promotions<'a>(settings: &'a Settings, scenario: &'a ScenarioSettings) -> Vec<(&'a ProbeName, &'a Step)> {
+pub(crate) fn promotions<'a>(settings: &'a Settings, scenario: &'a ScenarioSettings) -> Vec<(&'a ProbeName, &'a Step)> {
     if scenario.replication.len() < 2 || scenario.declared_direction().is_none() {
         return Vec::new();
     }
@@ -22,15 +20,6 @@ fn promotions<'a>(settings: &'a Settings, scenario: &'a ScenarioSettings) -> Vec
         return Vec::new();
     }
     scenario.replication.iter().map(|pair| &pair.standby).zip(steps).collect()
-}
-
-/// Returns the probes of the databases that are down in the direction's `to`, if another one there is up.
-pub(crate) fn missing_databases(inputs: Inputs<'_>, direction: Direction<'_>) -> Vec<ProbeName> {
-    let probes = promotions(inputs.settings, direction.scenario).into_iter().map(|(probe, _)| probe);
-    let health = |probe: &ProbeName| inputs.monitor.detector(probe)?.health();
-    let (up, others): (Vec<_>, Vec<_>) = probes.partition(|probe| health(probe) == Some(Health::Up));
-    let is_clear = !up.is_empty() && others.iter().all(|probe| health(probe) == Some(Health::Down));
-    if is_clear { others.into_iter().cloned().collect() } else { Vec::new() }
 }
 
 /// Removes the steps that promote and verify these databases. Their old primaries are still fenced.

@@ -9,7 +9,7 @@ use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::response::service_roles::{Consent, PendingReason, PendingRegion};
 use crate::model::{
-    EffectKind, Importance, JournalEntry, MonoTime, NoticeKind, Now, Placement, Purpose, RegionName, RegionPair, Role,
+    EffectKind, Importance, JournalEntry, MonoTime, NoticeKind, Now, Placement, Purpose, RegionName, RegionPair,
     ScenarioName, ScenarioSettings, ServiceName, ServiceRoles, Settings,
 };
 use crate::notify::context::Emitter;
@@ -62,7 +62,28 @@ impl<'a> Direction<'a> {
         self.active_run(ledger).filter(|run| !run.is_reprotect() && !run.is_reinstatement() && !run.has_moved_roles)
     }
 
-    /// Returns the directions of the same direction of the services that share a database with this one.
+    /// Returns the run that moves the service's unit along this direction, if the service has yet to start its own.
+    pub(crate) fn awaited_move<'i>(self, inputs: Inputs<'i>) -> Option<&'i RunLedger> {
+        let ledger = inputs.ledger;
+        let shared = ledger.roles.get(self.service())?.shared_move.as_ref().filter(|shared| shared.run.is_none())?;
+        let lead = ledger.runs.get(&shared.lead).filter(|lead| lead.abort.is_none())?;
+        let to = &inputs.decider.scenario(&lead.scenario)?.regions.as_ref()?.to;
+        let is_last_move =
+            ledger.roles.get(&lead.service).is_some_and(|roles| roles.moved_by.as_ref() == Some(&lead.id));
+        (*to == self.pair.to && (lead.ended.is_none() || is_last_move)).then_some(lead)
+    }
+
+    /// True if it is for this service to fence and rejoin the database in `to`, and not for one before it in its unit.
+    pub(crate) fn is_keeper(self, inputs: Inputs<'_>) -> bool {
+        let units = inputs.decider.units();
+        let mut earlier = units.group_of(self.service()).iter().take_while(|other| *other != self.service());
+        !earlier.any(|other| {
+            let roles = inputs.ledger.roles.get(other).filter(|roles| roles.active == self.pair.from);
+            roles.is_some_and(|roles| roles.pending.contains_key(&self.pair.to)) && units.covers(other, self.service())
+        })
+    }
+
+    /// Returns the directions between the same regions of the other services of the unit.
     pub(crate) fn sharing(self, settings: &'a Settings, inputs: Inputs<'_>) -> impl Iterator<Item = Self> {
         let group = inputs.decider.units().group_of(self.service());
         let indexes = group
@@ -78,6 +99,16 @@ impl<'a> Direction<'a> {
         self.sharing(settings, inputs).filter(|other| other.is_active(inputs.ledger)).collect()
     }
 
+    /// Returns those of them that have a database which this service does not use.
+    pub(crate) fn members_with_other_databases(self, inputs: Inputs<'a>) -> impl Iterator<Item = Self> {
+        let units = inputs.decider.units();
+        self.sharing(inputs.settings, inputs).filter(move |other| {
+            units.has_own_database(other.service())
+                && !units.covers(self.service(), other.service())
+                && other.is_active(inputs.ledger)
+        })
+    }
+
     /// Records a change of the service's roles that only later evaluations read. The direction must be active.
     pub(crate) fn update_roles(self, cx: &mut DecideContext<'_>, now: Now, change: impl FnOnce(&mut ServiceRoles)) {
         let mut roles = self.roles(cx.journal.ledger());
@@ -85,7 +116,7 @@ impl<'a> Direction<'a> {
         nothing_depends_on(store_roles(cx, now, self.service(), roles));
     }
 
-    /// Returns the direction of the opposite direction.
+    /// Returns the opposite direction.
     pub(crate) fn reversed(self, settings: &'a Settings, inputs: Inputs<'_>) -> Option<Self> {
         let mut directions =
             inputs.decider.directions_of(self.service()).iter().filter_map(|index| Self::at(settings, *index));
@@ -208,12 +239,14 @@ pub(crate) fn store_abandoned(cx: &mut DecideContext<'_>, now: Now, direction: D
     store_pending(cx, now, direction, Some(pending))
 }
 
-/// Returns the roles after the service has moved along `direction`, by a run or else by hand.
+/// Returns the roles after the service has moved along `direction`, by a run or else by hand. The writes of
+/// `former_primaries` are given up.
 pub(crate) fn roles_after_move(
     inputs: Inputs<'_>,
     now: Now,
     direction: Direction<'_>,
     run: Option<&RunLedger>,
+    former_primaries: &[&RegionName],
 ) -> ServiceRoles {
     let before = direction.roles(inputs.ledger);
     let consent = if run.is_some_and(RunLedger::is_switchover) { Consent::Given } else { Consent::ByMode };
@@ -246,15 +279,8 @@ pub(crate) fn roles_after_move(
         },
         None => PendingRegion { reason: PendingReason::Orphaned, needs_run: true, consent, ..Default::default() },
     };
-    let was_primary = |probe| inputs.monitor.detector(probe).is_some_and(|server| server.role() == Some(Role::Primary));
     let regions = placement(inputs.settings, direction.service()).into_iter().flat_map(|placement| &placement.regions);
     let others = regions.filter(|region| **region != direction.pair.to);
-    // A move of ours has also given up what a third region had taken as a primary.
-    let former_primaries: Vec<&RegionName> = active_directions(inputs.settings, inputs, direction.service())
-        .into_iter()
-        .filter(|other| run.is_some() && other.scenario.replication.iter().any(|pair| was_primary(&pair.standby)))
-        .map(|other| &other.pair.to)
-        .collect();
     let pending = |region: &RegionName| {
         let pending = pending(region);
         PendingRegion { is_stale: pending.is_stale || former_primaries.contains(&region), ..pending }

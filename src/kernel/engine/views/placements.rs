@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
-use crate::decide::regions::standby::standby_state;
+use crate::decide::placement::observe::standby::standby_state;
 use crate::decide::regions::stored::open_incident;
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::decide::regions::target::best_direction;

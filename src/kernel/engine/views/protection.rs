@@ -6,9 +6,8 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::guard::GuardName;
 use crate::decide::maintenance::blocking_window;
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::standby::{describe_standby, standby_state};
 use crate::decide::placement::situation::Database;
-use crate::decide::regions::shared::awaited_move;
-use crate::decide::regions::standby::{describe_standby, standby_state};
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::engine::views::region_loss::RegionLoss;
 use crate::journal::state::run::RunLedger;
@@ -88,7 +87,7 @@ fn target_protection(
     let mut protection = Protection { service: direction.service().clone(), unprotected: None };
     weaken(inputs, &mut protection, direction.scenario, view);
     let directions = active_directions(inputs.settings, inputs, direction.service());
-    if let Some(lead) = directions.iter().find_map(|direction| awaited_move(inputs, *direction)) {
+    if let Some(lead) = directions.iter().find_map(|direction| direction.awaited_move(inputs)) {
         protection.mark_unprotected(Reason::RunActive, || format!("run {} moves its database", lead.id));
     }
     if let Some(conflict) = inputs.ledger.roles.get(direction.service()).and_then(|roles| roles.conflict.as_ref()) {
@@ -128,8 +127,7 @@ fn left_to_operator(inputs: Inputs<'_>, directions: &[Direction<'_>], mode: Mode
 /// True if the standby has no primary to replicate from. The data-loss guard then says whether it may take over.
 fn has_lost_source(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     let observed = Observed::new(inputs, now, direction);
-    let is_failing = observed.sources().any(|source| source.first_bad().is_some())
-        || inputs.ledger.open_incident(&direction.scenario.name).is_some();
+    let is_failing = observed.is_source_failing() || inputs.ledger.open_incident(&direction.scenario.name).is_some();
     is_failing && !observed.source().answers() && direction.pending(inputs.ledger).is_none()
 }
 

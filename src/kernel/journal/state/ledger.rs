@@ -274,6 +274,15 @@ impl Ledger {
         self.lookup().members(group, WallTime(i64::MIN)).map(|id| &self.incidents[id])
     }
 
+    /// Returns the run that began the move of this run's unit, unless that is this run itself.
+    pub(crate) fn lead_of(&self, run: &RunLedger) -> Option<&RunLedger> {
+        let shared = self.roles.get(&run.service)?.shared_move.as_ref()?;
+        if shared.run.as_ref() != Some(&run.id) {
+            return None;
+        }
+        self.runs.get(&shared.lead)
+    }
+
     /// Returns the number of active runs, not counting drills, reprotects, resizes and scheduled runs.
     pub(crate) fn moving_services(&self) -> usize {
         self.active_by_service.len() - self.lookup().not_moving.len()

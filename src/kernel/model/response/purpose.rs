@@ -28,7 +28,7 @@ pub enum Requester {
     Daemon,
     /// A schedule in the configuration.
     Schedule,
-    /// The run of another service, which moves a database that this service uses too.
+    /// The run of another service, which moves a database or a record that this service uses too.
     SharedDatabase {
         /// That service.
         service: ServiceName,
@@ -41,7 +41,7 @@ impl fmt::Display for Requester {
             Self::Operator { by } => f.write_str(by),
             Self::Daemon => f.write_str(DAEMON_ACTOR),
             Self::Schedule => f.write_str("schedule"),
-            Self::SharedDatabase { service } => write!(f, "{DAEMON_ACTOR}, with the database of {service}"),
+            Self::SharedDatabase { service } => write!(f, "{DAEMON_ACTOR}, together with {service}"),
         }
     }
 }

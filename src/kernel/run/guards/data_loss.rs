@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::decide::regions::shared::lead_of;
 use crate::decide::regions::stored::Direction;
 use crate::decide::replication::loss::{Comparison, compare_primaries};
 use crate::detect::detector::Detector;
@@ -76,7 +75,7 @@ impl RunGuards<'_> {
             return self.unmeasured_return();
         }
         let Self { inputs, now, run, gate, .. } = *self;
-        if let Some(lead) = lead_of(inputs.ledger, run)
+        if let Some(lead) = inputs.ledger.lead_of(run)
             && inputs.decider.units().covers(&lead.service, &run.service)
         {
             // The lead knows what was predicted and accepted. Once it has moved its traffic, there is no way back.

@@ -10,7 +10,6 @@ use crate::decide::guards::guard::GuardContext;
 use crate::decide::placement::observe::fences::is_target_cut_off;
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::parts::scenario_of_run;
-use crate::decide::regions::shared::lead_of;
 use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
 use crate::journal::state::run::{RunLedger, StepState};
@@ -150,7 +149,7 @@ impl<'a> RunGuards<'a> {
     /// stopping would leave the service between two regions.
     fn stood_down(&self) -> Option<Objection> {
         let Self { inputs, now, run, .. } = *self;
-        if run.has_begun_move() || self.gate == Gate::AfterPromotion || lead_of(inputs.ledger, run).is_some() {
+        if run.has_begun_move() || self.gate == Gate::AfterPromotion || inputs.ledger.lead_of(run).is_some() {
             return None;
         }
         let problem = match effective_mode(inputs.settings, inputs.ledger, &self.scenario) {
@@ -170,7 +169,7 @@ impl<'a> RunGuards<'a> {
         // Before the first change, the precheck covers this case and aborts.
         if self.run.purpose.is_manual()
             || !self.run.has_changes()
-|| lead_of(self.inputs.ledger, self.run).is_some()
+            || self.inputs.ledger.lead_of(self.run).is_some()
             || self.gate == Gate::AfterPromotion
             // The step at the gate was just observed as not done, regardless of its earlier attempts.
             || steps.any(|index| index != self.step && self.run.may_have_changed(index))

@@ -7,20 +7,19 @@ use crate::decide::context::Inputs;
 use crate::decide::placement::advice::describe_conflict;
 use crate::decide::placement::decision::{Action, decide};
 use crate::decide::placement::observe::assess;
-use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::servers::{Freshness, Observed};
 use crate::decide::placement::situation::{ACTIVE, Control, Traffic};
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::source::{check_overwrite, discards};
 use crate::decide::regions::stored::Direction;
 use crate::decide::sizes::region::observe_region;
 use crate::decide::sizes::turn::{Turn, turn};
-use crate::detect::detector::Detector;
 use crate::event::EngineEffect;
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{EffectKind, Health, Mode, MonoTime, Now, ProbeName, SizeChange};
+use crate::model::{EffectKind, Mode, Now, SizeChange};
 use crate::plan::moves::effect;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
@@ -53,8 +52,8 @@ pub(crate) fn pass_evidence_gate(
     let activity = &mut driver.steps[index];
     let previous = activity.gate.take();
     let since = previous.as_ref().map_or(now.mono, |wait| wait.since);
-    let probes = direction.map(|direction| deciding_probes(inputs, now, direction)).unwrap_or_default();
-    let requested = unanswered(&probes, since);
+    let Freshness { outdated: requested, max_age } =
+        direction.map(|direction| Observed::new(inputs, now, direction).freshness(since)).unwrap_or_default();
     let why = match direction {
         None => "its scenario is no longer in the configuration".to_owned(),
         Some(_) if !requested.is_empty() => "for fresh probe results".to_owned(),
@@ -67,7 +66,7 @@ pub(crate) fn pass_evidence_gate(
             reason
         }
     };
-    let wake = since + probes.iter().map(|probe| probe.settings.max_age.get()).fold(MIN_PATIENCE, Duration::max);
+    let wake = since + max_age.max(MIN_PATIENCE);
     // Nobody takes writes meanwhile, and the run holds back both the page and the failover.
     let is_refuted = run.is_own_reinstatement()
         && requested.is_empty()
@@ -84,26 +83,6 @@ pub(crate) fn pass_evidence_gate(
     // None runs at its fast interval, because those of traffic share the rate limit of their provider.
     activity.gate = Some(GateWait { since, wake, requested, probes: Vec::new(), why });
     GateResult::Waiting
-}
-
-/// Returns the probes whose results could show that the direction's `to` serves.
-fn deciding_probes<'a>(inputs: Inputs<'a>, now: Now, direction: Direction<'a>) -> Vec<&'a Detector> {
-    let observed = Observed::new(inputs, now, direction);
-    let mut probes: Vec<&Detector> = observed.sources().chain(observed.targets()).collect();
-    // Nothing is concluded from a server that is down, and its timeout would delay the fence.
-    probes.retain(|database| database.health() != Some(Health::Down) || database.in_doubt());
-    probes.extend(observed.traffic_probes());
-    if let Some(leaving) =
-        direction.reversed(inputs.settings, inputs).filter(|leaving| leaving.is_active(inputs.ledger))
-    {
-        probes.extend(leaving.scenario.when.down_probes().iter().filter_map(|probe| inputs.monitor.detector(probe)));
-    }
-    probes
-}
-
-fn unanswered(probes: &[&Detector], since: MonoTime) -> Vec<ProbeName> {
-    let old = probes.iter().filter(|probe| probe.attempted_at() < Some(since));
-    old.map(|probe| probe.settings.name.clone()).collect()
 }
 
 /// Returns the reason that the run must not change the direction's `to` now.

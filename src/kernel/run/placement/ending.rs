@@ -12,7 +12,8 @@ use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
 use crate::model::response::purpose::DAEMON_ACTOR;
-use crate::model::{AbortCause, JournalEntry, Mode, Now, RunId, StepEnd};
+use crate::model::text::without_output;
+use crate::model::{AbortCause, Applied, EffectKind, JournalEntry, Mode, Now, RunId, StepEnd};
 use crate::notify::context::Emitter;
 use crate::plan::router_check::is_router_check;
 use crate::run::abandon::abandon;
@@ -74,19 +75,32 @@ fn cause(assessment: &Assessment<'_>, run: &RunLedger, ending: Ending) -> Option
         Ending::SourceIsLost => given_up(format!("the database in {active} is lost too")),
         Ending::OutOfTime => given_up("only a failover can still meet the RTO".to_owned()),
         Ending::FenceFailed | Ending::BetterChoice(_) => {
-            Some(AbortCause::Superseded { reason: describe_obstacle(assessment, to?) })
+            Some(AbortCause::Superseded { reason: describe_obstacle(assessment, run, to?) })
         }
     }
 }
 
-fn describe_obstacle(assessment: &Assessment<'_>, to: RegionId) -> String {
+fn describe_obstacle(assessment: &Assessment<'_>, run: &RunLedger, to: RegionId) -> String {
     let (situation, target) = (&assessment.situation, assessment.name(to));
     match choice(situation, to).obstacle {
         _ if situation[to].database == Database::Down => format!("its target {target} is lost"),
-        Some(Obstacle::Router) => format!("the traffic cannot be moved to {target}"),
+        Some(Obstacle::Router) => match router_error(run) {
+            Some(error) => format!("the traffic cannot be moved to {target}: {error}"),
+            None => format!("the traffic cannot be moved to {target}"),
+        },
         _ if situation.serves(ACTIVE) => format!("{} serves again", assessment.name(ACTIVE)),
         _ => format!("the move to {target} cannot finish"),
     }
+}
+
+/// Returns what the router has answered to the run's last call.
+fn router_error(run: &RunLedger) -> Option<&str> {
+    let checks = run.step_indexes().filter(|step| is_router_check(&run.plan.steps[*step]));
+    checks.chain(run.steps_with(EffectKind::Route)).find_map(|step| match &run.steps[step].state {
+        StepState::Applied(Applied::Refused { reason, .. } | Applied::Unknown { reason })
+        | StepState::Parked { reason } => Some(without_output(reason)),
+        _ => None,
+    })
 }
 
 /// Undoing a step in a lost region takes minutes, which only a service that serves can afford. A switchover undoes its

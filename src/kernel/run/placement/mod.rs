@@ -1,5 +1,6 @@
 //! Carries out the decisions about a service with several regions: it starts and ends their runs.
 
+pub(crate) mod accompany;
 pub(crate) mod ending;
 pub(crate) mod outcome;
 pub(crate) mod reinstate;

@@ -3,9 +3,9 @@
 use crate::decide::context::Inputs;
 use crate::decide::placement::observe::fences::{has_fenced_source, is_source_cut_off};
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::standby::{MAX_ATTEMPTS, may_reprotect};
 use crate::decide::placement::situation::Database;
 use crate::decide::policy::time_to_decide;
-use crate::decide::regions::standby::{MAX_ATTEMPTS, may_reprotect};
 use crate::decide::regions::stored::open_incident;
 use crate::decide::regions::stored::placement;
 use crate::decide::regions::stored::{
@@ -55,7 +55,11 @@ pub(crate) fn activate_target(cx: &mut RunContext<'_>, now: Now, id: &RunId) {
     };
     let is_own_plan = run.is_switchover() || direction.scenario.plan.as_ref() == Some(&run.plan.name);
     if !is_standby_run(inputs, run) && (is_own_plan || run.moves()) {
-        let roles = roles_after_move(inputs, now, direction, Some(run));
+        // A move of ours has also given up what a third region had taken as a primary.
+        let mut others = active_directions(cx.settings, inputs, direction.service());
+        others.retain(|other| Observed::new(inputs, now, *other).was_target_primary());
+        let former_primaries: Vec<_> = others.iter().map(|other| &other.pair.to).collect();
+        let roles = roles_after_move(inputs, now, direction, Some(run), &former_primaries);
         let plan = if is_own_plan { Some(run.plan.name.clone()) } else { direction.pair.switchover.clone() };
         resize_after_move(&mut cx.decide_context(), now, direction, plan.as_ref());
         nothing_depends_on(store_roles(&mut cx.decide_context(), now, direction.service(), roles));

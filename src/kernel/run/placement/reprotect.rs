@@ -7,11 +7,10 @@ use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
 use crate::decide::placement::decision::Upkeep;
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::standby::{RESUME_TIMEOUT, has_returned, is_reachable, may_reprotect};
 use crate::decide::placement::situation::{ACTIVE, Database, MoveStage, Traffic};
 use crate::decide::policy::plan_duration;
-use crate::decide::regions::shared::is_keeper;
 use crate::decide::regions::source::check_source;
-use crate::decide::regions::standby::{RESUME_TIMEOUT, has_returned, is_reachable, may_reprotect};
 use crate::decide::regions::stored::{Direction, last_run_end, store_pending, wake_at};
 use crate::decide::regions::target::time_for_rejoin;
 use crate::journal::state::run::StepState;
@@ -36,7 +35,7 @@ const FIRST_BACKOFF: Duration = Duration::from_secs(5);
 pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, next: Upkeep) {
     let pending = direction.pending(cx.journal.ledger()).cloned().unwrap_or_default();
     // The other services of a shared database wait until it follows. Their runs are for their compute and their steps.
-    if !is_keeper(cx.inputs(), direction)
+    if !direction.is_keeper(cx.inputs())
         && (next == Upkeep::Fence || !Observed::new(cx.inputs(), now, direction).target_follows())
     {
         return;
@@ -103,7 +102,7 @@ fn fence_due(
     next: Upkeep,
 ) -> Option<MonoTime> {
     let observed = Observed::new(inputs, now, direction);
-    let failed_at = observed.targets().filter_map(|detector| detector.last_bad).max();
+    let failed_at = observed.target_failed_at();
     // A run along this direction either promotes the region or fences it itself. A restart may have lifted that fence.
     let is_handled = direction
         .active_run(inputs.ledger)
@@ -148,7 +147,7 @@ fn reprotect_due(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, pending
     let retry_at = if pending.attempts == 0 { MonoTime::ZERO } else { last_run + backoff(pending.attempts) };
     let may_resume = !pending.needs_run
         && !matches!(observed.target(), Database::Writable | Database::WritableStandby | Database::Fenced);
-    let returned_at = observed.targets().map(|detector| detector.since()).fold(last_run, Ord::max);
+    let returned_at = observed.target_steady_since().unwrap_or_default().max(last_run);
     Some(if may_resume { retry_at.max(returned_at + RESUME_TIMEOUT) } else { retry_at })
 }
 
@@ -200,7 +199,7 @@ pub(super) fn fence_old_side(cx: &mut RunContext<'_>, now: Now, assessment: &Ass
     let started = now.mono_of(run.started);
     let last_try = last_run_end(inputs, now, &back.fence_lane()).filter(|at| *at >= started);
     let changed_at = own_fence.map(|at| now.mono_of(at)).max(last_try);
-    let is_seen_since = Observed::new(inputs, now, direction).sources().all(|source| source.facts_at > changed_at);
+    let is_seen_since = Observed::new(inputs, now, direction).has_source_reported_after(changed_at);
     // The wait grows with the run, so that a fence that keeps failing does not fill the journal.
     let is_due = last_try.is_none_or(|at| now.mono >= at + (at.since(started) / 2).max(FIRST_BACKOFF));
     if is_seen_since && is_due && ledger.active_run_of(&back.fence_lane()).is_none() {

@@ -3,25 +3,25 @@
 use std::time::Duration;
 
 use crate::decide::context::DecideContext;
-use crate::decide::guards::local_failover::request_reports;
 use crate::decide::placement::decision::{Action, Decision, Ending, decide};
 use crate::decide::placement::observe::control::{forget_removed, track_control};
 use crate::decide::placement::observe::fences::forget_lifted_fence;
 use crate::decide::placement::observe::identity::{report_replaced_database, track_fuller_copy, track_identities};
+use crate::decide::placement::observe::local_failover::request_reports;
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::standby::track_standby;
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::record::{MIN_DURATION, record_findings};
 use crate::decide::placement::situation::{ACTIVE, Run, Traffic};
-use crate::decide::regions::standby::track_standby;
 use crate::decide::regions::stored::{Direction, active_directions, placement, wake_at};
 use crate::decide::regions::target::aim_failover;
 use crate::model::Now;
 use crate::run::context::RunContext;
+use crate::run::placement::accompany::{accompany, enlist_by_identity};
 use crate::run::placement::ending::{end_run, skip_router_checks};
 use crate::run::placement::reinstate::{lift_fence, restore_traffic};
 use crate::run::placement::reprotect::{fence_old_side, restore_standby};
 use crate::run::placement::switchover::start_requested;
-use crate::run::shared_move::accompany::{accompany, enlist_by_identity};
 
 /// The interval at which the probe results that follow a run are read. An unchanged result causes no evaluation.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -7,10 +7,10 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, NotAdmitted, Occasion, Request, admit};
 use crate::decide::guards::limits::concurrency_hold;
 use crate::decide::guards::target::StandbyApplication;
+use crate::decide::placement::observe::fault::is_application_failure;
 use crate::decide::placement::observe::servers::Observed;
-use crate::decide::regions::fault::is_application_failure;
+use crate::decide::placement::observe::standby::{describe_standby, standby_state};
 use crate::decide::regions::source::{UnsafeSource, check_source, check_source_database};
-use crate::decide::regions::standby::{describe_standby, standby_state};
 use crate::decide::regions::stored::{Direction, store_roles, wake_at};
 use crate::model::response::service_roles::SwitchoverRequest;
 use crate::model::{

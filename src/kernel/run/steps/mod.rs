@@ -3,6 +3,7 @@
 pub(crate) mod begin;
 pub(crate) mod call;
 pub(crate) mod conditions;
+pub(crate) mod delegate;
 pub(crate) mod end;
 pub(crate) mod growth;
 pub(crate) mod outcome;

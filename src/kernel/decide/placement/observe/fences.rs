@@ -71,7 +71,8 @@ pub(super) fn fence_owner(inputs: Inputs<'_>, now: Now, directions: &[Direction<
     };
     let has_attempts = inputs.ledger.roles.get(first.service()).is_none_or(|roles| roles.lifts < MAX_LIFTS)
         || inputs.ledger.active_run_of(first.service()).is_some_and(RunLedger::is_own_reinstatement);
-    if has_attempts && Observed::new(inputs, now, first).sources().all(is_explained) {
+    let has_plan = first.reversed(inputs.settings, inputs).is_some_and(|back| back.scenario.plan.is_some());
+    if has_attempts && has_plan && Observed::new(inputs, now, first).sources().all(is_explained) {
         FenceOwner::Daemon
     } else {
         FenceOwner::Operator

@@ -1,41 +1,41 @@
-//! Builds the situation of a service from its probes and the journal. Nothing else builds one.
+//! Builds the situation of a service and its unit from the probes and the journal. Nothing else builds one, and what
+//! decides reads the probes only through this folder.
 
 pub(crate) mod control;
+pub(crate) mod fault;
 pub(crate) mod fences;
 pub(crate) mod identity;
+pub(crate) mod local_failover;
+mod region;
 mod run;
 pub(crate) mod servers;
+pub(crate) mod standby;
 mod standing;
-pub(crate) mod writes;
+pub(crate) mod unit;
+mod writes;
 
 use std::cmp::Reverse;
 use std::time::Duration;
 
 use self::control::control;
-use self::fences::{fence_owner, is_source_cut_off, is_target_cut_off};
-use self::identity::data;
+use self::fault::is_application_failure;
+use self::fences::{fence_owner, is_source_cut_off};
+use self::region::observe_region;
 use self::run::{observe_run, router};
 use self::servers::Observed;
-use self::standing::standing;
-use self::writes::{Amount, Measurement, measure};
+use self::unit::{member_loss, member_objection};
+use self::writes::Measurement;
 use crate::decide::approval::authorization::current_authorization;
 use crate::decide::context::Inputs;
-use crate::decide::guards::guard::GuardContext;
-use crate::decide::guards::target::{StandbyApplication, fitness_guards};
+use crate::decide::placement::amount::Amount;
 use crate::decide::placement::situation::{
-    ACTIVE, Database, FenceOwner, Fitness, Outage, OutageStage, Region, RegionId, Replication, Situation, Standing,
-    Traffic, Writes,
+    ACTIVE, Database, FenceOwner, Outage, OutageStage, Region, RegionId, Situation, Standing, Traffic, Writes,
 };
 use crate::decide::policy::{plan_duration, time_to_decide};
-use crate::decide::regions::fault::is_application_failure;
-use crate::decide::regions::parts::missing_databases;
-use crate::decide::regions::shared::{awaited_move, is_keeper};
 use crate::decide::regions::stored::{Direction, active_directions, open_incident, placement};
 use crate::detect::replication::unseen;
-use crate::journal::state::run::RunLedger;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Health, Now, RegionName, ServiceName, Settings, Truth};
-use crate::plan::application::application_probes;
+use crate::model::{Now, RegionName, ServiceName, Settings, Truth};
 
 /// A situation, with the names and the amounts that people need.
 pub(crate) struct Assessment<'a> {
@@ -96,11 +96,16 @@ pub(crate) fn assess<'a>(
     let mut regions = vec![Region::new(database, observed.traffic(&directions[0].pair.from))];
     let mut measurements = Vec::new();
     for direction in &directions {
-        let (region, measurement) = observe_region(inputs, now, &directions, *direction);
+        let (mut region, mut measurement) = observe_region(inputs, now, &directions, *direction);
+        region.strands_member = member_objection(inputs, now, *direction).is_some();
+        if let Some(loss) = member_loss(inputs, now, *direction) {
+            region.lacks_of_members = loss.class;
+            measurement.lacks = measurement.lacks.max(loss.amount);
+        }
         regions.push(region);
         measurements.push(measurement);
     }
-    let awaited = directions.iter().position(|direction| awaited_move(inputs, *direction).is_some());
+    let awaited = directions.iter().position(|direction| direction.awaited_move(inputs).is_some());
     let mut situation = Situation {
         control: control(inputs.ledger, service),
         regions,
@@ -116,71 +121,6 @@ pub(crate) fn assess<'a>(
     let mut assessment = Assessment { situation, directions, measurements };
     rank_regions(inputs, now, &mut assessment);
     Some(assessment)
-}
-
-fn observe_region(
-    inputs: Inputs<'_>,
-    now: Now,
-    directions: &[Direction<'_>],
-    direction: Direction<'_>,
-) -> (Region, Measurement) {
-    let observed = Observed::new(inputs, now, direction);
-    let database = if is_target_cut_off(inputs, now, direction) { Database::Fenced } else { observed.target() };
-    let traffic = match observed.traffic(&direction.pair.to) {
-        _ if database.takes_writes() && serves_other_service(inputs, now, direction) => Traffic::Here,
-        own => own,
-    };
-    let replication = match database {
-        Database::Writable if observed.source_follows() => Replication::ToActive,
-        _ if observed.target_replicates() => Replication::FromActive,
-        _ => Replication::None,
-    };
-    let incident = open_incident(inputs, directions).map(|(_, incident)| incident);
-    let mut runs = incident.into_iter().flat_map(|incident| inputs.ledger.runs_of(&incident.id));
-    let mut region = Region {
-        is_partly_promoted: database == Database::Writable && !observed.is_target_all_writable(),
-        data: data(inputs, observed, direction),
-        replication,
-        fitness: fitness(inputs, now, direction),
-        awaits_rejoin: direction.pending(inputs.ledger).is_some(),
-        was_tried: runs.any(|run| run.is_superseded() && run.scenario == direction.scenario.name),
-        ..Region::new(database, traffic)
-    };
-    region.standing = standing(inputs, observed, direction, &region);
-    let measurement = measure(inputs, now, direction, &region);
-    (region.lacks, region.extra) = measurement.classes;
-    region.is_in_use = measurement.is_in_use;
-    (region, measurement)
-}
-
-fn fitness(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Fitness {
-    let scenario = direction.scenario;
-    let lacks_quorum = inputs.decider.state(direction.index).lacks_quorum;
-    let holds = |scenario, application| {
-        fitness_guards(GuardContext { inputs, now, scenario, incident: None }, lacks_quorum, application)
-    };
-    let passes = |scenario, application| holds(scenario, application).iter().all(|guard| guard.hold_reason.is_none());
-    // Until its promotion, an application may be down by design.
-    let is_down = |probe| {
-        inputs.monitor.index_of(probe).is_some_and(|at| inputs.monitor.verdict(at, now.mono).health() == Health::Down)
-    };
-    let has_failed_after_promotion = direction.active_move(inputs.ledger).is_some_and(RunLedger::may_have_promoted)
-        && application_probes(inputs.settings, scenario).into_iter().any(is_down);
-    if scenario.plan.is_none() {
-        return Fitness::Unfit;
-    }
-    if passes(scenario, StandbyApplication::Required) {
-        return if has_failed_after_promotion { Fitness::ApplicationFails } else { Fitness::Ready };
-    }
-    let [veto, requirements] = holds(scenario, StandbyApplication::Waived).map(|guard| guard.hold_reason);
-    match (veto, requirements) {
-        (Some(_), _) => Fitness::Unfit,
-        (None, None) => Fitness::ApplicationFails,
-        // Its promotion lifts the fence that hides it from its probes.
-        _ if is_target_cut_off(inputs, now, direction) => Fitness::ApplicationFails,
-        _ if !missing_databases(inputs, direction).is_empty() => Fitness::PartMissing,
-        _ => Fitness::Unfit,
-    }
 }
 
 fn outage(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> Option<Outage> {
@@ -199,17 +139,6 @@ fn outage(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> Option<
         spares_databases: is_application_failure(inputs, now, direction, incident),
         is_late: time_to_decide(inputs, now, scenario, incident).is_zero(),
         is_approved: current_authorization(inputs, now, scenario, incident).is_some(),
-    })
-}
-
-/// True if a fence of the direction's `to` would take the database from a service that has stayed there.
-fn serves_other_service(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
-    if direction.pending(inputs.ledger).is_none() || !is_keeper(inputs, direction) {
-        return false;
-    }
-    direction.sharing(inputs.settings, inputs).any(|other| {
-        let is_leaving = inputs.ledger.active_run_of(other.service()).is_some_and(RunLedger::may_have_promoted);
-        !is_leaving && Observed::new(inputs, now, other).traffic(&direction.pair.to) == Traffic::Here
     })
 }
 

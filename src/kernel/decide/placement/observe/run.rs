@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
+use crate::decide::placement::observe::fault::MIN_SWITCHOVER_TIME;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standing::last_move;
 use crate::decide::placement::situation::{Authority, Move, MoveKind, MoveStage, Pace, RegionId, Router, Run};
 use crate::decide::policy::{decide_by, plan_duration};
-use crate::decide::regions::fault::MIN_SWITCHOVER_TIME;
 use crate::decide::regions::parts::scenario_of_run;
-use crate::decide::regions::shared::lead_of;
 use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
 use crate::journal::state::run::{RunLedger, StepState};
@@ -37,7 +36,7 @@ pub(super) fn observe_run(inputs: Inputs<'_>, now: Now, directions: &[Direction<
         }
     }
     let watch = Watch { inputs, now, direction: *first, run };
-    Some(if run.abort.is_some() || lead_of(inputs.ledger, run).is_some() {
+    Some(if run.abort.is_some() || inputs.ledger.lead_of(run).is_some() {
         Run::Other
     } else if run.has_moved_roles {
         Run::AfterMove
@@ -120,7 +119,7 @@ impl Watch<'_> {
     fn authority(self) -> Authority {
         let Self { inputs, run, .. } = self;
         let earlier = run.incident.iter().flat_map(|id| inputs.ledger.runs_of(id)).filter(|run| run.is_superseded());
-        match lead_of(inputs.ledger, run) {
+        match inputs.ledger.lead_of(run) {
             _ if run.abort.is_some() => Authority::None,
             Some(lead) if inputs.decider.units().covers(&lead.service, &run.service) => Authority::None,
             Some(_) => Authority::Fence,

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::placement::situation::{Database, Traffic};
+use crate::decide::regions::parts::promotions;
 use crate::decide::regions::stored::{Direction, last_run_end, placement};
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::check_lineage;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Health, MonoTime, Now, RegionName, Role};
+use crate::model::{Epoch, Health, MonoTime, Now, ProbeName, RegionName, Role};
 
 /// The time after a move for which a resolver may still return the former region.
 const MAX_CACHE_AGE: Duration = Duration::from_secs(600);
@@ -29,6 +30,15 @@ fn database_state(detector: &Detector, since: Option<MonoTime>, now: MonoTime) -
     }
 }
 
+/// How recent the evidence about a direction is.
+#[derive(Default)]
+pub(crate) struct Freshness {
+    /// The probes that have made no attempt since the given time.
+    pub(crate) outdated: Vec<ProbeName>,
+    /// The longest time that any of the probes may take to give a new result.
+    pub(crate) max_age: Duration,
+}
+
 /// The observations of a direction's two regions since the service's last run.
 #[derive(Clone, Copy)]
 pub(crate) struct Observed<'a> {
@@ -45,18 +55,18 @@ impl<'a> Observed<'a> {
     }
 
     /// Returns the probes of the databases in `from`.
-    pub(crate) fn sources(self) -> impl Iterator<Item = &'a Detector> {
+    pub(super) fn sources(self) -> impl Iterator<Item = &'a Detector> {
         let probes = self.direction.scenario.replication.iter().filter_map(|pair| pair.primary.as_ref());
         probes.filter_map(move |probe| self.inputs.monitor.detector(probe))
     }
 
     /// Returns the probes of the databases in `to`.
-    pub(crate) fn targets(self) -> impl Iterator<Item = &'a Detector> {
+    pub(super) fn targets(self) -> impl Iterator<Item = &'a Detector> {
         self.direction.scenario.replication.iter().filter_map(move |pair| self.inputs.monitor.detector(&pair.standby))
     }
 
     /// Returns each database in `from` with its counterpart in `to`.
-    pub(crate) fn pairs(self) -> impl Iterator<Item = (&'a Detector, &'a Detector)> {
+    pub(super) fn pairs(self) -> impl Iterator<Item = (&'a Detector, &'a Detector)> {
         self.sources().zip(self.targets())
     }
 
@@ -69,14 +79,14 @@ impl<'a> Observed<'a> {
     }
 
     /// Returns the traffic probes of both regions.
-    pub(crate) fn traffic_probes(self) -> impl Iterator<Item = &'a Detector> {
+    pub(super) fn traffic_probes(self) -> impl Iterator<Item = &'a Detector> {
         [&self.direction.pair.from, &self.direction.pair.to]
             .into_iter()
             .filter_map(move |region| self.traffic_probe(region))
     }
 
     /// Returns the probes of the databases and the traffic of both regions.
-    pub(crate) fn evidence(self) -> impl Iterator<Item = &'a Detector> {
+    pub(super) fn evidence(self) -> impl Iterator<Item = &'a Detector> {
         self.sources().chain(self.targets()).chain(self.traffic_probes())
     }
 
@@ -164,6 +174,66 @@ impl<'a> Observed<'a> {
         }
     }
 
+    /// Returns the names of the traffic probes of both regions.
+    pub(crate) fn traffic_probe_names(self) -> impl Iterator<Item = ProbeName> {
+        self.traffic_probes().map(|probe| probe.settings.name.clone())
+    }
+
+    /// True if a database in `from` has failed its latest attempts, although it may not count as down yet.
+    pub(crate) fn is_source_failing(self) -> bool {
+        self.sources().any(|source| source.first_bad().is_some())
+    }
+
+    /// True if every database in `from` has reported its state after this time.
+    pub(crate) fn has_source_reported_after(self, at: Option<MonoTime>) -> bool {
+        self.sources().all(|source| source.facts_at > at)
+    }
+
+    /// True if a database in `to` was a primary at its last answer.
+    pub(crate) fn was_target_primary(self) -> bool {
+        self.targets().any(|target| target.role() == Some(Role::Primary))
+    }
+
+    /// True if every database in `to` has answered its last attempt, although it may not count as up yet.
+    pub(crate) fn is_target_responding(self) -> bool {
+        self.targets().all(Detector::is_responding)
+    }
+
+    /// Returns the time of the last failed attempt on a database in `to`.
+    pub(crate) fn target_failed_at(self) -> Option<MonoTime> {
+        self.targets().filter_map(|target| target.last_bad).max()
+    }
+
+    /// Returns the time since which no database in `to` has changed its health.
+    pub(crate) fn target_steady_since(self) -> Option<MonoTime> {
+        self.targets().map(Detector::since).max()
+    }
+
+    /// Returns the highest epoch that a database in `to` holds.
+    pub(crate) fn target_epoch(self) -> Option<Epoch> {
+        self.targets().filter_map(Detector::epoch).max()
+    }
+
+    /// Returns what must be probed again before it is certain that `to` does not serve.
+    pub(crate) fn freshness(self, since: MonoTime) -> Freshness {
+        let Self { inputs, direction, .. } = self;
+        let mut probes: Vec<&Detector> = self.sources().chain(self.targets()).collect();
+        // Nothing is concluded from a server that is down, and its timeout would delay the fence.
+        probes.retain(|database| database.health() != Some(Health::Down) || database.in_doubt());
+        probes.extend(self.traffic_probes());
+        if let Some(leaving) = direction.reversed(inputs.settings, inputs)
+            && leaving.is_active(inputs.ledger)
+        {
+            let of_outage = leaving.scenario.when.down_probes();
+            probes.extend(of_outage.iter().filter_map(|probe| inputs.monitor.detector(probe)));
+        }
+        let outdated = probes.iter().filter(|probe| probe.attempted_at() < Some(since));
+        Freshness {
+            outdated: outdated.map(|probe| probe.settings.name.clone()).collect(),
+            max_age: probes.iter().map(|probe| probe.settings.max_age.get()).max().unwrap_or_default(),
+        }
+    }
+
     /// True if a database in `from` is down, or cannot be observed any more.
     pub(crate) fn is_source_lost(self) -> bool {
         self.sources().any(|source| matches!(source.health(), Some(Health::Down | Health::Unknown)))
@@ -182,7 +252,16 @@ impl<'a> Observed<'a> {
     }
 }
 
-pub(crate) fn streams_from(source: &Detector, standby: &Detector) -> bool {
+/// Returns the probes of the databases that are down in the direction's `to`, if another one there is up.
+pub(crate) fn missing_databases(inputs: Inputs<'_>, direction: Direction<'_>) -> Vec<ProbeName> {
+    let probes = promotions(inputs.settings, direction.scenario).into_iter().map(|(probe, _)| probe);
+    let health = |probe: &ProbeName| inputs.monitor.detector(probe)?.health();
+    let (up, others): (Vec<_>, Vec<_>) = probes.partition(|probe| health(probe) == Some(Health::Up));
+    let is_clear = !up.is_empty() && others.iter().all(|probe| health(probe) == Some(Health::Down));
+    if is_clear { others.into_iter().cloned().collect() } else { Vec::new() }
+}
+
+pub(super) fn streams_from(source: &Detector, standby: &Detector) -> bool {
     // A provider's API has no log positions. There, only the primary's list of replicas shows that it was replaced.
     let has_no_replica = source.facts.as_ref().is_some_and(|facts| {
         facts.role == Some(Role::Primary) && facts.streaming == Some(false) && facts.offset.is_none()
@@ -193,6 +272,6 @@ pub(crate) fn streams_from(source: &Detector, standby: &Detector) -> bool {
 }
 
 /// True if the database reports that it holds no data.
-pub(crate) fn is_empty(detector: &Detector) -> bool {
+pub(super) fn is_empty(detector: &Detector) -> bool {
     detector.facts.as_ref().is_some_and(|facts| facts.keys == Some(0))
 }

@@ -2,9 +2,8 @@
 //!
 //! Log positions are the evidence. Without them, the time for which a server could have taken writes is the bound.
 
-use std::time::Duration;
-
 use crate::decide::context::Inputs;
+use crate::decide::placement::amount::Amount;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standing::is_move_disputed;
 use crate::decide::placement::situation::{Data, Database, Region, Replication, Standing, Traffic, Writes};
@@ -15,43 +14,11 @@ use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::{check_lineage, may_have_returned_with_less, was_emptied_beside};
 use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::PendingReason;
-use crate::model::{EffectKind, Facts, HumanDuration, MonoTime, Now, Role};
+use crate::model::{EffectKind, Facts, MonoTime, Now, Role};
 
 /// The number of observations with new writes that this daemon's own cannot explain: an epoch, and a test of the
 /// promotion.
 const STEADY_WRITES: usize = 3;
-
-/// An amount of writes, as the time in which they were acknowledged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Amount {
-    None,
-    UpTo(Duration),
-    Unknown,
-}
-
-impl Amount {
-    fn of(span: Duration) -> Self {
-        if span.is_zero() { Self::None } else { Self::UpTo(span) }
-    }
-
-    /// True if a person who has allowed this loss has accepted the amount. Any allowance accepts an unknown one.
-    pub(crate) fn is_accepted(self, allowed: Option<HumanDuration>) -> bool {
-        match self {
-            Self::None => true,
-            Self::UpTo(span) => allowed.is_some_and(|allowed| span <= allowed.get()),
-            Self::Unknown => allowed.is_some(),
-        }
-    }
-
-    fn class(self, limit: Self) -> Writes {
-        match self {
-            Self::None => Writes::None,
-            _ if self <= limit => Writes::WithinRpo,
-            Self::UpTo(_) => Writes::BeyondRpo,
-            Self::Unknown => Writes::Unknown,
-        }
-    }
-}
 
 /// The amounts behind the fields of [`Region`] that have the same names.
 pub(super) struct Measurement {

@@ -3,20 +3,19 @@
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::decide::placement::advice::{describe_choices, describe_cost, failover_command, is_stay_contested};
+use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::{Obstacle, choice};
 use crate::decide::placement::observe::fences::fencing_move;
-use crate::decide::placement::observe::servers::Observed;
-use crate::decide::placement::observe::writes::Amount;
+use crate::decide::placement::observe::servers::{Observed, missing_databases};
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::situation::{ACTIVE, Data, Database, MoveKind, MoveStage, Pace, RegionId, Traffic};
-use crate::decide::regions::parts::missing_databases;
 use crate::decide::regions::stored::{Direction, store_abandoned};
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
 use crate::journal::writer::require_recorded;
 use crate::model::time_format::format_span;
-use crate::model::{AbortCause, HumanDuration, Now, Purpose, RegionName, Role, RunId};
+use crate::model::{AbortCause, HumanDuration, Now, Purpose, RegionName, RunId};
 use crate::model::{EffectKind, ProbeName, ServiceName, Settings};
 use crate::run::context::RunContext;
 use crate::run::drive::drive;
@@ -61,7 +60,7 @@ pub(crate) fn reinstate(
         replace_run(cx, now, &replaced, &by, region)?;
     }
     for &direction in &assessment.directions {
-        if was_primary(cx.inputs(), now, direction) {
+        if Observed::new(cx.inputs(), now, direction).was_target_primary() {
             let mut sharing = direction.moving_along(cx.settings, cx.inputs());
             sharing.retain(|other| !cx.decider.units().shares_only_traffic(service, other.service()));
             for direction in sharing.into_iter().chain([direction]) {
@@ -87,18 +86,13 @@ fn require_assessment<'a>(
     })
 }
 
-/// True if a database in the direction's `to` was a primary at its last answer.
-fn was_primary(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
-    Observed::new(inputs, now, direction).targets().any(|target| target.role() == Some(Role::Primary))
-}
-
 /// Returns the run that takes the service back from wherever it has begun to move.
 fn choose_run(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Option<Reinstatement> {
     let situation = &assessment.situation;
     let has_begun = |id: &RegionId| {
         let may_have_traffic = match situation[*id].traffic {
             Traffic::Here => situation[ACTIVE].database != Database::Writable,
-            Traffic::Unobserved => was_primary(inputs, now, assessment.direction(*id)),
+            Traffic::Unobserved => Observed::new(inputs, now, assessment.direction(*id)).was_target_primary(),
             _ => false,
         };
         let is_target = situation.current_move().is_some_and(|current| current.to == *id);
@@ -183,8 +177,8 @@ pub(crate) fn replace_run(
     dismiss(cx, now, run, AbortCause::Superseded { reason: format!("{by} has chosen {chosen}") });
     drive(cx, now);
     if cx.journal.ledger().is_active(run) {
-        let message = format!("run {run} waits for the outcome of a call; repeat the command in 30 seconds");
-        return Err(refuse(RefusalCode::NotNow, message));
+        let message = format!("run {run} waits for the outcome of a call; repeat the command when it has ended");
+        return Err(refuse(RefusalCode::CallInFlight, message));
     }
     Ok(())
 }

@@ -3,9 +3,9 @@
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
 use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::standby::{describe_standby, standby_state};
 use crate::decide::placement::situation::Database;
 use crate::decide::regions::source::{DISCARD_PARAMETER, check_overwrite, check_source};
-use crate::decide::regions::standby::{describe_standby, standby_state};
 use crate::decide::regions::stored::{Direction, store_pending};
 use crate::decide::regions::target::time_for_rejoin;
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
@@ -106,7 +106,7 @@ fn regions_in_need<'a>(
 /// True if a former primary in the direction's `to` has answered its last probe, which may not count as up yet.
 fn is_rising(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     direction.pending(inputs.ledger).is_some_and(|pending| pending.is_stale)
-        && Observed::new(inputs, now, direction).targets().all(|target| target.is_responding())
+        && Observed::new(inputs, now, direction).is_target_responding()
 }
 
 /// Returns the service's reprotect run if it waits for an operator. The command replaces it.

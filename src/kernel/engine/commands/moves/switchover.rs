@@ -41,7 +41,7 @@ pub(crate) fn switch_over(
             let others = direction.moving_along(cx.settings, cx.inputs());
             if !others.is_empty() {
                 let names: Vec<String> = others.iter().map(|other| other.service().to_string()).collect();
-                text.push_str(&format!(", and with its database: {}", abbreviate(&names, ", ")));
+                text.push_str(&format!(", together with {}", abbreviate(&names, ", ")));
             }
             Ok(Answer::for_run(text, run))
         }
@@ -130,7 +130,8 @@ fn choose_for_region<'a>(
         if directions.iter().any(|direction| direction.pair.from == *region) {
             let shared = inputs.decider.units();
             if let Some(other) = except.iter().find(|other| shared.is_same_group(other, &service.name)) {
-                obstacles.push(format!("{} cannot move without {other}, which shares its database", service.name));
+                let what = shared.what_is_shared(&service.name, other);
+                obstacles.push(format!("{} cannot move without {other}, which shares its {what}", service.name));
             }
             match choose_switchover(inputs, now, &directions, to) {
                 Ok(chosen) => moves.push(chosen),

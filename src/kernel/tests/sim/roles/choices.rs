@@ -31,7 +31,7 @@ fn break_router(sim: &mut Simulation, is_silent: bool) {
 impl Simulation {
     /// Carries out the first command of the newest page that has one.
     #[track_caller]
-    fn obey_page(&mut self) {
+    pub fn obey_page(&mut self) {
         let pages = self.notices.iter().rev().filter(|notice| notice.importance == Importance::Page);
         let command = pages.flat_map(|page| recommended_commands(&page.subject)).next();
         let result = self.command(command.expect("a page with a command"));

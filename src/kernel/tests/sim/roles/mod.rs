@@ -18,6 +18,7 @@ mod second_faults;
 mod setup;
 mod simulation;
 mod surprises;
+mod units;
 mod ways_out;
 mod world;
 

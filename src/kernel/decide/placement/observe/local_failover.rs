@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::guards::guard::GuardContext;
+use crate::decide::placement::observe::fault::{has_given_up_switchover, outage_start};
 use crate::decide::policy::{effective_mode, time_to_decide};
-use crate::decide::regions::fault::{has_given_up_switchover, outage_start};
 use crate::decide::regions::stored::Direction;
 use crate::detect::detector::Detector;
 use crate::event::EngineEffect;

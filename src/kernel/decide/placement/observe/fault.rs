@@ -118,7 +118,8 @@ pub(crate) fn lossless_plan(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) 
     let incident = inputs.ledger.open_incident(&direction.scenario.name)?;
     let is_possible = is_application_failure(inputs, now, direction, incident)
         && !has_given_up_switchover(inputs.ledger, incident)
-        && is_standby_fed(inputs, now, direction, incident);
+        && is_standby_fed(inputs, now, direction, incident)
+        && direction.members_with_other_databases(inputs).all(|other| is_standby_fed(inputs, now, other, incident));
     if !is_possible {
         return None;
     }

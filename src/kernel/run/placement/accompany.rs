@@ -1,11 +1,10 @@
-//! Starts the run of a service whose database another service's run moves.
+//! Carries out `Action::Accompany`: starts a service's own part of the move of its unit.
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Occasion, Request, admit};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::situation::Database;
 use crate::decide::policy::effective_mode;
-use crate::decide::regions::shared::awaited_move;
 use crate::decide::regions::stored::{Direction, store_roles};
 use crate::decide::regions::target::take_over_incident;
 use crate::journal::state::run::RunLedger;
@@ -18,7 +17,7 @@ use crate::run::start::{NewRun, bind_plan, start_plan};
 
 /// Starts the service's own part of the move along this direction: its compute, its steps and its traffic.
 pub(crate) fn accompany(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
-    let Some(lead) = awaited_move(cx.inputs(), direction) else { return };
+    let Some(lead) = direction.awaited_move(cx.inputs()) else { return };
     let lead_id = lead.id.clone();
     // The lead's promotion is taken on trust, so one that is over must still be in effect.
     let has_same_database = !cx.decider.units().shares_only_traffic(&lead.service, direction.service());
@@ -28,7 +27,7 @@ pub(crate) fn accompany(cx: &mut RunContext<'_>, now: Now, direction: Direction<
     {
         return;
     }
-    let Ok(admitted) = admit(cx.inputs(), now, Request::new(Occasion::SharedDatabase, direction.scenario)) else {
+    let Ok(admitted) = admit(cx.inputs(), now, Request::new(Occasion::UnitMoves, direction.scenario)) else {
         return;
     };
     let Some((plan, kind)) = choose_plan(cx.inputs(), direction, lead) else { return };
@@ -87,7 +86,7 @@ pub(crate) fn enlist_by_identity(cx: &mut RunContext<'_>, now: Now, direction: D
 
 /// Returns the run of another service whose epoch the promoted databases hold.
 fn promoting_run(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<RunId> {
-    let epoch = Observed::new(inputs, now, direction).targets().filter_map(|target| target.epoch()).max()?;
+    let epoch = Observed::new(inputs, now, direction).target_epoch()?;
     let last_moves = inputs.ledger.roles.values().filter_map(|roles| inputs.ledger.runs.get(roles.moved_by.as_ref()?));
     let run = inputs.ledger.active_runs().chain(last_moves).find(|run| run.epoch == epoch)?;
     let is_unknown_sharing =

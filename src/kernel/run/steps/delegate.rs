@@ -1,20 +1,61 @@
-//! Keeps the runs of a shared database in step: the lead fences only when the others are ready, and all give up
-//! together.
+//! Keeps the runs of a unit in step. The one that starts first *leads*: it makes the changes that they have in common,
+//! once the others are ready, and they take its results. All give up together.
 
 use std::collections::BTreeSet;
 
-use crate::decide::regions::shared::lead_of;
+use crate::decide::context::Inputs;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
-use crate::model::{AbortCause, JournalEntry, Now, RunId, StepEnd};
+use crate::model::{AbortCause, ActionSpec, EffectKind, JournalEntry, Now, RunId, StepEnd};
 use crate::notify::context::Emitter;
+use crate::plan::moves::steps_before;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
+use crate::run::parameters::ActionFacts;
 use crate::run::state::driver::Driver;
+use crate::run::state::shared::SharedStep;
 use crate::run::steps::end::end_step;
 
-/// What the runs of shared databases wait for.
+/// Returns the steps of an accompanying run that its lead does for it: the fences and promotions of the same servers,
+/// the waits for their replication, and the same change of the traffic.
+pub(crate) fn delegated_steps(inputs: Inputs<'_>, facts: &ActionFacts, run: &RunLedger) -> Vec<SharedStep> {
+    let Some(lead) = inputs.ledger.lead_of(run) else { return Vec::new() };
+    let is_covered = inputs.decider.units().covers(&lead.service, &run.service);
+    let before_promotion = steps_before(&run.plan, EffectKind::Promote);
+    let is_of_database = |spec: &ActionSpec| {
+        let mut promotions = run.promotions().filter_map(|step| run.plan.steps[step].work.action());
+        promotions.any(|promotion| provider(promotion) == provider(spec))
+    };
+    let is_same = |step: StepIndex, lead_step: StepIndex| {
+        let (own, other) = (&run.plan.steps[step], &lead.plan.steps[lead_step]);
+        let Some((spec, lead_spec)) = own.work.action().zip(other.work.action()) else { return false };
+        match spec.effect {
+            _ if spec.kind != lead_spec.kind => false,
+            EffectKind::Fence | EffectKind::Promote if is_of_database(spec) => {
+                facts.touches(spec, &run.plan.parameters) == facts.touches(lead_spec, &lead.plan.parameters)
+            }
+            EffectKind::Fence | EffectKind::Route => spec.params == lead_spec.params,
+            EffectKind::Verify if before_promotion.contains(&own.name) && own.name == other.name => {
+                spec.params == lead_spec.params || (is_covered && is_of_database(spec))
+            }
+            _ => false,
+        }
+    };
+    let mut unmatched: Vec<StepIndex> = lead.step_indexes().collect();
+    let delegate = |step: StepIndex| {
+        let position = unmatched.iter().position(|lead_step| is_same(step, *lead_step))?;
+        Some(SharedStep { step, with: (lead.id.clone(), unmatched.remove(position)) })
+    };
+    run.step_indexes().filter_map(delegate).collect()
+}
+
+/// Returns the first part of an action's kind, such as `postgres`.
+fn provider(spec: &ActionSpec) -> Option<&str> {
+    spec.kind.as_str().split('.').next()
+}
+
+/// What the runs of units wait for.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Barriers {
     /// The steps of leads for which another service is still preparing.
@@ -73,9 +114,14 @@ pub(crate) fn take_result(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver
 /// Returns true if it aborted a run.
 pub(crate) fn abort_together(cx: &mut RunContext<'_>, now: Now, id: &RunId) -> bool {
     let run = cx.journal.run(id);
-    let Some(lead) = lead_of(cx.journal.ledger(), run) else { return false };
-    let is_reversible =
-        lead.is_switchover() && !lead.may_have_promoted() && !lead.past_no_return() && lead.ended.is_none();
+    let Some(lead) = cx.journal.ledger().lead_of(run) else { return false };
+    let has_promoted = lead.may_have_promoted() || lead.past_no_return();
+    // The traffic would take the clients of this service to a standby.
+    let would_strand = !lead.may_have_sent_writers()
+        && !lead.has_routed()
+        && cx.decider.units().shares_only_traffic(&lead.service, &run.service)
+        && !run.promotions().all(|step| run.is_done(step));
+    let is_reversible = lead.is_switchover() && lead.ended.is_none() && (!has_promoted || would_strand);
     let (aborted, affected) = match (&lead.abort, &run.abort) {
         (Some(_), None) if !run.has_routed() => (lead, run),
         (None, Some(_)) if is_reversible => (run, lead),
@@ -83,7 +129,8 @@ pub(crate) fn abort_together(cx: &mut RunContext<'_>, now: Now, id: &RunId) -> b
     };
     let is_open = |step: &StepIndex| !affected.steps[*step].is_finished();
     let Some(step) = affected.step_indexes().filter(is_open).last() else { return false };
-    let reason = format!("run {} of {}, which shares the database, was aborted", aborted.id, aborted.service);
+    let shared = cx.decider.units().what_is_shared(&aborted.service, &affected.service);
+    let reason = format!("run {} of {}, which shares the {shared}, was aborted", aborted.id, aborted.service);
     let cause = if aborted.is_superseded() {
         AbortCause::Superseded { reason }
     } else if aborted.is_aborted_by_failure() {

@@ -1,0 +1,92 @@
+//! Builds the part of a situation that describes one region other than the active one.
+
+use crate::decide::context::Inputs;
+use crate::decide::guards::guard::GuardContext;
+use crate::decide::guards::target::{StandbyApplication, fitness_guards};
+use crate::decide::placement::observe::fences::is_target_cut_off;
+use crate::decide::placement::observe::identity::data;
+use crate::decide::placement::observe::servers::{Observed, missing_databases};
+use crate::decide::placement::observe::standing::standing;
+use crate::decide::placement::observe::writes::{Measurement, measure};
+use crate::decide::placement::situation::{Database, Fitness, Region, Replication, Traffic};
+use crate::decide::regions::stored::{Direction, open_incident};
+use crate::journal::state::run::RunLedger;
+use crate::model::{Health, Now};
+use crate::plan::application::application_probes;
+
+/// Describes the direction's `to`. `directions` are the service's active directions.
+pub(super) fn observe_region(
+    inputs: Inputs<'_>,
+    now: Now,
+    directions: &[Direction<'_>],
+    direction: Direction<'_>,
+) -> (Region, Measurement) {
+    let observed = Observed::new(inputs, now, direction);
+    let database = if is_target_cut_off(inputs, now, direction) { Database::Fenced } else { observed.target() };
+    let traffic = match observed.traffic(&direction.pair.to) {
+        _ if database.takes_writes() && serves_other_service(inputs, now, direction) => Traffic::Here,
+        own => own,
+    };
+    let replication = match database {
+        Database::Writable if observed.source_follows() => Replication::ToActive,
+        _ if observed.target_replicates() => Replication::FromActive,
+        _ => Replication::None,
+    };
+    let incident = open_incident(inputs, directions).map(|(_, incident)| incident);
+    let mut runs = incident.into_iter().flat_map(|incident| inputs.ledger.runs_of(&incident.id));
+    let mut region = Region {
+        is_partly_promoted: database == Database::Writable && !observed.is_target_all_writable(),
+        data: data(inputs, observed, direction),
+        replication,
+        fitness: fitness(inputs, now, direction),
+        awaits_rejoin: direction.pending(inputs.ledger).is_some(),
+        was_tried: runs.any(|run| run.is_superseded() && run.scenario == direction.scenario.name),
+        ..Region::new(database, traffic)
+    };
+    region.standing = standing(inputs, observed, direction, &region);
+    let measurement = measure(inputs, now, direction, &region);
+    (region.lacks, region.extra) = measurement.classes;
+    region.is_in_use = measurement.is_in_use;
+    (region, measurement)
+}
+
+fn fitness(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Fitness {
+    let scenario = direction.scenario;
+    let lacks_quorum = inputs.decider.state(direction.index).lacks_quorum;
+    let holds = |scenario, application| {
+        fitness_guards(GuardContext { inputs, now, scenario, incident: None }, lacks_quorum, application)
+    };
+    let passes = |scenario, application| holds(scenario, application).iter().all(|guard| guard.hold_reason.is_none());
+    // Until its promotion, an application may be down by design.
+    let is_down = |probe| {
+        inputs.monitor.index_of(probe).is_some_and(|at| inputs.monitor.verdict(at, now.mono).health() == Health::Down)
+    };
+    let has_failed_after_promotion = direction.active_move(inputs.ledger).is_some_and(RunLedger::may_have_promoted)
+        && application_probes(inputs.settings, scenario).into_iter().any(is_down);
+    if scenario.plan.is_none() {
+        return Fitness::Unfit;
+    }
+    if passes(scenario, StandbyApplication::Required) {
+        return if has_failed_after_promotion { Fitness::ApplicationFails } else { Fitness::Ready };
+    }
+    let [veto, requirements] = holds(scenario, StandbyApplication::Waived).map(|guard| guard.hold_reason);
+    match (veto, requirements) {
+        (Some(_), _) => Fitness::Unfit,
+        (None, None) => Fitness::ApplicationFails,
+        // Its promotion lifts the fence that hides it from its probes.
+        _ if is_target_cut_off(inputs, now, direction) => Fitness::ApplicationFails,
+        _ if !missing_databases(inputs, direction).is_empty() => Fitness::PartMissing,
+        _ => Fitness::Unfit,
+    }
+}
+
+/// True if a fence of the direction's `to` would take the database from a service that has stayed there.
+fn serves_other_service(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    if direction.pending(inputs.ledger).is_none() || !direction.is_keeper(inputs) {
+        return false;
+    }
+    direction.sharing(inputs.settings, inputs).any(|other| {
+        let is_leaving = inputs.ledger.active_run_of(other.service()).is_some_and(RunLedger::may_have_promoted);
+        !is_leaving && Observed::new(inputs, now, other).traffic(&direction.pair.to) == Traffic::Here
+    })
+}
