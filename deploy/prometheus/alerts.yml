@@ -242,7 +242,7 @@ groups:
 
       # The reasons that are left out are configured, or end by themselves.
       - alert: FailoverdServiceUnprotected
-        expr: max without (reason) (failoverd_service_unprotected{reason!~"alert_only|no_plan|run_active|warming_up"}) == 1
+        expr: max without (reason) (failoverd_service_unprotected{reason!~"alert_only|no_plan|run_active|warming_up|cool_down"}) == 1
         for: 10m
         labels: {severity: ticket}
         annotations:

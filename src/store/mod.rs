@@ -24,6 +24,7 @@ mod lock;
 mod outbox;
 mod read;
 mod replay;
+mod reserve;
 mod schema;
 mod shared;
 mod sqlite;
@@ -40,6 +41,7 @@ pub use read::{
     Audit, audit, audit_against, read_chain, read_checksums, read_journal, read_last, read_ledger, read_span,
 };
 pub use replay::{Replay, Replayed};
+pub(crate) use reserve::is_disk_full;
 pub use sqlite::{LockedStore, SqliteAuthority, SqliteJournal, SqliteState};
 
 #[doc(hidden)]

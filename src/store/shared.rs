@@ -71,9 +71,11 @@ impl Shared {
         store.commits += 1;
         if store.commits >= COMMITS_PER_CHECKPOINT {
             store.commits = 0;
-            // The write is durable regardless. A failed checkpoint only blocks later writes.
+            // The write is durable regardless. A failed checkpoint only blocks later writes, unless the database merely
+            // cannot grow: the log then keeps the pages, and has room in reserve.
             if let Err(error) = store.connection.wal_checkpoint_v2(Some(c"main"), CheckpointMode::PASSIVE)
                 && !is_concurrent_checkpoint(&error)
+                && error.sqlite_error_code() != Some(ErrorCode::DiskFull)
             {
                 self.mark_in_doubt(&format!("a checkpoint failed: {}", schema::describe(&error)));
             }

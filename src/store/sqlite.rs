@@ -13,7 +13,7 @@ use super::crash;
 use super::lock::{FileIdentity, Lock};
 use super::outbox::{self, SqliteOutbox};
 use super::shared::{Shared, Store};
-use super::{read, schema};
+use super::{read, reserve, schema};
 use crate::store::journal::JournalStore;
 use crate::sync::lock;
 use kernel::journal::state::ledger::Ledger;
@@ -78,6 +78,7 @@ impl LockedStore {
         let identify =
             |path: &Path| FileIdentity::from_path(path).map_err(|error| schema::open_error(path, error.to_string()));
         let files = vec![identify(&path)?, identify(&schema::with_suffix(&path, "-wal"))?];
+        reserve::allocate(&schema::with_suffix(&path, "-wal"));
         let highest = AtomicU64::new(tail.highest_epoch.0);
         let store = Mutex::new(Store { connection, tail, commits: 0, appends: 0 });
         let (doubt, grants) = (OnceLock::new(), Mutex::new(grants));

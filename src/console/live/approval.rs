@@ -9,7 +9,7 @@ use super::figures;
 use super::fleet::Service;
 use super::inputs::Inputs;
 use kernel::model::access::{is_program, is_same_person, user_name};
-use kernel::model::time_format::{format_allowance, format_span, format_whole_seconds};
+use kernel::model::time_format::{describe_acceptance, format_whole_seconds};
 use kernel::model::{EventName, HumanDuration, IncidentId, RequestVersion, ServiceName, Severity, WallTime};
 use kernel::report::request_text::{describe_impacts, describe_irreversible};
 use kernel::report::view::{RequestView, RequestedLoss, RequestedService};
@@ -148,7 +148,8 @@ pub(super) fn question(cx: &Inputs<'_>) -> Option<Question> {
 
 fn loss_prompt(losses: Losses, asked: &[&RequestedService]) -> Option<String> {
     let above = losses.largest.map(|loss| {
-        format!("To accept losing {} of writes, type {}", format_span(loss.get()), format_allowance(loss.get()))
+        let (sentence, allowance) = describe_acceptance(loss.get(), asked.iter().any(|asked| asked.impact.loss_grows));
+        format!("{sentence}, type {allowance}")
     });
     let unknown = losses.has_unknown.then(|| "To accept a loss of unknown size, type unknown".to_owned());
     let prompt = above.into_iter().chain(unknown).reduce(|above, unknown| format!("{above}. {unknown}, too"))?;

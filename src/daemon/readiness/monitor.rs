@@ -14,12 +14,13 @@ use super::renewals::{Renewals, is_disturbed};
 use super::results::Results;
 use crate::daemon::clock::Clock;
 use crate::readiness::{Baseline, Evaluator, PeerCertificates, PlannedRun, ReadinessConfig, Standbys, StatusSummary};
+use crate::store::is_disk_full;
 use kernel::Engine;
 use kernel::model::{
     Alert, AlertCause, AlertKey, Facts, Importance, Notice, NoticeKind, Now, PlanName, PlanReadiness, Readiness,
     Settings,
 };
-use kernel::report::protection::{Protection, Reason};
+use kernel::report::protection::{Protection, Reason, Unprotected};
 use kernel::report::readiness::{ReadinessChange, next_due, readiness_change};
 use kernel::report::view::{ReadinessView, ReceiverReadiness, StatusView};
 use providers::notify::NotifyFrom;
@@ -54,6 +55,8 @@ struct Shared {
     check_requested: Notify,
     results: Mutex<Results>,
     receivers: watch::Receiver<Vec<ReceiverReadiness>>,
+    /// A file on the disk of the journal.
+    state_file: PathBuf,
 }
 
 impl ReadinessMonitor {
@@ -80,6 +83,7 @@ impl ReadinessMonitor {
             check_requested: Notify::new(),
             results: Mutex::default(),
             receivers,
+            state_file: baseline_path.clone(),
         }));
         let task = ReadinessTask {
             monitor: monitor.clone(),
@@ -120,7 +124,7 @@ impl ReadinessMonitor {
     }
 
     /// Returns the importance of the notice that a service is unprotected. A broken standby that waits for an operator
-    /// always pages, because no incident has.
+    /// and the daemon's full disk always page, because no incident has.
     pub(crate) fn importance_of(
         &self,
         protection: &Protection,
@@ -131,10 +135,10 @@ impl ReadinessMonitor {
         let pairs = scenario.into_iter().flat_map(|scenario| &scenario.replication);
         let mut standbys = pairs.filter_map(|pair| status.probe(&pair.standby)?.facts.as_ref());
         let is_broken = standbys.any(|facts| facts.has_flag(Facts::REPLICATION_BROKEN));
-        if is_broken && protection.reason() == Some(Reason::NeedsReprotect) {
-            Importance::Page
-        } else {
-            self.importance()
+        match protection.reason() {
+            Some(Reason::NeedsReprotect) if is_broken => Importance::Page,
+            Some(Reason::StateInDoubt) if is_disk_full(&self.0.state_file) => Importance::Page,
+            _ => self.importance(),
         }
     }
 
@@ -159,7 +163,15 @@ impl ReadinessMonitor {
     pub(crate) fn status(&self, engine: &Engine, now: Now) -> StatusView {
         let config = Arc::clone(&self.0.config.borrow());
         let status = engine.status_in(&config.layout, now);
-        self.results().apply_to(&config, status)
+        let mut status = self.results().apply_to(&config, status);
+        if is_disk_full(&self.0.state_file) {
+            let detail =
+                "the disk of the daemon's state is full, and only a reserve is left to record a failover; make room";
+            for protection in &mut status.protection {
+                protection.unprotected = Some(Unprotected { reason: Reason::StateInDoubt, detail: detail.to_owned() });
+            }
+        }
+        status
     }
 
     /// True until the plan or receiver of the alert `key` is found ready or is removed.

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::decide::approval::pending::{DueRequest, PendingCommand};
 use crate::decide::placement::members::MembersCache;
@@ -48,6 +49,10 @@ pub(crate) struct Decider {
     directions: HashMap<ServiceName, Vec<ScenarioIndex>>,
     units: Units,
     pub(super) members: RefCell<MembersCache>,
+    /// True if a service has `after`.
+    pub(super) has_dependencies: bool,
+    /// The results of `time_for_dependents`, and the time for which they were computed.
+    pub(super) times_for_dependents: RefCell<Option<(MonoTime, HashMap<ServiceName, Duration>)>>,
     /// True if an active region or a switchover request has changed since the scenarios were last evaluated.
     pub(super) have_roles_changed: bool,
 }
@@ -69,6 +74,8 @@ impl Decider {
             directions: index_directions(&settings),
             units: Units::default(),
             members: RefCell::default(),
+            has_dependencies: has_dependencies(&settings),
+            times_for_dependents: RefCell::default(),
             have_roles_changed: false,
             settings,
         };
@@ -85,6 +92,7 @@ impl Decider {
         self.services = ServiceIndex::new(&settings);
         self.severity_ranks = rank_severities(&settings);
         self.directions = index_directions(&settings);
+        self.has_dependencies = has_dependencies(&settings);
         self.scenarios = carry_over(&self.settings, &settings, std::mem::take(&mut self.scenarios));
         self.settings = settings;
         self.find_orphans(ledger);
@@ -143,9 +151,10 @@ impl Decider {
         }
     }
 
-    /// Drops what was derived from the members of units, because an observation or the journal may have changed.
-    pub(crate) fn invalidate_members(&mut self) {
+    /// Drops what was derived from many services at once, because an observation or the journal may have changed.
+    pub(crate) fn invalidate_caches(&mut self) {
         self.members.get_mut().clear();
+        self.times_for_dependents.take();
     }
 
     /// Returns true once after a change of roles that other scenarios depend on.
@@ -205,6 +214,10 @@ impl Decider {
             .filter(|incident| incident.declared.is_none() && self.settings.scenario(&incident.scenario).is_none());
         self.orphans = orphans.map(|incident| incident.id.clone()).collect();
     }
+}
+
+fn has_dependencies(settings: &Settings) -> bool {
+    settings.services.iter().any(|service| !service.after.is_empty())
 }
 
 fn rank_severities(settings: &Settings) -> HashMap<Severity, usize> {

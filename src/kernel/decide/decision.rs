@@ -6,6 +6,7 @@ use crate::decide::approval::authorization::current_authorization;
 use crate::decide::approval::prompt::no_quorum_reason;
 use crate::decide::approval::request::{is_asked_in_auto, request_approval};
 use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::deadline::{is_loss_growing, loss_near_rpo, time_to_answer, time_within_rpo};
 use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
 use crate::decide::guards::correlate::explain_choice;
 use crate::decide::guards::evaluate::{all_guards, first_blocking_stage, startup_grace_guard};
@@ -16,14 +17,15 @@ use crate::decide::placement::advice::{describe_choices, describe_cost, with_oth
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::fault::unproven_benefit;
 use crate::decide::placement::situation::{ACTIVE, Database, Writes};
-use crate::decide::policy::{effective_mode, plan_duration, time_to_decide};
+use crate::decide::policy::{effective_mode, plan_duration};
 use crate::decide::regions::source::check_overwrite;
 use crate::decide::regions::stored::Direction;
 use crate::decide::regions::target::time_for_rejoin;
 use crate::journal::queries::has_approval_request;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
-use crate::model::time_format::format_span;
+use crate::model::response::hold::accept_loss;
+use crate::model::time_format::{format_clock, format_span};
 use crate::model::{
     Condition, Hold, HumanDuration, Importance, IncidentId, JournalEntry, Mode, MonoTime, NoticeKind, Now, OnNoAnswer,
     PolicyDecision, Purpose, ScenarioSettings, ServiceName,
@@ -68,7 +70,7 @@ pub(crate) fn decide(
     if approved || (mode == Mode::Auto && !needs_approver) {
         return (act(inputs, now, scenario), wake);
     }
-    let remaining = time_to_decide(inputs, now, scenario, incident);
+    let remaining = time_to_answer(inputs, now, scenario, incident);
     if !remaining.is_zero() {
         return (PolicyDecision::AskApproval { until: now.wall + remaining }, Some(now.mono + remaining));
     }
@@ -132,10 +134,60 @@ fn remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> Option<String
             }
         }
         Hold::LagUnknown { .. } | Hold::LagAboveRpo { .. } => match describe_rejoin(inputs, now, &scenario.service) {
-            Some(rejoin) => reason.remedy(id).map(|remedy| format!("{rejoin}. {remedy}")),
-            None => reason.remedy(id),
+            Some(rejoin) => lasting_remedy(cx, id, reason).map(|remedy| format!("{rejoin}. {remedy}")),
+            None => lasting_remedy(cx, id, reason),
         },
-        _ => reason.remedy(id),
+        _ => lasting_remedy(cx, id, reason),
+    }
+}
+
+/// Returns the hold's own remedy, with the allowance that it takes to work for ten minutes.
+fn lasting_remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> Option<String> {
+    let GuardContext { inputs, now, scenario, .. } = cx;
+    let remedy = reason.remedy(id)?;
+    let growing_loss = match reason {
+        Hold::LagAboveRpo { predicted, .. } if is_loss_growing(inputs, now, scenario) => Some(*predicted),
+        Hold::LagAboveRpo { .. } | Hold::LagUnknown { .. } | Hold::Paused { .. } => None,
+        _ => loss_near_rpo(inputs, now, scenario),
+    };
+    Some(growing_loss.map_or(remedy, |loss| accept_loss(id, loss, true)))
+}
+
+/// Returns the decision, and the commands that lead on from it.
+pub(crate) fn describe_next_step(
+    inputs: Inputs<'_>,
+    now: Now,
+    scenario: &ScenarioSettings,
+    id: &IncidentId,
+    decision: &PolicyDecision,
+) -> String {
+    let cx = GuardContext { inputs, now, scenario, incident: None };
+    let acts = effective_mode(inputs.settings, inputs.ledger, scenario) != Mode::AlertOnly;
+    match decision {
+        PolicyDecision::Hold(reason) if acts => format!("The failover is {decision}{}", ways_out(cx, id, reason)),
+        // The commands are the same before and after the deadline.
+        PolicyDecision::AskApproval { .. } => {
+            format!("The failover is {decision}{}", ways_out(cx, id, &Hold::NoAnswer))
+        }
+        _ => "The mode is alert-only".to_owned(),
+    }
+}
+
+/// Pages once if the wait for the region's own failover will take the predicted loss past the RPO.
+fn warn_of_rpo(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, id: &IncidentId, reason: &Hold) {
+    let (inputs, scenario) = (cx.inputs(), &cx.settings.scenarios[index]);
+    let Hold::LowerLayersFirst { until, .. } = reason else { return };
+    let remaining = time_within_rpo(inputs, now, scenario, &inputs.ledger.incidents[id]);
+    let Some(limit) = remaining.map(|remaining| now.wall + remaining).filter(|limit| limit < until) else { return };
+    if scenario.regions.is_some() && !cx.notifier.scenario(index).reasons.contains(reason.name()) {
+        let subject = format!(
+            "{} {}: the failover waits, because {reason}. From {} it would lose more than the RPO, and need you{}",
+            scenario.severity,
+            scenario.label(),
+            format_clock(now.wall, limit),
+            describe_choices(inputs, now, &scenario.service)
+        );
+        notify_once(cx, now, index, id, reason.name(), NoticeKind::Holding, || subject);
     }
 }
 
@@ -209,13 +261,14 @@ pub(crate) fn announce(
             if let Some(end) = reason.restraint_end()
                 && is_only_restrained(GuardContext { inputs, now, scenario, incident: Some(incident) }, index)
             {
-                let remaining = time_to_decide(inputs, now, scenario, incident);
+                let remaining = time_to_answer(inputs, now, scenario, incident);
                 let deadline = if remaining.is_zero() { end } else { now.wall + remaining };
                 // The request takes the place of the page about the hold.
                 cx.notifier.scenario_mut(index).reasons.insert(Cow::Borrowed(reason.name()));
                 request_approval(cx, now, index, scenario, id, deadline);
                 return None;
             }
+            warn_of_rpo(cx, now, index, id, reason);
             let is_new = !cx.notifier.scenario(index).reasons.contains(reason.name());
             if reason.pages() && is_new && needs_operator(cx.inputs(), now, index, scenario, id, reason) {
                 let acts = effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::AlertOnly;

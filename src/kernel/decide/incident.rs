@@ -215,21 +215,44 @@ fn close_with_reason(
     scenario: &ScenarioSettings,
     reason: String,
 ) {
-    let Some(incident) = cx.journal.ledger().open_incident(&scenario.name) else { return };
-    if has_active_run(cx.journal.ledger(), incident) {
-        return;
-    }
-    let incident = incident.clone();
-    if cx.commit(now, JournalEntry::IncidentClosed { incident: incident.id.clone(), why: reason }) {
+    let subject = match scenario.declared_direction() {
+        Some(_) => format!("{} {}: the outage is over", scenario.severity, scenario.service),
+        None => format!("{} {} is over", scenario.severity, scenario.name),
+    };
+    close(cx, now, index, scenario, reason, subject);
+}
+
+/// Closes an incident whose outage goes on as another one. Returns true if it did.
+pub(crate) fn close_as_replaced(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    index: ScenarioIndex,
+    scenario: &ScenarioSettings,
+    reason: String,
+) -> bool {
+    let subject =
+        format!("{} {}: a new incident takes the place of this one: {reason}", scenario.severity, scenario.label());
+    close(cx, now, index, scenario, reason, subject)
+}
+
+fn close(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    index: ScenarioIndex,
+    scenario: &ScenarioSettings,
+    reason: String,
+    subject: String,
+) -> bool {
+    let Some(incident) = cx.journal.ledger().open_incident(&scenario.name).cloned() else { return false };
+    let is_closed = !has_active_run(cx.journal.ledger(), &incident)
+        && cx.commit(now, JournalEntry::IncidentClosed { incident: incident.id.clone(), why: reason });
+    if is_closed {
         cx.notifier.scenario_mut(index).reasons.clear();
         cx.notifier.set_brief(index, false);
-        let subject = match scenario.declared_direction() {
-            Some(_) => format!("{} {}: the outage is over", scenario.severity, scenario.service),
-            None => format!("{} {} is over", scenario.severity, scenario.name),
-        };
         cx.notify(now, NoticeKind::IncidentClosed, Importance::Info, Some(&incident), subject);
         close_public(&mut cx.notify_context(), now, &incident.id);
     }
+    is_closed
 }
 
 /// Records that the outage has widened. Shrinking is not recorded: only the maximum extent matters, and a flapping

@@ -3,6 +3,7 @@
 pub(crate) mod approval;
 pub(crate) mod confirm;
 pub(crate) mod context;
+pub(crate) mod deadline;
 pub(crate) mod decider;
 pub(crate) mod decision;
 pub(crate) mod downtime;
@@ -20,3 +21,4 @@ pub(crate) mod regions;
 pub(crate) mod replication;
 pub(crate) mod sizes;
 pub(crate) mod state;
+pub(crate) mod worse_outage;

@@ -6,7 +6,7 @@ use crate::decide::downtime::{Downtime, DowntimeLimits};
 use crate::decide::placement::decision::Conflict;
 use crate::decide::placement::situation::RegionId;
 use crate::detect::voting::quorum_loss::Outage;
-use crate::model::{MonoTime, Truth};
+use crate::model::{MonoTime, ProbeName, Truth};
 
 /// The state of a scenario that is not persisted across restarts.
 #[derive(Clone, Debug)]
@@ -26,7 +26,7 @@ pub(crate) struct ScenarioState {
     pub(crate) downtime: Downtime,
     /// True if a maintenance window explains a failure.
     pub(crate) is_silenced: bool,
-    /// The end of the last such window. No outage starts before it.
+    /// The end of the last such window, or of an incident that was replaced. No outage starts before it.
     pub(crate) silenced_until: Option<MonoTime>,
     /// The time since which the databases or the traffic have differed from the stored roles.
     pub(crate) differs_since: Option<MonoTime>,
@@ -36,6 +36,8 @@ pub(crate) struct ScenarioState {
     pub(crate) astray_since: Option<MonoTime>,
     /// The time at which the databases were last probed out of turn, because of an outage.
     pub(crate) reports_requested: Option<MonoTime>,
+    /// The probes of the condition that have been seen working during the open incident.
+    pub(crate) working_parts: Option<Vec<ProbeName>>,
     /// The time at which the decision may change without new events.
     pub(crate) wake: Option<MonoTime>,
     /// True if only a new event can change the scenario.
@@ -47,6 +49,9 @@ pub(crate) struct ScenarioState {
 pub(crate) struct ReportedConflict {
     pub(crate) conflict: (Conflict, RegionId),
     pub(crate) first_offer: Option<RegionId>,
+    /// True if a maintenance window keeps it from paging.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_silenced: bool,
 }
 
 impl Default for ScenarioState {
@@ -65,6 +70,7 @@ impl Default for ScenarioState {
             reported_conflict: None,
             astray_since: None,
             reports_requested: None,
+            working_parts: None,
             wake: None,
             is_settled: false,
         }

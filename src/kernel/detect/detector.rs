@@ -411,6 +411,10 @@ impl Detector {
         }
         match (facts.role, facts.offset) {
             (Some(Role::Primary), Some(offset)) => {
+                // The offset of a Redis master that has had no replica since its start stands still.
+                if facts.keys.is_some() && facts.streaming == Some(false) {
+                    self.log_history.record_unlogged(started, offset, facts.completed);
+                }
                 self.log_history.record(started, facts.history.as_deref(), offset, facts.completed);
             }
             (Some(Role::Replica), Some(offset)) => {

@@ -123,7 +123,7 @@ impl Engine {
             reset_removed_regions(&mut self.decide_context(), now);
         }
         self.monitor.begin_evaluation(now.mono);
-        self.decider.invalidate_members();
+        self.decider.invalidate_caches();
         let is_refreshed = scope != Scope::Unsettled;
         if is_refreshed {
             self.dependencies.refresh(&self.monitor, now.mono);
@@ -192,6 +192,8 @@ impl Engine {
                 starts += 1;
             }
         }
+        // The requests cover the incidents that this pass has opened.
+        self.decider.invalidate_caches();
         send_due_requests(&mut self.decide_context(), now);
         // 7. Close incidents last. If an outage has grown into another scenario's, it is then reported as one outage,
         //    with no resolution in between.

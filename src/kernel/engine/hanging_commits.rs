@@ -1,13 +1,13 @@
-//! Pages for a primary that answers its probe, but whose commits wait for a synchronous standby.
+//! Pages for a primary that answers its probe, but cannot commit for want of a synchronous standby or of storage.
 //!
-//! That is an outage, but no failover can end it: the standby is what is missing.
+//! That is an outage, but a failover may not end it: the standby is what is missing, or has as little room.
 
 use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::maintenance::blocking_window;
 use crate::decide::new_side::is_dormant;
-use crate::model::{Alert, AlertKey, Importance, NoticeKind, Now, ProbeName, ScenarioSettings};
+use crate::model::{Alert, AlertKey, Facts, Importance, NoticeKind, Now, ProbeName, ScenarioSettings};
 use crate::notify::context::Emitter;
 use crate::notify::notifier::HangingCommits;
 
@@ -55,6 +55,19 @@ fn affected_scenario<'a>(inputs: Inputs<'a>, probe: &ProbeName) -> Option<&'a Sc
     })
 }
 
+fn lacks_storage(inputs: Inputs<'_>, probe: &ProbeName) -> bool {
+    inputs.monitor.detector(probe).is_some_and(|primary| primary.has_flag(Facts::STORAGE_FULL))
+}
+
+/// Says what the commits of a primary are missing.
+pub(super) fn describe_hang(inputs: Inputs<'_>, probe: &ProbeName) -> String {
+    if lacks_storage(inputs, probe) {
+        format!("{probe} cannot store a commit, as when its disk or its memory is full")
+    } else {
+        format!("commits on {probe} wait for a synchronous standby")
+    }
+}
+
 /// Returns true if the page was sent.
 fn page(cx: &mut DecideContext<'_>, now: Now, probe: &ProbeName) -> bool {
     if cx.status.is_follower() || cx.notifier.maintenance.of_probe(probe).is_some() {
@@ -63,10 +76,12 @@ fn page(cx: &mut DecideContext<'_>, now: Now, probe: &ProbeName) -> bool {
     let Some(ScenarioSettings { name, severity, service, .. }) = affected_scenario(cx.inputs(), probe).cloned() else {
         return false;
     };
-    let subject = format!(
-        "{severity} {service} cannot write: commits on {probe} wait for a synchronous standby. Bring the standby \
-         back, or turn synchronous replication off on the primary"
-    );
+    let remedy = if lacks_storage(cx.inputs(), probe) {
+        "Make room there, or fail over"
+    } else {
+        "Bring the standby back, or turn synchronous replication off on the primary"
+    };
+    let subject = format!("{severity} {service} cannot write: {}. {remedy}", describe_hang(cx.inputs(), probe));
     let notice = cx.notice(now, NoticeKind::ProbeDown, Importance::Page, None, subject);
     let alert = Alert::firing(AlertKey::of_hanging_commits(probe));
     cx.effects.notify(notice.with_alert(alert).about_scenario(&name, &severity));

@@ -192,7 +192,7 @@ impl Engine {
             sync_roles(&mut self.decide_context());
         }
         self.monitor.invalidate_extents();
-        self.decider.invalidate_members();
+        self.decider.invalidate_caches();
         match event {
             EngineEvent::Observed { probe, started, observation } => {
                 self.on_observation(now, &probe, started, observation)

@@ -50,6 +50,27 @@ pub fn format_allowance(loss: Duration) -> String {
     }
 }
 
+/// The time for which a printed command is to work.
+pub(crate) const COMMAND_LIFETIME: Duration = Duration::from_mins(10);
+
+/// Returns what a command must accept of a loss that grows with the clock: the time to run it, and two minutes for the
+/// run to reach its promotion.
+#[doc(hidden)]
+pub fn with_growth(loss: Duration) -> Duration {
+    loss.saturating_add(COMMAND_LIFETIME + Duration::from_mins(2))
+}
+
+/// Returns the beginning of the sentence that offers to accept a loss, and the argument that does.
+#[doc(hidden)]
+pub fn describe_acceptance(loss: Duration, is_growing: bool) -> (String, String) {
+    let sentence = format!("To accept losing {} of writes", format_span(loss));
+    if is_growing {
+        (format!("{sentence}, and what the next ten minutes add"), format_allowance(with_growth(loss)))
+    } else {
+        (sentence, format_allowance(loss))
+    }
+}
+
 /// Rounds a loss up to the next five seconds, or from 55 seconds on to the next minute.
 pub(crate) fn allowance_for(loss: Duration) -> Duration {
     let step = if loss.as_secs() < 55 { 5 } else { 60 };

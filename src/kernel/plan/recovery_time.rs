@@ -86,6 +86,14 @@ pub fn precheck_budget(settings: &Settings, scenario: &ScenarioSettings) -> Dura
     timeouts.max().unwrap_or_default()
 }
 
+/// Returns the estimated time from the start of a plan until its promotions begin.
+#[doc(hidden)]
+pub fn time_to_promotion(plan: &Plan) -> Duration {
+    let is_promotion = |step: &&Step| step.work.action().is_some_and(|spec| spec.effect == EffectKind::Promote);
+    let before: Vec<_> = plan.steps.iter().filter(is_promotion).flat_map(|step| ancestors(plan, &step.name)).collect();
+    critical_path_total(plan, |step| if before.contains(&step.name) { step.estimate.get() } else { Duration::ZERO })
+}
+
 /// Returns a step's expected duration if it is neither measured nor configured. The estimate is capped at the step's
 /// `timeout`.
 pub fn default_estimate(work: &Work, timeout: HumanDuration) -> HumanDuration {

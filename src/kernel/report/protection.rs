@@ -99,7 +99,10 @@ pub(crate) fn mark_dependents(protections: &mut [Protection], scenarios: &[Scena
     let mut queue: Vec<usize> = dependents.keys().copied().collect();
     while let Some(needed) = queue.pop() {
         let Some(reason) = protections[needed].reason() else { continue };
-        let detail = format!("it would wait for {}, which is unprotected", protections[needed].service);
+        let detail = match &protections[needed].unprotected {
+            Some(cause) if reason == Reason::CoolDown => cause.detail.clone(),
+            _ => format!("it would wait for {}, which is unprotected", protections[needed].service),
+        };
         for dependent in dependents.remove(&needed).unwrap_or_default() {
             protections[dependent].unprotected.get_or_insert_with(|| Unprotected { reason, detail: detail.clone() });
             queue.push(dependent);
@@ -137,6 +140,7 @@ impl Announcer {
         self.services.retain(|service, _| protections.binary_search_by(|entry| entry.service.cmp(service)).is_ok());
         let changed = self.take_due(now.mono, protections).into_iter();
         let (restored, lost): (Vec<_>, Vec<_>) = changed.partition(|protection| protection.unprotected.is_none());
+        let (cooling, lost): (Vec<_>, Vec<_>) = lost.into_iter().partition(|protection| is_cooling_down(protection));
         let (planned, lost): (Vec<_>, Vec<_>) =
             lost.into_iter().partition(|protection| protection.reason() == Some(Reason::Maintenance));
         let importance = lost.iter().copied().map(importance).max().unwrap_or(Importance::Info);
@@ -144,6 +148,7 @@ impl Announcer {
         let planned = notice(now, &planned, "unprotected", Alert::firing, Importance::Info);
         lost.into_iter()
             .chain(planned)
+            .chain(notice(now, &cooling, "able to fail over again", Alert::resolved, Importance::Info))
             .chain(notice(now, &restored, "protected", Alert::resolved, Importance::Info))
             .collect()
     }
@@ -151,7 +156,9 @@ impl Announcer {
     /// True while a service of the alert `key` is not announced as protected. `protections` is sorted by service.
     pub fn is_alert_open(&self, key: &AlertKey, protections: &[Protection]) -> bool {
         let is_open = |protection: &Protection| match self.services.get(&protection.service) {
-            Some(announced) => announced.reason.is_some() || protection.unprotected.is_some(),
+            Some(announced) => {
+                [announced.reason, protection.reason()].iter().flatten().any(|reason| *reason != Reason::CoolDown)
+            }
             None => true,
         };
         if key.is_many() {
@@ -197,6 +204,11 @@ impl Announcer {
     }
 }
 
+/// True if nothing but the cool-down is in the way. One approval overrules that, so it needs nobody now.
+fn is_cooling_down(protection: &Protection) -> bool {
+    protection.reason() == Some(Reason::CoolDown)
+}
+
 fn notice(
     now: Now,
     services: &[&Protection],
@@ -204,7 +216,15 @@ fn notice(
     alert: fn(AlertKey) -> Alert,
     importance: Importance,
 ) -> Option<Notice> {
-    let line = |protection: &&Protection| text::escape_line(&protection.to_string()).into_owned();
+    let line = |protection: &&Protection| {
+        let line = match &protection.unprotected {
+            Some(Unprotected { detail, .. }) if is_cooling_down(protection) => {
+                format!("{} can fail over again, with an approval during the {detail}", protection.service)
+            }
+            _ => protection.to_string(),
+        };
+        text::escape_line(&line).into_owned()
+    };
     let (subject, body) = match services {
         [] => return None,
         [only] => (line(only), String::new()),
@@ -222,4 +242,25 @@ fn notice(
         Alert { status: AlertStatus::Resolved, .. } => notice,
         _ => notice.with_alert(Alert::firing(AlertKey::many(AlertCause::Protection))),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::WallTime;
+
+    #[test]
+    fn cool_down_pages_nobody_and_ends_the_alert() {
+        let mut announcer = Announcer::default();
+        let mut announce = |seconds: u64, reason| {
+            let unprotected = Some(Unprotected { reason, detail: "cool-down until 12:00".to_owned() });
+            let state = [Protection { service: "shop".into(), unprotected }];
+            let at = |seconds| Now { mono: MonoTime::ZERO + Duration::from_secs(seconds), wall: WallTime(0) };
+            assert_eq!(announcer.update(at(seconds), &state, Importance::Page), []);
+            let notice = announcer.update(at(seconds + 10), &state, Importance::Page).remove(0);
+            (notice.importance, notice.alert().status, announcer.is_alert_open(&notice.alert().key, &state))
+        };
+        assert_eq!(announce(0, Reason::NoStandby), (Importance::Page, AlertStatus::Firing, true));
+        assert_eq!(announce(20, Reason::CoolDown), (Importance::Info, AlertStatus::Resolved, false));
+    }
 }

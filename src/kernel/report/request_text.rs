@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use crate::model::text::escape_line;
-use crate::model::time_format::{format_allowance, format_deadline, format_span};
+use crate::model::time_format::{describe_acceptance, format_deadline, format_span};
 use crate::model::{Severity, WallTime};
 use crate::report::view::{Impact, RequestView, RequestedLoss, RequestedService, StandbyView, UnreadyPlan};
 
@@ -137,9 +137,12 @@ pub(crate) fn describe_missing(request: &RequestView) -> Vec<String> {
     let approve = format!("failoverd approve {}", request.event);
     let above = names_where(request, |entry| matches!(entry.loss, RequestedLoss::Above(_)));
     let above = above.zip(request.largest_loss()).map(|(names, loss)| {
-        let (span, allowance) = (format_span(loss.get()), format_allowance(loss.get()));
+        let is_growing = request.services.iter().any(|entry| entry.impact.loss_grows);
+        let (span, (_, allowance)) = (format_span(loss.get()), describe_acceptance(loss.get(), is_growing));
+        let growth = if is_growing { ", and what the next ten minutes add" } else { "" };
         format!(
-            "Data loss above the RPO, up to {span}: {names}. To accept it: `{approve} --allow-data-loss {allowance}`"
+            "Data loss above the RPO, up to {span}: {names}. To accept it{growth}: `{approve} --allow-data-loss \
+             {allowance}`"
         )
     });
     let unknown = names_where(request, |entry| entry.loss == RequestedLoss::Unknown)

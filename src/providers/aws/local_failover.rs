@@ -7,7 +7,8 @@ use kernel::model::{Cause, Facts, Measurement, Observation};
 /// The time that a database with a standby in its region gets from the first failure. A Multi-AZ instance takes
 /// longest, typically 60 to 120 s, and its clients must then reconnect.
 /// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/Concepts.MultiAZ.Failover.html>
-const GRACE: Duration = Duration::from_secs(180);
+#[doc(hidden)]
+pub const GRACE: Duration = Duration::from_secs(180);
 
 /// What AWS reports about a primary.
 #[derive(Clone, Copy, Debug)]

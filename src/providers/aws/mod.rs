@@ -22,3 +22,6 @@ mod serving;
 pub mod sns;
 
 pub(crate) use client::call::{ReadOutput, deliver_without_permit, read, warm, write};
+
+#[doc(hidden)]
+pub use local_failover::GRACE as LOCAL_FAILOVER_GRACE;

@@ -7,12 +7,14 @@ mod divergence;
 mod lineage;
 pub(crate) mod marks;
 mod primaries;
+mod storage;
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use self::lineage::Lineage;
+use self::storage::Storage;
 use super::client::address::{Address, SslMode};
 use super::client::error::ClientError;
 use super::client::{Flavor, Session};
@@ -28,6 +30,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::probe::causes::{CONNECTION, LOCAL, degraded, down, unknown};
 use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::prober::connection_cache::{CachedConnection, ConnectionCache};
+use crate::sdk::prober::storage_watch::StorageWatch;
 use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, check_role, with_facts};
 use crate::sdk::sync::lock;
 use crate::sdk::traits::{AnyProbe, Probe};
@@ -38,7 +41,11 @@ use kernel::model::{Cause, CauseKind, Facts, Follower, HumanDuration, Lag, Obser
 const COMMIT_HANG_THRESHOLD: Duration = Duration::from_secs(3);
 
 const MYSQL_CAUSES: &[CauseRow] = &[
-    degraded(CauseKind::CommitsHang, "commits have waited for a semi-synchronous replica for more than 3 s"),
+    degraded(
+        CauseKind::CommitsHang,
+        "commits have waited for a semi-synchronous replica or for the disk for more than 3 s",
+    ),
+    down(CauseKind::NotServing, "writes wait for free space on the disk"),
     down(CauseKind::WrongRole, "the server does not have the role `expect`"),
     down(CauseKind::QueryFailed, "`query` failed, the server reported an error, or its Galera node is not ready"),
     down(CauseKind::Tls, "the TLS handshake failed, or the certificate is not valid"),
@@ -79,6 +86,7 @@ impl ProbeParameters for MysqlProbe {
             lacks_tls: AtomicBool::new(false),
             tracker: Mutex::default(),
             lineage: Mutex::default(),
+            storage: StorageWatch::new(),
         }))
     }
 }
@@ -92,6 +100,7 @@ struct Mysql {
     lacks_tls: AtomicBool,
     tracker: Mutex<Tracker>,
     lineage: Mutex<Lineage>,
+    storage: StorageWatch,
 }
 
 impl Mysql {
@@ -121,6 +130,7 @@ impl Mysql {
         }
         let mut facts = lock(&self.tracker).record(&state, started, self.timeout);
         lock(&self.lineage).record(session, &state, &mut facts);
+        self.check_storage(session, &mut facts).await?;
         if let Some(epoch) = epoch::read_without_waiting(session).await? {
             facts.set_epoch(epoch);
         }
@@ -149,6 +159,24 @@ impl Mysql {
         Ok(facts)
     }
 
+    /// Looks for stuck commits if none has finished for a while, and semi-synchronous replication does not explain that.
+    async fn check_storage(&self, session: &mut Session, facts: &mut Facts) -> Result<(), ProbeError> {
+        if self.storage.is_due(facts) || self.storage.is_full() {
+            let is_suspect =
+                self.storage.has_stored_nothing(facts.offset.unwrap_or_default()) && facts.commits_hang.is_none();
+            let found = if is_suspect { storage::inspect(session).await? } else { Storage::Works };
+            self.storage.set_full(found != Storage::Works);
+            if found == Storage::Full {
+                return Err(ProbeError::target(
+                    CauseKind::NotServing,
+                    "its disk is full, and writes wait for free space",
+                ));
+            }
+        }
+        self.storage.report(facts);
+        Ok(())
+    }
+
     async fn fetch_facts(&self) -> Result<Facts, ProbeError> {
         if let Some(mut cached) = self.pool.take() {
             match self.run_checks(&mut cached.client).await {
@@ -171,7 +199,8 @@ impl Probe for Mysql {
             Err(error) => return error.into(),
         };
         let hang = facts.commits_hang.filter(|waited| *waited > COMMIT_HANG_THRESHOLD).map(|waited| {
-            let text = format!("commits have waited for a semi-synchronous replica for {} s", waited.as_secs());
+            let awaited = if facts.has_flag(Facts::STORAGE_FULL) { "the disk" } else { "a semi-synchronous replica" };
+            let text = format!("commits have waited for {awaited} for {} s", waited.as_secs());
             Cause::new(CauseKind::CommitsHang, text)
         });
         match with_facts(check_role(self.params.expect, facts.role), facts, started.elapsed()) {

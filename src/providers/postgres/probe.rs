@@ -38,6 +38,7 @@ use crate::sdk::prober::connection_cache::{CachedConnection, ConnectionCache};
 use crate::sdk::prober::dial::dial;
 use crate::sdk::prober::epoch_cache::CachedEpoch;
 use crate::sdk::prober::stage::{Stage, in_stage};
+use crate::sdk::prober::storage_watch::{StorageWatch, WriteCounts};
 use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, read_secret};
 use crate::sdk::sync::lock;
 use crate::sdk::traits::{AnyProbe, Probe};
@@ -50,6 +51,12 @@ const COMMIT_HANG_THRESHOLD: Duration = Duration::from_secs(3);
 /// Selects the cluster, and whether the role may read the epoch. The server would log each read that it denies.
 const SESSION_QUERY: &str = "SELECT system_identifier || ' ' || (has_table_privilege('pg_file_settings', 'SELECT') \
     AND has_function_privilege('pg_show_all_file_settings()', 'EXECUTE')) FROM pg_control_system()";
+
+const WRITE_COUNTS_QUERY: &str = "SELECT sum(tup_inserted) || ' ' || sum(xact_rollback) FROM pg_stat_database";
+
+/// Spills about 140 kB to a temporary file in the data directory. That needs no privilege, and writes no WAL.
+const DISK_TEST: &str =
+    "SET LOCAL work_mem = '64kB'; SET LOCAL temp_tablespaces = ''; SELECT count(*) FROM generate_series(1, 10000)";
 
 /// See [`PostgresProbe`].
 pub(crate) struct Postgres {
@@ -65,6 +72,7 @@ pub(crate) struct Postgres {
     senders: WalSenderCache,
     /// The time since which the primary has lacked the standby that its commits wait for.
     blocked_since: Mutex<Option<Instant>>,
+    storage: StorageWatch,
 }
 
 struct Session {
@@ -137,6 +145,7 @@ impl Postgres {
             pool: ConnectionCache::new(context.nudge.clone()),
             senders: WalSenderCache::default(),
             blocked_since: Mutex::default(),
+            storage: StorageWatch::new(),
         })
     }
 
@@ -223,6 +232,10 @@ impl Postgres {
         if facts.offset.is_some() {
             facts.fork = session.cached_fork(facts.history.as_ref()).await?;
         }
+        if self.storage.is_due(&facts) {
+            self.check_disk(&session.client).await?;
+        }
+        self.storage.report(&mut facts);
         if let Some(query) = &self.query {
             // A query that outlives its attempt would pile up on the server, one per interval. `SET LOCAL` in the same
             // message expires with it, even behind a pooler.
@@ -231,6 +244,19 @@ impl Postgres {
             first_row(&session.client, &bounded).await.map_err(|error| classify_error(&error, Phase::Query))?;
         }
         Ok(facts)
+    }
+
+    /// Tests the disk if transactions fail and no row is inserted. A healthy server is spared the temporary file.
+    async fn check_disk(&self, client: &Client) -> Result<(), ProbeError> {
+        let counts = optional_value(client, WRITE_COUNTS_QUERY).await?.and_then(|counts| {
+            let (stored, refused) = counts.split_once(' ')?;
+            Some(WriteCounts { stored: stored.parse().ok()?, refused: refused.parse().ok()? })
+        });
+        if counts.is_some_and(|counts| self.storage.has_only_refused(counts)) || self.storage.is_full() {
+            let result = first_row(client, DISK_TEST).await;
+            self.storage.set_full(result.is_err_and(|error| error.code() == Some(&SqlState::DISK_FULL)));
+        }
+        Ok(())
     }
 
     /// Reads the server's role and replication state.
@@ -321,11 +347,12 @@ impl Postgres {
 pub(crate) const POSTGRES_CAUSES: &[CauseRow] = &[
     degraded(
         CauseKind::CommitsHang,
-        "a commit has waited for a synchronous standby for more than 3 s: writes are blocked",
+        "for more than 3 s, a commit has waited for a synchronous standby, or the disk has been full",
     ),
     down(CauseKind::WrongRole, "the server does not have the role `expect`"),
     down(CauseKind::LagTooHigh, "the replica lags more than `max_lag` or `max_lag_bytes`"),
-    down(CauseKind::QueryFailed, "`query` failed, or the server reported an error such as a full disk"),
+    down(CauseKind::NotServing, "the server refuses every login because of its storage, or recovers from a crash"),
+    down(CauseKind::QueryFailed, "`query` failed, or the server reported another error"),
     down(CauseKind::Tls, "the TLS handshake failed, or the certificate is not valid"),
     down(CauseKind::Protocol, "the response is not valid PostgreSQL protocol"),
     unknown(CauseKind::AuthenticationFailed, "the server rejected failoverd's credentials"),
@@ -369,10 +396,12 @@ impl Probe for Postgres {
         match result {
             Ok(facts) => {
                 let hang_cause = facts.commits_hang.filter(|age| *age > COMMIT_HANG_THRESHOLD).map(|age| {
-                    let text = format!(
-                        "commits have waited for a synchronous standby for {}: writes are blocked",
-                        kernel::model::HumanDuration::secs(age.as_secs())
-                    );
+                    let age = HumanDuration::secs(age.as_secs());
+                    let text = if facts.has_flag(Facts::STORAGE_FULL) {
+                        format!("the disk has been full for {age}: writes fail")
+                    } else {
+                        format!("commits have waited for a synchronous standby for {age}: writes are blocked")
+                    };
                     Cause::new(CauseKind::CommitsHang, text)
                 });
                 match crate::sdk::prober::with_facts(self.evaluate(&facts), facts, started.elapsed()) {

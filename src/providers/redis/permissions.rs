@@ -76,19 +76,29 @@ pub(super) async fn check_by_acl(
             }
         };
         let user: String = query(connection, cmd("ACL").arg("WHOAMI"), deadline).await.map_err(inconclusive)?;
-        let mut dry_run = cmd("ACL");
-        dry_run.arg("DRYRUN").arg(user);
-        for argument in command.args_iter() {
-            if let redis::Arg::Simple(argument) = argument {
-                dry_run.arg(argument);
-            }
-        }
-        let reply: String = query(connection, &dry_run, deadline).await.map_err(inconclusive)?;
-        if reply != "OK" {
-            return Ok(Some(reply));
+        if let Some(refusal) = dry_run(connection, &user, command, deadline).await.map_err(inconclusive)? {
+            return Ok(Some(refusal));
         }
     }
     Ok(None)
+}
+
+/// Returns the reason why the server would refuse this user the command, if any (Redis 7 or later).
+pub(super) async fn dry_run(
+    connection: &mut MultiplexedConnection,
+    user: &str,
+    command: &Cmd,
+    deadline: Instant,
+) -> Result<Option<String>, Failure> {
+    let mut dry_run = cmd("ACL");
+    dry_run.arg("DRYRUN").arg(user);
+    for argument in command.args_iter() {
+        if let redis::Arg::Simple(argument) = argument {
+            dry_run.arg(argument);
+        }
+    }
+    let reply: String = query(connection, &dry_run, deadline).await?;
+    Ok((reply != "OK").then_some(reply))
 }
 
 /// Returns only the command's name, because its arguments may be secret.

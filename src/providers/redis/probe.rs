@@ -30,6 +30,7 @@ use crate::sdk::prober::connection_cache::{CachedConnection, ConnectionCache};
 use crate::sdk::prober::dial::dial;
 use crate::sdk::prober::epoch_cache::CachedEpoch;
 use crate::sdk::prober::stage::{Stage, in_stage};
+use crate::sdk::prober::storage_watch::{StorageWatch, WriteCounts};
 use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, read_secret};
 use crate::sdk::sync::lock;
 use crate::sdk::traits::{AnyProbe, Probe};
@@ -55,6 +56,7 @@ pub(crate) struct Redis {
     pool: ConnectionCache<Session>,
     /// The time since which the master has refused all writes, without being fenced.
     refuses_since: Mutex<Option<Instant>>,
+    storage: StorageWatch,
 }
 
 struct Session {
@@ -63,14 +65,26 @@ struct Session {
 }
 
 impl Session {
-    async fn read_facts(&mut self) -> Result<Facts, ProbeError> {
+    async fn read_facts(&mut self, storage: &StorageWatch) -> Result<Facts, ProbeError> {
         let mut facts = query_facts(&mut self.connection).await?;
         let epoch = match self.epoch.filter(|cached| cached.is_current(&facts)) {
             Some(cached) => cached,
             None => CachedEpoch::new(self.read_epoch().await, &facts),
         };
         self.epoch.insert(epoch).report(&mut facts);
+        if storage.is_due(&facts) {
+            let counts = WriteCounts { stored: facts.completed.unwrap_or_default(), refused: self.count_oom().await };
+            storage.set_full(storage.has_only_refused(counts));
+        }
+        storage.report(&mut facts);
         Ok(facts)
+    }
+
+    /// Returns the number of commands that were refused for want of memory. Redis counts them from 6.2 on.
+    async fn count_oom(&mut self) -> u64 {
+        let errors = redis::cmd("INFO").arg("errorstats").query_async::<String>(&mut self.connection).await;
+        let count = |errors: String| info_field(&errors, "errorstat_OOM")?.strip_prefix("count=")?.parse().ok();
+        errors.ok().and_then(count).unwrap_or_default()
     }
 
     async fn read_epoch(&mut self) -> Option<Epoch> {
@@ -95,6 +109,7 @@ impl Redis {
             clients: context.clients.clone(),
             pool: ConnectionCache::new(context.nudge.clone()),
             refuses_since: Mutex::default(),
+            storage: StorageWatch::new(),
         })
     }
 
@@ -140,7 +155,7 @@ impl Redis {
 
     async fn fetch_facts(&self) -> Result<Facts, ProbeError> {
         if let Some(mut pooled) = self.pool.take() {
-            match pooled.client.read_facts().await {
+            match pooled.client.read_facts(&self.storage).await {
                 // The pooled connection broke since the last attempt. The server may be up again, so reconnect.
                 Err(fault) if fault.is_connection_reset() => {}
                 result => return self.pool.finish(pooled, result),
@@ -154,7 +169,7 @@ impl Redis {
 
     async fn query_new_connection(&self) -> Result<Facts, ProbeError> {
         let mut pooled = self.connect().await?;
-        let result = pooled.client.read_facts().await;
+        let result = pooled.client.read_facts(&self.storage).await;
         if result.is_ok() {
             self.pool.put_back(pooled);
         }
@@ -201,7 +216,10 @@ impl Redis {
 
 const REDIS_CAUSES: &[CauseRow] = &[
     down(CauseKind::WrongRole, "the server does not have the role `expect`, or is a Sentinel"),
-    down(CauseKind::NotServing, "the server is a node of Redis Cluster, which is down or has slots without a master"),
+    down(
+        CauseKind::NotServing,
+        "the server cannot save to its disk, or its Redis Cluster is down or has slots without a master",
+    ),
     down(CauseKind::LagTooHigh, "the replica has received nothing from its primary for longer than `max_lag`"),
     down(CauseKind::QueryFailed, "`PING` or `ROLE` failed, or the server is still loading its data"),
     down(CauseKind::Tls, "the TLS handshake failed, or the certificate is not valid"),
@@ -382,6 +400,7 @@ fn classify_error(error: &RedisError) -> ProbeError {
         return match classify_refusal(&code, &message) {
             Refusal::Credentials => ProbeError::local(CauseKind::AuthenticationFailed, text),
             Refusal::Full => ProbeError::local(CauseKind::Full, text),
+            Refusal::Other if code == "MISCONF" => ProbeError::target(CauseKind::NotServing, text),
             Refusal::Other => ProbeError::target(CauseKind::QueryFailed, text),
         };
     }

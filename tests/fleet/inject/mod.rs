@@ -3,4 +3,5 @@
 pub mod netns;
 pub mod proxy;
 pub mod slow_disk;
+pub mod small_disk;
 pub mod wall_clock;

@@ -1,3 +1,4 @@
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
@@ -12,8 +13,9 @@ use super::{
 };
 use crate::fleet::eventually;
 use crate::fleet::inject::proxy::{Mode, Proxy};
+use crate::fleet::inject::small_disk::SmallDisk;
 use crate::fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions};
-use kernel::model::{CauseKind, Follower, Health, Lag, Role};
+use kernel::model::{CauseKind, Facts, Follower, Health, Lag, Role};
 
 /// Crash recovery replays the server's own WAL, as a standby replays its primary's. The probe must not mistake that for
 /// a promotion point or for inherited commits.
@@ -326,6 +328,29 @@ async fn hanging_commits_are_degraded() -> Result<()> {
     .await?;
     writer.abort();
     Ok(())
+}
+
+/// Only the directory of the temporary files is full here. The failing transactions stand for the clients' inserts.
+#[tokio::test]
+async fn full_disk_is_found_once_transactions_fail() -> Result<()> {
+    let primary = Postgres::primary(PgOptions::default()).await?;
+    let directory = PathBuf::from(primary.value("SHOW data_directory").await?).join("base/pgsql_tmp");
+    std::fs::create_dir_all(&directory)?;
+    let disk = SmallDisk::mount(&directory, 1)?;
+    disk.fill()?;
+    let probe = build_probe(json!({ "postgres": { "url": primary.url() } }));
+    eventually(LONG_TIMEOUT * 3, "the full disk to be found", async || {
+        ensure!(primary.sql("SELECT 1 / 0").await.is_err());
+        ensure!(expect_facts(&probe).await.has_flag(Facts::STORAGE_FULL));
+        Ok(())
+    })
+    .await?;
+    disk.free()?;
+    eventually(LONG_TIMEOUT, "the room to be found", async || {
+        ensure!(expect_facts(&probe).await.commits_hang.is_none());
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test]

@@ -15,10 +15,10 @@ use crate::cli::render::setup::check::{merge_directions, objectives, render_obje
 use crate::cli::render::style::Tone;
 use crate::config::Loaded;
 use crate::readiness::locations::Locator;
-use kernel::model::ServiceName;
 use kernel::model::time_format::format_span;
+use kernel::model::{Mode, ServiceName, Settings};
 use kernel::plan::layout::Shortfall;
-use kernel::plan::{Units, cache_time_of, left_region, predict_regions, recovery_budgets};
+use kernel::plan::{Units, cache_time_of, delayed_recoveries, left_region, predict_regions, recovery_budgets};
 use providers::loader;
 use providers::registry::{record_ttl, touches};
 use providers::sdk::config::diagnostics::diagnostic::{Diagnostics, Level};
@@ -40,6 +40,7 @@ pub fn check(global: &Global, inspect: bool, explain: bool) -> Result<(), Failur
     notes.extend(aws_timing_notes(&loaded, &budgets));
     notes.extend(layout_notes(&loaded));
     notes.extend(unit_notes(&loaded));
+    notes.extend(waves_note(settings));
     let receivers: Vec<&str> = loaded.file.notify.keys().map(String::as_str).collect();
     let explanations = if explain {
         crate::cli::render::setup::narrative::describe_scenarios(settings, &objectives, &receivers)
@@ -120,6 +121,20 @@ fn resolver_note(loaded: &Loaded) -> Option<String> {
     Some(format!("PLAN includes up to {} in which resolvers keep the old answer.", format_span(longest)))
 }
 
+/// Says how long an approver has if services wait for each other.
+fn waves_note(settings: &Settings) -> Option<String> {
+    if !settings.scenarios.iter().any(|scenario| scenario.mode.max(settings.mode) == Mode::Approve) {
+        return None;
+    }
+    // A service that misses its RTO even with an answer at once has a warning of its own.
+    let times = delayed_recoveries(settings).into_iter().filter_map(|recovery| {
+        Some((recovery.scenario.rto.get().checked_sub(recovery.back)?, &recovery.scenario.service))
+    });
+    let (time, service) = times.min()?;
+    let time = format_span(time);
+    Some(format!("If all services fail at once, an answer within {time} meets the RTO of {service}, which must wait."))
+}
+
 /// Names the services that can only move together.
 fn unit_notes(loaded: &Loaded) -> Vec<String> {
     let units = Units::new(&loaded.settings, &touches);
@@ -164,5 +179,38 @@ fn access_lists(loaded: &Loaded) -> AccessLists {
         operators: control.operators.clone(),
         approvers: control.approvers.clone(),
         linked: loaded.file.notify.values().filter_map(|receiver| receiver.approver.clone()).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::LoadOptions;
+    use crate::config::load::load_texts;
+
+    fn note(mode: &str, after: &str) -> Option<String> {
+        let service = |name: &str| {
+            format!(
+                "[probes.{name}]\ntcp.address = '{name}.example:1'\n[scenarios.{name}]\nseverity = 'P0'\n\
+                 service = '{name}'\nwhen = '{name}'\nrto = '30m'\nplan = '{name}'\nmode = '{mode}'\n\
+                 [plans.{name}.steps.wait]\nwait = '5m'\n"
+            )
+        };
+        let text = format!(
+            "daemon.mode = '{mode}'\nnotify.pager.webhook.url = 'https://pager.example'\n{}{}\
+             [services.shop]\nafter = {after}\n",
+            service("auth"),
+            service("shop")
+        );
+        let loaded = load_texts(&LoadOptions::file_only("failoverd.toml"), &vec![("failoverd.toml".into(), text)]);
+        waves_note(&loaded.unwrap().settings)
+    }
+
+    #[test]
+    fn time_for_an_answer_includes_the_service_that_waits() {
+        // Each plan takes six minutes with its safety, and the decision less than one.
+        let text = note("approve", "['auth']").unwrap();
+        assert!(text.contains("within 17 min") && text.contains("RTO of shop"), "{text}");
+        assert_eq!((note("approve", "[]"), note("auto", "['auth']")), (None, None));
     }
 }

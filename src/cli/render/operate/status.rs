@@ -88,10 +88,14 @@ fn render_protection(view: &StatusView, style: &Style, max_rows: usize) -> Strin
         (services, 0) => (Tone::Good, format!("all {} services are protected", services.len())),
         (services, count) => (Tone::Bad, format!("unprotected: {count} of {} services", services.len())),
     };
-    // "Protected" says that a failover is possible. Alone at the top, it would read as "all is well".
+    // "Protected" says that a failover is possible, but beside an outage it would read as "all is well".
     let outages = view.scenarios.iter().filter(|scenario| scenario.incident.is_some() && scenario.recovered.is_none());
     let down = list_names(outages.filter_map(|scenario| Some(scenario.declared_service()?.as_str())));
-    let (tone, first) = if down.is_empty() { (tone, first) } else { (Tone::Bad, format!("DOWN: {down}; {first}")) };
+    let (tone, first) = match (down.is_empty(), unprotected.is_empty()) {
+        (true, _) => (tone, first),
+        (false, true) => (Tone::Bad, format!("DOWN: {down}; a failover is possible")),
+        (false, false) => (Tone::Bad, format!("DOWN: {down}; {first}")),
+    };
     let mut text = format!("{}\n", style.paint(tone, &sanitize(&first)));
     let shown = max_incidents(max_rows);
     if view.protection.len() > 1 {

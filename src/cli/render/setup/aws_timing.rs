@@ -5,16 +5,21 @@ use std::time::Duration;
 
 use crate::cli::render::time::format_span;
 use crate::config::Loaded;
-use kernel::model::{Condition, EffectKind, Mode, ProbeName, ScenarioSettings, Settings, Step};
-use kernel::plan::{RecoveryBudget, ancestors, critical_path};
+use kernel::model::{Condition, Mode, ProbeName, ScenarioSettings, Settings};
+use kernel::plan::{RecoveryBudget, time_to_promotion};
 use providers::ProbeKind;
 
 /// The age that CloudWatch's newest datapoint can have: its own minute, the next one, and the delay of publication.
 const DATAPOINT_AGE: Duration = Duration::from_secs(180);
 /// The longest time that AWS calls typical for a Multi-AZ failover.
 const MULTI_AZ_FAILOVER: Duration = Duration::from_secs(120);
+/// The time that a failover waits for a Multi-AZ instance.
+const MULTI_AZ_WAIT: Duration = providers::aws::LOCAL_FAILOVER_GRACE;
+/// The lag that an idle RDS for PostgreSQL reports at most.
+const IDLE_LAG: Duration = Duration::from_secs(300);
 
-/// Returns a sentence on the region's own failover, and one on a silent region. Each names the tightest service.
+/// Returns a sentence on the region's own failover, one on a silent region, and one on too small an RPO.
+/// Each names the tightest service.
 pub(crate) fn aws_timing_notes(loaded: &Loaded, budgets: &[Option<RecoveryBudget>]) -> Vec<String> {
     let settings = &loaded.settings;
     let kinds: HashMap<&ProbeName, &ProbeKind> = loaded.probes.iter().map(|probe| (&probe.name, &probe.kind)).collect();
@@ -58,6 +63,17 @@ pub(crate) fn aws_timing_notes(loaded: &Loaded, budgets: &[Option<RecoveryBudget
             format_span(window)
         ),
     }));
+    let is_rds = |probe: &ProbeName| kinds.get(probe).is_some_and(|kind| kind.name() == "rds");
+    let on_rds = planned()
+        .filter(|(scenario, _)| has_reports(scenario) && scenario.replication.iter().any(|pair| is_rds(&pair.standby)));
+    let needs =
+        on_rds.filter_map(|(scenario, budget)| Some((missing_rpo(settings, scenario, budget)?, &scenario.service)));
+    notes.extend(needs.max().map(|(rpo, service)| {
+        format!(
+            "An idle Multi-AZ instance of PostgreSQL fails over by itself only with an `rpo` of {} or more ({service}).",
+            format_span(rpo)
+        )
+    }));
     notes
 }
 
@@ -69,18 +85,23 @@ fn longest_wait(settings: &Settings, scenario: &ScenarioSettings, budget: &Recov
 
 /// Returns the time from the approval request until the loss would be above the RPO at the promotion.
 fn approval_window(settings: &Settings, scenario: &ScenarioSettings, budget: &RecoveryBudget) -> Option<Duration> {
-    let plan = settings.plan(&budget.plan_name)?;
-    let is_promotion = |step: &&Step| step.work.action().is_some_and(|spec| spec.effect == EffectKind::Promote);
-    let before: Vec<_> = plan.steps.iter().filter(is_promotion).flat_map(|step| ancestors(plan, &step.name)).collect();
-    let preparation =
-        critical_path(plan, |step| if before.contains(&step.name) { step.estimate.get() } else { Duration::ZERO });
+    let decision = budget.total.saturating_sub(budget.plan_with_safety);
+    Some(scenario.rpo?.get().saturating_sub(added_loss(settings, scenario, budget)?).saturating_sub(decision))
+}
+
+/// Returns what the predicted loss has at the promotion beyond the lag and the time until the decision.
+fn added_loss(settings: &Settings, scenario: &ScenarioSettings, budget: &RecoveryBudget) -> Option<Duration> {
     let probes = scenario.replication.iter().filter_map(|pair| settings.probe(pair.primary.as_ref()?));
     let interval = probes.map(|probe| probe.interval.get()).max().unwrap_or_default();
-    let decision = budget.total.saturating_sub(budget.plan_with_safety);
-    let spent = [DATAPOINT_AGE, interval, decision, preparation.total]
-        .into_iter()
-        .fold(Duration::ZERO, Duration::saturating_add);
-    Some(scenario.rpo?.get().saturating_sub(spent))
+    Some(DATAPOINT_AGE.saturating_add(interval).saturating_add(time_to_promotion(settings.plan(&budget.plan_name)?)))
+}
+
+/// Returns the smallest RPO, in whole minutes, with which an idle Multi-AZ PostgreSQL still fails over after the wait
+/// for AWS, if the scenario has less.
+fn missing_rpo(settings: &Settings, scenario: &ScenarioSettings, budget: &RecoveryBudget) -> Option<Duration> {
+    let decision = budget.total.saturating_sub(budget.plan_with_safety).max(MULTI_AZ_WAIT + budget.look);
+    let needed = IDLE_LAG.saturating_add(decision).saturating_add(added_loss(settings, scenario, budget)?);
+    (scenario.rpo?.get() < needed).then(|| Duration::from_secs(needed.as_secs().div_ceil(60).saturating_mul(60)))
 }
 
 #[cfg(test)]
@@ -108,12 +129,14 @@ mod tests {
             ("auto", usual, "goes first, for up to 8 min 6 s of the outage (shop).\n"),
             ("approve", usual, "goes first, for up to 4 min 3 s of the outage"),
             ("approve", usual, "That leaves 5 min 28 s for an approval"),
+            ("auto", usual, "only with an `rpo` of 12 min or more (shop)"),
             ("auto", "rto = '8m'\nrpo = '10m'", "A Multi-AZ failover can take longer"),
             ("auto", "rto = '15m'\nrpo = '4m'", "can pass the RPO before a failover starts"),
         ] {
             let notes = notes(mode, objectives, rds);
             assert!(notes.contains(expected), "{notes}");
         }
+        assert!(!notes("auto", "rto = '15m'\nrpo = '12m'", rds).contains("idle"));
         let with_login =
             notes("auto", usual, "database.rds = { instance = 'shop', url = 'postgresql://db.{region}/shop' }");
         assert!(with_login.contains("goes first") && !with_login.contains("silent"), "{with_login}");

@@ -8,10 +8,11 @@ use crate::decide::approval::authorization::{current_authorization, valid_approv
 use crate::decide::approval::forecast::forecast;
 use crate::decide::approval::impact::impact;
 use crate::decide::context::Inputs;
+use crate::decide::deadline::time_to_answer;
 use crate::decide::guards::limits::restraint;
 use crate::decide::guards::target::data_loss_hold;
 use crate::decide::placement::observe::fault::unproven_benefit;
-use crate::decide::policy::{effective_mode, time_to_decide};
+use crate::decide::policy::effective_mode;
 use crate::journal::lookup::Group;
 use crate::journal::queries::{event_incidents, has_approval_request, is_explained};
 use crate::journal::state::incident::Incident;
@@ -175,7 +176,7 @@ fn build_request(
         covered.iter().map(|candidate| target_region(inputs.settings, candidate.scenario)).collect();
     let region = incidents.iter().find_map(|incident| incident.objectives.as_ref()?.region.clone());
     let open = covered.iter().filter(|candidate| candidate.state == ApprovalState::Open && candidate.is_asked);
-    let remaining = open.map(|candidate| time_to_decide(inputs, now, candidate.scenario, candidate.incident));
+    let remaining = open.map(|candidate| time_to_answer(inputs, now, candidate.scenario, candidate.incident));
     let epoch = inputs.ledger.epoch.next();
     Some(RequestView {
         event: EventName::of(event),

@@ -37,6 +37,54 @@ pub(crate) fn forecast(inputs: Inputs<'_>, now: Now, incidents: &[&Incident]) ->
     scheduled.collect()
 }
 
+/// Returns the time left to start a service's failover, if the services that wait for it are to meet their RTOs.
+pub(crate) fn time_for_dependents(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> Option<Duration> {
+    if inputs.settings.failovers_at_once.is_none() && !inputs.decider.has_dependencies {
+        return None;
+    }
+    if let Some((at, times)) = &*inputs.decider.times_for_dependents.borrow()
+        && *at == now.mono
+    {
+        return times.get(service).copied();
+    }
+    let times = times_for_dependents(inputs, now);
+    let time = times.get(service).copied();
+    inputs.decider.times_for_dependents.replace(Some((now.mono, times)));
+    time
+}
+
+fn times_for_dependents(inputs: Inputs<'_>, now: Now) -> HashMap<ServiceName, Duration> {
+    let open: Vec<&Incident> = inputs.ledger.open_incidents().collect();
+    let with_safety = |incident| {
+        let failover = remaining_failover(inputs, now, incident)?;
+        let plan = failover.plan.saturating_mul(inputs.settings.safety_percent) / 100;
+        Some((incident, Failover { lead_time: Duration::ZERO, plan, ..failover }))
+    };
+    let (incidents, failovers): (Vec<&Incident>, Vec<_>) =
+        principal_incidents(&open).into_values().filter_map(with_safety).unzip();
+    let mut times: HashMap<ServiceName, Duration> = HashMap::new();
+    // Backwards, a service comes after all that wait for it.
+    for (index, recovery) in schedule(&failovers, inputs.settings.failovers_at_once).into_iter().rev() {
+        let (scenario, incident) = (recovery.scenario, incidents[index]);
+        let latest = scenario.rto.get().saturating_sub(recovery.back);
+        let elapsed =
+            inputs.times.since_outage(&incident.id, now.mono).unwrap_or(now.wall.since(incident.outage_start));
+        // An RTO that no answer could have met must not take the others' time.
+        let could_be_met = latest >= incident.opened.since(incident.outage_start) + scenario.confirm_for.get();
+        let counts = recovery.is_late && could_be_met && !failovers[index].plan.is_zero();
+        let own = counts.then(|| latest.saturating_sub(elapsed));
+        let Some(time) = own.into_iter().chain(times.get(&scenario.service).copied()).min() else { continue };
+        for service in failovers[index].after.iter().chain([&scenario.service]) {
+            times.entry(service.clone()).and_modify(|known| *known = time.min(*known)).or_insert(time);
+        }
+    }
+    // Under a limit, any service may wait for any other.
+    if let Some(least) = times.values().copied().min().filter(|_| inputs.settings.failovers_at_once.is_some()) {
+        return failovers.iter().map(|failover| (failover.scenario.service.clone(), least)).collect();
+    }
+    times
+}
+
 fn remaining_failover<'a>(inputs: Inputs<'a>, now: Now, incident: &Incident) -> Option<Failover<'a>> {
     let index = inputs.decider.scenario_index(&incident.scenario)?;
     let scenario = &inputs.settings.scenarios[index];

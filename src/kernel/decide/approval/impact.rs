@@ -28,6 +28,8 @@ pub(crate) fn impact(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) 
     let point = plan.point_of_no_return.as_ref().and_then(|step| plan.step(step));
     Impact {
         loss,
+        loss_grows: loss.zip(scenario.rpo).is_some_and(|(loss, rpo)| loss > rpo)
+            && inputs.monitor.is_loss_growing(scenario, now.mono),
         promotes: promotions.map(|spec| spec.target.clone()).collect(),
         changes,
         irreversible: point.map(|step| describe_change(step).unwrap_or_else(|| format!("step {}", step.name))),

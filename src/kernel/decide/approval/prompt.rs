@@ -2,10 +2,11 @@
 
 use crate::decide::approval::impact::impact;
 use crate::decide::context::Inputs;
+use crate::decide::deadline::answer_by;
 use crate::decide::decider::Decider;
 use crate::decide::guards::limits::restraint;
 use crate::decide::placement::observe::fault::{lossless_plan, unproven_benefit};
-use crate::decide::policy::{decide_by, plan_duration};
+use crate::decide::policy::plan_duration;
 use crate::detect::monitor::Monitor;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
@@ -126,8 +127,7 @@ fn cost_of_waiting(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, ou
             format!("the RTO of {} is missed by {} already", scenario.rto, round_to_seconds(down.saturating_sub(rto)))
         }
     };
-    let decide =
-        decide_by(inputs.settings, inputs.ledger, scenario, outage_start).since(outage_start).saturating_sub(down);
+    let decide = answer_by(inputs, now, scenario, outage_start).since(outage_start).saturating_sub(down);
     let decide = match (decide.is_zero(), scenario.plan.is_some()) {
         (_, false) => String::new(),
         (true, true) => "; the last moment to decide has passed".to_owned(),

@@ -10,9 +10,10 @@ use crate::decide::approval::prompt::{
     describe_restraint, describe_stakes, format_approval_request, no_quorum_reason, plan_name,
 };
 use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::deadline::time_to_answer;
 use crate::decide::guards::limits::restraint;
 use crate::decide::placement::advice::other_choices;
-use crate::decide::policy::{effective_mode, time_to_decide};
+use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::Direction;
 use crate::journal::queries::has_approval_request;
 use crate::journal::state::incident::Incident;
@@ -54,7 +55,10 @@ pub(crate) fn request_approval(
     // A request that was answered but is needed again has an expired response, unless more approvals are
     // outstanding.
     let is_partial = !valid_approvals(cx.inputs(), now, scenario, incident).is_empty();
-    let is_open = is_requested && (incident.answered.is_none() || is_partial);
+    // People who were given much more time than is left are asked again.
+    let is_outdated = now.wall < deadline
+        && incident.asked.as_ref().is_some_and(|request| deadline + REMINDER_TOLERANCE < request.until);
+    let is_open = is_requested && ((incident.answered.is_none() && !is_outdated) || is_partial);
     let remaining = deadline.since(now.wall);
     let next =
         REMINDERS.iter().find(|(_, before)| *before < remaining).map(|(_, before)| now.mono + (remaining - *before));
@@ -123,7 +127,7 @@ pub(crate) fn early_request(inputs: Inputs<'_>, now: Now, candidate: &Candidate<
         incident: incident.id.clone(),
         plan_hash: plan_hash.clone(),
         epoch: inputs.ledger.epoch.next(),
-        until: now.wall + time_to_decide(inputs, now, scenario, incident),
+        until: now.wall + time_to_answer(inputs, now, scenario, incident),
         reason: no_quorum_reason(inputs.monitor, inputs.decider, now, index, scenario).map(RequestReason::NoQuorum),
     })
 }

@@ -33,8 +33,10 @@ pub(crate) enum Occasion {
     FenceReturned,
     Reprotect,
     AutomaticReprotect,
-    /// The daemon lifts its own fence or hold from the active region.
+    /// The daemon lifts its own fence from the active region.
     LiftFence,
+    /// The daemon ends the hold that its agent has set on a restarted primary.
+    EndHold,
     /// The daemon sends the clients back to the active region.
     RestoreTraffic,
     /// An operator makes the active region the primary again.
@@ -89,6 +91,7 @@ impl Occasion {
             Self::Reprotect           => &[Acts, Idle, Alone],
             Self::AutomaticReprotect  => &[Acts, Idle, Ours,  Window, Cluster],
             Self::LiftFence           => &[Acts, Idle, Ours,  Window, Cluster],
+            Self::EndHold             => &[Acts, Idle, Ours,          Cluster],
             Self::RestoreTraffic      => &[Auto, Idle, Ours,  Window, Cluster],
             Self::Reinstate           => &[Acts, Idle, Alone],
             Self::Resize              => &[Acts, Idle, Ours,  Window, Cluster],

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
+use crate::decide::deadline::loss_near_rpo;
 use crate::decide::guards::target::data_loss_hold;
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::{Choice, Obstacle, choice, choices};
@@ -18,7 +19,7 @@ use crate::decide::regions::source::check_source;
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::event::Command;
 use crate::journal::state::run::RunLedger;
-use crate::model::time_format::{allowance_for, format_span};
+use crate::model::time_format::{allowance_for, format_span, with_growth};
 use crate::model::{Hold, HumanDuration, Mode, Now, ServiceName};
 use crate::report::view::ChoiceView;
 
@@ -212,9 +213,11 @@ pub(crate) fn describe_conflict(
             let names: Vec<&str> = with_traffic.map(|id| assessment.name(id).as_str()).collect();
             let clients =
                 if names.is_empty() { String::new() } else { format!(". Clients go to {}", names.join(" and ")) };
+            let why =
+                if situation.is_in_window { "A maintenance window is open" } else { "Nothing proves which one serves" };
             format!(
-                "the database in {other} accepts writes, but the active region is {active}. Nothing proves which one \
-                 serves, so neither is fenced{clients}"
+                "the database in {other} accepts writes, but the active region is {active}. {why}, so neither is \
+                 fenced{clients}"
             )
         }
         Conflict::TrafficAtStandby => format!("traffic goes to {other}, but the active region is {active}"),
@@ -336,16 +339,20 @@ fn allowance(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, region: 
     if region == ACTIVE {
         return None;
     }
-    let is_growing = situation[ACTIVE].database == Database::Writable;
     if situation[region].lacks_of_members > Writes::WithinRpo {
         return Some(open_ended(assessment.loss(region)));
     }
-    match data_loss_hold(inputs.monitor, assessment.direction(region).scenario, now.mono, None) {
-        Some(Hold::LagAboveRpo { predicted, .. }) if !is_growing => Some(allowance_for(predicted.get())),
-        Some(Hold::LagAboveRpo { predicted, .. }) => Some(open_ended(Amount::UpTo(predicted.get()))),
+    let (scenario, takes_writes) =
+        (assessment.direction(region).scenario, situation[ACTIVE].database == Database::Writable);
+    match data_loss_hold(inputs.monitor, scenario, now.mono, None) {
+        Some(Hold::LagAboveRpo { predicted, .. }) if takes_writes => Some(open_ended(Amount::UpTo(predicted.get()))),
+        Some(Hold::LagAboveRpo { predicted, .. }) if inputs.monitor.is_loss_growing(scenario, now.mono) => {
+            Some(allowance_for(with_growth(predicted.get())))
+        }
+        Some(Hold::LagAboveRpo { predicted, .. }) => Some(allowance_for(predicted.get())),
         Some(_) => Some(open_ended(Amount::Unknown)),
         // A detached copy falls further behind with every write.
-        None if is_growing && situation[region].replication == Replication::None => Some(open_ended(Amount::Unknown)),
-        None => None,
+        None if takes_writes && situation[region].replication == Replication::None => Some(open_ended(Amount::Unknown)),
+        None => loss_near_rpo(inputs, now, scenario).map(|loss| allowance_for(with_growth(loss.get()))),
     }
 }

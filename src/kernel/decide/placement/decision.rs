@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::decide::placement::choices::{Choice, Obstacle, choice, choices};
 use crate::decide::placement::situation::{
-    ACTIVE, Authority, Clients, Control, Data, Database, Fitness, Move, MoveKind, MoveStage, OutageStage, Pace,
-    RegionId, Replication, Router, Run, Situation, Standing, Traffic, Writes,
+    ACTIVE, Answer, Authority, Clients, Control, Data, Database, FenceOwner, Fitness, Move, MoveKind, MoveStage,
+    OutageStage, Pace, RegionId, Replication, Router, Run, Situation, Standing, Traffic, Writes,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +28,8 @@ pub(crate) enum Action {
     Wait,
     /// Move there, as soon as the mode, the quorum, the limits and the approvers allow it.
     FailOver(RegionId),
+    /// Begin a new incident, because the refusal of the open one was the answer to another fault.
+    AskAgain,
     /// Move there together with the unit.
     Accompany(RegionId),
     /// Make the active region writable again.
@@ -119,7 +121,10 @@ fn decide_with_own_journal(situation: &Situation) -> Decision {
         }
     };
     let upkeep: Vec<_> = situation.others().filter_map(|id| Some((id, upkeep(situation, id, action)?))).collect();
-    let conflicts = situation.others().filter(|id| upkeep.iter().all(|(other, _)| other != id));
+    // No fence starts in a maintenance window.
+    let is_left_writable = |id: RegionId| situation.is_in_window && situation[id].database.takes_writes();
+    let conflicts =
+        situation.others().filter(|id| is_left_writable(*id) || upkeep.iter().all(|(other, _)| other != id));
     let conflict = conflicts.filter_map(|id| Some((conflict(situation, id, action)?, id))).min();
     let is_settled = |id| situation[id].database != Database::Unknown || upkeep.contains(&(id, Upkeep::Rejoin));
     let is_in_order = conflict.is_none()
@@ -141,7 +146,8 @@ fn remedy(situation: &Situation, choices: &[Choice]) -> Action {
     } else if situation.is_fenced_by_daemon() && stay.is_affordable() && !has_rival {
         Action::LiftFence
     } else if let Some(region) = situation.outage.and_then(|_| failover_target(situation, choices)) {
-        Action::FailOver(region)
+        let has_lapsed = situation.outage.is_some_and(|outage| outage.answer == Answer::Refused && outage.has_worsened);
+        if has_lapsed { Action::AskAgain } else { Action::FailOver(region) }
     } else if is_traffic_astray(situation) && stay.obstacle.is_none() && stay.loss == Writes::None {
         Action::RestoreTraffic
     } else {
@@ -195,7 +201,7 @@ pub(crate) fn failover_objection(situation: &Situation, to: RegionId) -> Option<
 /// True while the decision is to end the outage without a failover. That is tried for as long as the RTO allows, unless
 /// a person has approved the failover.
 pub(crate) fn has_cheaper_remedy(situation: &Situation) -> bool {
-    situation.outage.is_some_and(|outage| !outage.is_late && !outage.is_approved)
+    situation.outage.is_some_and(|outage| !outage.is_late && outage.answer != Answer::Approved)
         && matches!(decide(situation).action, Action::Adopt(_) | Action::LiftFence)
 }
 
@@ -272,7 +278,7 @@ fn run_in_the_way(situation: &Situation, remedy: Action) -> Option<Ending> {
 pub(crate) fn is_rejoin_way_out(situation: &Situation) -> bool {
     let can_take_over = |id| situation[id].fitness == Fitness::Ready && situation[id].lacks <= Writes::WithinRpo;
     situation[ACTIVE].database == Database::Writable
-        && situation.outage.is_some_and(|outage| outage.spares_databases && !outage.is_approved)
+        && situation.outage.is_some_and(|outage| outage.spares_databases && outage.answer != Answer::Approved)
         && !situation.others().any(can_take_over)
 }
 
@@ -431,6 +437,19 @@ fn conflict(situation: &Situation, id: RegionId, action: Action) -> Option<Confl
         _ => {
             let could_rejoin = region.awaits_rejoin && active.database.can_serve() && region.database.answers();
             could_rejoin.then_some(Conflict::TrafficUnknown)
+        }
+    }
+}
+
+/// True for a conflict that pages even in a maintenance window: clients write to two primaries, or only this daemon
+/// keeps them from writing.
+pub(crate) fn breaks_silence(situation: &Situation, (conflict, region): (Conflict, RegionId)) -> bool {
+    match conflict {
+        Conflict::TwoWritable if situation[ACTIVE].database.takes_writes() => situation[region].is_in_use,
+        _ => {
+            situation[ACTIVE].database == Database::Fenced
+                && situation.fence != FenceOwner::Operator
+                && situation.has_clients(ACTIVE)
         }
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::placement::advice::{describe_conflict, first_offer};
-use crate::decide::placement::decision::{Action, Conflict, Decision};
+use crate::decide::placement::decision::{Action, Conflict, Decision, breaks_silence};
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::control::{can_adopt, take_control, unknown_epoch};
 use crate::decide::placement::observe::servers::Observed;
@@ -44,7 +44,9 @@ fn find(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, decision: &De
         Action::Stay => return is_reported.then_some(Finding::Resolved),
         _ => decision.conflict?,
     };
-    let conflict = ReportedConflict { conflict, first_offer: first_offer(inputs, now, assessment) };
+    let is_silenced = inputs.notifier.maintenance.is_silenced(&assessment.direction(ACTIVE).scenario.name)
+        && !breaks_silence(&assessment.situation, conflict);
+    let conflict = ReportedConflict { conflict, first_offer: first_offer(inputs, now, assessment), is_silenced };
     let reported = inputs.decider.state(assessment.direction(ACTIVE).index).reported_conflict;
     (!is_reported || reported != Some(conflict)).then_some(Finding::Conflict(conflict))
 }
@@ -107,11 +109,13 @@ fn record(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, fin
         Finding::Conflict(reported) => {
             cx.decider.scenarios[first.index].reported_conflict = Some(reported);
             let text = describe_conflict(cx.inputs(), now, assessment, reported.conflict);
-            if before.conflict.as_ref() == Some(&text) {
+            let was_silenced = earlier.is_some_and(|earlier| earlier.is_silenced);
+            if before.conflict.as_ref() == Some(&text) && !was_silenced {
                 return;
             }
             // It pages again only if whoever read the first page must now do something else.
             let is_news = !has_paged
+                || was_silenced
                 || earlier.is_some_and(|earlier| earlier.first_offer != reported.first_offer)
                 || !assessment.situation.all().any(|region| assessment.situation.serves(region));
             let importance = if is_news { Importance::Page } else { Importance::Info };
@@ -130,7 +134,10 @@ fn record(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, fin
         ),
     };
     if store_roles(cx, now, service, roles) {
-        let is_silenced = cx.notifier.maintenance.is_silenced(&first.scenario.name);
+        let is_silenced = match finding {
+            Finding::Conflict(reported) => reported.is_silenced,
+            _ => cx.notifier.maintenance.is_silenced(&first.scenario.name),
+        };
         let importance = if is_silenced { Importance::Info } else { importance };
         let notice = cx.notice(now, NoticeKind::Protection, importance, None, subject);
         let notice = notice.about_scenario(&first.scenario.name, &first.scenario.severity);

@@ -16,6 +16,8 @@ pub(crate) struct Situation {
     /// The open incident of the active region.
     pub(crate) outage: Option<Outage>,
     pub(crate) run: Option<Run>,
+    /// True during a maintenance window.
+    pub(crate) is_in_window: bool,
     /// The region to which another service of the unit is moving, while this one has yet to follow.
     pub(crate) unit_moves_to: Option<RegionId>,
 }
@@ -150,6 +152,8 @@ pub(crate) enum Standing {
 pub(crate) enum FenceOwner {
     /// It is this daemon's own fence or hold.
     Daemon,
+    /// The same, but the daemon has failed to lift it, or has no plan that would.
+    DaemonInVain,
     Operator,
 }
 
@@ -169,7 +173,18 @@ pub(crate) struct Outage {
     pub(crate) spares_databases: bool,
     /// True once the last moment for a failover within the RTO has passed.
     pub(crate) is_late: bool,
-    pub(crate) is_approved: bool,
+    pub(crate) answer: Answer,
+    /// True if a part has failed since people were told about the outage.
+    pub(crate) has_worsened: bool,
+}
+
+/// What people have said about the failover of an outage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Answer {
+    None,
+    Approved,
+    /// It was denied, or its run was aborted.
+    Refused,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

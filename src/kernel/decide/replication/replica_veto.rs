@@ -10,7 +10,7 @@ use crate::decide::context::Inputs;
 use crate::decide::regions::stored::active_directions;
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::check_lineage;
-use crate::model::{Hold, Now, ReplicationPair, ScenarioSettings};
+use crate::model::{CauseKind, Hold, Now, ReplicationPair, ScenarioSettings};
 
 /// Maximum age of a message that shows the primary to be alive. An idle primary may send only every 30 s (PostgreSQL:
 /// half of `wal_receiver_timeout`; Redis: every 10 s). It also bounds how long a slowly dying primary that sends until
@@ -64,8 +64,17 @@ fn pair_veto(monitor: &Monitor, now: Now, pair: &ReplicationPair) -> Option<Hold
     let index = monitor.index_of(primary)?;
     let standby = monitor.detector(&pair.standby)?;
     let (observed_at, received_at) = standby.primary_contact?;
-    // A primary that dies during a probe attempt may send until the attempt times out.
     let detector = monitor.detector_at(index);
+    // The server itself says that it cannot serve, so the fault is not in the network.
+    if detector
+        .latest
+        .as_ref()
+        .and_then(|latest| latest.cause.as_ref())
+        .is_some_and(|cause| cause.kind == CauseKind::NotServing)
+    {
+        return None;
+    }
+    // A primary that dies during a probe attempt may send until the attempt times out.
     let timeout = detector.settings.timeout.get();
     let first_seemed_dead = monitor.down_since(index, now.mono)? + timeout;
     // That is later if the primary has answered since: a single attempt, or a vantage that is outvoted.

@@ -169,6 +169,7 @@ pub(crate) fn notify_two_primaries(
 fn is_to_be_fenced(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
     assess(inputs.settings, inputs, now, direction.service()).is_some_and(|assessment| {
         let upkeep = decide(&assessment.situation).upkeep;
-        assessment.target_of(direction).is_some_and(|region| upkeep.contains(&(region, Upkeep::Fence)))
+        !assessment.situation.is_in_window
+            && assessment.target_of(direction).is_some_and(|region| upkeep.contains(&(region, Upkeep::Fence)))
     })
 }

@@ -25,7 +25,7 @@ struct Mark {
     completed: Option<u64>,
 }
 
-/// The history of a primary's log position, with increasing offsets.
+/// The history of a primary's log position, with offsets that never decrease.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct LogHistory {
     /// The timeline that the marks belong to.
@@ -67,7 +67,19 @@ impl LogHistory {
                 return;
             }
         }
-        self.marks.push_back(Mark { first: at, last: at, offset, completed });
+        self.push(Mark { first: at, last: at, offset, completed });
+    }
+
+    /// Records that a primary has taken writes without logging them, if its count of writes has changed.
+    pub(crate) fn record_unlogged(&mut self, at: MonoTime, offset: u64, completed: Option<u64>) {
+        let is_written = |mark: &Mark| mark.completed.zip(completed).is_some_and(|(before, now)| before != now);
+        if self.marks.back().is_some_and(|mark| mark.offset == offset && is_written(mark)) {
+            self.push(Mark { first: at, last: at, offset, completed });
+        }
+    }
+
+    fn push(&mut self, mark: Mark) {
+        self.marks.push_back(mark);
         if self.marks.len() > MAX_MARKS {
             self.downsample();
         }
@@ -187,6 +199,16 @@ mod tests {
         no_counts.record(at(1), None, 100, None);
         no_counts.record(at(2), None, 140, None);
         assert_eq!(no_counts.complete_until(100), Some(at(1)), "who tells no transactions may have had some");
+    }
+
+    #[test]
+    fn writes_count_also_where_the_offset_stands_still() {
+        let mut log = log_history(&[(1, 0, 7)]);
+        for (seconds, completed) in [(2, 7), (3, 9), (4, 9)] {
+            log.record_unlogged(at(seconds), 0, Some(completed));
+            log.record(at(seconds), Some("1"), 0, Some(completed));
+        }
+        assert_eq!((log.last_write(), log.writes_since(at(1)).0), (Some(at(3)), 1));
     }
 
     #[test]

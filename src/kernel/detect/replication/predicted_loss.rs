@@ -194,6 +194,14 @@ impl Monitor {
         Ok(worst)
     }
 
+    /// True if the predicted loss grows with the clock, because a primary may still take writes.
+    pub(crate) fn is_loss_growing(&self, scenario: &ScenarioSettings, now: MonoTime) -> bool {
+        scenario.replication.iter().any(|pair| {
+            self.last_writes(scenario, pair, now).ended_at.is_none()
+                && !self.primary_of(scenario, pair).is_some_and(Detector::is_fenced)
+        })
+    }
+
     /// Another cluster is a mistake in an address, unless the primary is the stranger, or a run has restored a dump.
     pub(crate) fn unless_restored(&self, scenario: &ScenarioSettings, unknown: UnknownLoss) -> UnknownLoss {
         let (UnknownLoss::OtherCluster { standby, .. }, Some(pair)) = (&unknown, &scenario.regions) else {

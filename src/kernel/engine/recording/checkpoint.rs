@@ -144,6 +144,8 @@ struct ScenarioSnapshot {
     astray_since: Option<MonoTime>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     reports_requested: Option<MonoTime>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    working_parts: Option<Vec<ProbeName>>,
     wake: Option<MonoTime>,
 }
 
@@ -183,6 +185,7 @@ impl ScenarioSnapshot {
             reported_conflict: state.reported_conflict,
             astray_since: state.astray_since,
             reports_requested: state.reports_requested,
+            working_parts: state.working_parts.clone(),
             wake,
         }
     }
@@ -213,6 +216,7 @@ impl ScenarioSnapshot {
             reported_conflict: self.reported_conflict,
             astray_since: self.astray_since,
             reports_requested: self.reports_requested,
+            working_parts: self.working_parts,
             wake,
             is_settled: false,
         };

@@ -10,8 +10,8 @@ use crate::journal::state::incident::Incident;
 use crate::journal::state::run::RunLedger;
 use crate::model::time_format::format_span;
 use crate::model::{
-    Hold, Importance, IncidentId, MonoTime, Notice, NoticeKind, PolicyDecision, Purpose, RouteName, RunResult,
-    ServiceName,
+    AlertCause, Hold, Importance, IncidentId, MonoTime, Notice, NoticeKind, PolicyDecision, Purpose, RouteName,
+    RunResult, ServiceName,
 };
 use crate::notify::receivers::incident_receivers;
 use crate::report::request_text::{count_services, list_names};
@@ -45,6 +45,8 @@ struct Topic {
     kind: NoticeKind,
     alert: IncidentId,
     routes: Option<Vec<RouteName>>,
+    /// True for a notice with an alert of its own: the outage has got worse.
+    is_worse: bool,
 }
 
 impl Outages {
@@ -53,7 +55,9 @@ impl Outages {
         let run = notice.run.as_ref().and_then(|id| inputs.ledger.runs.get(id));
         let is_shared = inputs.ledger.events.get(event).is_some_and(|event| event.newest.is_some());
         let is_page = notice.importance == Importance::Page;
-        let topic = Topic { kind: notice.kind, alert: incident.alert_id().clone(), routes: notice.routes.clone() };
+        let is_worse = notice.kind == NoticeKind::Holding && notice.alert().key.cause == AlertCause::Event;
+        let topic =
+            Topic { kind: notice.kind, alert: incident.alert_id().clone(), routes: notice.routes.clone(), is_worse };
         let outage = self.0.entry(event.clone()).or_default();
         let notice = match notice.kind {
             NoticeKind::IncidentOpened if is_page => {
@@ -72,6 +76,13 @@ impl Outages {
                 let subject = format!("{}. The other services are reported together", notice.subject);
                 demoted(Notice { subject, ..notice })
             }
+            NoticeKind::Holding if is_worse && is_page => match outage.sent.get(&topic) {
+                Some(paged) if now.since(*paged) < SAME_PAGE => muted(notice),
+                _ => {
+                    outage.sent.insert(topic, now);
+                    notice
+                }
+            },
             // The service that it waits for has paged with the cause.
             NoticeKind::Holding if waits_for_stuck_member(inputs, incident) => {
                 if outage.sent.insert(topic, now).is_some() { muted(notice) } else { demoted(notice) }

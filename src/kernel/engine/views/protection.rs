@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use crate::decide::context::Inputs;
-use crate::decide::guards::guard::GuardName;
+use crate::decide::guards::guard::{Guard, GuardName};
 use crate::decide::maintenance::blocking_window;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standby::{describe_standby, standby_state};
 use crate::decide::placement::situation::Database;
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
+use crate::engine::hanging_commits::describe_hang;
 use crate::engine::views::region_loss::RegionLoss;
 use crate::journal::state::run::RunLedger;
 use crate::model::sabotage::{Sabotage, is_broken};
@@ -18,38 +19,65 @@ use crate::plan::{home_region, target_region};
 use crate::report::protection::{Protection, Reason, Unprotected};
 use crate::report::view::{ScenarioView, StandbyState, VantageView};
 
-/// The guards that would block a failover now, whatever its cause.
-const GUARDS: [(GuardName, Reason); 10] = [
-    (GuardName::State, Reason::StateInDoubt),
-    (GuardName::Paused, Reason::Paused),
-    (GuardName::Placement, Reason::RoleConflict),
-    (GuardName::StartupGrace, Reason::WarmingUp),
-    (GuardName::Tilt, Reason::WarmingUp),
-    (GuardName::Standby, Reason::BackupDown),
-    (GuardName::Unless, Reason::Vetoed),
-    (GuardName::DataLoss, Reason::DataLoss),
-    (GuardName::FailoverLimit, Reason::LimitReached),
-    (GuardName::CoolDown, Reason::CoolDown),
-];
+/// A scenario's view, and the guards that block it.
+pub(crate) struct Evaluated {
+    pub(crate) view: ScenarioView,
+    pub(crate) blocking: Vec<Guard>,
+}
+
+/// Returns what a guard of the decision means for protection, or `None` if the loss of the region would clear it, or if
+/// the state behind it is reported with more detail.
+fn meaning(guard: GuardName, hold: &Hold) -> Option<Reason> {
+    match hold {
+        Hold::StateInDoubt { .. } if guard == GuardName::Placement => Some(Reason::RoleConflict),
+        Hold::StateInDoubt { .. } => Some(Reason::StateInDoubt),
+        Hold::Paused { .. } => Some(Reason::Paused),
+        Hold::StartupGrace { .. } | Hold::Tilt { .. } => Some(Reason::WarmingUp),
+        Hold::StandbyUnhealthy { .. } => (!is_broken(Sabotage::DeadBackupProtects)).then_some(Reason::BackupDown),
+        Hold::Vetoed { .. } | Hold::Denied { .. } => Some(Reason::Vetoed),
+        Hold::LagUnknown { .. } | Hold::LagAboveRpo { .. } | Hold::OtherCluster { .. } => Some(Reason::DataLoss),
+        Hold::FailoverLimit { .. } => Some(Reason::LimitReached),
+        Hold::CoolDown { .. } => Some(Reason::CoolDown),
+        // These weigh the evidence of an outage, or make the failover wait for its turn.
+        Hold::Quiet { .. }
+        | Hold::Inconclusive { .. }
+        | Hold::NoQuorum { .. }
+        | Hold::Confirming { .. }
+        | Hold::LooksInVain { .. }
+        | Hold::Flapping { .. }
+        | Hold::ReplicaStreams { .. }
+        | Hold::LowerLayersFirst { .. }
+        | Hold::ExplainedBy { .. }
+        | Hold::Correlating { .. }
+        | Hold::TooManyAtOnce { .. } => None,
+        Hold::NoPlan
+        | Hold::Maintenance { .. }
+        | Hold::RunActive { .. }
+        | Hold::AlreadyRun { .. }
+        | Hold::NoAnswer
+        | Hold::AfterService { .. }
+        | Hold::ServiceStuck { .. } => None,
+    }
+}
 
 pub(crate) fn service_protection(
     inputs: Inputs<'_>,
     now: Now,
-    views: &[ScenarioView],
+    views: &[Evaluated],
     layout: &Layout,
     vantages: &[VantageView],
 ) -> Vec<Protection> {
     let mut loss = RegionLoss::new(inputs, now, layout, vantages);
-    let mut services: BTreeMap<&ServiceName, Vec<(&ScenarioSettings, &ScenarioView)>> = BTreeMap::new();
-    for view in views {
-        let Some(scenario) = inputs.decider.scenario(&view.name) else { continue };
-        services.entry(&scenario.service).or_default().push((scenario, view));
+    let mut services: BTreeMap<&ServiceName, Vec<(&ScenarioSettings, &Evaluated)>> = BTreeMap::new();
+    for evaluated in views {
+        let Some(scenario) = inputs.decider.scenario(&evaluated.view.name) else { continue };
+        services.entry(&scenario.service).or_default().push((scenario, evaluated));
     }
-    let protection = |(service, mut scenarios): (&ServiceName, Vec<(&ScenarioSettings, &ScenarioView)>)| {
+    let protection = |(service, mut scenarios): (&ServiceName, Vec<(&ScenarioSettings, &Evaluated)>)| {
         scenarios.retain(|(scenario, _)| scenario.plan.is_some());
         // An alert-only scenario does not reduce the protection of those that act.
-        if scenarios.iter().any(|(_, view)| view.mode != Mode::AlertOnly) {
-            scenarios.retain(|(_, view)| view.mode != Mode::AlertOnly);
+        if scenarios.iter().any(|(_, evaluated)| evaluated.view.mode != Mode::AlertOnly) {
+            scenarios.retain(|(_, evaluated)| evaluated.view.mode != Mode::AlertOnly);
         }
         let mut protection = Protection { service: service.clone(), unprotected: None };
         if scenarios.is_empty() {
@@ -57,14 +85,14 @@ pub(crate) fn service_protection(
         }
         // A service with several regions needs only one of them as a target.
         let mut targets = Vec::new();
-        for (scenario, view) in scenarios {
-            if let Some(Unprotected { reason, detail }) = loss.check_survivors(scenario, view) {
+        for (scenario, evaluated) in scenarios {
+            if let Some(Unprotected { reason, detail }) = loss.check_survivors(scenario, &evaluated.view) {
                 protection.mark_unprotected(reason, || detail);
             }
             match inputs.decider.scenario_index(&scenario.name).and_then(|index| Direction::at(inputs.settings, index))
             {
-                Some(direction) => targets.push(target_protection(inputs, now, direction, view, &mut loss)),
-                None => weaken(inputs, &mut protection, scenario, view),
+                Some(direction) => targets.push(target_protection(inputs, now, direction, evaluated, &mut loss)),
+                None => weaken(inputs, &mut protection, scenario, evaluated),
             }
         }
         let best = targets.into_iter().min_by_key(|target| target.as_ref().map(|target| target.reason));
@@ -81,11 +109,11 @@ fn target_protection(
     inputs: Inputs<'_>,
     now: Now,
     direction: Direction<'_>,
-    view: &ScenarioView,
+    evaluated: &Evaluated,
     loss: &mut RegionLoss<'_>,
 ) -> Option<Unprotected> {
     let mut protection = Protection { service: direction.service().clone(), unprotected: None };
-    weaken(inputs, &mut protection, direction.scenario, view);
+    weaken(inputs, &mut protection, direction.scenario, evaluated);
     let directions = active_directions(inputs.settings, inputs, direction.service());
     if let Some(lead) = directions.iter().find_map(|direction| direction.awaited_move(inputs)) {
         protection.mark_unprotected(Reason::RunActive, || format!("run {} moves its database", lead.id));
@@ -106,7 +134,10 @@ fn target_protection(
     };
     reason.into_iter().for_each(|reason| protection.mark_unprotected(reason, || describe_standby(direction, state)));
     protection.unprotected.or_else(|| loss.check_move(direction)).or_else(|| {
-        Some(Unprotected { reason: Reason::Vetoed, detail: left_to_operator(inputs, &directions, view.mode)? })
+        Some(Unprotected {
+            reason: Reason::Vetoed,
+            detail: left_to_operator(inputs, &directions, evaluated.view.mode)?,
+        })
     })
 }
 
@@ -114,9 +145,7 @@ fn target_protection(
 /// one.
 fn left_to_operator(inputs: Inputs<'_>, directions: &[Direction<'_>], mode: Mode) -> Option<String> {
     match open_incident(inputs, directions)?.1.policy_decision.as_ref()? {
-        PolicyDecision::Hold(hold @ (Hold::Denied { .. } | Hold::NoAnswer | Hold::AlreadyRun { .. })) => {
-            Some(hold.to_string())
-        }
+        PolicyDecision::Hold(hold @ (Hold::NoAnswer | Hold::AlreadyRun { .. })) => Some(hold.to_string()),
         PolicyDecision::AskApproval { .. } if mode == Mode::Auto => {
             Some("its failover waits for an approval".to_owned())
         }
@@ -131,7 +160,8 @@ fn has_lost_source(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bo
     is_failing && !observed.source().answers() && direction.pending(inputs.ledger).is_none()
 }
 
-fn weaken(inputs: Inputs<'_>, protection: &mut Protection, scenario: &ScenarioSettings, view: &ScenarioView) {
+fn weaken(inputs: Inputs<'_>, protection: &mut Protection, scenario: &ScenarioSettings, evaluated: &Evaluated) {
+    let Evaluated { view, blocking } = evaluated;
     // A reprotect can take hours. The state of its standby is the reason then, which is announced.
     let is_in_the_way = |run: &&RunLedger| !run.is_reprotect() || (run.scenario == scenario.name && run.is_parked());
     if let Some(run) = inputs.ledger.active_run_of(&scenario.service).filter(is_in_the_way) {
@@ -147,11 +177,11 @@ fn weaken(inputs: Inputs<'_>, protection: &mut Protection, scenario: &ScenarioSe
     }
     let mut primaries = scenario.replication.iter().filter_map(|pair| pair.primary.as_ref());
     // A standby that is down is the cause, and has its own reason.
-    let is_standby_down = view.guards.iter().any(|guard| guard.name == GuardName::Standby.as_str() && !guard.passes);
+    let is_standby_down = blocking.iter().any(|guard| guard.name == GuardName::Standby);
     if !is_standby_down
         && let Some(probe) = primaries.find(|probe| inputs.notifier.hanging_commits.contains_key(*probe))
     {
-        protection.mark_unprotected(Reason::NoStandby, || format!("commits on {probe} wait for a synchronous standby"));
+        protection.mark_unprotected(Reason::NoStandby, || describe_hang(inputs, probe));
     }
     let maintenance = &inputs.notifier.maintenance;
     let watched = || scenario.when.subjects().into_iter().find_map(|subject| maintenance.of_probe(&subject.probe));
@@ -160,12 +190,11 @@ fn weaken(inputs: Inputs<'_>, protection: &mut Protection, scenario: &ScenarioSe
     {
         protection.mark_unprotected(Reason::Maintenance, || window.to_string());
     }
-    for (name, reason) in GUARDS {
-        let is_ignored = reason == Reason::BackupDown && is_broken(Sabotage::DeadBackupProtects);
-        if let Some(guard) =
-            view.guards.iter().find(|guard| guard.name == name.as_str() && !guard.passes && !is_ignored)
+    for guard in blocking {
+        if let Some(hold) = &guard.hold_reason
+            && let Some(reason) = meaning(guard.name, hold)
         {
-            protection.mark_unprotected(reason, || guard.detail.clone());
+            protection.mark_unprotected(reason, || hold.to_string());
         }
     }
     if view.truth == Truth::Unknown {

@@ -95,11 +95,11 @@ impl Engine {
         let (runs, duties) = (self.active_runs(now), open_duties(self.journal.ledger()));
         let scenarios = ScenarioIndex::enumerate(&self.settings.scenarios);
         let scenarios = scenarios.filter(|(_, scenario)| !is_dormant(self.journal.ledger(), scenario));
-        let scenarios: Vec<ScenarioView> =
-            scenarios.map(|(index, _)| scenario_view(self.inputs(), now, index)).collect();
+        let evaluated: Vec<_> = scenarios.map(|(index, _)| scenario_view(self.inputs(), now, index)).collect();
         let placements = placement_views(self.inputs(), now);
         let vantages = vantage_views(&self.monitor, now);
-        let mut protection = service_protection(self.inputs(), now, &scenarios, layout, &vantages);
+        let mut protection = service_protection(self.inputs(), now, &evaluated, layout, &vantages);
+        let scenarios: Vec<ScenarioView> = evaluated.into_iter().map(|evaluated| evaluated.view).collect();
         mark_dependents(&mut protection, &scenarios);
         StatusView {
             protection,

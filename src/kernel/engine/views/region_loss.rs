@@ -1,5 +1,5 @@
 //! Assumes that a service's active region is lost with everything in it, and asks what would decide then: the vantages
-//! that are left, the table of moves, and the gate.
+//! that are left, the decision, and the gate.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -8,7 +8,7 @@ use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
 use crate::decide::placement::advice::describe_conflict;
 use crate::decide::placement::decision::{Action, Objection, Upkeep, decide, failover_objection};
 use crate::decide::placement::observe::assess;
-use crate::decide::placement::situation::{ACTIVE, Database, Outage, OutageStage, Router, Run};
+use crate::decide::placement::situation::{ACTIVE, Answer, Database, Outage, OutageStage, Router, Run};
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{Hold, Mode, Now, RegionName, ScenarioSettings, VantageId};
@@ -59,7 +59,8 @@ impl<'a> RegionLoss<'a> {
         let assessment = assess(inputs.settings, inputs, now, direction.service())?;
         let (region, mut after_loss) = (assessment.target_of(direction)?, assessment.situation.clone());
         let stage = OutageStage::Confirmed;
-        after_loss.outage = Some(Outage { stage, spares_databases: false, is_late: false, is_approved: false });
+        after_loss.outage =
+            Some(Outage { stage, spares_databases: false, is_late: false, answer: Answer::None, has_worsened: false });
         // Any other run gives way.
         after_loss.run = after_loss.run.filter(|run| matches!(run, Run::Move(_)));
         if after_loss[ACTIVE].database != Database::Absent {

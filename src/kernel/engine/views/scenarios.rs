@@ -3,25 +3,27 @@
 use crate::decide::approval::authorization::current_authorization;
 use crate::decide::approval::prompt::{describe_stakes, no_quorum_reason};
 use crate::decide::context::Inputs;
+use crate::decide::deadline::answer_by;
 use crate::decide::decision::decide;
 use crate::decide::guards::correlate::explain_choice;
 use crate::decide::guards::evaluate::all_guards;
-use crate::decide::guards::guard::{GuardContext, GuardName};
+use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
 use crate::decide::guards::limits::restraint;
 use crate::decide::new_side::evaluate_condition;
 use crate::decide::placement::advice::choice_views;
 use crate::decide::placement::observe::fault::unproven_benefit;
 use crate::decide::placement::observe::local_failover::reporters;
-use crate::decide::policy::{decide_by, effective_mode, plan_duration};
+use crate::decide::policy::{effective_mode, plan_duration};
 use crate::decide::regions::stored::Direction;
 use crate::decide::replication::two_primaries::split_pairs;
 use crate::engine::cluster::follower::not_leading;
+use crate::engine::views::protection::Evaluated;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{HumanDuration, Now, OnNoAnswer, ScenarioSettings};
 use crate::report::view::{ChoiceView, GuardView, ScenarioView};
 
-pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> ScenarioView {
+pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Evaluated {
     let scenario = &inputs.settings.scenarios[index];
     let incident = inputs.ledger.open_incident(&scenario.name);
     let outage_start = match incident {
@@ -34,11 +36,16 @@ pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) 
     let region = crate::plan::home_region(inputs.settings, scenario);
     let target_region = incident.and_then(|_| crate::plan::target_region(inputs.settings, scenario));
     let mut stakes = outage_start.map(|start| describe_stakes(inputs, now, scenario, start)).unwrap_or_default();
+    let is_above_rpo = loss.zip(scenario.rpo).is_some_and(|(loss, rpo)| loss > rpo);
+    if incident.is_some() && is_above_rpo && inputs.monitor.is_loss_growing(scenario, now.mono) {
+        stakes.push(ScenarioView::LOSS_GROWS.to_owned());
+    }
     if scenario.regions.is_some() {
         let choices = choice_views(inputs, now, &scenario.service);
         stakes.extend(choices.into_iter().map(|choice| format!("{}{}", ChoiceView::LABEL, choice.sentence)));
     }
-    ScenarioView {
+    let mut guards = all_guards(GuardContext { inputs, now, scenario, incident }, index);
+    let view = ScenarioView {
         name: scenario.name.clone(),
         service: Some(scenario.service.clone()),
         fails_over_to: target_region.filter(|target_region| region.as_ref() != Some(target_region)),
@@ -58,7 +65,7 @@ pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) 
         extent: incident.and_then(|incident| Some(inputs.monitor.with_unclear(incident.extent.clone()?, now.mono))),
         choice: incident.and_then(|incident| explain_choice(inputs, now, index, incident)),
         decision: incident.map(|incident| decide(inputs, now, index, scenario, incident).0.into()),
-        guards: guard_views(inputs, now, index, scenario, incident),
+        guards: guard_views(inputs, now, index, incident, &guards),
         plan: scenario.plan.clone(),
         plan_hash: inputs.decider.plan_hash(scenario).cloned(),
         rto: scenario.rto,
@@ -75,20 +82,22 @@ pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) 
             (_, run) => incident.recovered_at(run),
         }),
         deadline: outage_start.map(|at| at + scenario.rto.get()),
-        decide_by: outage_start.map(|at| decide_by(inputs.settings, inputs.ledger, scenario, at)),
-    }
+        decide_by: outage_start.map(|at| answer_by(inputs, now, scenario, at)),
+    };
+    guards.retain(|guard| guard.hold_reason.is_some());
+    Evaluated { view, blocking: guards }
 }
 
 fn guard_views(
     inputs: Inputs<'_>,
     now: Now,
     index: ScenarioIndex,
-    scenario: &ScenarioSettings,
     incident: Option<&Incident>,
+    guards: &[Guard],
 ) -> Vec<GuardView> {
-    let guards = all_guards(GuardContext { inputs, now, scenario, incident }, index);
+    let scenario = &inputs.settings.scenarios[index];
     let is_met = inputs.decider.state(index).met_since.is_some();
-    let views = guards.into_iter().map(|guard| {
+    let views = guards.iter().map(|guard| {
         let unused = match guard.hold_reason {
             None => why_not_applicable(inputs, scenario, guard.name, is_met),
             Some(_) => None,

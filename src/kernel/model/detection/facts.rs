@@ -59,7 +59,7 @@ pub struct Facts {
     /// Replica only: the address of its source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
-    /// Primary only: the time that the oldest commit has waited for a synchronous standby.
+    /// Primary only: the time that the oldest commit has waited for a synchronous standby or for storage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commits_hang: Option<Duration>,
     /// For a primary, true if it rejects writes because it was fenced. For a replica, false if it accepts writes.
@@ -123,6 +123,9 @@ impl Facts {
     /// The name of the figure that is present while a primary refuses writes only because it has restarted, and waits
     /// for its role to be confirmed.
     pub const HELD: &str = "held";
+    /// The name of the figure that is present beside it if the PostgreSQL agent has set that hold.
+    #[doc(hidden)]
+    pub const HELD_BY_AGENT: &str = "held_by_agent";
 
     /// The name of the figure that is present while a standby fails to replicate, although nobody has stopped it.
     pub const REPLICATION_BROKEN: &str = "replication_broken";
@@ -132,6 +135,9 @@ impl Facts {
     /// The name of the figure that is present if the server's manager overwrites the former primary after a promotion,
     /// whatever the daemon does.
     pub const PROMOTION_IS_FINAL: &str = "promotion_is_final";
+    /// The name of the figure that is present if `commits_hang` is for want of disk or memory, and not of a standby.
+    #[doc(hidden)]
+    pub const STORAGE_FULL: &str = "storage_full";
     /// The name of the figure that holds [`Self::epoch`].
     const EPOCH: &str = "failoverd_epoch";
     /// The prefix of the figures that name [`Self::other_daemons`].

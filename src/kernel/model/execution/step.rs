@@ -206,4 +206,6 @@ pub enum Blocker {
     NewerEpoch(Epoch),
     /// The provider keeps trying without progress. The step goes on waiting, unless its run can do without the rest.
     Stalled,
+    /// New instances have no machine to run on, or a quota refuses them. An autoscaler may yet add one.
+    NoRoom,
 }

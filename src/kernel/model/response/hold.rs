@@ -8,7 +8,7 @@ use crate::model::detection::extent::{Preference, format_names};
 use crate::model::ids::{IncidentId, ProbeName, RunId, ScenarioName, ServiceName};
 use crate::model::response::maintenance::MaintenanceWindow;
 use crate::model::time::{HumanDuration, WallTime};
-use crate::model::time_format::{format_allowance, format_dated, format_span};
+use crate::model::time_format::{describe_acceptance, format_dated};
 
 /// The reason that the daemon does not act. Each has a stable name ([`Hold::name`]) for metrics.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -277,10 +277,7 @@ impl Hold {
     pub fn remedy(&self, incident: &IncidentId) -> Option<String> {
         let approve = format!("failoverd approve {incident}");
         Some(match self {
-            Self::LagAboveRpo { predicted, .. } => {
-                let (loss, allowed) = (format_span(predicted.get()), format_allowance(predicted.get()));
-                format!("To accept losing {loss} of writes: `{approve} --allow-data-loss {allowed}`")
-            }
+            Self::LagAboveRpo { predicted, .. } => accept_loss(incident, *predicted, false),
             Self::LagUnknown { .. } => {
                 format!("To accept a loss of unknown size: `{approve} --allow-data-loss 1h`")
             }
@@ -317,6 +314,12 @@ impl Hold {
                 | Self::Flapping { .. }
         )
     }
+}
+
+/// Returns the sentence with the command that approves an incident's failover at this loss.
+pub(crate) fn accept_loss(incident: &IncidentId, loss: HumanDuration, is_growing: bool) -> String {
+    let (sentence, allowance) = describe_acceptance(loss.get(), is_growing);
+    format!("{sentence}: `failoverd approve {incident} --allow-data-loss {allowance}`")
 }
 
 impl fmt::Display for Hold {

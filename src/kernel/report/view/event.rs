@@ -178,6 +178,9 @@ pub struct RequestedService {
 pub struct Impact {
     /// The predicted data loss; `None` if it is unknown, or if nothing is promoted.
     pub loss: Option<HumanDuration>,
+    /// True if that loss is above the RPO and grows with the clock, because the primary may still take writes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub loss_grows: bool,
     /// The servers that are promoted. A promotion cannot be undone.
     pub promotes: Vec<String>,
     /// The changes in their order, each with what it acts on.

@@ -4,6 +4,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::decision_code;
+use crate::model::HoldReason;
+use crate::model::response::hold::accept_loss;
 use crate::model::settings::is_generated;
 use crate::model::{
     Choice, Decision, Extent, HumanDuration, IncidentId, Mode, PlanHash, PlanName, ProbeName, RegionName, RunId,
@@ -104,11 +106,18 @@ impl ScenarioView {
 
     /// Returns the command with which an operator can let the scenario act.
     pub fn remedy(&self) -> Option<String> {
-        match &self.decision {
-            Some(Decision::Hold(reason)) if self.mode != Mode::AlertOnly => reason.remedy(self.incident.as_ref()?),
+        let incident = self.incident.as_ref().filter(|_| self.mode != Mode::AlertOnly)?;
+        match self.decision.as_ref()? {
+            Decision::Hold(HoldReason::LagAboveRpo { predicted, .. }) => {
+                Some(accept_loss(incident, *predicted, self.stakes.iter().any(|line| line == Self::LOSS_GROWS)))
+            }
+            Decision::Hold(reason) => reason.remedy(incident),
             _ => None,
         }
     }
+
+    /// The line among the `stakes` that says why a command accepts more than is predicted.
+    pub(crate) const LOSS_GROWS: &'static str = "loss: grows with the clock, because the primary may still take writes";
 }
 
 /// One guard of a scenario.

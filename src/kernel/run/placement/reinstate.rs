@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
-use crate::decide::placement::observe::fences::fencing_move;
+use crate::decide::placement::observe::fences::{fencing_move, is_held_by_agent};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::situation::{Database, Traffic};
 use crate::decide::regions::stored::{Direction, last_run_end, store_roles, wake_at};
@@ -102,7 +102,10 @@ fn has_left_traffic(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> b
 /// Lifts this daemon's fence or hold from the active region. `directions` are the service's active directions.
 pub(super) fn lift_fence(cx: &mut RunContext<'_>, now: Now, directions: &[Direction<'_>]) {
     let (Some(&first), inputs) = (directions.first(), cx.inputs()) else { return };
-    let Ok(admitted) = admit(inputs, now, Request::new(Occasion::LiftFence, first.scenario)) else { return };
+    let fenced_by = fencing_move(inputs, now, directions);
+    let is_hold = fenced_by.is_none() && is_held_by_agent(inputs, now, first);
+    let occasion = if is_hold { Occasion::EndHold } else { Occasion::LiftFence };
+    let Ok(admitted) = admit(inputs, now, Request::new(occasion, first.scenario)) else { return };
     if is_lifted_by_other(inputs, first) {
         return;
     }
@@ -114,7 +117,7 @@ pub(super) fn lift_fence(cx: &mut RunContext<'_>, now: Now, directions: &[Direct
             return wake_at(&mut cx.decide_context(), first, due);
         }
     }
-    let run = match fencing_move(inputs, now, directions) {
+    let run = match fenced_by {
         Some((given_up, _)) => Reinstatement::back_from(inputs, now, given_up),
         None => Reinstatement::only(EffectKind::Promote, inputs, now, first),
     };

@@ -10,11 +10,13 @@ use crate::decide::placement::observe::identity::{report_replaced_database, trac
 use crate::decide::placement::observe::local_failover::request_reports;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standby::track_standby;
+use crate::decide::placement::observe::worsening::track_working_parts;
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::record::{MIN_DURATION, record_findings};
-use crate::decide::placement::situation::{ACTIVE, Run, Traffic};
+use crate::decide::placement::situation::{ACTIVE, Answer, Database, Run, Traffic};
 use crate::decide::regions::stored::{Direction, active_directions, placement, wake_at};
 use crate::decide::regions::target::aim_failover;
+use crate::decide::worse_outage::{ask_again, page_new_faults};
 use crate::model::Now;
 use crate::run::context::RunContext;
 use crate::run::placement::accompany::{accompany, enlist_by_identity};
@@ -83,6 +85,7 @@ fn track_evidence(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<
         track_standby(cx, now, direction);
     }
     track_identities(cx, now, directions);
+    track_working_parts(cx, now, directions);
 }
 
 fn reconcile(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>) {
@@ -94,6 +97,12 @@ fn reconcile(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>) {
             return;
         }
         start_requested(cx, now, &assessment.directions);
+    }
+    // A refused incident is replaced instead, and a fence explains a failing application.
+    let is_news =
+        assessment.situation.outage.is_some_and(|outage| outage.has_worsened && outage.answer != Answer::Refused);
+    if is_news && assessment.situation[ACTIVE].database != Database::Fenced {
+        page_new_faults(&mut cx.decide_context(), now, &assessment.directions);
     }
     // A fence goes first, because the action may take the service's turn.
     for &(region, upkeep) in &decision.upkeep {
@@ -123,6 +132,7 @@ fn awaits_operator(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_
 fn act(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, action: Action) {
     match action {
         Action::FailOver(region) => aim_failover(&mut cx.decide_context(), now, assessment, region),
+        Action::AskAgain => ask_again(&mut cx.decide_context(), now, &assessment.directions),
         Action::Accompany(region) => accompany(cx, now, assessment.direction(region)),
         Action::LiftFence => lift_fence(cx, now, &assessment.directions),
         Action::RestoreTraffic => restore_traffic(cx, now, assessment.direction(ACTIVE)),

@@ -103,7 +103,7 @@ impl Activity {
     pub(crate) fn newer_epoch(&self) -> Option<Epoch> {
         match self.blocker {
             Some(Blocker::NewerEpoch(epoch)) => Some(epoch),
-            Some(Blocker::Stalled) | None => None,
+            Some(Blocker::Stalled | Blocker::NoRoom) | None => None,
         }
     }
 

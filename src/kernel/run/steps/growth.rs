@@ -1,10 +1,12 @@
 //! Growth that cannot finish in an outage. Some capacity is better than none, so traffic moves to what is healthy.
 
+use std::time::Duration;
+
 use crate::decide::regions::all_active::is_drain;
 use crate::journal::state::run::StepState;
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
-use crate::model::{EffectKind, Importance, NoticeKind, Now, OnError, Phase, SizeChange, Verdict};
+use crate::model::{Blocker, EffectKind, Importance, NoticeKind, Now, OnError, Phase, SizeChange, Verdict};
 use crate::notify::context::Emitter;
 use crate::plan::application::{application_probes, is_growth};
 use crate::plan::moves::effect;
@@ -12,6 +14,9 @@ use crate::run::context::RunContext;
 use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
 use crate::run::steps::retry::share_of_rto;
+
+/// The time that a drain waits for a scheduler to place new instances.
+const DRAIN_PATIENCE: Duration = Duration::from_secs(15);
 
 /// Returns why a scaling step gets no further: it is stopped, its provider says so, or the RTO leaves it no more time.
 pub(crate) fn stall_reason(cx: &RunContext<'_>, now: Now, driver: &Driver, index: StepIndex) -> Option<String> {
@@ -24,7 +29,11 @@ pub(crate) fn stall_reason(cx: &RunContext<'_>, now: Now, driver: &Driver, index
         (_, ActivityState::Calling { phase: Phase::Verify, .. }) => {
             let evidence = activity.last_error.as_deref().unwrap_or("it has not finished");
             let is_late = now.mono >= activity.started? + share_of_rto(run, index);
-            (activity.is_stalled() || is_late).then(|| evidence.to_owned())
+            // A lost region fails its share of the clients for as long as its drain waits.
+            let holds_up_drain = activity.blocker == Some(Blocker::NoRoom)
+                && now.mono >= activity.started? + DRAIN_PATIENCE
+                && cx.decider.scenario(&run.scenario).is_some_and(is_drain);
+            (activity.is_stalled() || is_late || holds_up_drain).then(|| evidence.to_owned())
         }
         // The API of a region may be down while its application serves.
         (_, ActivityState::Backoff { .. }) if run.plan.steps[index].terms.sizing().is_some() => {

@@ -50,6 +50,17 @@ fn replica_receiving_from_primary_vetoes_failover() {
     assert_eq!(harness.result(), Some(RunResult::Done));
 }
 
+/// A full disk fails every login, and the sender of the log goes on.
+#[test]
+fn primary_that_says_it_cannot_serve_is_not_vetoed() {
+    for (cause, runs) in [(CauseKind::NotServing, 1), (CauseKind::QueryFailed, 0)] {
+        let mut harness = primary_unreachable();
+        harness.set_observation("db", Observation::down(cause, "could not write init file"));
+        run_with_message_age(&mut harness, 20, |_| Duration::from_millis(200));
+        assert_eq!(harness.runs().len(), runs, "{cause}");
+    }
+}
+
 /// A walreceiver reports `streaming` for a minute after the primary's host is gone.
 #[test]
 fn streaming_status_alone_does_not_veto() {

@@ -20,6 +20,7 @@ use crate::kubernetes::gitops::reconciler::check_revert;
 use crate::kubernetes::{KubernetesScale, pods};
 use crate::sdk::action::autoscaler::WithAutoscalerLimits;
 use crate::sdk::action::autoscaler::release::{ReleaseMinimum, ScaleToMinimum};
+use crate::sdk::action::blocker::call_start;
 use crate::sdk::action::capacity_mirror::Scaling;
 use crate::sdk::action::count::Like;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
@@ -39,7 +40,7 @@ const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(3);
 pub struct Scale {
     target: ScaleTarget,
     clients: Arc<Clients>,
-    created: Instant,
+    started: Instant,
 }
 
 /// The replicas of a workload.
@@ -65,7 +66,7 @@ impl WorkloadState {
 impl Scale {
     /// Creates the action.
     pub(crate) fn with_target(target: ScaleTarget, clients: &Arc<Clients>) -> Self {
-        Self { target, clients: Arc::clone(clients), created: Instant::now() }
+        Self { target, clients: Arc::clone(clients), started: call_start() }
     }
 
     /// Reads the workload, and fails if it was written under a higher epoch than this run's.
@@ -311,7 +312,7 @@ impl TryAction for Scale {
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
-        let diagnose = self.created.elapsed() >= DIAGNOSE_AFTER || context.remaining() <= DIAGNOSE_WITHIN;
+        let diagnose = self.started.elapsed() >= DIAGNOSE_AFTER || context.remaining() <= DIAGNOSE_WITHIN;
         let verified = match self.fetch(context, call_deadline(context, READ_TIMEOUT)).await {
             Ok(state) => self.check_progress(context, &state, diagnose).await.unwrap_or_else(Failure::into_verified),
             Err(ActionError::NotSent(failure)) => {

@@ -79,7 +79,14 @@ fn classify_server_error(phase: Phase, error: &ServerError<'_>) -> ProbeError {
         ("28000" | "28P01" | "3D000", _) => local_fault(AuthenticationFailed, ""),
         // An established session was terminated: shutdown, crash, dropped database or idle timeout.
         ("57P01" | "57P02" | "57P04" | "57P05" | "25P03", _) => target_fault(ConnectionReset),
-        // Starting up, in recovery, shutting down.
+        // A full disk, an I/O error, or damaged data.
+        ("53100" | "58030" | "XX001" | "XX002", Phase::Login) => target_fault(CauseKind::NotServing),
+        // Older releases give a failed write of the catalog cache no code of its own.
+        ("XX000", Phase::Login) if ["write_item", "write_relcache_init_file"].contains(&error.routine) => {
+            target_fault(CauseKind::NotServing)
+        }
+        ("57P03", _) if error.mentions(&["in recovery mode"]) => target_fault(CauseKind::NotServing),
+        // Starting up, shutting down.
         ("57P03", _) => target_fault(ConnectionRefused),
         ("57014", _) => target_fault(CauseKind::Timeout),
         ("53300", _) if error.routine == "InitializeSessionUserId" || error.mentions(&["for role", "for user"]) => {
@@ -135,13 +142,17 @@ mod tests {
         ] {
             assert_eq!(classify(phase, code, message, routine), (true, expected), "{code} {message}");
         }
-        for (code, message) in [
-            ("08P01", "pgbouncer cannot connect to server"),
-            ("XX000", "could not open file"),
-            ("58030", "could not fsync file"),
-            ("53100", "No space left on device"),
+        for (phase, code, message, routine, expected) in [
+            (Phase::Login, "08P01", "pgbouncer cannot connect to server", "", CauseKind::QueryFailed),
+            (Phase::Login, "XX000", "could not open file", "", CauseKind::QueryFailed),
+            (Phase::Query, "53100", "No space left on device", "", CauseKind::QueryFailed),
+            (Phase::Login, "57P03", "the database system is shutting down", "", CauseKind::ConnectionRefused),
+            (Phase::Login, "57P03", "the database system is in recovery mode", "", CauseKind::NotServing),
+            (Phase::Login, "XX000", "could not write init file", "write_item", CauseKind::NotServing),
+            (Phase::Login, "58030", "could not fsync file", "", CauseKind::NotServing),
+            (Phase::Login, "53100", "No space left on device", "", CauseKind::NotServing),
         ] {
-            assert_eq!(classify(Phase::Login, code, message, ""), (false, CauseKind::QueryFailed), "{message}");
+            assert_eq!(classify(phase, code, message, routine), (false, expected), "{message}");
         }
     }
 }

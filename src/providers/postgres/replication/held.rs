@@ -83,6 +83,7 @@ impl HeldPrimary {
         };
         if !self.is_fenced {
             facts.set_flag(Facts::HELD);
+            facts.set_flag(Facts::HELD_BY_AGENT);
         }
         facts
     }

@@ -20,6 +20,7 @@ async fn error_reply_is_down_unless_client_specific() {
         ("-LOADING Redis is loading the dataset in memory", Health::Down, CauseKind::QueryFailed),
         ("-ERR max number of clients reached", Health::Unknown, CauseKind::Full),
         ("-BUSY Redis is busy running a script", Health::Down, CauseKind::QueryFailed),
+        ("-MISCONF Errors writing to the AOF file", Health::Down, CauseKind::NotServing),
         ("-NOAUTH Authentication required.", Health::Unknown, CauseKind::AuthenticationFailed),
         ("-NOPERM this user has no permissions", Health::Unknown, CauseKind::AuthenticationFailed),
         // The client disconnects from a server that does not speak the Redis protocol.

@@ -1,6 +1,7 @@
 //! `sentinel.promote`.
 //! <https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/#replica-selection-and-priority>
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use redis::{Cmd, cmd};
@@ -128,6 +129,27 @@ async fn store_epoch(context: &ActionContext, url: &SecretText) -> ActionResult<
     let deadline = call_deadline(context, WRITE_TIMEOUT);
     let mut connection = connect(url, deadline).await?;
     epoch::run_guarded(context, &mut connection, &[cmd("PING")], WriteOrder::After, deadline).await
+}
+
+/// Returns the reason why the server would refuse the sentinels its promotion. They send these commands in one
+/// transaction, under an account of their own, and do not report a refusal.
+/// <https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/#redis-access-control-list-authentication>
+async fn refusal_of_sentinels(target: &Server, deadline: Instant) -> Result<Option<String>, Failure> {
+    let mut connection = connect(&target.url, deadline).await?;
+    let clients: String = query(&mut connection, cmd("CLIENT").arg(&["LIST", "TYPE", "pubsub"]), deadline).await?;
+    let sentinels = clients.lines().filter(|client| client.contains(" name=sentinel-"));
+    let users: BTreeSet<&str> =
+        sentinels.filter_map(|client| client.split(' ').find_map(|field| field.strip_prefix("user="))).collect();
+    for user in users {
+        for words in ["MULTI", "SLAVEOF NO ONE", "CONFIG REWRITE", "CLIENT KILL TYPE normal", "EXEC"] {
+            let mut command = Cmd::new();
+            command.arg(Vec::from_iter(words.split(' ')));
+            if let Some(refusal) = permissions::dry_run(&mut connection, user, &command, deadline).await? {
+                return Ok(Some(format!("the sentinels log in to {} as {user}: {refusal}", target.name())));
+            }
+        }
+    }
+    Ok(None)
 }
 
 impl Promote {
@@ -268,6 +290,9 @@ impl TryAction for Promote {
             && let Ok(refusal) = permissions::check_by_acl(&mut sentinel, &failover, deadline).await
         {
             findings.push(Question::Promotable.mark(Finding::from_problem("Sentinel", Aspect::Permitted, refusal)));
+        }
+        if let Ok(Some(refusal)) = refusal_of_sentinels(&target, deadline).await {
+            findings.push(Question::Promotable.mark(Finding::not_ready(name, Aspect::Permitted, refusal)));
         }
         Ok(findings)
     }

@@ -22,6 +22,7 @@ mod prerequisites;
 pub(crate) mod recheck;
 pub mod resolver;
 pub mod stage;
+pub(crate) mod storage_watch;
 pub mod tls;
 
 pub use attempt::attempt;

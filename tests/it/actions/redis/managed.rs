@@ -108,3 +108,20 @@ async fn redis_cluster_is_down_without_its_slots_and_is_never_changed() -> Resul
     let flush = ActionUnderTest::new("redis.flush", json!({ "url": url }), &Arc::new(clients()));
     expect_impossible(flush.observe().await).map(drop)
 }
+
+#[tokio::test]
+async fn sentinels_that_may_not_promote_the_replica_are_reported() -> Result<()> {
+    let group = SentinelGroup::start(Product::Redis, 1, 5000).await?;
+    let (replica, sentinel) = (&group.servers[1][0], &group.sentinels[1][0]);
+    let (servers, sentinels) = ([replica.url(Location::Inside)], [sentinel.url(Location::Inside)]);
+    let params = json!({ "master": MASTER, "servers": servers, "sentinels": sentinels });
+    let promote = ActionUnderTest::new("sentinel.promote", params, &Arc::new(clients()));
+    assert!(!promote.not_ready_reasons().await.contains("the sentinels log in"));
+    replica.call::<()>(&["ACL", "SETUSER", "default", "-slaveof"]).await?;
+    eventually(START_TIMEOUT, "the refusal to be reported", async || {
+        let reasons = promote.not_ready_reasons().await;
+        ensure!(reasons.contains("the sentinels log in") && reasons.contains("slaveof"), "{reasons}");
+        Ok(())
+    })
+    .await
+}

@@ -1,54 +1,19 @@
 //! The disk fills up during a run.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
-
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use kernel::model::RunResult;
 use kernel::report::view::StepStateView;
 
+use crate::fleet::inject::small_disk::SmallDisk;
 use crate::operations::shop::{SOON, Shop, ShopOptions, assert_contains};
 
-/// A small tmpfs mount.
-struct SmallDisk(PathBuf);
-
-impl SmallDisk {
-    fn mount(mount_point: &Path) -> Result<Self> {
-        let mount = Command::new("mount").args(["-t", "tmpfs", "-o", "size=2m", "none"]).arg(mount_point).output()?;
-        let stderr = String::from_utf8_lossy(&mount.stderr).into_owned();
-        ensure!(mount.status.success(), "the tests mount a small disk, which only root can: {stderr}");
-        Ok(Self(mount_point.to_owned()))
-    }
-
-    /// Fills the disk completely, finishing byte by byte.
-    fn fill(&self) -> Result<()> {
-        use std::io::Write;
-        let mut file = std::fs::File::create(self.0.join("filler"))?;
-        for size in [1 << 16, 1 << 12, 1] {
-            while file.write_all(&vec![0; size]).is_ok() {}
-        }
-        ensure!(file.write_all(b"x").is_err(), "the disk is not full");
-        Ok(())
-    }
-
-    fn free(&self) -> Result<()> {
-        Ok(std::fs::remove_file(self.0.join("filler"))?)
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        // Unmount lazily, because a process may still have a file open.
-        let _ = Command::new("umount").arg("-l").arg(&self.0).output();
-    }
-}
-
-/// S2, S11: an action that cannot be journaled is not executed. Operators are paged without the outbox, which is on the
+/// S2, S11: on a disk that is too small for a reserve, an action that cannot be journaled is not executed.
+/// Operators are paged without the outbox, which is on the
 /// same disk, and the next start resumes from the end of the journal.
 #[tokio::test]
 async fn full_disk_stops_the_run() -> Result<()> {
     let shop = Shop::open(ShopOptions::default()).await?;
-    let disk = SmallDisk::mount(&shop.dir().join("state"))?;
+    let disk = SmallDisk::mount(&shop.dir().join("state"), 2)?;
     let mut daemon = shop.start().await?;
     shop.hooks.hold("/prepare");
     shop.break_api();
@@ -96,4 +61,17 @@ async fn removed_state_file_stops_the_daemon() -> Result<()> {
     shop.wait_for_notice("shop stops").await?;
     assert_contains(&daemon.stderr(), &["state.db"]);
     Ok(())
+}
+
+#[tokio::test]
+async fn full_disk_pages_and_its_reserve_records_the_failover() -> Result<()> {
+    let shop = Shop::open(ShopOptions::default()).await?;
+    let disk = SmallDisk::mount(&shop.dir().join("state"), 20)?;
+    let mut daemon = shop.start().await?;
+    disk.fill()?;
+    shop.wait_for_notice("the disk of the daemon's state is full").await?;
+    shop.break_api();
+    assert_eq!(shop.wait_for_run_end().await?.result, Some(RunResult::Done));
+    disk.free()?;
+    crate::operations::shop::stop(&mut daemon).await
 }

@@ -72,11 +72,19 @@ pub(super) fn fence_owner(inputs: Inputs<'_>, now: Now, directions: &[Direction<
     let has_attempts = inputs.ledger.roles.get(first.service()).is_none_or(|roles| roles.lifts < MAX_LIFTS)
         || inputs.ledger.active_run_of(first.service()).is_some_and(RunLedger::is_own_reinstatement);
     let has_plan = first.reversed(inputs.settings, inputs).is_some_and(|back| back.scenario.plan.is_some());
-    if has_attempts && has_plan && Observed::new(inputs, now, first).sources().all(is_explained) {
+    if !Observed::new(inputs, now, first).sources().all(is_explained) {
+        FenceOwner::Operator
+    } else if has_attempts && has_plan {
         FenceOwner::Daemon
     } else {
-        FenceOwner::Operator
+        FenceOwner::DaemonInVain
     }
+}
+
+/// True if only this daemon's agents keep the direction's `from` read-only, because its servers have restarted.
+pub(crate) fn is_held_by_agent(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    let mut fenced = Observed::new(inputs, now, direction).sources().filter(|source| source.is_fenced());
+    fenced.all(|source| source.has_flag(Facts::HELD_BY_AGENT))
 }
 
 /// Forgets the fence once the active region takes writes, so that a later one by an operator is not taken for ours.

@@ -12,6 +12,7 @@ pub(crate) mod servers;
 pub(crate) mod standby;
 mod standing;
 pub(crate) mod unit;
+pub(crate) mod worsening;
 mod writes;
 
 use std::cmp::Reverse;
@@ -24,12 +25,14 @@ use self::region::observe_region;
 use self::run::{observe_run, router};
 use self::servers::Observed;
 use self::unit::{member_loss, member_objection};
+use self::worsening::{is_refused, new_faults};
 use self::writes::Measurement;
 use crate::decide::approval::authorization::current_authorization;
 use crate::decide::context::Inputs;
+use crate::decide::maintenance::blocking_window;
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::situation::{
-    ACTIVE, Database, FenceOwner, Outage, OutageStage, Region, RegionId, Situation, Standing, Traffic, Writes,
+    ACTIVE, Answer, Database, FenceOwner, Outage, OutageStage, Region, RegionId, Situation, Standing, Traffic, Writes,
 };
 use crate::decide::policy::{plan_duration, time_to_decide};
 use crate::decide::regions::stored::{Direction, active_directions, open_incident, placement};
@@ -113,6 +116,7 @@ pub(crate) fn assess<'a>(
         router: router(inputs, now, &directions),
         outage: outage(inputs, now, &directions),
         run: observe_run(inputs, now, &directions),
+        is_in_window: blocking_window(inputs, directions[0].scenario).is_some(),
         unit_moves_to: awaited.map(|position| RegionId(position + 1)),
     };
     if is_caused(Harm::StoredStateFences) {
@@ -134,11 +138,19 @@ fn outage(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> Option<
         Some(since) if now.mono >= since + scenario.confirm_for.get() => OutageStage::Confirmed,
         _ => OutageStage::Confirming,
     };
+    let answer = if is_refused(inputs.ledger, incident) {
+        Answer::Refused
+    } else if current_authorization(inputs, now, scenario, incident).is_some() {
+        Answer::Approved
+    } else {
+        Answer::None
+    };
     Some(Outage {
         stage,
         spares_databases: is_application_failure(inputs, now, direction, incident),
         is_late: time_to_decide(inputs, now, scenario, incident).is_zero(),
-        is_approved: current_authorization(inputs, now, scenario, incident).is_some(),
+        answer,
+        has_worsened: !new_faults(inputs, now, directions).is_empty(),
     })
 }
 

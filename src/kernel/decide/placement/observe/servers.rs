@@ -184,6 +184,11 @@ impl<'a> Observed<'a> {
         self.sources().any(|source| source.first_bad().is_some())
     }
 
+    /// True if a database in `from` did not report its state at the last attempt.
+    pub(crate) fn is_source_unanswered(self) -> bool {
+        self.sources().any(|source| source.facts_at < source.attempted_at())
+    }
+
     /// True if every database in `from` has reported its state after this time.
     pub(crate) fn has_source_reported_after(self, at: Option<MonoTime>) -> bool {
         self.sources().all(|source| source.facts_at > at)

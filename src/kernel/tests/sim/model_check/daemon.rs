@@ -2,10 +2,10 @@
 
 use super::world::{Api, Role, World};
 use crate::decide::placement::choices::{choice, choices};
-use crate::decide::placement::decision::{Action, Upkeep, decide, failover_objection};
+use crate::decide::placement::decision::{Action, Upkeep, breaks_silence, decide, failover_objection};
 use crate::decide::placement::situation::{
-    ACTIVE, Authority, Control, Database, FenceOwner, Fitness, Move, MoveKind, MoveStage, Outage, OutageStage, Pace,
-    Region, RegionId, Replication, Router, Run, Situation, Standing, Traffic, Writes,
+    ACTIVE, Answer, Authority, Control, Database, FenceOwner, Fitness, Move, MoveKind, MoveStage, Outage, OutageStage,
+    Pace, Region, RegionId, Replication, Router, Run, Situation, Standing, Traffic, Writes,
 };
 
 /// A rule of the design that the daemon is made to go without, by hiding from it what the rule depends on.
@@ -17,6 +17,8 @@ pub enum Omitted {
     Rule4,
     /// Unknown is not "none".
     Rule5,
+    /// An answer belongs to the situation in which it was given.
+    Rule6,
 }
 
 /// What the journal says about a region other than the active one.
@@ -57,6 +59,9 @@ pub struct Daemon {
     pub is_auto: bool,
     /// The answer to the open request, in mode `approve`.
     pub answer: Option<bool>,
+    /// True if a part of the active region has failed since a denial.
+    has_worsened: bool,
+    pub is_in_window: bool,
 }
 
 impl Daemon {
@@ -72,11 +77,26 @@ impl Daemon {
             is_return_refused: false,
             is_auto,
             answer: None,
+            has_worsened: false,
+            is_in_window: false,
         }
     }
 
     pub fn restart(&mut self, world: &World) {
         self.unseen = world.sites.iter().map(|site| !site.is_up).collect();
+    }
+
+    /// Lets the probes see a new fault. Returns true if it follows a denial, and is in the region that it was about.
+    pub fn notice_fault(&mut self, region: usize) -> bool {
+        let is_news = region == self.active && self.answer == Some(false);
+        self.has_worsened |= is_news;
+        is_news
+    }
+
+    /// True if the decision pages even in a maintenance window.
+    pub fn pages_in_window(&self, world: &World, omitted: Option<Omitted>) -> bool {
+        let situation = self.situation(world, omitted);
+        decide(&situation).conflict.is_some_and(|conflict| breaks_silence(&situation, conflict))
     }
 
     /// An accepted loss does not cover the writes that clients make afterwards.
@@ -131,7 +151,8 @@ impl Daemon {
             stage: OutageStage::Confirmed,
             spares_databases: world.is_writable(self.active),
             is_late: false,
-            is_approved: self.answer == Some(true),
+            answer: self.answer.map_or(Answer::None, |yes| if yes { Answer::Approved } else { Answer::Refused }),
+            has_worsened: self.has_worsened && omitted != Some(Omitted::Rule6),
         };
         Situation {
             control: Control::Ours,
@@ -140,6 +161,7 @@ impl Daemon {
             router: if has_failed && omitted != Some(Omitted::Rule2) { Router::Fails } else { Router::Works },
             outage: (is_down && !(is_own_fence && active.role == Role::Fenced)).then_some(outage),
             run: self.attempt.map(|attempt| Run::Move(self.observe_move(world, attempt, omitted))),
+            is_in_window: self.is_in_window,
             unit_moves_to: None,
         }
     }
@@ -250,6 +272,11 @@ impl Daemon {
             self.answer = None;
             self.tried.fill(false);
         }
+        self.has_worsened &= self.answer == Some(false);
+        if self.is_in_window && self.attempt.is_none() {
+            // No run is admitted.
+            return;
+        }
         for (id, upkeep) in decision.upkeep {
             let region = order[id.0];
             match upkeep {
@@ -266,6 +293,7 @@ impl Daemon {
                     self.start(world, order[to.0], if is_lossless { MoveKind::Lossless } else { MoveKind::Failover });
                 }
             }
+            Action::AskAgain => (self.answer, self.has_worsened) = (None, false),
             Action::LiftFence => self.reinstate(world),
             Action::RestoreTraffic if self.is_auto => self.restore_traffic(world),
             Action::Adopt(id) => {

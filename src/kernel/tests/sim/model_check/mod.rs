@@ -20,6 +20,8 @@ const LOSS: &str = "nothing beyond the RPO is given up without a person";
 const ADVICE: &str = "the first command loses no more than the RPO if another would not";
 const STUCK: &str = "in the end it serves, if a choice within the RPO is open";
 const ALONE: &str = "in mode auto, that takes no person while only machines fail";
+const DENIAL: &str = "a denial does not outlast the fault that it was about";
+const WINDOW: &str = "in a window, it pages if only its fence keeps the clients from writing";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Event {
@@ -35,6 +37,7 @@ enum Event {
     ApplicationFails(usize),
     ApiFails(Api),
     DaemonRestarts,
+    WindowOpens,
     PromotedForTest(usize),
     MovedByHand(usize),
     RecordSet(usize),
@@ -57,6 +60,8 @@ struct State {
     have_people_acted: bool,
     /// True if a person has sent the clients to a database that could not take their writes.
     is_misdirected: bool,
+    /// True if the region that a denial was about has had another fault since.
+    is_denial_outdated: bool,
     /// The property that the last event has broken.
     broken: Option<&'static str>,
 }
@@ -130,8 +135,12 @@ impl Search {
         let is_standby =
             |world: &World, region: usize| world.source_of(region) == Some(world.traffic) && world.is_served();
         match fault {
-            Event::Lost(region) => world.sites[region].is_up = false,
+            Event::Lost(region) if world.sites[region].is_up => {
+                world.sites[region].is_up = false;
+                state.is_denial_outdated |= state.daemon.notice_fault(region);
+            }
             Event::ApplicationFails(region) => world.sites[region].is_application_up = false,
+            Event::WindowOpens => state.daemon.is_in_window = true,
             Event::ApiFails(api) => world.api = api,
             Event::DaemonRestarts => state.daemon.restart(world),
             Event::PromotedForTest(region) if is_standby(world, region) => world.sites[region].role = Role::Primary,
@@ -160,6 +169,7 @@ impl Model for Search {
             faults: 0,
             have_people_acted: false,
             is_misdirected: false,
+            is_denial_outdated: false,
             broken: None,
         };
         vec![state(true), state(false)]
@@ -173,6 +183,7 @@ impl Model for Search {
             .extend((0..self.regions).flat_map(|region| [Event::Returns(region), Event::ApplicationRecovers(region)]));
         if state.faults < MAX_FAULTS {
             events.extend([Event::ApiFails(Api::Silent), Event::ApiFails(Api::Refuses), Event::DaemonRestarts]);
+            events.push(Event::WindowOpens);
             let faults =
                 [Lost, ApplicationFails, PromotedForTest, MovedByHand, RecordSet, FenceLiftedByHand, Switchover];
             events.extend((0..self.regions).flat_map(|region| faults.map(|fault| fault(region))));
@@ -190,7 +201,9 @@ impl Model for Search {
                 }
                 next.world.advance();
             }
-            Event::Answers(answer) if !state.daemon.is_auto && !state.world.is_served() => {
+            Event::Answers(answer)
+                if !state.daemon.is_auto && !state.daemon.is_moving() && !state.world.is_served() =>
+            {
                 next.daemon.answer = Some(answer)
             }
             Event::TimePasses | Event::Answers(_) => return None,
@@ -206,6 +219,7 @@ impl Model for Search {
         if (&next.world, &next.daemon) == (&state.world, &state.daemon) {
             return None;
         }
+        next.is_denial_outdated &= next.daemon.answer == Some(false);
         next.have_people_acted |= event.is_by_person();
         let traffic = next.world.traffic;
         if matches!(event, Event::MovedByHand(_) | Event::RecordSet(_) | Event::FenceLiftedByHand(_)) {
@@ -223,11 +237,19 @@ impl Model for Search {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::<Self>::always(HARM, |search, state| {
-                let (world, here) = (&state.world, state.world.traffic);
-                let is_kept_from_serving =
-                    world.sites[here].role == Role::Fenced && world.works(here) && world.lacks(here) == 0;
+                let is_kept_from_serving = state.world.is_kept_from_serving();
                 let is_known = state.daemon.knows_every_region();
-                !is_kept_from_serving || state.is_misdirected || !is_known || !search.is_at_rest(state)
+                let is_excused = state.is_misdirected || !is_known || state.daemon.is_in_window;
+                !is_kept_from_serving || is_excused || !search.is_at_rest(state)
+            }),
+            Property::<Self>::always(WINDOW, |search, state| {
+                let is_excused = state.is_misdirected || !state.daemon.knows_every_region();
+                let is_owed = state.daemon.is_in_window && state.world.is_kept_from_serving() && !is_excused;
+                !is_owed || !search.is_at_rest(state) || state.daemon.pages_in_window(&state.world, search.omitted)
+            }),
+            Property::<Self>::always(DENIAL, |search, state| {
+                let could_move = search.open_regions(state).next().is_some() && !state.daemon.is_in_window;
+                !state.is_denial_outdated || !could_move || state.world.is_served() || !search.is_at_rest(state)
             }),
             Property::<Self>::always(FENCE, |_, state| state.broken != Some(FENCE)),
             Property::<Self>::always(LOSS, |_, state| state.broken != Some(LOSS)),
@@ -237,7 +259,10 @@ impl Model for Search {
             }),
             Property::<Self>::always(ALONE, |search, state| {
                 let is_standby = |region: usize| matches!(state.world.sites[region].role, Role::StandbyOf(_));
-                let is_alone = state.daemon.is_auto && !state.have_people_acted && state.daemon.knows_every_region();
+                let is_alone = state.daemon.is_auto
+                    && !state.have_people_acted
+                    && !state.daemon.is_in_window
+                    && state.daemon.knows_every_region();
                 !is_alone || !search.open_regions(state).any(is_standby) || !search.is_stuck(state)
             }),
         ]
@@ -259,7 +284,9 @@ fn no_history_makes_the_decision_do_harm() {
 
 #[test]
 fn search_fails_without_a_rule() {
-    for (rule, property) in [(Omitted::Rule2, HARM), (Omitted::Rule4, LOSS), (Omitted::Rule5, LOSS)] {
+    for (rule, property) in
+        [(Omitted::Rule2, HARM), (Omitted::Rule4, LOSS), (Omitted::Rule5, LOSS), (Omitted::Rule6, DENIAL)]
+    {
         let search = Search { regions: 2, omitted: Some(rule) };
         let checker = search.checker().finish_when(HasDiscoveries::AnyOf([property].into())).spawn_bfs().join();
         let path = checker.discovery(property).unwrap_or_else(|| panic!("without {rule:?}, still {property}"));

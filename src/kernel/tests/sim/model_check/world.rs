@@ -87,6 +87,11 @@ impl World {
         self.is_writable(self.traffic) && self.works(self.traffic)
     }
 
+    /// True if the region with the traffic works and has every write, but is fenced.
+    pub fn is_kept_from_serving(&self) -> bool {
+        self.sites[self.traffic].role == Role::Fenced && self.works(self.traffic) && self.lacks(self.traffic) == 0
+    }
+
     /// Returns the source that a standby is receiving from.
     pub fn source_of(&self, region: usize) -> Option<usize> {
         let Role::StandbyOf(source) = self.sites[region].role else { return None };

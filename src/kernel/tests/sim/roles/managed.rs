@@ -5,6 +5,7 @@ use std::time::Duration;
 use failoverd_kernel::model::*;
 
 use super::cases::{A, B, C, SHOP};
+use super::commands::recommended_commands;
 use super::setup::{Setup, Standby};
 use super::simulation::Simulation;
 use super::world::{Provider, Status};
@@ -204,4 +205,60 @@ fn lag_behind_the_former_primary_does_not_justify_a_failover_to_a_third_region()
     sim.world.is_up[B] = false;
     sim.expect(120, |sim| sim.pages("since the last move") > 0);
     assert!(!sim.world.is_writable(SHOP, C), "{}", sim.trace());
+}
+
+/// Loses the region and its API, with a predicted loss that begins at `lag` and grows with the clock.
+fn silent_region(mode: Mode, lag: u64) -> Simulation {
+    let mut sim = managed(mode, false);
+    sim.provider().lag = Duration::from_secs(lag);
+    sim.run_for(2);
+    sim.world.is_up[A] = false;
+    sim
+}
+
+#[test]
+fn approval_just_before_the_deadline_is_within_the_rpo() {
+    let mut sim = silent_region(Mode::Approve, 400);
+    sim.expect(60, |sim| sim.pages("Answer by") == 1);
+    let deadline = sim.deadline();
+    assert!(deadline.since(sim.status().at) > Duration::from_secs(90), "{}", sim.trace());
+    sim.run_until_time(deadline.minus(Duration::from_secs(1)));
+    sim.approve();
+    sim.expect_moved(90);
+}
+
+#[test]
+fn printed_command_works_ten_minutes_later() {
+    // The loss is above the RPO at once, or passes it after the request has expired.
+    for (mode, lag, page) in [(Mode::Auto, 700, "above the RPO"), (Mode::Approve, 400, "request expired")] {
+        let mut sim = silent_region(mode, lag);
+        sim.expect(300, |sim| sim.pages(page) == 1);
+        let newest = sim.notices.iter().rfind(|notice| notice.subject.contains(page)).expect("the page");
+        let command = recommended_commands(&newest.subject).into_iter().next().expect("a command");
+        sim.run_for(600);
+        sim.command(command).expect("accepted");
+        sim.expect_moved(90);
+    }
+}
+
+#[test]
+fn wait_for_multi_az_fits_the_advised_rpo_and_is_announced_if_it_does_not() {
+    // An idle PostgreSQL source reports five minutes, in a datapoint that is three minutes old.
+    for (rpo, moves) in [(720, true), (600, false)] {
+        let mut sim = managed(Mode::Auto, true);
+        sim.reload(|settings| settings.scenarios.iter_mut().for_each(|own| own.rpo = Some(HumanDuration::secs(rpo))));
+        (sim.provider().status, sim.world.is_broken[A]) = (Status::Unnoticed, true);
+        for second in 0..170 {
+            sim.provider().lag = Duration::from_secs(480 + second);
+            sim.run_for(1);
+        }
+        assert_eq!(
+            (sim.runs_of(""), sim.pages("it would lose more than the RPO")),
+            (0, usize::from(!moves)),
+            "{}",
+            sim.trace()
+        );
+        sim.provider().lag = Duration::from_secs(660);
+        assert_eq!(sim.run_until(90, |sim| sim.world.is_writable(SHOP, B)), moves, "{}", sim.trace());
+    }
 }

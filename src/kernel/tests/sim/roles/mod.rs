@@ -3,6 +3,7 @@
 //!
 //! `SIM_SEED=17 cargo test --package failoverd-kernel --test sim roles::seeds -- --nocapture` runs one seed.
 
+mod answers;
 mod benefit;
 mod cases;
 mod choices;

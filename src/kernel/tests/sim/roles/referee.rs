@@ -93,7 +93,8 @@ fn is_automatic(purpose: &Purpose) -> bool {
 }
 
 impl Scene<'_> {
-    /// No run starts in mode alert-only, and none starts by itself during maintenance.
+    /// No run starts in mode alert-only, and none starts by itself during maintenance, except to end the hold of an
+    /// agent.
     pub fn check_start(self, record: &JournalRecord) -> Result<(), Violation> {
         let JournalEntry::RunStarted { run, scenario, purpose, .. } = &record.entry else { return Ok(()) };
         let (ledger, settings) = (self.engine.ledger(), self.engine.settings());
@@ -105,7 +106,9 @@ impl Scene<'_> {
         let is_led = self.setup.shares_database
             && last_move.is_some_and(|lead| lead.service != scenario.service)
             && self.world.services[0].traffic != self.world.services[1].traffic;
-        if is_led && *purpose == Purpose::Automatic {
+        let service = SERVICES.iter().position(|name| scenario.service.as_str().starts_with(name));
+        let ends_hold = *purpose == Purpose::LiftFence && service.is_some_and(|own| self.world.is_held_by_agent(own));
+        if ends_hold || (is_led && *purpose == Purpose::Automatic) {
             return Ok(());
         }
         ensure(!self.is_in_maintenance(&scenario.service), "admit", || format!("{run} starts during maintenance"))

@@ -1,7 +1,7 @@
 //! Services that move together: the choices of each count what the others would meet.
 
 use failoverd_kernel::Command;
-use failoverd_kernel::model::{Condition, HumanDuration, Mode, Settings};
+use failoverd_kernel::model::{Condition, Mode, Settings};
 
 use super::cases::{A, B, C, SHOP};
 use super::setup::Setup;
@@ -35,7 +35,7 @@ fn unit_moves_to_the_region_that_has_the_writes_of_every_member() {
 }
 
 #[test]
-fn loss_of_another_member_is_named_and_must_be_accepted() {
+fn loss_of_another_member_is_named_and_the_offered_command_accepts_it() {
     for mode in [Mode::Auto, Mode::Approve] {
         let mut sim = one_record(Setup { mode, ..Setup::default() });
         sim.reload(spare_store);
@@ -45,8 +45,7 @@ fn loss_of_another_member_is_named_and_must_be_accepted() {
         sim.expect(20, |sim| sim.pages("store-db-b") > 0);
         let plain = Command::Failover { scenario: "shop@b".into(), allow_data_loss: None };
         assert!(sim.command(plain).is_err_and(|refusal| refusal.message.contains("store-db-b")), "{}", sim.trace());
-        let allow_data_loss = Some(HumanDuration::secs(3_600));
-        sim.command(Command::Failover { scenario: "shop@b".into(), allow_data_loss }).expect("started");
+        sim.obey_page();
         sim.expect(40, |sim| sim.world.serves(SHOP, B) && sim.world.serves(STORE, B));
     }
 }

@@ -127,6 +127,8 @@ pub struct World {
     pub shares_traffic: bool,
     /// True if the servers report that a promotion is final, as under Sentinel.
     pub has_manager: bool,
+    /// False if a server restarts read-only by its own configuration, as MariaDB does.
+    pub has_agents: bool,
     /// True if the servers report how many keys they have, as only Redis does.
     pub counts_keys: bool,
     /// True if a standby checks only that its source has as many writes, as in MySQL.
@@ -168,6 +170,7 @@ impl World {
             shares_database: false,
             shares_traffic: false,
             has_manager: false,
+            has_agents: true,
             counts_keys: true,
             unreachable: None,
             reports_messages: false,
@@ -304,6 +307,12 @@ impl World {
         }
     }
 
+    /// True if only its agent keeps a primary of the service read-only.
+    pub fn is_held_by_agent(&self, service: usize) -> bool {
+        let servers = &self.services[self.database_of(service)].servers;
+        self.has_agents && servers.iter().any(|server| server.is_fenced && server.is_held)
+    }
+
     /// Makes a server a primary without data, as after a restart without storage.
     pub fn wipe(&mut self, service: usize, region: usize) {
         self.histories += 1;
@@ -369,10 +378,14 @@ impl World {
             if self.has_manager {
                 facts.set_flag(Facts::PROMOTION_IS_FINAL);
             }
+            let has_agents = self.has_agents;
             let server = self.server_mut(service, region);
             facts.set_epoch(server.epoch);
             if server.is_fenced && server.is_held {
                 facts.set_flag(Facts::HELD);
+                if has_agents {
+                    facts.set_flag(Facts::HELD_BY_AGENT);
+                }
             }
             if facts.streaming == Some(false) && !server.is_cut_off {
                 facts.set_flag(Facts::REPLICATION_BROKEN);

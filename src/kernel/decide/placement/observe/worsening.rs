@@ -1,0 +1,70 @@
+//! Notices that an outage has become another one: a part that worked when people were told about it has failed since.
+
+use crate::decide::context::{DecideContext, Inputs};
+use crate::decide::regions::stored::{Direction, open_incident};
+use crate::journal::queries::has_active_run;
+use crate::journal::state::incident::Incident;
+use crate::journal::state::ledger::Ledger;
+use crate::model::{Health, Hold, Now, PolicyDecision, ProbeName, RunResult};
+
+/// True if the incident's failover was denied or aborted, so that no run starts for it by itself.
+pub(super) fn is_refused(ledger: &Ledger, incident: &Incident) -> bool {
+    let is_denied = incident.answered.as_ref().is_some_and(|answer| !answer.approved);
+    let mut runs = ledger.runs_of(&incident.id);
+    let is_aborted = runs.any(|run| run.counts() && matches!(run.ended, Some((RunResult::Aborted, _))));
+    (is_denied || is_aborted) && !has_active_run(ledger, incident)
+}
+
+/// True if people have been told about the incident, and nothing more happens without them.
+fn awaits_person(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, incident: &Incident) -> bool {
+    // A run that advances may stop a part itself.
+    if let Some(run) = inputs.ledger.active_run_of(direction.service()).filter(|run| !run.is_reprotect()) {
+        return run.is_parked() || run.paused.is_some() || now.wall.since(run.started) > run.rto.get();
+    }
+    is_refused(inputs.ledger, incident)
+        || incident.is_asked_despite_restraint()
+        || match &incident.policy_decision {
+            Some(PolicyDecision::Hold(Hold::AlreadyRun { .. })) => true,
+            Some(PolicyDecision::Hold(reason)) => reason.pages(),
+            Some(PolicyDecision::AskApproval { .. } | PolicyDecision::Alert) => true,
+            Some(PolicyDecision::Act) | None => false,
+        }
+}
+
+/// Keeps the list of the parts that have been seen working during the outage. `directions` are the service's active
+/// directions.
+pub(crate) fn track_working_parts(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<'_>]) {
+    let (Some(first), inputs) = (directions.first(), cx.inputs()) else { return };
+    let parts = open_incident(inputs, directions).map(|(owner, incident)| {
+        let began = now.mono.minus(inputs.times.since_outage(&incident.id, now.mono).unwrap_or_default());
+        let is_working = |probe: &ProbeName| {
+            inputs
+                .monitor
+                .detector(probe)
+                .is_some_and(|part| part.health() == Some(Health::Up) && !part.in_doubt() && part.last_up > Some(began))
+        };
+        let was_down = |probe: &ProbeName| incident.extent.as_ref().is_none_or(|extent| extent.down.contains(probe));
+        let mut parts = owner.scenario.when.down_probes();
+        match &inputs.decider.state(first.index).working_parts {
+            _ if !awaits_person(inputs, now, owner, incident) => parts.retain(is_working),
+            // An earlier process has told people.
+            None => parts.retain(|probe| !was_down(probe)),
+            // Each relapse of a flapping part would page.
+            Some(known) if inputs.notifier.scenario(owner.index).is_flapping => {
+                parts.retain(|probe| known.contains(probe) || (is_working(probe) && !was_down(probe)));
+            }
+            Some(known) => parts.retain(|probe| known.contains(probe) || is_working(probe)),
+        }
+        parts
+    });
+    cx.decider.state_mut(first.index).working_parts = parts;
+}
+
+/// Returns those of the listed parts that are down now.
+pub(crate) fn new_faults(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> Vec<ProbeName> {
+    let is_down = |probe: &&ProbeName| {
+        inputs.monitor.index_of(probe).is_some_and(|at| inputs.monitor.verdict(at, now.mono).health() == Health::Down)
+    };
+    let known = directions.first().and_then(|first| inputs.decider.state(first.index).working_parts.as_ref());
+    known.into_iter().flatten().filter(is_down).cloned().collect()
+}
