@@ -6,6 +6,7 @@ use crate::decide::guards::unit::{member_loss_hold, stranded_member_hold};
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::decision::{Objection, failover_objection, has_cheaper_remedy};
 use crate::decide::placement::observe::assess;
+use crate::decide::placement::observe::servers::describe_record;
 use crate::decide::placement::situation::ACTIVE;
 use crate::decide::policy::time_to_decide;
 use crate::decide::regions::stored::Direction;
@@ -32,6 +33,7 @@ pub(crate) fn choice_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Option
                 "the traffic cannot be moved now, so a fence would only cut off the clients of {active}"
             ),
         },
+        Objection::RecordLeadsElsewhere => Hold::Vetoed { condition: describe_record(inputs, now, direction)? },
         Objection::OtherServes(region) => {
             Hold::Vetoed { condition: format!("{} has the clients, and takes their writes", assessment.name(region)) }
         }

@@ -145,6 +145,8 @@ fn remedy(situation: &Situation, choices: &[Choice]) -> Action {
         Action::Adopt(region)
     } else if situation.is_fenced_by_daemon() && stay.is_affordable() && !has_rival {
         Action::LiftFence
+    } else if is_better_than_nothing(situation, stay, choices) {
+        Action::RestoreTraffic
     } else if let Some(region) = situation.outage.and_then(|_| failover_target(situation, choices)) {
         let has_lapsed = situation.outage.is_some_and(|outage| outage.answer == Answer::Refused && outage.has_worsened);
         if has_lapsed { Action::AskAgain } else { Action::FailOver(region) }
@@ -171,6 +173,8 @@ fn serving_rivals(situation: &Situation) -> impl Iterator<Item = RegionId> {
 pub(crate) enum Objection {
     /// It would fence the clients' side, and could not move them.
     RouterFails,
+    /// It would overwrite a record that leads to none of the regions.
+    RecordLeadsElsewhere,
     /// It would take the clients from this region.
     OtherServes(RegionId),
     /// It would give up more of this region's writes than the RPO allows.
@@ -184,6 +188,9 @@ pub(crate) enum Objection {
 pub(crate) fn failover_objection(situation: &Situation, to: RegionId) -> Option<Objection> {
     if choice(situation, to).obstacle == Some(Obstacle::Router) {
         return Some(Objection::RouterFails);
+    }
+    if situation.router == Router::LeadsElsewhere {
+        return Some(Objection::RecordLeadsElsewhere);
     }
     if let Some(rival) = serving_rivals(situation).find(|rival| *rival != to) {
         return Some(Objection::OtherServes(rival));
@@ -246,6 +253,16 @@ fn is_traffic_astray(situation: &Situation) -> bool {
         && destinations.peek().is_some()
         && destinations
             .all(|id| matches!(situation[id].database, Database::Down | Database::Fenced | Database::Standby))
+}
+
+/// True if only the active region's health check fails, no failover is possible, and the clients are sent to regions
+/// that are down.
+fn is_better_than_nothing(situation: &Situation, stay: Choice, choices: &[Choice]) -> bool {
+    let mut destinations = situation.others().filter(|id| situation[*id].traffic == Traffic::Here);
+    (stay.obstacle, stay.loss) == (Some(Obstacle::Application), Writes::None)
+        && is_traffic_astray(situation)
+        && destinations.all(|id| situation[id].database == Database::Down)
+        && choices.iter().all(|choice| choice.obstacle.is_some())
 }
 
 /// Returns the reason to end a run that would delay the remedy.
@@ -350,10 +367,13 @@ fn may_replace(situation: &Situation, current: Move, other: Choice) -> bool {
     is_worth_trying && (other.is_affordable() || (is_lost && current.stage < MoveStage::Promoted))
 }
 
-/// True if the old side takes writes beside the promoted target, and may be stopped.
+/// True if the old side takes writes that the promoted target will never have, and may be stopped.
 fn may_fence_old_side(situation: &Situation, current: Move) -> bool {
-    let target = situation[current.to];
-    if situation[ACTIVE].database != Database::Writable || target.database != Database::Writable {
+    let (old, target) = (situation[ACTIVE], situation[current.to]);
+    let has_two_primaries = old.database == Database::Writable && target.database == Database::Writable;
+    // Half a fence may shut the probe out, and leave the clients' connections open.
+    let is_half_fenced = current.has_unfinished_fence && matches!(old.database, Database::Writable | Database::Fenced);
+    if !has_two_primaries && !is_half_fenced {
         return false;
     }
     let will_finish = current.pace == Pace::Advancing && target.lacks <= Writes::WithinRpo;
@@ -424,6 +444,7 @@ fn conflict(situation: &Situation, id: RegionId, action: Action) -> Option<Confl
     }
     match (active.database, region.database) {
         _ if region.data == Data::Fuller => Some(Conflict::ActiveLostData),
+        _ if action == Action::RestoreTraffic && region.traffic == Traffic::Here => Some(Conflict::TrafficAtStandby),
         // The incident has paged.
         _ if situation.outage.is_some() => None,
         (Database::Standby | Database::WritableStandby, _) => Some(Conflict::ActiveIsStandby),

@@ -164,6 +164,8 @@ pub(crate) enum Router {
     Works,
     /// It is silent, or has refused a change.
     Fails,
+    /// Its record leads to none of the regions, such as to a CDN in front of them. Only a person overwrites that.
+    LeadsElsewhere,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -228,6 +230,8 @@ pub(crate) struct Move {
     pub(crate) is_source_lost: bool,
     /// True while it waits for the proof that the router works.
     pub(crate) awaits_router_check: bool,
+    /// True if it has begun a fence and stopped waiting for it, and nothing has taken that fence up since.
+    pub(crate) has_unfinished_fence: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

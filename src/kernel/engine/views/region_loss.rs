@@ -8,6 +8,7 @@ use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
 use crate::decide::placement::advice::describe_conflict;
 use crate::decide::placement::decision::{Action, Objection, Upkeep, decide, failover_objection};
 use crate::decide::placement::observe::assess;
+use crate::decide::placement::observe::servers::describe_record;
 use crate::decide::placement::situation::{ACTIVE, Answer, Database, Outage, OutageStage, Router, Run};
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::model::indexes::ScenarioIndex;
@@ -78,6 +79,10 @@ impl<'a> RegionLoss<'a> {
             (Some(conflict), _) => describe_conflict(inputs, now, &assessment, conflict),
             (None, Action::FailOver(_)) if after_loss.router == Router::Fails => {
                 let detail = "its traffic cannot be moved, because the provider does not answer".to_owned();
+                return Some(Unprotected { reason: Reason::PlanNotReady, detail });
+            }
+            (None, Action::FailOver(_)) if after_loss.router == Router::LeadsElsewhere => {
+                let detail = describe_record(inputs, now, direction)?;
                 return Some(Unprotected { reason: Reason::PlanNotReady, detail });
             }
             (None, Action::FailOver(_)) if !decision.upkeep.contains(&(region, Upkeep::Fence)) => {

@@ -56,7 +56,7 @@ pub struct Facts {
     /// Replica only: the identity under which it replicates from its source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follower: Option<Follower>,
-    /// Replica only: the address of its source.
+    /// For a replica, the address of its source. For a `route` probe, the targets that a record has instead of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
     /// Primary only: the time that the oldest commit has waited for a synchronous standby or for storage.

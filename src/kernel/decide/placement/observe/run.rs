@@ -9,12 +9,12 @@ use crate::decide::placement::observe::standing::last_move;
 use crate::decide::placement::situation::{Authority, Move, MoveKind, MoveStage, Pace, RegionId, Router, Run};
 use crate::decide::policy::{decide_by, plan_duration};
 use crate::decide::regions::parts::scenario_of_run;
-use crate::decide::regions::stored::Direction;
+use crate::decide::regions::stored::{Direction, last_run_end};
 use crate::detect::detector::Detector;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Applied, EffectKind, Gate, GuardStop, Now, Purpose, StopReason, Truth, WallTime, Work};
+use crate::model::{Applied, EffectKind, Gate, GuardStop, Now, Purpose, StepEnd, StopReason, Truth, WallTime, Work};
 use crate::plan::router_check::is_router_check;
 
 /// Minimum time that trouble must last. The service's `confirm_for` applies if it is longer.
@@ -59,7 +59,13 @@ pub(super) fn router(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>])
         Observed::new(inputs, now, *direction).is_router_silent()
             || run.is_some_and(|run| Watch { inputs, now, direction: *direction, run }.router_failing_for().is_some())
     };
-    if directions.iter().any(has_failed) { Router::Fails } else { Router::Works }
+    if directions.iter().any(has_failed) {
+        Router::Fails
+    } else if directions.first().is_some_and(|first| Observed::new(inputs, now, *first).undeclared_target().is_some()) {
+        Router::LeadsElsewhere
+    } else {
+        Router::Works
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -87,7 +93,17 @@ impl Watch<'_> {
             authority: self.authority(),
             is_source_lost: self.observed().is_source_lost() && (!run.has_begun_move() || self.has_overdue_fence()),
             awaits_router_check: self.open_steps().any(|step| is_router_check(&run.plan.steps[step])),
+            has_unfinished_fence: self.has_unfinished_fence(),
         }
+    }
+
+    fn has_unfinished_fence(self) -> bool {
+        let Self { inputs, now, direction, run } = self;
+        let mut fences = run.steps_with(EffectKind::Fence).map(|step| &run.steps[step]);
+        let is_taken_up =
+            |back: Direction<'_>| last_run_end(inputs, now, &back.fence_lane()) >= Some(now.mono_of(run.started));
+        fences.any(|fence| fence.attempts > 0 && matches!(fence.state, StepState::Ended(StepEnd::Failed { .. })))
+            && !direction.reversed(inputs.settings, inputs).is_some_and(is_taken_up)
     }
 
     fn observed(&self) -> Observed<'_> {

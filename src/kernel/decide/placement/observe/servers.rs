@@ -250,11 +250,32 @@ impl<'a> Observed<'a> {
         self.is_routing_unavailable() && detector.is_some_and(|detector| detector.health() == Some(Health::Unknown))
     }
 
+    /// Returns the target of the service's record if it is no region's. All probes must have read the same, because they
+    /// do not read at the same time.
+    pub(crate) fn undeclared_target(self) -> Option<&'a str> {
+        let regions = &placement(self.inputs.settings, self.direction.service())?.regions;
+        let mut targets = regions.iter().map(|region| {
+            let target = self.traffic_probe(region)?.facts.as_ref()?.source.as_deref()?;
+            (self.traffic(region) == Traffic::Elsewhere).then_some(target)
+        });
+        let first = targets.next()??;
+        targets.all(|target| target == Some(first)).then_some(first)
+    }
+
     /// True if the system that routes the traffic has reported on `to` before, but did not at the last attempt.
     pub(crate) fn is_routing_unavailable(self) -> bool {
         let detector = self.traffic_probe(&self.direction.pair.to);
         detector.is_some_and(|detector| detector.role().is_some() && detector.facts_at < detector.attempted_at())
     }
+}
+
+/// Says what to do about a record that leads to none of the service's regions.
+pub(crate) fn describe_record(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<String> {
+    let target = Observed::new(inputs, now, direction).undeclared_target()?;
+    Some(format!(
+        "its record leads to {target}, which is no region's target and is not overwritten without a person; declare \
+         that target for its region, or, behind a CDN, the name of the origin"
+    ))
 }
 
 /// Returns the probes of the databases that are down in the direction's `to`, if another one there is up.

@@ -254,6 +254,8 @@ impl Daemon {
             authority: Authority::Replace,
             is_source_lost: !world.sites[self.active].is_up,
             awaits_router_check: !attempt.is_router_proved,
+            // The fences of this world take no time.
+            has_unfinished_fence: false,
         }
     }
 

@@ -202,3 +202,16 @@ fn primary_that_restarts_read_only_by_itself_stays_so_in_a_window_and_pages() {
     sim.run_for(60);
     assert_eq!((sim.runs_of(""), sim.pages("is fenced and accepts no writes")), (0, 1), "{}", sim.trace());
 }
+
+#[test]
+fn record_that_is_set_to_a_lost_region_is_set_right_although_the_health_check_fails() {
+    let mut sim = Simulation::new(Setup { standby: Standby::Running, ..Setup::default() });
+    sim.world.is_up[B] = false;
+    sim.run_for(30);
+    sim.world.is_broken[A] = true;
+    sim.run_for(120);
+    let pages = sim.pages("");
+    sim.world.services[SHOP].traffic = B;
+    sim.expect(60, |sim| sim.world.services[SHOP].traffic == A);
+    assert!(sim.pages("") > pages, "{}", sim.trace());
+}

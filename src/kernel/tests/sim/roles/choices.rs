@@ -259,3 +259,16 @@ fn services_of_one_record_move_together() {
     sim.world.is_up[B] = false;
     sim.expect(30, |sim| sim.world.serves(SHOP, A) && sim.world.serves(1, A));
 }
+
+#[test]
+fn record_that_leads_to_no_region_is_overwritten_only_by_a_person() {
+    let mut sim = Simulation::new(running());
+    sim.world.record_target = Some("cdn.example");
+    sim.run_for(30);
+    assert_eq!(sim.reason(), Some(Reason::PlanNotReady), "{}", sim.trace());
+    sim.world.is_up[A] = false;
+    sim.expect_no_run(120);
+    assert!(sim.pages("its record leads to cdn.example") > 0, "{}", sim.trace());
+    sim.obey_page();
+    sim.expect(20, |sim| sim.world.services[SHOP].traffic == B);
+}

@@ -146,6 +146,17 @@ fn fence_that_never_ends_holds_the_promotion_for_its_estimate() {
 }
 
 #[test]
+fn fence_goes_on_after_the_promotion_has_stopped_waiting_for_it() {
+    let mut sim = managed(Mode::Auto, false);
+    (sim.world.is_broken[A], sim.world.slow) = (true, vec!["fence", "promote"]);
+    sim.expect_start_after(30);
+    sim.run_for(35);
+    sim.world.slow = vec!["promote"];
+    sim.expect(20, |sim| !sim.world.is_writable(SHOP, A));
+    assert!(!sim.world.is_writable(SHOP, B), "the promotion still takes its time");
+}
+
+#[test]
 fn best_effort_fence_does_not_cost_the_rto_whatever_its_timeout() {
     let mut sim = managed(Mode::Auto, false);
     sim.reload(|settings| {

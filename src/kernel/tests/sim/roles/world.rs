@@ -111,6 +111,10 @@ pub struct World {
     pub hanging: Option<&'static str>,
     /// A verb whose change is accepted, and does not finish.
     pub unfinished: Option<&'static str>,
+    /// The verbs whose changes are accepted, and have no effect yet.
+    pub slow: Vec<&'static str>,
+    /// The target of the record, if that is no region's.
+    pub record_target: Option<&'static str>,
     /// For each region, true if its application fails although its database may work.
     pub is_broken: Vec<bool>,
     /// True if a region's application runs only once it has grown.
@@ -161,6 +165,8 @@ impl World {
             refused: None,
             hanging: None,
             unfinished: None,
+            slow: Vec::new(),
+            record_target: None,
             is_broken: vec![false; regions],
             has_pilot_lights: false,
             is_short_of_capacity: false,
@@ -409,6 +415,9 @@ impl World {
             "traffic" if self.hanging == Some("route") => {
                 return Observation::Unknown { cause: Cause::new(CauseKind::QueryFailed, "no response") };
             }
+            "traffic" if self.record_target.is_some() => {
+                Facts { role: role(false), source: self.record_target.map(str::to_owned), ..Facts::default() }
+            }
             "traffic" => Facts { role: role(has_traffic), ..Facts::default() },
             _ if !self.is_up[region] => return Observation::down(CauseKind::ConnectionRefused, "refused"),
             "health" if has_traffic && !self.is_writable(service, region) => {
@@ -528,6 +537,8 @@ impl World {
                 self.blocker = Some(Blocker::Stalled);
                 CallOutcome::Progress { evidence }
             }
+            (Phase::Apply, true) if self.slow.contains(&verb) => CallOutcome::Applied(Applied::Accepted { evidence }),
+            (Phase::Verify, _) if self.slow.contains(&verb) => CallOutcome::Progress { evidence },
             (Phase::Verify, _) if self.unfinished == Some(verb) => CallOutcome::Verified(Verified::Lost { reason }),
             (Phase::Verify, true) if is_done && verb == "follow" => {
                 let stranded = ("stranded".to_owned(), format!("{} writes", server.saved));
