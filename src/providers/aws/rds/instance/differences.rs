@@ -27,6 +27,10 @@ pub(super) enum Impact {
     Operations,
 }
 
+/// The setting by which RDS keeps the master password in Secrets Manager. The secret belongs to one instance.
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/rds-secrets-manager.html>
+pub(super) const MANAGED_PASSWORD: &str = "managed master password";
+
 /// Reads one setting of an instance.
 type Reader<T> = fn(&DbInstance) -> Option<T>;
 
@@ -44,6 +48,12 @@ pub(super) fn custom_option_group(db_instance: &DbInstance) -> Option<&str> {
 /// Returns the features, such as `s3Import`, for which the instance has an IAM role.
 pub(super) fn role_features(db_instance: &DbInstance) -> Vec<&str> {
     db_instance.associated_roles().iter().filter_map(|role| role.feature_name()).collect()
+}
+
+/// Returns the resource ID to which logins by IAM are granted, if they are on. Each new instance has another.
+/// <https://docs.aws.amazon.com/AmazonRDS/latest/UserGuide/UsingWithRDS.IAMDBAuth.IAMPolicy.html>
+pub(super) fn iam_login_id(db_instance: &DbInstance) -> Option<&str> {
+    db_instance.dbi_resource_id().filter(|_| db_instance.iam_database_authentication_enabled() == Some(true))
 }
 
 fn log_exports(db_instance: &DbInstance) -> Vec<&str> {
@@ -141,7 +151,8 @@ pub(super) fn differences(instance: &DbInstance, model: &DbInstance) -> Vec<Diff
         }
     }
 
-    let switches: [(_, _, Reader<bool>); 7] = [
+    let switches: [(_, _, Reader<bool>); 8] = [
+        (MANAGED_PASSWORD, Function, |db_instance| Some(db_instance.master_user_secret().is_some())),
         ("Enhanced Monitoring", Operations, |db_instance| Some(db_instance.monitoring_interval() > Some(0))),
         ("IAM database authentication", Function, DbInstance::iam_database_authentication_enabled),
         ("Multi-AZ", Operations, DbInstance::multi_az),
@@ -179,7 +190,7 @@ pub(super) fn differences(instance: &DbInstance, model: &DbInstance) -> Vec<Diff
 
 #[cfg(test)]
 mod tests {
-    use aws_sdk_rds::types::DbInstanceRole;
+    use aws_sdk_rds::types::{DbInstanceRole, MasterUserSecret};
 
     use super::*;
 
@@ -205,13 +216,14 @@ mod tests {
         let rich = plain.clone().storage_type("io2").iops(20_000).max_allocated_storage(900).monitoring_interval(60);
         let rich = rich
             .multi_az(true)
+            .master_user_secret(MasterUserSecret::builder().build())
             .iam_database_authentication_enabled(true)
             .associated_roles(DbInstanceRole::builder().feature_name("s3Import").build())
             .enabled_cloudwatch_logs_exports("postgresql");
         let (plain, rich) = (plain.build(), rich.build());
         let settings: Vec<_> = differences(&plain, &rich).iter().map(|difference| difference.setting).collect();
-        let expected = "storage type, IOPS, storage autoscaling, Enhanced Monitoring, IAM database authentication, \
-                        Multi-AZ, associated roles, log exports";
+        let expected = "storage type, IOPS, storage autoscaling, managed master password, Enhanced Monitoring, \
+                        IAM database authentication, Multi-AZ, associated roles, log exports";
         assert_eq!(settings.join(", "), expected);
         assert_eq!(differences(&rich, &plain), []);
     }

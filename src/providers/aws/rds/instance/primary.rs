@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use aws_sdk_rds::types::DbInstance;
 
-use super::differences::{Difference, Impact, differences};
+use super::differences::{Difference, Impact, MANAGED_PASSWORD, differences, iam_login_id};
 use crate::aws::rds::api::fetch_instance;
 use crate::aws::rds::dependents::{ProxyTarget, fetch_proxy_targets, proxies_of};
 use crate::aws::rds::settings::rejoin::{RETIRED, derived_name};
@@ -83,6 +83,10 @@ impl<'a> Primary<'a> {
             let finding = Finding::ready(self.subject("backup retention"), Aspect::Matches);
             findings.push(finding.with_measurement("set by the promotion", format!("{days} days, as on the primary")));
         }
+        if let Some(id) = iam_login_id(self.replica) {
+            let finding = Finding::ready(self.subject("logins by IAM"), Aspect::Matches);
+            findings.push(finding.with_measurement("need `rds-db:connect` on the resource ID", id));
+        }
         match self.compare_proxies(deadline).await {
             Ok(finding) => findings.extend(finding),
             Err(failure) => findings.push(self.not_compared("proxies", &failure)),
@@ -136,7 +140,13 @@ impl<'a> Primary<'a> {
             }
         };
         let name = format!("{}:{}", self.replica_name(), setting.to_ascii_lowercase().replace(' ', "-"));
-        let problem = format!("{actual} on the replica, and {expected} on the primary: modify the replica");
+        let problem = if setting == MANAGED_PASSWORD {
+            "the secret stays with the primary and goes on rotating, so after a move it stops matching the database \
+             that serves: give the clients a login of their own"
+                .to_owned()
+        } else {
+            format!("{actual} on the replica, and {expected} on the primary: modify the replica")
+        };
         acceptable_finding(subject, aspect, &name, problem)
     }
 }

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use aws_sdk_rds::types::DbInstance;
 
-use super::differences::differences;
+use super::differences::{differences, iam_login_id};
 use super::fence::is_fenced;
 use super::inherit::Role;
 use crate::aws::rds::RdsRejoin;
@@ -158,6 +158,9 @@ impl Replaced<'_> {
         if !roles.is_empty() {
             let roles = roles.join(", ");
             sentences.push(format!("The new replica lacks these roles, which need `iam:PassRole`: {roles}"));
+        }
+        if let Some(id) = iam_login_id(replica) {
+            sentences.push(format!("Logins by IAM need `rds-db:connect` on the new replica's resource ID, {id}"));
         }
         sentences
     }
