@@ -9,6 +9,7 @@ use kernel::model::{
 };
 use kernel::report::readiness::PlanDependency;
 use kernel::report::view::StatusView;
+use providers::sdk::readiness::{ALL_RECORDS_MOVE, SERVICE_RULE};
 
 use super::inputs::ReadinessConfig;
 use super::summary::StatusSummary;
@@ -113,6 +114,21 @@ impl PlanRole {
             } else if let StepCheck::Found(findings) = &mut step.looked {
                 findings.retain(|finding| finding.verdict == Readiness::Ready || finding.aspect == Aspect::Permitted);
             }
+        }
+    }
+}
+
+/// Drops the findings about the rules of a service with regions that do not apply to this plan.
+pub(super) fn drop_other_rules(config: &ReadinessConfig, plan: &Plan, steps: &mut [StepReadiness]) {
+    let is_of_service = config.scenarios_naming(&plan.name).any(|scenario| scenario.regions.is_some());
+    let actions = || plan.steps.iter().filter_map(|step| step.work.action());
+    // The health checks of the records then belong to a switch that the daemon sets.
+    let has_switch = actions().any(|spec| ["health_switch.set", "arc.routing_control"].contains(&spec.kind.as_str()));
+    let has_database = actions().any(|spec| spec.effect == EffectKind::Promote);
+    let applies = |rule: &String| is_of_service && (rule == ALL_RECORDS_MOVE || (has_database && !has_switch));
+    for step in steps {
+        if let StepCheck::Found(findings) = &mut step.looked {
+            findings.retain(|finding| finding.seen.get(SERVICE_RULE).is_none_or(applies));
         }
     }
 }

@@ -8,7 +8,7 @@ use futures::{FutureExt, StreamExt};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use super::applicable::{PlanRole, is_in_outage};
+use super::applicable::{PlanRole, drop_other_rules, is_in_outage};
 use super::inputs::ReadinessConfig;
 use super::peer_certificates::PeerCertificates;
 use super::precheck::PlannedRun;
@@ -98,6 +98,7 @@ impl Evaluator {
             futures::stream::iter(checks).buffered(BACKGROUND_CONCURRENCY).collect().await;
         defer_created_resources(plan, &mut steps);
         excuse_suspended_controllers(plan, &mut steps);
+        drop_other_rules(config, plan, &mut steps);
         let mut scenarios =
             config.scenarios_naming(&plan.name).filter(|scenario| scenario.plan.as_ref() == Some(&plan.name));
         if status.is_some_and(|status| scenarios.any(|scenario| is_in_outage(status, scenario))) {

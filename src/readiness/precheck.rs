@@ -4,8 +4,8 @@ use kernel::model::{
     Arguments, Aspect, EffectKind, Finding, Health, Now, Plan, PlanName, RunKind, ScenarioSettings, Step,
 };
 use kernel::{Command, Engine};
-use providers::sdk::readiness::ACCEPT_AS;
 use providers::sdk::readiness::database::Question;
+use providers::sdk::readiness::{ACCEPT_AS, SIMULATED_FOR};
 
 /// A run that is checked before it starts.
 pub(crate) struct PlannedRun {
@@ -67,6 +67,8 @@ impl PlannedRun {
         match step.work.action().map(|spec| spec.effect) {
             // A standby that is weaker than its primary is still a way out.
             _ if finding.seen.contains_key(ACCEPT_AS) => true,
+            // Only the real call shows whether it is permitted.
+            _ if finding.seen.contains_key(SIMULATED_FOR) => true,
             // Being unprotected afterwards never blocks a move.
             _ if matches!(Question::of(finding), Some(Question::ServesOldPrimary | Question::RestartKeepsRole)) => true,
             // A switchover promises to lose nothing, which takes a fence that holds.

@@ -316,7 +316,7 @@ impl ReadTraffic for SetRecord {
         let epoch = records.iter().filter_map(DnsRecord::epoch).max().unwrap_or(0);
         let targets: Vec<String> = records.into_iter().map(|record| record.content).collect();
         let is_routed = points_to(&targets, std::slice::from_ref(&self.content), deadline).await?;
-        Ok(Traffic { is_routed, epoch: Some(epoch) })
+        Ok(Traffic { is_routed, epoch: Some(epoch), targets })
     }
 }
 

@@ -391,13 +391,13 @@ impl ReadTraffic for Update {
         }
         let targets: Vec<String> = records.iter().map(|record| dns::normalize_rdata(&record.data)).collect();
         let is_routed = points_to(&targets, &self.desired.values, deadline).await?;
-        let Some(name) = &self.sentinel else { return Ok(Traffic { is_routed, epoch: None }) };
+        let Some(name) = &self.sentinel else { return Ok(Traffic { is_routed, epoch: None, targets }) };
         let epoch = match self.fetch_records(server, name, RecordType::TXT, deadline).await.as_deref() {
             Ok([]) => Some(0),
             Ok(texts) => texts.iter().filter_map(|text| sentinel::parse_epoch(&dns::normalize_rdata(&text.data))).max(),
             Err(_) => None,
         };
-        Ok(Traffic { is_routed, epoch })
+        Ok(Traffic { is_routed, epoch, targets })
     }
 }
 

@@ -154,6 +154,17 @@ impl Moto {
         Ok(id.trim_start_matches("/hostedzone/").to_owned())
     }
 
+    /// Creates a health check that is healthy without asking anybody, and returns its id.
+    pub async fn create_health_check(&self, reference: &str) -> Result<String> {
+        let body = format!(
+            "<CreateHealthCheckRequest xmlns=\"{ROUTE53_XMLNS}\"><CallerReference>{reference}</CallerReference>\
+             <HealthCheckConfig><Type>CALCULATED</Type><HealthThreshold>0</HealthThreshold></HealthCheckConfig>\
+             </CreateHealthCheckRequest>"
+        );
+        let xml = self.route53("POST", "healthcheck", &body).await?;
+        xml_values(&xml, "Id").into_iter().next().context("a health check id")
+    }
+
     /// Sends a change batch: pairs of action and record set (the inside of `ResourceRecordSet`).
     /// Returns the change's id.
     pub async fn change_records(&self, zone: &str, changes: &[(&str, &str)]) -> Result<String> {

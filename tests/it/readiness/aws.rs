@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use kernel::model::Aspect;
 
-use super::{check_finding, evaluate_readiness, evaluate_with_baseline, get_finding};
+use super::{check_finding, evaluate_readiness, evaluate_with_baseline, get_finding, precheck};
 use crate::actions::aws_clients;
 use crate::fleet::aws::moto::{Fault, FaultKind, Moto};
 
@@ -79,6 +79,10 @@ async fn iam_denial_is_detected() -> Result<()> {
     check_finding(&readiness, Aspect::Permitted, "rds:DescribeDBInstances", "ready", "")?;
     let simulations = moto.calls_of("SimulatePrincipalPolicy").await?;
     ensure!(simulations.iter().all(|call| !call.params["PolicySourceArn"].is_null()), "{simulations:?}");
+    let has_region = |params: String| params.contains("aws:RequestedRegion") && params.contains(r#""us-west-2""#);
+    ensure!(simulations.iter().any(|call| has_region(call.params.to_string())), "{simulations:?}");
+    let obstacles = precheck(PROMOTE_STEP, &clients).await?;
+    ensure!(obstacles.is_empty(), "a simulation blocks the move: {obstacles:?}");
 
     moto.inject_fault(Fault::new(FaultKind::AccessDenied).action("SimulatePrincipalPolicy")).await?;
     check_finding(
@@ -169,4 +173,30 @@ async fn dependency_on_failed_region_is_reported() -> Result<()> {
     let accepted = format!("{regions}[readiness]\naccepts = [\"route53.amazonaws.com\"]");
     let readiness = evaluate_readiness(&steps, &accepted, &clients).await?;
     check_finding(&readiness, Aspect::Independent, "route53.amazonaws.com", "ready", "")
+}
+
+#[tokio::test]
+async fn records_that_route_53_swaps_by_itself_endanger_only_a_service_with_a_database() -> Result<()> {
+    let moto = setup_replica().await?;
+    let zone = moto.create_zone("shop.example").await?;
+    for (region, role) in [("us-east-1", "PRIMARY"), ("us-west-2", "SECONDARY")] {
+        let check = moto.create_health_check(region).await?;
+        let policy = format!("<SetIdentifier>{region}</SetIdentifier><Failover>{role}</Failover><TTL>");
+        let record = crate::fleet::aws::api::record_xml("api.shop.example", "A", 60, "127.0.0.1")
+            .replace("<TTL>", &policy)
+            .replace("</ResourceRecords>", &format!("</ResourceRecords><HealthCheckId>{check}</HealthCheckId>"));
+        moto.change_records(&zone, &[("CREATE", &record)]).await?;
+    }
+    let database = "database.rds.instance = { us-east-1 = 'shop', us-west-2 = 'shop-replica' }\nrpo = '15m'";
+    for (database, is_objected) in [(database, true), ("", false)] {
+        let text = format!(
+            "notify.pager.webhook.url = 'http://127.0.0.1:9/'\n[services.shop]\nregions = ['us-east-1', 'us-west-2']\n\
+             rto = '15m'\nhealth = 'http://127.0.0.1:9/{{region}}'\n{database}\ntraffic.route53 = {{ zone = '{zone}', \
+             name = 'api.shop.example', set_identifier = '{{region}}', failover = true }}"
+        );
+        let readiness = super::evaluate_failover(&text, &aws_clients(moto.port())).await?;
+        let finding = check_finding(&readiness, Aspect::Matches, "records of", "not_ready", "read-only standby");
+        ensure!(finding.is_ok() == is_objected, "{readiness:#?}");
+    }
+    Ok(())
 }

@@ -61,6 +61,32 @@ async fn evaluate_with_baseline(
     Ok(readiness)
 }
 
+/// Evaluates the plan of the first scenario of a configuration.
+async fn evaluate_failover(text: &str, clients: &Arc<Clients>) -> Result<PlanReadiness> {
+    let loaded = load_text(text)?;
+    let config = ReadinessConfig::from_config(&loaded);
+    let name = loaded.settings.scenarios.first().and_then(|scenario| scenario.plan.as_ref());
+    let plan = config.plans.iter().find(|plan| Some(&plan.name) == name).context("a failover plan")?;
+    let evaluator = Evaluator::new(Arc::clone(clients), PeerCertificates::default());
+    Ok(evaluator.evaluate(&config, plan, WallTime(0), None, &BTreeMap::new(), None).await)
+}
+
+fn load_text(text: &str) -> Result<failoverd::config::Loaded> {
+    let file = tempfile::Builder::new().suffix(".toml").tempfile()?;
+    std::fs::write(file.path(), text)?;
+    load(&LoadOptions::file_only(file.path())).map_err(|diagnostics| anyhow::anyhow!("{diagnostics}"))
+}
+
+/// Returns what would keep a planned run of the steps from starting.
+async fn precheck(steps: &str, clients: &Arc<Clients>) -> Result<Vec<String>> {
+    let loaded = load_text(&format!("{BASE_CONFIG}{steps}"))?;
+    let config = ReadinessConfig::from_config(&loaded);
+    let plan = &config.plans.first().context("a plan")?.name;
+    let evaluator = Evaluator::new(Arc::clone(clients), PeerCertificates::default());
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
+    Ok(evaluator.precheck(&config, (plan, &Default::default()), kernel::model::RunKind::Graceful, deadline).await)
+}
+
 /// Returns the finding of an aspect whose subject contains `needle`.
 fn get_finding<'p>(plan: &'p PlanReadiness, aspect: Aspect, needle: &str) -> Result<&'p Finding> {
     let mut findings = plan.findings().map(|(_, finding)| finding);

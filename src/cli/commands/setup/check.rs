@@ -193,7 +193,7 @@ mod tests {
             format!(
                 "[probes.{name}]\ntcp.address = '{name}.example:1'\n[scenarios.{name}]\nseverity = 'P0'\n\
                  service = '{name}'\nwhen = '{name}'\nrto = '30m'\nplan = '{name}'\nmode = '{mode}'\n\
-                 [plans.{name}.steps.wait]\nwait = '5m'\n"
+                 confirm_for = '10s'\n[plans.{name}.steps.wait]\nwait = '5m'\n"
             )
         };
         let text = format!(

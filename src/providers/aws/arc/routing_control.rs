@@ -161,7 +161,7 @@ impl ReadTraffic for SetRoutingControls {
         let (states, _) = self.read(deadline).await?;
         let mut opened = self.params.states.iter().filter(|(_, state)| **state == ArcState::On);
         let is_routed = states == self.params.states || opened.any(|(arn, _)| states.get(arn) == Some(&ArcState::On));
-        Ok(Traffic { is_routed, epoch: None })
+        Ok(Traffic { is_routed, epoch: None, targets: Vec::new() })
     }
 }
 

@@ -1,9 +1,9 @@
 //! Checks permissions with the IAM policy simulator. The policies of the daemon's role or user are evaluated for each
 //! permission that a step requires, on each resource.
 //!
-//! The simulator covers identity policies and permissions boundaries. It does not cover the organization's service
-//! control policies, and covers resource policies only if they are passed in. So "denied" is conclusive, but "allowed"
-//! is not. <https://docs.aws.amazon.com/IAM/latest/APIReference/API_SimulatePrincipalPolicy.html>
+//! The simulator covers identity policies, permissions boundaries and the organization's service control policies, but
+//! knows only the context and the resource policies that it is given. So no answer is conclusive, and none blocks a
+//! move. <https://docs.aws.amazon.com/IAM/latest/APIReference/API_SimulatePrincipalPolicy.html>
 
 use std::time::Instant;
 

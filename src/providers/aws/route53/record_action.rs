@@ -18,7 +18,9 @@ use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::action::router::Rewrite;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::WriteFailure;
-use crate::sdk::readiness::{check_targets, finding_from_failure};
+use crate::sdk::readiness::{
+    ALL_RECORDS_MOVE, ONLY_DAEMON_MOVES, SERVICE_RULE, acceptable_finding, check_targets, finding_from_failure,
+};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
 
@@ -48,8 +50,12 @@ pub(super) struct RecordDiff {
     pub desired: String,
     /// The record of the other IP version, if the step leaves it unchanged.
     pub other_family: Option<String>,
+    /// A record whose health check lets Route 53 move the clients to a reserve by itself.
+    pub health_checked: Option<String>,
     pub before: Value,
     pub changes: Changes,
+    /// The change of the alias for the other IP version, which is made with them if Route 53 allows it.
+    pub twin: Option<(ChangeAction, ResourceRecordSet)>,
     /// The targets that would receive traffic.
     pub targets: Vec<String>,
 }
@@ -63,6 +69,25 @@ impl RecordDiff {
             .as_ref()
             .map(|other_family| format!("; this step leaves {other_family} as it is (`dual_stack = true` moves both)"));
         format!("{}{suffix}{}", self.current, other_family.unwrap_or_default())
+    }
+
+    /// Returns a finding for each way in which clients could reach another region than the active one.
+    fn check_service_rules(&self, name: &str) -> impl Iterator<Item = Finding> {
+        let left_behind = self.other_family.as_ref().map(|record| {
+            let problem = format!("{record} would not move: point it to the same target, or set `dual_stack = true`");
+            (ALL_RECORDS_MOVE, "other-record", problem)
+        });
+        let health_checked = self.health_checked.as_ref().map(|record| {
+            let problem = format!(
+                "Route 53 checks the health of {record}, and would send the clients to a read-only standby: remove \
+                 the health check, and turn off the evaluation of the target's health"
+            );
+            (ONLY_DAEMON_MOVES, "health-check", problem)
+        });
+        left_behind.into_iter().chain(health_checked).map(move |(rule, key, problem)| {
+            acceptable_finding(format!("records of {name}"), Aspect::Matches, &format!("{name}:{key}"), problem)
+                .with(SERVICE_RULE, rule)
+        })
     }
 }
 
@@ -309,7 +334,7 @@ impl TryAction for RecordAction {
             _ => finding_from_failure(&record, failure),
         })?;
         let finding = Finding::ready(&record, Aspect::Exists).with("zone", &self.zone).with("leads to", &diff.current);
-        let mut findings = vec![match diff.other_family {
+        let mut findings = vec![match &diff.other_family {
             // The record to be moved must exist. A new name is most likely a typo.
             _ if diff.is_new => {
                 Finding::not_ready(record, Aspect::Exists, format!("there is no such record in the zone {}", self.zone))
@@ -317,6 +342,7 @@ impl TryAction for RecordAction {
             Some(other_family) => finding.with("left as it is", other_family),
             None => finding,
         }];
+        findings.extend(diff.check_service_rules(&self.name));
         findings.extend(check_targets(&diff.targets, &self.name, context).await);
         Ok(findings)
     }
@@ -343,7 +369,18 @@ impl TryAction for RecordAction {
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let deadline = call_deadline(context, WRITE_TIMEOUT);
         let zone = self.fetch_unless_fenced(context, deadline).await?;
-        self.send_change(context, &zone, &zone.diff.changes, &zone.diff.desired, deadline).await
+        let RecordDiff { changes, twin, desired, .. } = &zone.diff;
+        if let Some(twin) = twin {
+            let both = changes.iter().chain([twin]).cloned().collect();
+            let description = format!("{desired}, with its {} record,", twin.1.r#type().as_str());
+            match self.send_change(context, &zone, &both, &description, deadline).await {
+                // A policy that allows only one record type must not keep all clients where they are.
+                Err(ActionError::Write(WriteFailure(failure)))
+                    if matches!(failure.kind, FailureKind::Denied | FailureKind::Refused) => {}
+                result => return result,
+            }
+        }
+        self.send_change(context, &zone, changes, desired, deadline).await
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {

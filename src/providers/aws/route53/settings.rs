@@ -20,7 +20,7 @@ use crate::sdk::config::values::arn::{Arn, Partition};
 use kernel::model::{HumanDuration, Touch, UNRESOLVED};
 
 /// `route53.upsert_alias` creates or changes an alias record or a plain record. Done when the record has the new target
-/// and Route 53 reports the change as `INSYNC`.
+/// and Route 53 reports the change as `INSYNC`. An `A` and an `AAAA` alias that have the same target move together.
 ///
 /// A TXT record next to it stores the epoch. It is deleted and created in the same all-or-nothing change batch, so that
 /// a batch with an older epoch is refused. Steps that wait for the rate limit share one batch for each zone. A change
@@ -114,6 +114,12 @@ impl Route53UpsertAlias {
         RecordScope { zone: &self.zone, name: &self.name, sentinel: &self.sentinel, region: &self.region, types }
     }
 
+    /// Like [`Self::scope`], with the alias for the other IP version, which moves too if it has the same target.
+    fn changed_records(&self) -> RecordScope<'_> {
+        let may_have_twin = self.target.is_some() && self.record != RouteRecordType::Cname;
+        if may_have_twin { RecordScope { types: vec!["A", "AAAA"], ..self.scope() } } else { self.scope() }
+    }
+
     /// Splits a dual-stack step into one set of parameters per record.
     pub(super) fn per_record(&self) -> Vec<Self> {
         let for_record = |record, is_v6| {
@@ -184,7 +190,7 @@ impl RequiredPermissions for Route53UpsertAlias {
         Requirement::aws_if(
             &["route53:ChangeResourceRecordSets"],
             |params| params.scope().zone_arns(),
-            |params| Some(params.scope().iam_condition()),
+            |params| Some(params.changed_records().iam_condition()),
         ),
         Requirement::aws(&["route53:GetChange"], |params| params.scope().change_arns()),
         Requirement::aws_everywhere_if(&["elasticloadbalancing:DescribeLoadBalancers"], |params: &Self| {

@@ -93,7 +93,13 @@ impl DesiredRecords for Route53Shift {
             gaining.flat_map(|(set, _)| Route::from_record_set(set).targets().to_vec()).collect();
         targets.dedup();
         let before = current.iter().map(|(set, share)| (set_key(set), share.clone())).collect();
+        // Route 53 answers with a secondary record, or with one of weight 0, while the others are unhealthy.
+        let is_checked = |set: &&ResourceRecordSet| {
+            set.health_check_id.is_some() || set.alias_target().is_some_and(|alias| alias.evaluate_target_health())
+        };
+        let health_checked = desired.iter().map(|(set, _)| *set).find(is_checked);
         Ok(RecordDiff {
+            health_checked: health_checked.map(|set| format!("the record {}", set_key(set))),
             is_met: current == desired,
             current: describe(&current),
             desired: describe(&desired),

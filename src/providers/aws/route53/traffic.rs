@@ -54,17 +54,19 @@ impl ReadTraffic for RecordReader {
     async fn read_traffic(&self, deadline: Instant) -> Result<Traffic, Failure> {
         let (mut sets, epoch) = self.records.fetch_with_epoch(deadline).await?;
         sets.retain(|set| ["A", "AAAA", "CNAME"].contains(&set.r#type().as_str()));
-        let is_routed = match &self.destination {
+        let (is_routed, targets) = match &self.destination {
             Destination::Targets(params) => {
-                let targets: Vec<String> = params.values.iter().chain(&params.target).cloned().collect();
-                points_to(&current_targets(params, &sets), &targets, deadline).await?
+                let own: Vec<String> = params.values.iter().chain(&params.target).cloned().collect();
+                let current = current_targets(params, &sets);
+                (points_to(&current, &own, deadline).await?, current)
             }
             Destination::LoadBalancer(alias) => {
-                alias.is_among(&current_targets(&alias.params, &sets), deadline).await?
+                let current = current_targets(&alias.params, &sets);
+                (alias.is_among(&current, deadline).await?, current)
             }
-            Destination::SetIdentifiers(params) => has_share(params, &sets)?,
+            Destination::SetIdentifiers(params) => (has_share(params, &sets)?, Vec::new()),
         };
-        Ok(Traffic { is_routed, epoch })
+        Ok(Traffic { is_routed, epoch, targets })
     }
 }
 

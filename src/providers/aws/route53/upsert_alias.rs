@@ -6,13 +6,17 @@ use serde_json::{Value, json};
 
 use super::Route53UpsertAlias;
 use super::record_action::{Changes, DesiredRecords, RecordDiff};
-use super::records::{Route, Target};
+use super::records::{Route, Target, normalize_name};
 use super::target_zones::CLOUDFRONT;
 use crate::sdk::failure::Failure;
 use crate::sdk::traits::ParameterError;
 
 /// The keys under which the journal stores the previous records.
 const BEFORE_KEYS: [&str; 2] = ["record", "aaaa"];
+/// The key under which it stores the previous [twin](Upsert::twin).
+const TWIN_KEY: &str = "twin";
+/// The prefix with which the name of a load balancer answers for both IP versions.
+const DUAL_STACK: &str = "dualstack.";
 
 /// Points one record, or an A and an AAAA record, to another target.
 pub(super) struct Upsert {
@@ -67,6 +71,34 @@ impl Upsert {
             }
             (None, None) => Ok((None, desired.clone())),
         }
+    }
+
+    /// Returns the alias of the other IP version that leads to the same target as the step's own record does now, and
+    /// the record that it should become.
+    fn twin<'s>(&self, sets: &'s [ResourceRecordSet]) -> Option<(&'s ResourceRecordSet, Route)> {
+        let [Route { record, to: Target::Alias { name, zone, .. }, .. }] = &self.desired[..] else { return None };
+        let alias_of = |record: &str| {
+            let set =
+                sets.iter().find(|set| set.r#type().as_str() == record && set.set_identifier == self.set_identifier)?;
+            Some((set, set.alias_target()?))
+        };
+        let other_version = match record.as_str() {
+            "A" => "AAAA",
+            "AAAA" => "A",
+            _ => return None,
+        };
+        let ((_, own), (set, twin)) = (alias_of(record)?, alias_of(other_version)?);
+        let bare = |name: &str| normalize_name(name).trim_start_matches(DUAL_STACK).to_owned();
+        if bare(own.dns_name()) != bare(twin.dns_name()) {
+            return None;
+        }
+        let keeps_prefix = normalize_name(twin.dns_name()).starts_with(DUAL_STACK) && name.contains(".elb.");
+        let to = Target::Alias {
+            name: if keeps_prefix { format!("{DUAL_STACK}{}", bare(name)) } else { name.clone() },
+            zone: zone.clone(),
+            evaluate_health: twin.evaluate_target_health() && zone != CLOUDFRONT,
+        };
+        Some((set, Route { to, ..Route::from_record_set(set) }))
     }
 
     /// Takes the fields that the step omits from the `existing` record. All weighted records of a name and type must
@@ -137,8 +169,14 @@ impl DesiredRecords for Upsert {
             ));
         }
         diff.targets.dedup();
+        let twin = self.twin(sets);
+        if let Some((set, route)) = &twin {
+            diff.before[TWIN_KEY] = json!(Route::from_record_set(set));
+            diff.twin = Some(upsert_change(Some(set), route)?);
+        }
         let is_untouched = |other: &Route| {
             ["A", "AAAA"].contains(&other.record.as_str())
+                && twin.is_none()
                 && self.desired.iter().all(|route| route.record != other.record && route.to != other.to)
         };
         let others =
@@ -168,6 +206,10 @@ impl DesiredRecords for Upsert {
                 (Some(_), Some(before)) => changes.push(upsert_change(set, &before)?),
                 (Some((set, _)), None) => changes.push((ChangeAction::Delete, set.clone())),
             }
+        }
+        let twin_before = before.get(TWIN_KEY).and_then(|previous| Route::deserialize(previous).ok());
+        if let Some(((set, _), previous)) = self.twin(sets).zip(twin_before).filter(|_| !changes.is_empty()) {
+            changes.push(upsert_change(Some(set), &previous)?);
         }
         Ok(changes)
     }

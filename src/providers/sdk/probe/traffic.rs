@@ -11,12 +11,17 @@ use crate::sdk::prober::classify::ProbeError;
 use crate::sdk::traits::{AnyProbe, Probe};
 use kernel::model::{CauseKind, Epoch, Facts, Measurement, Observation, Observed, Role};
 
+/// Maximum number of a record's targets that a probe reports.
+const MAX_REPORTED_TARGETS: usize = 4;
+
 /// What a traffic provider reports about the destination of a routing step.
 pub(crate) struct Traffic {
     /// True if the destination gets any share of the traffic.
     pub is_routed: bool,
     /// The stored epoch: zero if there is none, and `None` if the provider stores none or it cannot be read.
     pub epoch: Option<u64>,
+    /// The targets of a record that the step would overwrite. Empty for other kinds of routing.
+    pub targets: Vec<String>,
 }
 
 /// Reads whether the destination of a routing step gets traffic, whoever sent it there.
@@ -54,6 +59,10 @@ impl<R: ReadTraffic> Probe for TrafficProbe<R> {
         let (role, value) = if traffic.is_routed { (Role::Primary, 1.0) } else { (Role::Replica, 0.0) };
         let figures = vec![Measurement { name: Facts::TRAFFIC.into(), value, unit: String::new() }];
         let mut facts = Facts { role: Some(role), figures, ..Facts::default() };
+        if !traffic.is_routed && !traffic.targets.is_empty() {
+            let targets = normalize(&traffic.targets).into_iter().take(MAX_REPORTED_TARGETS);
+            facts.source = Some(targets.collect::<Vec<_>>().join(", "));
+        }
         if let Some(epoch) = traffic.epoch {
             facts.set_epoch(Epoch(epoch));
         }

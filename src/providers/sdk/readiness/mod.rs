@@ -17,6 +17,21 @@ use kernel::model::{Aspect, Finding};
 #[doc(hidden)]
 pub const ACCEPT_AS: &str = "accept as";
 
+/// The fact of a finding that names the identity for which a permission was simulated. A simulation is a guess.
+#[doc(hidden)]
+pub const SIMULATED_FOR: &str = "principal";
+
+/// The fact of a finding that counts only for a service with regions. A plan of the user's own may see to it in other
+/// steps.
+#[doc(hidden)]
+pub const SERVICE_RULE: &str = "rule";
+/// The value of [`SERVICE_RULE`] for a record that would stay behind.
+#[doc(hidden)]
+pub const ALL_RECORDS_MOVE: &str = "every address record of a name moves";
+/// The value of [`SERVICE_RULE`] for records between which the provider chooses by itself.
+#[doc(hidden)]
+pub const ONLY_DAEMON_MOVES: &str = "only failoverd moves the name of a database's clients";
+
 /// The fact of a finding that names a customer-managed KMS key, on which the step needs its key permissions.
 #[doc(hidden)]
 pub const CUSTOMER_KEY: &str = "customer-managed key";

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::actions::{ActionUnderTest, aws_clients, expect_accepted, expect_done, expect_impossible, expect_refused};
 use crate::fleet::aws::api::record_xml;
-use crate::fleet::aws::moto::Moto;
+use crate::fleet::aws::moto::{Fault, FaultKind, Moto};
 
 const RECORD_NAME: &str = "api.shop.example";
 
@@ -190,5 +190,26 @@ async fn route_probe_reads_each_value_and_the_epoch() -> Result<()> {
     zone.moto.upsert_alias(&zone.id, RECORD_NAME, "shop-1.us-west-2.elb.amazonaws.com", "Z1H1FL5HABSF5").await?;
     assert_eq!(balancer("us-west-2:shop").traffic().await, "routed, epoch 9");
     assert_eq!(balancer("us-east-1:shop").traffic().await, "not routed, epoch 9");
+    Ok(())
+}
+
+#[tokio::test]
+async fn aliases_of_both_ip_versions_move_together() -> Result<()> {
+    let (east, west) = ("dualstack.a-1.us-east-1.elb.amazonaws.com", "a-2.us-west-2.elb.amazonaws.com");
+    let zone = Zone::with_policies(&[]).await?;
+    zone.action("upsert_alias", json!({ "target": east, "dual_stack": true })).run().await?;
+    let targets = || zone.values_at(None, "/AliasTarget/DNSName");
+    let step = zone.action("upsert_alias", json!({ "target": west }));
+    let before = step.run().await?;
+    assert_eq!(targets().await?, json!([format!("{west}."), format!("dualstack.{west}.")]));
+    expect_accepted(step.compensate(&before).await)?;
+    assert_eq!(targets().await?, json!([format!("{east}."), format!("{east}.")]));
+
+    // A policy of an earlier release allows only the `A` record.
+    zone.moto.inject_fault(Fault::new(FaultKind::AccessDenied).action("ChangeResourceRecordSets").times(1)).await?;
+    step.run().await?;
+    assert_eq!(targets().await?, json!([format!("{west}."), format!("{east}.")]));
+    let reasons = step.not_ready_reasons().await;
+    ensure!(reasons.contains("AAAA") && reasons.contains("would not move"), "{reasons}");
     Ok(())
 }
