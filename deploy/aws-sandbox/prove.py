@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Proves failoverd in your AWS account: creates a sandbox in two regions, moves its service, and removes it again."""
+"""Proves failoverd in your AWS account: creates a sandbox in two regions, cuts one off, and removes it again."""
 
 import argparse
 import contextlib
@@ -14,11 +14,11 @@ import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+from preflight import check_region
 from sandbox import (
     EXPECTED_ERRORS,
     HOUR,
@@ -33,6 +33,7 @@ from sandbox import (
     say,
     wait,
 )
+from writer import Writer, fetch
 
 # The README's service, and where the daemon keeps its files.
 CONFIG = """\
@@ -43,6 +44,9 @@ socket = "{folder}/state/socket"
 failure_domain = "workstation"
 [metrics]
 listen = ""
+[policy]
+# By default the service would be unprotected for an hour after its failover.
+cool_down = "10s"
 [readiness]
 ports = [80]
 # Route 53 is changed through us-east-1. The daemon needs no STS, because the script renews its credentials.
@@ -51,7 +55,7 @@ accepts = ["route53.amazonaws.com", "sts.us-east-1.amazonaws.com"]
 [services.shop]
 regions = ["{first}", "{second}"]
 rto = "15m"
-rpo = "10m"
+rpo = "{rpo}s"
 health = {{ {first} = "http://{balancers[0]}/health", {second} = "http://{balancers[1]}/health" }}
 database.rds = {{ instance = "{name}" }}
 compute.autoscaling = {{ group = "{name}" }}
@@ -68,6 +72,7 @@ ENDPOINT_SETTINGS = ("AWS_ENDPOINT_URL", "AWS_CA_BUNDLE", "AWS_USE_")
 # A role's credentials last for an hour.
 RENEWAL_SECONDS = 20 * 60
 POLL_SECONDS = 2
+RPO_SECONDS = 12 * 60
 PR_SET_PDEATHSIG = 1
 
 
@@ -172,6 +177,7 @@ class Proof:
         self.balancers = {region: output["Balancer"].lower() for region, output in zip(sandbox.regions, outputs)}
         config = CONFIG.format(
             folder=folder,
+            rpo=RPO_SECONDS,
             first=self.first,
             second=self.second,
             name=sandbox.name,
@@ -182,29 +188,31 @@ class Proof:
         )
         (folder / "failoverd.toml").write_text(config)
         self.daemon = Daemon(binary, sandbox, folder)
+        self.writer = Writer(self.alias_target)
 
     def run(self) -> None:
         first, second, daemon = self.first, self.second, self.daemon
         daemon.grant_policy()
         # A daemon that starts before the application would fail it over.
         wait("the applications, which must be reachable from --allow-from", HOUR / 4, self.check_applications)
-        with daemon.running():
+        with daemon.running(), self.writer.running():
             say("waiting until the service is protected and its plans are ready")
             daemon.wait("the service to be protected", HOUR / 2, self.check_protected)
             wait("the readiness check", 300, lambda: daemon.run("readiness", "--now"))
             with timed(self.times, "Multi-AZ failover, without a move"):
                 self.force_multi_az_failover()
-            self.move(f"failover to {second}", second, "failover", f"shop-{first}-to-{second}")
+            self.lose_first_region()
+            self.sandbox.reconnect(first)
             self.reprotect(first, source=second)
-            self.move(f"switchover to {first}", first, "switchover", "shop", "--to", first)
+            self.switch_back()
             self.reprotect(second, source=first)
 
+    def alias_target(self) -> str:
+        aliases = [record["AliasTarget"] for record in self.sandbox.records(self.zone) if record["Type"] == "A"]
+        return str(aliases[0]["DNSName"]).lower().removeprefix("dualstack.").removesuffix(".")
+
     def is_healthy(self, region: str) -> bool:
-        try:
-            with urllib.request.urlopen(f"http://{self.balancers[region]}/health", timeout=3):
-                return True
-        except OSError:
-            return False
+        return fetch(self.balancers[region], "health") is not None
 
     def check_applications(self) -> None:
         for region in self.sandbox.regions:
@@ -220,9 +228,8 @@ class Proof:
 
     def check_serves(self, region: str) -> None:
         """Asks AWS and the application, and not the daemon."""
-        aliases = [record["AliasTarget"] for record in self.sandbox.records(self.zone) if record["Type"] == "A"]
-        if self.balancers[region] not in aliases[0]["DNSName"].lower():
-            raise NotYet(f"the alias points to {aliases[0]['DNSName']}")
+        if (target := self.alias_target()) != self.balancers[region]:
+            raise NotYet(f"the alias points to {target}")
         if self.sandbox.database(region).get("ReadReplicaSourceDBInstanceIdentifier"):
             raise NotYet(f"the instance in {region} is a replica")
         if not self.is_healthy(region):
@@ -270,18 +277,50 @@ class Proof:
         incidents = len(self.daemon.fetch("incidents"))
         say(f"the health check failed for {format_seconds(outage)}; incidents: {incidents}, runs: 0")
 
-    def move(self, title: str, region: str, *command: str) -> None:
+    def lose_first_region(self) -> None:
+        """Nobody gives a command."""
+
+        def check_blind() -> None:
+            probes = self.daemon.fetch("status")["probes"]
+            if any(probe["name"] == f"shop-rds-{self.first}" and probe["health"] == "up" for probe in probes):
+                raise NotYet("the daemon still reaches RDS there")
+
+        began = time.monotonic()
+        self.daemon.wait("a write", HOUR / 4, lambda: self.writer.check_writes_to(self.balancers[self.first], began))
+        # IAM is slower than the network. A daemon that still saw the database work would switch over instead.
+        self.sandbox.deny_apis(self.first)
+        self.daemon.wait("the denial to take effect", HOUR / 4, check_blind)
+        self.sandbox.cut_network(self.first)
+        lost = self.await_move(f"outage of {self.first}, until the failover", "failover", self.second)
+        if lost and lost[-1] - lost[0] > RPO_SECONDS:
+            raise Failure(f"{format_seconds(lost[-1] - lost[0])} of writes were lost, which is more than the RPO")
+
+    def switch_back(self) -> None:
+        command = ("switchover", "shop", "--to", self.first, "--yes")
+        self.daemon.wait("the daemon to accept the switchover", HOUR / 4, lambda: self.daemon.run(*command))
+        if lost := self.await_move(f"switchover to {self.first}", "switchover", self.first):
+            raise Failure(f"the switchover has lost {len(lost)} acknowledged writes")
+
+    def await_move(self, title: str, plan: str, region: str) -> list[float]:
+        """Waits until the region takes the writes. Returns the time of each acknowledged write that it lacks."""
+        began, host = time.monotonic(), self.balancers[region]
+        lost: list[float] = []
+
         def check_moved() -> None:
             with contextlib.suppress(NotYet):
                 self.check_runs_are_done()
-            runs = [run for run in self.daemon.fetch("runs") if run["plan"].startswith(f"shop-{command[0]}")]
+            runs = [run for run in self.daemon.fetch("runs") if run["plan"].startswith(f"shop-{plan}")]
             if not runs or runs[0]["result"] != "done":
                 raise NotYet(self.daemon.run("status"))
             self.check_serves(region)
+            self.writer.check_writes_to(host, began)
+            lost.extend(self.writer.take_missing(host))
 
-        self.daemon.wait(f"the daemon to accept the {title}", HOUR / 4, lambda: self.daemon.run(*command, "--yes"))
         with timed(self.times, title):
-            self.daemon.wait(f"the {title}", HOUR, check_moved)
+            self.daemon.wait(f"the {plan}", HOUR, check_moved)
+        pause, kept = format_seconds(self.writer.longest_pause(began)), len(self.writer.acknowledged)
+        say(f"writes paused for {pause}; lost: {len(lost)} of {kept + len(lost)} acknowledged writes")
+        return lost
 
     def reprotect(self, region: str, source: str) -> None:
         """In mode `auto` the daemon starts this by itself."""
@@ -331,6 +370,7 @@ def removal_command(sandbox: Sandbox) -> str:
 def prove(sandbox: Sandbox, binary: str, allow_from: str) -> bool:
     if any(sandbox.stack(region) for region in sandbox.regions):
         raise Failure(f"a stack {sandbox.name} exists: choose another name, or remove it with --remove")
+    zones = {region: check_region(region) for region in sandbox.regions}
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
     folder = Path(tempfile.mkdtemp(prefix="sandbox-"))
@@ -340,7 +380,7 @@ def prove(sandbox: Sandbox, binary: str, allow_from: str) -> bool:
     has_passed = False
     try:
         with timed(times, "creation"):
-            sandbox.create(allow_from)
+            sandbox.create(allow_from, zones)
         Proof(binary, sandbox, folder, times).run()
         has_passed = True
     except KeyboardInterrupt:
@@ -350,7 +390,7 @@ def prove(sandbox: Sandbox, binary: str, allow_from: str) -> bool:
     finally:
         is_removed = remove(sandbox, times)
     for title, seconds in times.items():
-        say(f"{title:<36} {format_seconds(seconds):>12}")
+        say(f"{title:<44} {format_seconds(seconds):>12}")
     say(("PASSED" if has_passed else "NOT PASSED") + ("" if is_removed else ", and resources are left: see above"))
     return has_passed and is_removed
 

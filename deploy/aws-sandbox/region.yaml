@@ -15,9 +15,12 @@ Parameters:
     Default: ""
   Password:
     Type: String
-    Description: In the first region, the master password. Nothing logs in with it.
+    Description: The master password, with which the application logs in.
     NoEcho: true
-    Default: ""
+  ZoneA:
+    Type: AWS::EC2::AvailabilityZone::Name
+  ZoneB:
+    Type: AWS::EC2::AvailabilityZone::Name
   Image:
     Type: AWS::SSM::Parameter::Value<AWS::EC2::Image::Id>
     Default: /aws/service/ami-amazon-linux-latest/al2023-ami-kernel-default-arm64
@@ -44,19 +47,25 @@ Resources:
     Type: AWS::EC2::Route
     DependsOn: GatewayAttachment
     Properties: { RouteTableId: !Ref Routes, DestinationCidrBlock: 0.0.0.0/0, GatewayId: !Ref Gateway }
-  # Only the load balancer has public addresses.
+  # The application's machines get their packages through this, because only the load balancer has public addresses.
+  Packages:
+    Type: AWS::EC2::VPCEndpoint
+    Properties:
+      VpcId: !Ref Vpc
+      ServiceName: !Sub com.amazonaws.${AWS::Region}.s3
+      RouteTableIds: [!Ref Routes]
   SubnetA:
     Type: AWS::EC2::Subnet
     Properties:
       VpcId: !Ref Vpc
       CidrBlock: 10.0.0.0/25
-      AvailabilityZone: !Select [0, !GetAZs ""]
+      AvailabilityZone: !Ref ZoneA
   SubnetB:
     Type: AWS::EC2::Subnet
     Properties:
       VpcId: !Ref Vpc
       CidrBlock: 10.0.0.128/25
-      AvailabilityZone: !Select [1, !GetAZs ""]
+      AvailabilityZone: !Ref ZoneB
   SubnetARoutes:
     Type: AWS::EC2::SubnetRouteTableAssociation
     Properties: { SubnetId: !Ref SubnetA, RouteTableId: !Ref Routes }
@@ -92,7 +101,7 @@ Resources:
       DBSubnetGroupName: !Ref Name
       DBSubnetGroupDescription: The failoverd sandbox
       SubnetIds: [!Ref SubnetA, !Ref SubnetB]
-  # The replica is Multi-AZ too, so that a failover does not downgrade the service. The database holds no data.
+  # The replica is Multi-AZ too, so that a failover does not downgrade the service.
   Database:
     Type: AWS::RDS::DBInstance
     DeletionPolicy: Delete
@@ -114,7 +123,7 @@ Resources:
     Metadata:
       cfn-lint:
         config:
-          # The password is random and is never used.
+          # The password is random, and ends with the sandbox.
           ignore_checks: [W1011]
 
   Balancer:
@@ -151,30 +160,41 @@ Resources:
       LaunchTemplateName: !Ref Name
       LaunchTemplateData:
         ImageId: !Ref Image
-        InstanceType: t4g.nano
+        InstanceType: t4g.micro
         SecurityGroupIds: [!GetAtt ApplicationAccess.GroupId]
         UserData:
           Fn::Base64:
             Fn::Sub:
               - |
                 #!/bin/sh
+                dnf install -y python3-psycopg2
                 cat > /opt/application.py <<'END'
-                """/health succeeds if the region's PostgreSQL answers a request for TLS. Any other path always succeeds."""
-                import http.server, socket, struct
+                """/health, /write/ROW and /rows use the region's PostgreSQL. Any other path always succeeds."""
+                import contextlib, http.server, psycopg2
 
-                def database_answers():
-                    try:
-                        with socket.create_connection(("${Host}", 5432), timeout=1) as database:
-                            database.sendall(struct.pack("!II", 8, 80877103))
-                            return database.recv(1) in (b"S", b"N")
-                    except OSError:
-                        return False
+                def query(sql, *values):
+                    options = dict(host="${Host}", user="postgres", password="${Password}", connect_timeout=2)
+                    with contextlib.closing(psycopg2.connect(**options)) as database, database, database.cursor() as cursor:
+                        cursor.execute(sql, values)
+                        return " ".join(str(row[0]) for row in cursor.fetchall())
+
+                def answer(path):
+                    if path.startswith("/write/"):
+                        create = "CREATE TABLE IF NOT EXISTS written (row bigint);"
+                        return query(create + "INSERT INTO written VALUES (%s) RETURNING row", int(path[7:]))
+                    sql = {"/health": "SELECT 1", "/rows": "SELECT row FROM written"}.get(path)
+                    return query(sql) if sql else ""
 
                 class Handler(http.server.BaseHTTPRequestHandler):
                     def do_GET(self):
-                        self.send_response(200 if self.path != "/health" or database_answers() else 503)
-                        self.send_header("Content-Length", "0")
+                        try:
+                            status, body = 200, answer(self.path).encode()
+                        except psycopg2.Error:
+                            status, body = 503, b""
+                        self.send_response(status)
+                        self.send_header("Content-Length", str(len(body)))
                         self.end_headers()
+                        self.wfile.write(body)
 
                 http.server.ThreadingHTTPServer(("", 8080), Handler).serve_forever()
                 END
@@ -182,6 +202,7 @@ Resources:
               - Host: { "Fn::GetAtt": [Database, Endpoint.Address] }
   Group:
     Type: AWS::AutoScaling::AutoScalingGroup
+    DependsOn: [Packages, SubnetARoutes, SubnetBRoutes]
     Properties:
       AutoScalingGroupName: !Ref Name
       LaunchTemplate: { LaunchTemplateId: !Ref Application, Version: !GetAtt Application.LatestVersionNumber }

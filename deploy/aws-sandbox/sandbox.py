@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import json
 import re
 import secrets
 import time
@@ -17,6 +18,9 @@ NAME_PREFIX = "failoverd-sandbox-"
 NAME_PATTERN = re.compile(NAME_PREFIX + "[a-z0-9]{8}")
 TEMPLATE = Path(__file__).with_name("region.yaml")
 POLICY_NAME = "generated"
+OUTAGE_POLICY = "outage"
+# The rule of a network ACL that goes before the one that allows everything.
+OUTAGE_RULE = 1
 FENCE_GROUP = "failoverd-fence"
 MAX_POLL_SECONDS = 15
 HOUR = 3600
@@ -105,10 +109,35 @@ class Sandbox:
         region = self.regions[0]
         return list_all("route53", region, "list_resource_record_sets", "ResourceRecordSets", HostedZoneId=zone)
 
-    def create(self, allow_from: str) -> None:
+    def create(self, allow_from: str, zones: dict[str, list[str]]) -> None:
         first, second = self.regions
-        self.create_stack(first, AllowFrom=allow_from, Password=secrets.token_hex(16))
-        self.create_stack(second, AllowFrom=allow_from, SourceDatabase=self.database(first)["DBInstanceArn"])
+        common = {"AllowFrom": allow_from, "Password": secrets.token_hex(16)}
+        self.create_stack(first, ZoneA=zones[first][0], ZoneB=zones[first][1], **common)
+        source = self.database(first)["DBInstanceArn"]
+        self.create_stack(second, ZoneA=zones[second][0], ZoneB=zones[second][1], SourceDatabase=source, **common)
+
+    def network_acl(self, region: str) -> str:
+        own = [{"Name": "vpc-id", "Values": [self.outputs(region)["Vpc"]]}]
+        return str(client("ec2", region).describe_network_acls(Filters=own)["NetworkAcls"][0]["NetworkAclId"])
+
+    def deny_apis(self, region: str) -> None:
+        """Takes the region's APIs from the daemon. Route 53 and IAM stay, also if they are reached through it."""
+        services = ["rds:*", "ec2:*", "autoscaling:*", "elasticloadbalancing:*", "cloudwatch:*"]
+        in_region = {"StringEquals": {"aws:RequestedRegion": region}}
+        policy = {"Version": "2012-10-17", "Statement": [{"Effect": "Deny", "Action": services, "Resource": "*", "Condition": in_region}]}
+        client("iam", region).put_role_policy(RoleName=self.name, PolicyName=OUTAGE_POLICY, PolicyDocument=json.dumps(policy))
+
+    def cut_network(self, region: str) -> None:
+        """A network ACL, unlike a security group, also ends the connections that are open."""
+        rule = {"NetworkAclId": self.network_acl(region), "RuleNumber": OUTAGE_RULE, "Protocol": "-1"}
+        for is_egress in (False, True):
+            client("ec2", region).create_network_acl_entry(Egress=is_egress, RuleAction="deny", CidrBlock="0.0.0.0/0", **rule)
+
+    def reconnect(self, region: str) -> None:
+        rule = {"NetworkAclId": self.network_acl(region), "RuleNumber": OUTAGE_RULE}
+        for is_egress in (False, True):
+            client("ec2", region).delete_network_acl_entry(Egress=is_egress, **rule)
+        client("iam", region).delete_role_policy(RoleName=self.name, PolicyName=OUTAGE_POLICY)
 
     def create_stack(self, region: str, **parameters: str) -> None:
         say(f"creating the stack {self.name} in {region}")
@@ -154,8 +183,9 @@ class Sandbox:
     def remove_policy(self, region: str) -> None:
         """This comes first, so that a daemon that is still running can create nothing more."""
         if "Role" in self.outputs(region):
-            with ignoring("NoSuchEntity"):
-                client("iam", region).delete_role_policy(RoleName=self.name, PolicyName=POLICY_NAME)
+            for policy in (POLICY_NAME, OUTAGE_POLICY):
+                with ignoring("NoSuchEntity"):
+                    client("iam", region).delete_role_policy(RoleName=self.name, PolicyName=policy)
 
     def remove_records(self, region: str) -> None:
         """failoverd changes the alias and adds a TXT record, and a zone with records cannot be deleted."""

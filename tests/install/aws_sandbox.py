@@ -98,7 +98,8 @@ def complete():
     script = start_proof()
     output = read(script)
     assert script.wait() == 0
-    has(output, "runs: 0", "failover to us-west-2  ", "switchover to us-east-1  ", "reprotect of us-west-2  ")
+    has(output, "runs: 0", "until the failover  ", "switchover to us-east-1  ", "reprotect of us-west-2  ")
+    assert output.count("lost: 0 of ") == 2
     # The double enforces no policy. So compare: the daemon calls only as the role, and only actions of its policy.
     folder = pathlib.Path(output.split("log are in ")[1].split()[0])
     statements = json.loads((folder / "policy.json").read_text())["Statement"]
@@ -108,6 +109,17 @@ def complete():
     used = {f"{PREFIXES.get(call['service'], call['service'])}:{call['action']}" for call in calls}
     denied = {action for action in used if not any(fnmatch.fnmatch(action, pattern) for pattern in allowed)}
     assert denied <= {"sts:GetCallerIdentity"}, denied
+
+
+def refused():
+    """What would fail late is found first."""
+    control("/_fault", {"kind": "access_denied", "action": "CreateVpc", "region": REGIONS[1]})
+    has(read(start_proof()), "nothing was created", "us-west-2 is closed to you")
+    control("/_fault", method="DELETE")
+    for limits, reason in [({"db_instances": 2}, "DB instances: 1 of 2"), ({"zones": "ab"}, "has no two zones")]:
+        control("/_account", limits)
+        has(read(start_proof()), "nothing was created", reason)
+        control("/_account", {"db_instances": 40, "zones": "abc"})
 
 
 def failed():
@@ -120,16 +132,11 @@ def failed():
 
 
 def interrupted():
-    """In the middle of a failover, when the fence's security group exists."""
+    """While the first region is cut off."""
     script = start_proof()
-    read(script, f"failover to {REGIONS[1]}")
-
-    def is_promoting():
-        assert any(call["action"] == "PromoteReadReplica" for call in control("/_calls"))
-
-    until(is_promoting)
+    read(script, f"outage of {REGIONS[0]}")
     script.send_signal(signal.SIGINT)
-    has(read(script), "interrupted", "deleting the security group", "nothing is left")
+    has(read(script), "interrupted", "nothing is left")
     assert script.wait() == 1
 
 
@@ -170,7 +177,7 @@ def main():
             control("/_settings", {"factor": float(os.environ["FACTOR"])})
         for case in sys.argv[2:]:
             control("/_calls", method="DELETE")
-            {"complete": complete, "failed": failed, "interrupted": interrupted, "killed": killed}[case]()
+            {one.__name__: one for one in (complete, refused, failed, interrupted, killed)}[case]()
             after = inventory()
             assert after == before, f"{case}: left {after - before}, and removed {before - after}"
     finally:

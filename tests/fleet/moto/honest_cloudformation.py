@@ -12,8 +12,7 @@ from moto.core.responses import ActionResult
 from moto.ec2.exceptions import EC2ClientError
 from moto.ec2.models import ec2_backends
 from moto.ec2.models.route_tables import RouteTable
-from moto.ec2.models.subnets import Subnet
-from moto.ec2.models.vpcs import VPC
+from moto.ec2.models.vpcs import VPC, VPCEndPoint
 from moto.elbv2.models import FakeLoadBalancer, FakeTargetGroup, elbv2_backends
 from moto.rds.exceptions import RDSClientError
 from moto.rds.models import DBInstance, DBInstanceAutomatedBackup, DBSubnetGroup, rds_backends
@@ -71,15 +70,8 @@ def delete_vpc(self, account_id, region_name):
     backend.delete_vpc(self.id)
 
 
-def create_subnet(original):
-    """`Fn::GetAZs` with an empty region lists the zones of the stack's region. moto lists those of us-east-1."""
-
-    def create(cls, resource_name, cloudformation_json, account_id, region_name, **kwargs):
-        properties = cloudformation_json["Properties"]
-        properties["AvailabilityZone"] = region_name + properties["AvailabilityZone"][-1]
-        return original(resource_name, cloudformation_json, account_id, region_name, **kwargs)
-
-    return classmethod(create)
+def delete_endpoint(self, account_id, region_name):
+    ec2_backends[account_id][region_name].vpc_end_points.pop(self.id, None)
 
 
 def delete_route_table(self, account_id, region_name):
@@ -144,7 +136,7 @@ def install():
     DBSubnetGroup.delete = delete_subnet_group
     DBInstanceAutomatedBackup.dbi_resource_id = property(lambda self: self.automated_snapshots[0].dbi_resource_id)
     RDSResponse.delete_db_instance_automated_backup = delete_automated_backup
-    Subnet.create_from_cloudformation_json = create_subnet(Subnet.create_from_cloudformation_json)
+    VPCEndPoint.delete = delete_endpoint
     RouteTable.delete = delete_route_table
     FakeTargetGroup.delete = delete_target_group
     VPC.delete = delete_vpc

@@ -40,6 +40,7 @@ POST   /_rds_maintenance {arn, action, date}: maintenance is pending
 POST   /_elasticache_primary {region, id}: its node group loses its primary
 POST   /_elasticache_shard {region, id, status}: puts its node group into any status
 POST   /_iam_deny  {action, decision}: what the double of the policy simulator decides
+POST   /_account   {db_instances, zones}: the quota of DB instances, and the zones that offer them
 POST   /_presigned {url, headers}: is the signature of this address right?
 POST   /_publish   {zone, server, port, key, addresses}: see publish.py
 GET    /_state     DB instances and hosted zones as they are, and what the hooks did
@@ -73,6 +74,7 @@ from moto.moto_server.werkzeug_app import (  # noqa: E402
 from werkzeug.serving import run_simple  # noqa: E402
 from werkzeug.test import Client  # noqa: E402
 
+import account  # noqa: E402
 import application  # noqa: E402
 import bad_hour  # noqa: E402
 import doubles  # noqa: E402
@@ -228,6 +230,8 @@ class Fleet:
             rule.wait(5)
         elif kind and not kind.startswith("success_then"):
             return self.refuse(call, rule.given)
+        if account.is_denied(call):
+            return self.refuse(call, {"kind": "access_denied"})
         doubled = application.answer(call) or doubles.answer(call) or rds_data.metric_data(call, body)
         status, headers, answer = doubled or self.run(environ)
         if hour and bad_hour.only_reads(call):
@@ -354,6 +358,7 @@ class Fleet:
             "/_elasticache_primary": honest_looks.lose_primary,
             "/_elasticache_shard": honest_looks.set_shard,
             "/_iam_deny": simulated_iam.deny,
+            "/_account": account.set_limits,
             "/_presigned": signatures.presigned,
         }
         if method != "POST" or path not in post:
@@ -446,6 +451,7 @@ honest_elasticache.install()
 honest_route53.install()
 honest_looks.install()
 simulated_iam.install()
+account.install()
 
 if __name__ == "__main__":
     serve(int(sys.argv[1]))
