@@ -3,6 +3,7 @@
 # everything that the program is built of (SBOM, CycloneDX), and their checksums, signed.
 #   SIGNING_KEY=FILE  signs with this SSH key (`ssh-keygen -Y`); without it nothing is signed, and it says so
 #   BINARY=FILE       packs this program, in place of building one
+#   ALSO=FOLDER       adds these files, such as a package that was built on another architecture
 set -euo pipefail
 cd "$(dirname "$0")/.."
 export PATH="$PATH:$HOME/.cargo/bin:$HOME/.cache/failoverd/bin:$HOME/.cache/failoverd/helm/bin"
@@ -42,6 +43,7 @@ cp "$list.json" "$out/$name/SBOM.cdx.json"
 tar -C "$out" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$(git log -1 --format=%ct)" -cf - "$name" |
   gzip -n9 >"$out/$name.tar.gz"
 rm -r "${out:?}/$name"
+[ -z "${ALSO:-}" ] || cp "$ALSO"/* "$out"
 (cd "$out" && sha256sum ./failoverd* | sed 's|\./||' >SHA256SUMS)
 if [ -n "${SIGNING_KEY:-}" ]; then
   ssh-keygen -q -Y sign -n failoverd -f "$SIGNING_KEY" "$out/SHA256SUMS"

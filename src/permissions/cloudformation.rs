@@ -1,4 +1,5 @@
-//! Generates a CloudFormation template for the roles, topics and health checks of a configuration. The same template is
+//! Generates a CloudFormation template for the roles, topics and health checks of a configuration, and for the
+//! machine of the daemon. The same template is
 //! deployed to every account and region involved, and conditions select the resources that belong there.
 
 use std::collections::BTreeSet;
@@ -7,6 +8,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::iam::{document, policies, trust_policy};
+use super::machine::add_machine;
 use super::{ACCOUNT, Permissions};
 use crate::config::raw::File;
 
@@ -24,6 +26,8 @@ pub fn template(permissions: &Permissions, file: &File) -> Value {
         stack["Parameters"]["Account"] = json!({ "Type": "String", "AllowedPattern": "[0-9]{12}", "Description": "The account in which failoverd runs." });
     }
     add_roles(&mut stack, permissions);
+    let has_role = stack["Resources"]["Role"]["Condition"].as_str().unwrap_or_default().to_owned();
+    add_machine(&mut stack, &has_role);
     add_topics(&mut stack, permissions);
     add_health_checks(&mut stack, permissions, file);
     if permissions.account == ACCOUNT {

@@ -11,6 +11,7 @@ mod compact;
 mod grants;
 pub mod iam;
 pub mod kubernetes;
+mod machine;
 mod moved_roles;
 pub mod rbac;
 mod roles;

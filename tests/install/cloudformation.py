@@ -27,9 +27,13 @@ def made(template, kind):
     return [one["Properties"] for one in json.loads(template)["Resources"].values() if one["Type"] == f"AWS::{kind}"]
 
 
-[policy] = made(templates[0], "IAM::ManagedPolicy")
+machine_policy, policy = made(templates[0], "IAM::ManagedPolicy")
 assert policy["PolicyDocument"] == json.loads(run(BINARY, "iam", minimal, "--document"))
 boto3.client("iam", "us-east-1").create_policy(PolicyName="failoverd", PolicyDocument=json.dumps(policy["PolicyDocument"]))
 assert [role["Path"] + role["RoleName"] for role in made(templates[1], "IAM::Role")] == ["/failoverd", "/dr/fence"]
-assert made(templates[1], "SNS::Topic") == [{"TopicName": "pages.fifo", "FifoTopic": True}]
+assert {"TopicName": "pages.fifo", "FifoTopic": True} in made(templates[1], "SNS::Topic")
 assert made(templates[1], "Route53::HealthCheck")[0]["HealthCheckConfig"]["ResourcePath"] == "/health/east"
+
+assert "ssmmessages:OpenDataChannel" in json.dumps(machine_policy)
+assert "SecurityGroupIngress" not in made(templates[0], "EC2::SecurityGroup")[0]
+assert made(templates[0], "CloudWatch::Alarm")[0]["TreatMissingData"] == "breaching"

@@ -36,7 +36,7 @@ pub struct IamArgs {
     /// Print only this policy, in the form that IAM accepts [default: the only one]
     #[arg(long, value_name = "NAME", require_equals = true, conflicts_with = "json")]
     pub document: Option<Option<String>>,
-    /// Print a CloudFormation template with the roles, topics and health checks
+    /// Print a CloudFormation template with the roles, topics and health checks, and a machine for the daemon
     #[arg(long, conflicts_with = "document")]
     pub cloudformation: bool,
 }
