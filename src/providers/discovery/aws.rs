@@ -5,8 +5,10 @@ use std::time::Instant;
 use aws_sdk_route53::types::{ResourceRecordSet, RrType};
 
 use super::MAX_RESOURCES;
-use super::aws_parts::{counterpart, load_balancers};
+use super::aws_entry::{Regions, UNKNOWN, find_balancer};
+use super::aws_topology::{Balancer, STACK_TAG, Topology};
 use super::draft::{Draft, by_region, quoted};
+use super::services::DiscoveredPart;
 use crate::aws;
 use crate::aws::route53::records::normalize_name;
 use crate::sdk::clients::{Api, Clients, Failure};
@@ -43,7 +45,12 @@ pub async fn discover_replicas(
         let engine =
             replica.and_then(|replica| replica.engine()).filter(|engine| matches!(*engine, "mysql" | "mariadb"));
         let engine = engine.map(|engine| format!(", engine = {}", quoted(engine))).unwrap_or_default();
-        draft.add_part("database.rds", pair.0, format!("instance = {}{engine}", by_region((primary, backup), *pair)));
+        let entries = format!("instance = {}{engine}", by_region((primary, backup), *pair));
+        let mut tags = replica.into_iter().flat_map(|replica| replica.tag_list());
+        let stack = tags.find(|tag| tag.key() == Some(STACK_TAG)).and_then(|tag| tag.value()).map(str::to_owned);
+        draft
+            .parts
+            .push(DiscoveredPart { standby_stack: stack, ..DiscoveredPart::new("database.rds", pair.0, entries) });
     }
     Ok(format!("replicas of databases in {primary}: {}", pairs.len()))
 }
@@ -65,7 +72,7 @@ pub async fn discover_topics(
     Ok(format!("topics in {region}: {}", topics.len()))
 }
 
-/// Adds the Route 53 alias records to the draft.
+/// Adds the Route 53 records that lead to the primary region to the draft, each with what stands behind it.
 pub async fn discover_aliases(
     draft: &mut Draft,
     clients: &Clients,
@@ -80,23 +87,24 @@ pub async fn discover_aliases(
     )
     .await?;
     // Without the load balancers, the aliases are still suggested.
-    let balancers =
-        tokio::try_join!(load_balancers(clients, primary, deadline), load_balancers(clients, backup, deadline));
-    let (active, standby) = balancers.unwrap_or_default();
-    let standby_target = |target: &str| {
-        let (name, _) =
-            active.iter().find(|(_, dns)| dns.eq_ignore_ascii_case(target.trim_start_matches("dualstack.")))?;
-        let name = counterpart(name, standby.iter().map(|(name, _)| name.as_str()), (primary, backup))?;
-        let prefix = if target.starts_with("dualstack.") { "dualstack." } else { "" };
-        standby.iter().find(|balancer| balancer.0 == name).map(|(_, dns)| format!("{prefix}{dns}"))
-    };
+    let topologies =
+        tokio::try_join!(Topology::fetch(clients, primary, deadline), Topology::fetch(clients, backup, deadline));
+    let (active, standby) = topologies.unwrap_or_else(|failure| {
+        draft.open_questions.push(format!("The load balancers could not be read: {}.", failure.reason));
+        Default::default()
+    });
+    let regions = Regions { names: (primary, backup), active, standby };
     let mut count = 0;
     for zone in zones.iter().filter_map(|zone| zone.id().rsplit('/').next()) {
         let (mut request, mut aliases) = (dns.list_resource_record_sets().hosted_zone_id(zone), Vec::new());
         loop {
             clients.pace(Api::Route53, deadline).await?;
             let page = aws::read("route53 ListResourceRecordSets", deadline, request.clone().send()).await?;
-            aliases.extend(page.resource_record_sets.into_iter().filter(|set| set.alias_target.is_some()));
+            aliases.extend(
+                page.resource_record_sets
+                    .into_iter()
+                    .filter(|set| set.alias_target.is_some() || set.r#type == RrType::Cname),
+            );
             if !page.is_truncated {
                 break;
             }
@@ -106,55 +114,91 @@ pub async fn discover_aliases(
                 .set_start_record_identifier(page.next_record_identifier);
         }
         for sets in aliases.chunk_by(|a, b| a.name == b.name) {
-            count += usize::from(add_alias(draft, zone, sets, (primary, backup), standby_target));
+            count += usize::from(add_name(draft, clients, zone, sets, &regions, deadline).await);
         }
     }
     Ok(format!("aliases that point to {primary}: {count}"))
 }
 
-/// Adds the alias records of one name, and returns true, if one of them leads to the primary region.
-fn add_alias(
+/// Returns the name to which an alias or a CNAME leads.
+fn target(set: &ResourceRecordSet) -> String {
+    let value = || set.resource_records().first().map(|record| record.value());
+    normalize_name(set.alias_target().map(|alias| alias.dns_name()).or_else(value).unwrap_or_default())
+}
+
+/// Adds the records of one name, and returns true, if one of them leads to the primary region.
+async fn add_name(
     draft: &mut Draft,
+    clients: &Clients,
     zone: &str,
     sets: &[ResourceRecordSet],
-    regions: (&str, &str),
-    standby_target: impl Fn(&str) -> Option<String>,
+    regions: &Regions<'_>,
+    deadline: Instant,
 ) -> bool {
-    let target =
-        |set: &ResourceRecordSet| set.alias_target().map_or_else(String::new, |to| normalize_name(to.dns_name()));
+    let (primary, backup) = regions.names;
+    let name = normalize_name(sets[0].name());
+    if sets.iter().any(|set| target(set).ends_with(".cloudfront.net")) {
+        draft.names_behind_cdn.push(name);
+        return false;
+    }
     let leading_to =
-        |region: &str, record: RrType| sets.iter().find(|set| set.r#type == record && target(set).contains(region));
-    let (ipv4, ipv6) = (leading_to(regions.0, RrType::A), leading_to(regions.0, RrType::Aaaa));
-    let Some(active) = ipv4.or(ipv6) else { return false };
-    let name = normalize_name(active.name());
+        |region: &str, record: &RrType| sets.iter().find(|set| set.r#type == *record && target(set).contains(region));
+    let Some(active) = [RrType::A, RrType::Aaaa, RrType::Cname].iter().find_map(|record| leading_to(primary, record))
+    else {
+        return false;
+    };
+    let (balancer, other_record) =
+        (find_balancer(&regions.active, &target(active)), leading_to(backup, &active.r#type));
+    let standby = match other_record {
+        Some(other) => find_balancer(&regions.standby, &target(other)),
+        None => balancer.and_then(|balancer| regions.counterpart(balancer)),
+    };
     let mut entries = format!("zone = {}, name = {}", quoted(zone), quoted(&name));
     if let Some(id) = active.set_identifier() {
-        let other = leading_to(regions.1, active.r#type.clone()).and_then(ResourceRecordSet::set_identifier);
         let policy = match (active.weight(), active.failover()) {
             (Some(weight @ 1..), _) => format!("weight = {weight}"),
             (_, Some(role)) if role.as_str() == "PRIMARY" => "failover = true".to_owned(),
             _ => return false,
         };
-        let Some(other) = other else { return false };
-        entries += &format!(", set_identifier = {}, {policy}", by_region(regions, (id, other)));
-        draft.add_part("traffic.route53", &name, entries);
-        return true;
-    }
-    match (ipv4, ipv6) {
-        (Some(_), Some(_)) => entries += ", dual_stack = true",
-        (None, _) => entries += ", record = \"AAAA\"",
-        _ => {}
-    }
-    match standby_target(&target(active)) {
-        Some(standby) => {
-            entries += &format!(", target = {}", by_region(regions, (&target(active), &standby)));
-            draft.add_part("traffic.route53", &name, entries);
+        let Some(other) = other_record.and_then(ResourceRecordSet::set_identifier) else { return false };
+        entries += &format!(", set_identifier = {}, {policy}", by_region(regions.names, (id, other)));
+    } else {
+        entries += match active.r#type {
+            RrType::A if leading_to(primary, &RrType::Aaaa).is_some() => ", dual_stack = true",
+            RrType::Aaaa => ", record = \"AAAA\"",
+            RrType::Cname => ", record = \"CNAME\"",
+            _ => "",
+        };
+        if balancer.is_none() {
+            // A CNAME to anything else in the region is no entry for customers, such as one to a database.
+            if active.alias_target.is_some() {
+                draft.suggest_step(
+                    &format!("route-{name}"),
+                    &format!("It points to {}. Fill in its counterpart in {backup}.", target(active)),
+                    &format!("route53.upsert_alias = {{ {entries}, target = \"\", target_zone = \"\" }}"),
+                );
+            }
+            return active.alias_target.is_some();
         }
-        None => draft.suggest_step(
-            &format!("route-{name}"),
-            &format!("It points to {}. Fill in its counterpart in {}.", target(active), regions.1),
-            &format!("route53.upsert_alias = {{ {entries}, target = \"\", target_zone = \"\" }}"),
-        ),
+        entries += &targets(active, standby, regions.names);
+    }
+    let is_open = standby.is_none() && active.set_identifier().is_none();
+    let question = is_open.then(|| format!("Which load balancer serves {name} in {backup}?"));
+    let traffic = DiscoveredPart { question, ..DiscoveredPart::new("traffic.route53", &name, entries) };
+    match balancer {
+        Some(balancer) => draft.add_entry(regions.entry(clients, &name, (balancer, standby), deadline).await, traffic),
+        None => draft.parts.push(traffic),
     }
     true
+}
+
+/// Returns the entry of a traffic part that names the target of each region.
+fn targets(active: &ResourceRecordSet, standby: Option<&Balancer>, regions: (&str, &str)) -> String {
+    let own = target(active);
+    let prefix = if own.starts_with("dualstack.") { "dualstack." } else { "" };
+    let other = standby.map_or(UNKNOWN.to_owned(), |balancer| format!("{prefix}{}", balancer.dns_name));
+    match active.alias_target {
+        Some(_) => format!(", target = {}", by_region(regions, (&own, &other))),
+        None => format!(", values = [{}]", by_region(regions, (&own, &other))),
+    }
 }

@@ -1,45 +1,13 @@
-//! Discovers the global databases, compute and load balancers that exist in both regions.
+//! Discovers the global databases, and the compute that has the same name in both regions.
 
 use std::time::Instant;
 
 use serde_json::{Value, json};
 
-use super::MAX_RESOURCES;
+use super::aws_listing::{Listing, SCALING_GROUPS, call_ecs, list_ecs_clusters, list_ecs_services};
 use super::draft::{Draft, by_region, quoted};
-use crate::aws::client::read_request::ReadRequest;
-use crate::aws::client::signed::{Request, items};
+use crate::aws::client::signed::items;
 use crate::sdk::clients::{Clients, Failure};
-
-/// A paginated list of a query API.
-struct Listing {
-    service: &'static str,
-    version: &'static str,
-    action: &'static str,
-    input: &'static [(&'static str, &'static str)],
-    /// The JSON pointer to the items, below the result element.
-    items: &'static str,
-    /// The names of the pagination token in the request and in the result.
-    token: (&'static str, &'static str),
-}
-
-impl Listing {
-    async fn fetch(&self, clients: &Clients, region: &str, deadline: Instant) -> Result<Vec<Value>, Failure> {
-        let (mut listed, mut token) = (Vec::new(), None::<String>);
-        loop {
-            let input: Vec<_> =
-                self.input.iter().copied().chain(token.as_deref().map(|to| (self.token.0, to))).collect();
-            let request =
-                ReadRequest::from_configured(Request::query(self.service, self.version, self.action, &input))?;
-            let response = request.fetch(clients, region, deadline).await?.value;
-            let result = &response[format!("{}Result", self.action)];
-            listed.extend_from_slice(result.pointer(self.items).map(items).unwrap_or_default());
-            token = result[self.token.1].as_str().filter(|token| !token.is_empty()).map(str::to_owned);
-            if token.is_none() || listed.len() >= MAX_RESOURCES {
-                return Ok(listed);
-            }
-        }
-    }
-}
 
 /// Returns the name in `candidates` that is `name`, or `name` with the backup region in place of the primary one.
 pub(super) fn counterpart<'c>(
@@ -123,14 +91,7 @@ pub async fn discover_scaling_groups(
     regions: (&str, &str),
     deadline: Instant,
 ) -> Result<String, Failure> {
-    let listing = Listing {
-        service: "autoscaling",
-        version: "2011-01-01",
-        action: "DescribeAutoScalingGroups",
-        input: &[],
-        items: "/AutoScalingGroups/member",
-        token: ("NextToken", "NextToken"),
-    };
+    let listing = SCALING_GROUPS;
     let (active, standby) =
         tokio::try_join!(listing.fetch(clients, regions.0, deadline), listing.fetch(clients, regions.1, deadline))?;
     let mut count = 0;
@@ -149,38 +110,6 @@ pub async fn discover_scaling_groups(
     Ok(format!("groups in both regions: {count}"))
 }
 
-async fn call_ecs(
-    clients: &Clients,
-    region: &str,
-    action: &str,
-    input: &Value,
-    deadline: Instant,
-) -> Result<Value, Failure> {
-    let request = Request::json("ecs", "1.1", &format!("AmazonEC2ContainerServiceV20141113.{action}"), input);
-    Ok(ReadRequest::from_configured(request)?.fetch(clients, region, deadline).await?.value)
-}
-
-/// Returns the last segments of the ARNs that a paginated ECS call lists under `key`.
-async fn list_ecs(
-    clients: &Clients,
-    region: &str,
-    action: &str,
-    key: &str,
-    mut input: Value,
-    deadline: Instant,
-) -> Result<Vec<String>, Failure> {
-    let mut names = Vec::new();
-    input["maxResults"] = 100.into();
-    loop {
-        let page = call_ecs(clients, region, action, &input, deadline).await?;
-        names.extend(items(&page[key]).iter().filter_map(|arn| arn.as_str()?.rsplit('/').next().map(str::to_owned)));
-        match page["nextToken"].as_str() {
-            Some(token) if names.len() < MAX_RESOURCES => input["nextToken"] = token.into(),
-            _ => return Ok(names),
-        }
-    }
-}
-
 /// Adds the ECS services that have the same name and cluster in both regions to the draft.
 pub async fn discover_ecs_services(
     draft: &mut Draft,
@@ -188,11 +117,8 @@ pub async fn discover_ecs_services(
     regions: (&str, &str),
     deadline: Instant,
 ) -> Result<String, Failure> {
-    let clusters = |region| list_ecs(clients, region, "ListClusters", "clusterArns", json!({}), deadline);
-    let services = |region, cluster: &str| {
-        let input = json!({ "cluster": cluster, "schedulingStrategy": "REPLICA" });
-        list_ecs(clients, region, "ListServices", "serviceArns", input, deadline)
-    };
+    let clusters = |region| list_ecs_clusters(clients, region, deadline);
+    let services = |region, cluster| list_ecs_services(clients, region, cluster, deadline);
     let (active_clusters, standby_clusters) = tokio::try_join!(clusters(regions.0), clusters(regions.1))?;
     let mut count = 0;
     for cluster in &active_clusters {
@@ -221,23 +147,4 @@ pub async fn discover_ecs_services(
         }
     }
     Ok(format!("services in both regions: {count}"))
-}
-
-/// Returns the name and the DNS name of each application and network load balancer.
-pub(super) async fn load_balancers(
-    clients: &Clients,
-    region: &str,
-    deadline: Instant,
-) -> Result<Vec<(String, String)>, Failure> {
-    let listing = Listing {
-        service: "elasticloadbalancing",
-        version: "2015-12-01",
-        action: "DescribeLoadBalancers",
-        input: &[],
-        items: "/LoadBalancers/member",
-        token: ("Marker", "NextMarker"),
-    };
-    let names =
-        |balancer: &Value| Some((balancer["LoadBalancerName"].as_str()?.into(), balancer["DNSName"].as_str()?.into()));
-    Ok(listing.fetch(clients, region, deadline).await?.iter().filter_map(names).collect())
 }

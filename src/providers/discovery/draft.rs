@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use super::services::{self, DiscoveredPart, DraftHealth};
+use super::services::{self, DiscoveredPart, DraftHealth, Entry};
 use kernel::model::{HumanDuration, text};
 
 /// Quotes `value` as a TOML string.
@@ -45,7 +45,7 @@ pub(super) struct DiscoveredCluster {
 pub struct Draft {
     /// The RTO of the suggested scenarios.
     pub rto: HumanDuration,
-    /// The name for the service, if exactly one is found.
+    /// The name for the service, if exactly one is found. A DNS name selects the service that it leads to.
     pub service_name: Option<String>,
     /// Summaries of the discovered resources.
     pub summaries: Vec<String>,
@@ -56,7 +56,10 @@ pub struct Draft {
     names: BTreeSet<String>,
     tables: String,
     suggestions: String,
-    parts: Vec<DiscoveredPart>,
+    pub(super) parts: Vec<DiscoveredPart>,
+    entries: Vec<Entry>,
+    /// The names that lead to a CDN, and so must stay as they are.
+    pub(super) names_behind_cdn: Vec<String>,
     pub(super) patroni_clusters: Vec<DiscoveredCluster>,
 }
 
@@ -104,7 +107,30 @@ impl Draft {
 
     /// Adds a resource that exists in both regions. `entries` are those of the part's inline table.
     pub(super) fn add_part(&mut self, key: &'static str, name: &str, entries: String) {
-        self.parts.push(DiscoveredPart { key, name: name.to_owned(), entries });
+        self.parts.push(DiscoveredPart::new(key, name, entries));
+    }
+
+    /// Adds a name that leads to a load balancer. Further names of the same one only add their traffic parts.
+    pub(super) fn add_entry(&mut self, mut entry: Entry, traffic: DiscoveredPart) {
+        if let Some(known) = self.entries.iter_mut().find(|known| known.balancer == entry.balancer) {
+            known.names.append(&mut entry.names);
+            known.parts.push(traffic);
+        } else {
+            entry.parts.push(traffic);
+            self.entries.push(entry);
+        }
+    }
+
+    /// Keeps only the service to which the name that the user gave leads, if that is a DNS name.
+    fn select_by_name(&mut self, declared: &mut Vec<services::DraftService<'_>>, has_read_names: bool) {
+        let given = self.service_name.as_ref().filter(|name| name.contains('.'));
+        let Some(name) = given.map(|name| name.trim_end_matches('.').to_lowercase()) else { return };
+        if declared.iter().any(|service| service.is_reached_by(&name)) {
+            declared.retain(|service| service.is_reached_by(&name));
+        } else if has_read_names && !self.names_behind_cdn.contains(&name) {
+            self.open_questions
+                .push(format!("What serves {name}: no record of it leads to a load balancer in both regions."));
+        }
     }
 
     /// Declares the services that the discovered resources and the health URLs of the two regions make up.
@@ -112,8 +138,15 @@ impl Draft {
         let host = |url| url::Url::parse(url).ok().and_then(|url| url.host_str().map(str::to_owned));
         let health =
             health.map(|urls| DraftHealth { host: host(urls.0).unwrap_or_default(), value: by_region(regions, urls) });
-        let parts = std::mem::take(&mut self.parts);
-        let (mut declared, unassigned) = services::group(&parts, health.as_ref());
+        let (parts, entries) = (std::mem::take(&mut self.parts), std::mem::take(&mut self.entries));
+        let (mut declared, unassigned) = services::group(&parts, &entries, health.as_ref());
+        self.select_by_name(&mut declared, !entries.is_empty());
+        if !self.names_behind_cdn.is_empty() {
+            self.open_questions.push(format!(
+                "Which origin serves {}. CloudFront stays in front: give it an origin name of your own, which then moves.",
+                self.names_behind_cdn.join(", ")
+            ));
+        }
         match (&mut declared[..], &self.service_name) {
             ([only], Some(name)) => only.name.clone_from(name),
             (services, Some(name)) => {
@@ -135,6 +168,7 @@ impl Draft {
                 self.open_questions.push(format!("{question} {}. {remedy}", names.join(", ")));
             }
         };
+        ask(|service| service.has_todo(), "Some parts of", "See the lines with TODO.");
         ask(|service| !service.has_health(), "How to check", "Add `health`, or only its database is watched.");
         ask(
             |service| !service.has("traffic."),
@@ -145,7 +179,7 @@ impl Draft {
         ask(
             |service| service.has("compute.") || service.has("traffic."),
             "Whether the right parts are in",
-            "They were matched by their names.",
+            "They were matched by their links, tags and names.",
         );
         if !unassigned.is_empty() {
             let question = format!("Which service {} more parts belong to. They are in a comment.", unassigned.len());

@@ -1,7 +1,12 @@
 //! Discovers existing infrastructure and drafts a first configuration from it. Read-only.
 
 pub mod aws;
+mod aws_entry;
+mod aws_listing;
 pub mod aws_parts;
+mod aws_topology;
+#[doc(hidden)]
+pub mod database_pair;
 pub mod draft;
 pub mod import;
 pub mod kubernetes;

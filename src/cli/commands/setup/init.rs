@@ -16,7 +16,7 @@ use crate::config::{LoadOptions, load};
 use kernel::model::HumanDuration;
 use providers::discovery::draft::{Draft, ProbeTarget, quoted};
 use providers::discovery::import::{blackbox, route53};
-use providers::discovery::{SOURCE_TIMEOUT, aws, aws_parts, kubernetes, monitoring, redis_pair};
+use providers::discovery::{SOURCE_TIMEOUT, aws, aws_parts, database_pair, kubernetes, monitoring};
 use providers::sdk::clients::Clients;
 use providers::sdk::host::private_file;
 
@@ -44,7 +44,7 @@ pub struct InitArgs {
     /// Recovery point objective of the services that have a database
     #[arg(long, value_name = "DURATION", default_value = "10m")]
     pub rpo: HumanDuration,
-    /// Read the AWS account: databases, Auto Scaling groups and ECS services in both regions, Route 53 aliases, SNS topics
+    /// Read the AWS account: Route 53 records and the load balancers and compute behind them, databases, SNS topics
     #[arg(long, requires = "primary_region")]
     pub aws: bool,
     /// Read the backup cluster: its Deployments and CloudNativePG clusters [default: the current context]
@@ -68,10 +68,11 @@ pub struct InitArgs {
     /// Read the Patroni cluster with this REST API; repeat it for the standby cluster
     #[arg(long, value_name = "URL")]
     pub patroni: Vec<String>,
-    /// Read the Redis or Valkey server with this URL; give it twice, for a master and its replica
-    #[arg(long, value_name = "URL")]
+    /// Read the PostgreSQL, MySQL, Redis or Valkey server with this URL; give it twice, for a primary and its standby
+    #[arg(long = "database", visible_alias = "redis", value_name = "URL")]
     pub redis: Vec<String>,
-    /// Name of the service, if exactly one is found [default: the name of its database]
+    /// Name of the service, if exactly one is found; with --aws, the DNS name that its customers use selects it
+    /// [default: the name of its database]
     #[arg(long, value_name = "NAME")]
     pub service: Option<String>,
     /// For a trial without root: write ./failoverd.toml, and keep the state and the socket beside it
@@ -205,7 +206,8 @@ async fn discover(args: &InitArgs) -> Draft {
         results.push(("Patroni", monitoring::discover_patroni(&mut draft, &clients, url).await));
     }
     if !args.redis.is_empty() {
-        results.push(("Redis", redis_pair::discover(&mut draft, &args.redis, regions, deadline()).await));
+        let source = if args.redis.iter().all(|url| url.starts_with("redis")) { "Redis" } else { "The database" };
+        results.push((source, database_pair::discover(&mut draft, &args.redis, regions, deadline()).await));
     }
     monitoring::declare_patroni(&mut draft, regions);
     draft.declare_services(regions, health, args.rpo);
