@@ -88,7 +88,7 @@ mutants: ## Breaks what decides and what keeps the journal, one expression at a 
 	@tests/mutants/run.sh $(FILES)
 
 faults: ## The fault matrix on real processes (tests/faults/README.md), with all that CI leaves out
-	@tests/fleet/install.sh
+	@tests/fleet/install.sh tests faults
 	@tests/fleet/kubernetes.sh >/dev/null
 	@export $(LINTED); cargo test $(TESTS) --no-run; if cargo nextest --version >/dev/null 2>&1; then failed=0; \
 	cargo nextest run $(TESTS) --run-ignored all --no-fail-fast -E "$$(tests/faults/results.py)" || failed=$$?; \

@@ -3,12 +3,16 @@
 
 use std::collections::BTreeSet;
 
+use kernel::model::StepName;
 use kernel::model::{
     ActionSpec, Aspect, DependencyKind, DependencyLocation, EffectKind, Finding, Health, Plan, PlanName, ProbeName,
     Readiness, RegionName, ScenarioSettings, Step, StepCheck, StepReadiness,
 };
+use kernel::plan::ancestors;
 use kernel::report::readiness::PlanDependency;
 use kernel::report::view::StatusView;
+use providers::registry::touches;
+use providers::sdk::readiness::reachability::NOT_SERVING;
 use providers::sdk::readiness::{ALL_RECORDS_MOVE, SERVICE_RULE};
 
 use super::inputs::ReadinessConfig;
@@ -127,8 +131,33 @@ pub(super) fn drop_other_rules(config: &ReadinessConfig, plan: &Plan, steps: &mu
     let has_database = actions().any(|spec| spec.effect == EffectKind::Promote);
     let applies = |rule: &String| is_of_service && (rule == ALL_RECORDS_MOVE || (has_database && !has_switch));
     for step in steps {
+        let has_twin = plan.step(&step.step).is_some_and(|own| has_step_for_same_name(plan, own));
         if let StepCheck::Found(findings) = &mut step.looked {
-            findings.retain(|finding| finding.seen.get(SERVICE_RULE).is_none_or(applies));
+            let counts = |rule: &String| applies(rule) && !(rule == ALL_RECORDS_MOVE && has_twin);
+            findings.retain(|finding| finding.seen.get(SERVICE_RULE).is_none_or(counts));
+        }
+    }
+}
+
+/// True if another step of the plan changes a record of the same name, such as that for the other IP version.
+fn has_step_for_same_name(plan: &Plan, own: &Step) -> bool {
+    let names = |step: &Step| {
+        let route = step.work.action().filter(|spec| spec.effect == EffectKind::Route);
+        route.map(|spec| touches(spec, &plan.parameters)).unwrap_or_default()
+    };
+    let own_names = names(own);
+    !own_names.is_empty()
+        && plan.steps.iter().any(|other| other.name != own.name && !names(other).is_disjoint(&own_names))
+}
+
+/// Keeps a database that the service can do without from making a plan unready. Its probe reports on it.
+pub(super) fn excuse_optional_parts(plan: &Plan, steps: &mut [StepReadiness]) {
+    let is_optional =
+        |result: &&mut StepReadiness| plan.step(&result.step).is_some_and(|step| step.terms.is_of_optional_part());
+    for step in steps.iter_mut().filter(is_optional) {
+        if let Some(finding) = step.looked.findings().iter().find(|finding| finding.verdict != Readiness::Ready) {
+            let why = format!("the service can do without it: {}: {}", finding.subject, finding.verdict.reason());
+            step.looked = StepCheck::Later { why };
         }
     }
 }
@@ -163,4 +192,21 @@ pub(super) fn guard_findings(status: &StatusView, scenario: &ScenarioSettings) -
     let is_unmeasured = view.predicted_loss.is_none() && !is_in_outage(status, scenario);
     let loss = if is_unmeasured { blocked("data_loss") } else { None };
     backup.into_iter().chain(loss.map(|guard| Finding::unknown(&subject, Aspect::Fresh, &guard.detail))).collect()
+}
+
+/// Drops the finding that a record's target does not serve, if the plan first starts a process. No load balancer need be
+/// in front of it.
+pub(super) fn excuse_stopped_processes(plan: &Plan, steps: &mut [StepReadiness]) {
+    let action = |name: &StepName| plan.step(name)?.work.action();
+    let starts_process = |spec: &ActionSpec| spec.kind.as_str() == "exec.run" && spec.effect == EffectKind::Scale;
+    for step in steps.iter_mut().filter(|step| action(&step.step).is_some_and(|spec| spec.effect == EffectKind::Route))
+    {
+        if let StepCheck::Found(findings) = &mut step.looked
+            && ancestors(plan, &step.step).iter().filter_map(action).any(starts_process)
+        {
+            findings.retain(|finding| {
+                finding.aspect != Aspect::Serves || !finding.verdict.reason().starts_with(NOT_SERVING)
+            });
+        }
+    }
 }

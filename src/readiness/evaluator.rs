@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::{FutureExt, StreamExt};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 
-use super::applicable::{PlanRole, drop_other_rules, is_in_outage};
+use super::applicable::{PlanRole, drop_other_rules, excuse_optional_parts, excuse_stopped_processes, is_in_outage};
+use super::certificates::Certificates;
 use super::inputs::ReadinessConfig;
 use super::peer_certificates::PeerCertificates;
 use super::precheck::PlannedRun;
 use super::status_checks::{check_probe, status_findings};
 use super::summary::StatusSummary;
 use super::{accepted, dependencies, keys};
+use crate::config::expand::moves_database_record;
 use kernel::model::{
     ActionSpec, Arguments, Aspect, DependencyLocation, Epoch, Finding, HumanDuration, Plan, PlanName, PlanReadiness,
     ProbeName, Readiness, Reference, RegionName, RunKind, Step, StepCheck, StepGuard, StepReadiness, WallTime, Work,
@@ -33,7 +33,6 @@ use providers::registry::touches;
 use providers::sdk::action::autoscaler::would_change_limits;
 use providers::sdk::clients::Clients;
 use providers::sdk::readiness::database::Question;
-use providers::sdk::readiness::reachability::check_certificate_expiry;
 use providers::sdk::traits::{ActionContext, Authority, Denied, ReadyContext, ReadyLimits};
 use providers::{ActionConfig, Requirements};
 
@@ -54,13 +53,13 @@ impl Authority for DenyAll {
 /// Checks the readiness of plans.
 pub struct Evaluator {
     clients: Arc<Clients>,
-    presented: PeerCertificates,
+    certificates: Certificates,
 }
 
 impl Evaluator {
     /// Creates an evaluator that uses these clients and the certificates that other vantages have presented.
     pub fn new(clients: Arc<Clients>, presented: PeerCertificates) -> Self {
-        Self { clients, presented }
+        Self { clients, certificates: Certificates::new(presented) }
     }
 
     /// Checks a plan. `status` and `lags` carry the results of the daemon's probes. Without them, the checks that
@@ -99,6 +98,8 @@ impl Evaluator {
         defer_created_resources(plan, &mut steps);
         excuse_suspended_controllers(plan, &mut steps);
         drop_other_rules(config, plan, &mut steps);
+        excuse_optional_parts(plan, &mut steps);
+        excuse_stopped_processes(plan, &mut steps);
         let mut scenarios =
             config.scenarios_naming(&plan.name).filter(|scenario| scenario.plan.as_ref() == Some(&plan.name));
         if status.is_some_and(|status| scenarios.any(|scenario| is_in_outage(status, scenario))) {
@@ -116,7 +117,7 @@ impl Evaluator {
             took: HumanDuration::ZERO,
             verdict: Readiness::Ready,
             steps,
-            general: self.check_certificates(config).await,
+            general: self.certificates.check(config, ready_limits(config).certificate_left).await,
             lost: lost_regions,
             proof,
             last_good: last_good.map(|last_good| last_good.at),
@@ -200,19 +201,6 @@ impl Evaluator {
         messages.chain(unanswered.map(|step| format!("{}: its target did not respond in time", step.name))).collect()
     }
 
-    /// Returns findings for the certificates of the daemon and other vantages that expire soon. Valid certificates are
-    /// omitted, because they say nothing about the plan.
-    async fn check_certificates(&self, config: &ReadinessConfig) -> Vec<Finding> {
-        let mut findings = check_own_certificates(config).await;
-        let min_validity = ready_limits(config).certificate_left;
-        let presented = self.presented.snapshot().into_iter();
-        findings.extend(presented.map(|(name, presented)| {
-            check_certificate_expiry(format!("certificate of vantage {name}"), &presented, min_validity)
-        }));
-        findings.retain(|finding| finding.verdict != Readiness::Ready);
-        findings
-    }
-
     async fn check_step(&self, config: &ReadinessConfig, step: &Step, status: Option<&StatusView>) -> StepReadiness {
         let result = match &step.work {
             Work::VerifyProbe { probe, .. } => check_probe(probe, status),
@@ -234,6 +222,11 @@ impl Evaluator {
         };
         let timeout = config.table.step_timeout.get();
         let deadline = Instant::now() + timeout;
+        let mut limits = ready_limits(config);
+        if moves_database_record(step.name.as_str()) {
+            // They are the application's. The database has a probe of its own.
+            limits.ports.clear();
+        }
         let ready_context = ReadyContext {
             context: ActionContext {
                 run: None,
@@ -244,7 +237,7 @@ impl Evaluator {
                 authority: Arc::new(DenyAll),
             },
             subject: spec.target.clone(),
-            limits: ready_limits(config),
+            limits,
         };
         let permission_deadline = deadline.checked_sub(timeout / 20).unwrap_or(deadline);
         let needs = ActionConfig::from_spec(spec).map(|action| action.needs()).unwrap_or_default();
@@ -387,21 +380,4 @@ fn deferral_reason(step: &Step, spec: &ActionSpec) -> Option<StepCheck> {
     let unresolved: Vec<String> =
         Reference::find_all(&spec.params).iter().map(|(_, unresolved)| unresolved.to_string()).collect();
     (!unresolved.is_empty()).then(|| StepCheck::Later { why: format!("works on {}", unresolved.join(", ")) })
-}
-
-/// Checks the daemon's own certificates. Without them no other vantage is reachable and no decision is made.
-async fn check_own_certificates(config: &ReadinessConfig) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    for (setting, path) in &config.certificates {
-        let name = format!("certificate of {setting} ({})", path.display());
-        let finding = match providers::sdk::config::text_file::read(path)
-            .map(|pem| CertificateDer::from_pem_slice(pem.as_bytes()))
-        {
-            Ok(Ok(certificate)) => check_certificate_expiry(name, &certificate, ready_limits(config).certificate_left),
-            Ok(Err(_)) => Finding::not_ready(name, Aspect::Exists, "it holds no certificate in PEM"),
-            Err(error) => Finding::not_ready(name, Aspect::Exists, error.to_string()),
-        };
-        findings.push(finding);
-    }
-    findings
 }

@@ -34,6 +34,8 @@ pub struct ReadinessConfig {
     pub own: Vec<Dependency>,
     /// The certificates that the daemon presents or trusts, each as its configuration key and path.
     pub certificates: Vec<(&'static str, PathBuf)>,
+    /// The members of etcd, if they are reached over TLS.
+    pub(super) etcd: Option<EtcdServers>,
     /// Number of failure domains that must agree.
     pub quorum: u32,
     /// The receivers to check.
@@ -135,6 +137,7 @@ impl ReadinessConfig {
                 place: DependencyLocation::Here,
             }],
             certificates: certificate_files(file),
+            etcd: etcd_servers(file),
             quorum: loaded.settings.quorum,
             receivers: file.notify.clone(),
             // Explicit entries in `[readiness]` take precedence.
@@ -212,6 +215,18 @@ fn certificate_files(file: &raw::File) -> Vec<(&'static str, PathBuf)> {
     let console = file.console.iter().filter_map(|console| Some(console.tls.as_ref()?.certificate_file.clone()));
     let etcd = etcd.map(|path| ("etcd.tls.certificate_file", path));
     vantage.chain(etcd).chain(console.map(|path| ("console.tls.certificate_file", path))).collect()
+}
+
+/// The `host:port` of each member of etcd, and the authority of their certificates.
+#[derive(Clone, Debug)]
+pub(super) struct EtcdServers {
+    pub(super) endpoints: Vec<String>,
+    pub(super) ca_file: Option<PathBuf>,
+}
+
+fn etcd_servers(file: &raw::File) -> Option<EtcdServers> {
+    let raw::StateAddress::Etcd { endpoints, .. } = raw::StateAddress::parse(&file.daemon.state)? else { return None };
+    Some(EtcdServers { endpoints, ca_file: file.etcd.as_ref()?.tls.as_ref()?.ca_file.clone() })
 }
 
 /// Returns the host of a probe's URL, unless it is a loopback address.

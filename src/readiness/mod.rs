@@ -10,6 +10,7 @@
 mod accepted;
 mod applicable;
 mod baseline;
+mod certificates;
 mod dependencies;
 mod evaluator;
 mod inputs;

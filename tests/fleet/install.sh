@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs what the demo, the tests or the benches need: a compiler, and the real servers that they start.
-#   install.sh [demo|tests|chaos|benches|packages]...    (default: tests)
+#   install.sh [demo|tests|faults|chaos|benches|packages]...    (default: tests)
 # Made for a fresh Debian 12 (root, or a user with sudo). Safe to run again: it returns at once when everything is
 # there. It leaves no service running and none enabled that it brought along.
 set -euo pipefail
@@ -54,6 +54,11 @@ tests          shellcheck                    shellcheck
 tests          ruff==0.17.8                  -
 tests          mypy==2.5.0                   -
 tests          bubblewrap                    bwrap
+faults,packages  pgbackrest                  pgbackrest
+faults         dbus                          dbus-daemon
+faults         git                           git
+faults         openssh-server                /usr/sbin/sshd                                ssh
+faults         sudo                          sudo
 chaos          python3-dnspython             /usr/lib/python3/dist-packages/dns
 chaos          python3-psycopg2              /usr/lib/python3/dist-packages/psycopg2
 chaos          python3-pymysql               /usr/lib/python3/dist-packages/pymysql
@@ -134,7 +139,7 @@ pip_install() {
 
 wanted=all
 for name in "${@:-tests}"; do
-  [[ $name =~ ^(demo|tests|chaos|benches|packages)$ ]] || die "there is no '$name': demo, tests, chaos, benches or packages"
+  [[ $name =~ ^(demo|tests|faults|chaos|benches|packages)$ ]] || die "there is no '$name': demo, tests, faults, chaos, benches or packages"
   wanted+="|$name"
 done
 # First what nobody but the user can mend: it should not come after minutes of installing.
@@ -175,6 +180,11 @@ for series in 8.4 9; do
   type -P micromamba >/dev/null || die "the tests of MySQL need micromamba, because Debian lacks the server"
   micromamba create --quiet --yes --prefix "$cache/mysql-$series" --channel conda-forge "mysql-server=$series" >&2
 done
+
+if [[ $wanted == *faults* && ! -x $cache/gitea/bin/gitea ]]; then
+  type -P micromamba >/dev/null || die "the test of a real application needs micromamba, because Debian lacks Gitea"
+  micromamba create --quiet --yes --prefix "$cache/gitea" --channel conda-forge gitea=1.25 >&2
+fi
 
 # The tests of the console and the JavaScript linter are Node programs.
 listed="$(dirname "$0")/../console/package.json"

@@ -13,6 +13,7 @@ pub mod templates;
 use serde_json::Value;
 
 use self::references::References;
+pub(crate) use self::services::moves_database_record;
 pub use self::steps::Order;
 pub(super) use self::steps::step_position;
 pub(crate) use self::targets::Roles;

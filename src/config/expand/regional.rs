@@ -46,6 +46,16 @@ impl Written {
         resolve(&self.value, scope)
     }
 
+    /// Returns the value of a key, also where this value is a table by region whose entries have that key.
+    pub(super) fn child(&self, key: &str, regions: &[String]) -> Option<Self> {
+        if let Some(value) = self.value.get(key) {
+            return Some(Self::new(self.at.key(key), value.clone()));
+        }
+        let entry = |region: &String| (region.clone(), self.value[region][key].clone());
+        let by_region: Map<String, Value> = regions.iter().map(entry).collect();
+        by_region.values().any(|value| !value.is_null()).then(|| Self::new(self.at.key(key), by_region.into()))
+    }
+
     /// Returns the origin of the tables that are generated from this value for one region.
     pub(super) fn origin(&self, region: &str) -> Arc<dyn Origin> {
         Arc::new(RegionalOrigin { written: self.clone(), region: region.to_owned() })

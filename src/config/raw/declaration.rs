@@ -13,6 +13,12 @@ use providers::registry::parts::PARTS;
 use providers::sdk::config::SecretText;
 use providers::sdk::part::{PartKind, Tier};
 
+/// The keys that every database part has, beside those of its kind.
+pub(crate) const OPTIONAL_KEY: &str = "optional";
+pub(crate) const RECORD_KEY: &str = "record";
+/// The kinds of traffic part that are DNS records.
+pub(crate) const RECORD_KINDS: [&str; 3] = ["dns", "route53", "cloudflare"];
+
 /// A service that is declared by its parts.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[expect(dead_code, reason = "some keys are only validated here, and copied to the scenarios as they are written")]
@@ -74,8 +80,8 @@ pub(crate) struct Declaration {
     /// `best-effort` (default): a failover continues if the lost database cannot be fenced, and fences it when it
     /// returns. `required`: the promotion waits for the fence.
     pub fence: Option<FenceNeed>,
-    /// When the health check of a standby region passes (default: `after_growth` if a compute part has `standby = 0`,
-    /// otherwise `always`).
+    /// When the health check of a standby region passes (default: `after_promotion` if a database has a `record`,
+    /// `after_growth` if a compute part has `standby = 0`, otherwise `always`).
     pub standby_healthy: Option<StandbyHealthy>,
     /// With `active = "all"`: how a drained region returns.
     pub restore: Option<Restore>,
@@ -232,6 +238,14 @@ fn part_schema(kind: &PartKind, generator: &mut SchemaGenerator) -> Value {
             keys.insert(key.to_owned(), json!({ "type": "string", "description": about }));
         }
         keys.values_mut().for_each(allow_table_by_region);
+        if kind.tier == Tier::Database {
+            let about = "Whether the service can do without it, as without a cache (default: false). It then follows a \
+                         move, but neither starts nor blocks one, and its writes do not count for the RPO.";
+            keys.insert(OPTIONAL_KEY.to_owned(), json!({ "type": "boolean", "description": about }));
+            let about = "DNS record by which the application finds the primary: `record.dns`, `record.route53` or \
+                         `record.cloudflare`, with the keys of that kind of traffic. It moves right after the promotion.";
+            keys.insert(RECORD_KEY.to_owned(), json!({ "type": "object", "description": about }));
+        }
     }
     if kind.tier != Tier::Traffic {
         allow_target(&mut table);

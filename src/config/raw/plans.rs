@@ -156,7 +156,8 @@ pub struct Step {
     #[serde(default)]
     pub post_recovery: bool,
     /// Marks a step that gives a region of a declared service its size. The daemon repeats it until it is done, also
-    /// after a move by hand. A `shrink` or `release` does not run with its plan, but after clients have moved.
+    /// after a move by hand. A `shrink`, `release`, `disconnect` or `rejoin` does not run with its plan, but after clients
+    /// have moved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sizing: Option<Sizing>,
     /// What happens if this fence fails. `required` (default): the steps after it wait until the fence is confirmed.

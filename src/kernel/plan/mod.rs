@@ -21,13 +21,13 @@ pub(crate) use detection_time::fall_budget;
 pub use detection_time::{MAX_IN_FLIGHT, detection_budget};
 pub use failover_target::{home_region, left_region, shared_regions, target_region, with_target_scenarios};
 pub use recovery_schedule::{DelayedRecovery, ScheduledRecovery, delayed_recoveries, schedule_recoveries};
-#[doc(hidden)]
-pub use recovery_time::time_to_promotion;
 pub use recovery_time::{
     RecordTtl, RecoveryBudget, cache_time, cache_time_of, default_estimate, precheck_budget, recovery_budget,
     recovery_budgets,
 };
 pub(crate) use recovery_time::{indexed_recovery_budget, longest_ttl};
+#[doc(hidden)]
+pub use recovery_time::{pause_of_switchover, time_to_promotion};
 pub use region::{RegionOutlook, TightestService, Wave, predict_regions};
 #[doc(hidden)]
 pub use router_check::checked_route;

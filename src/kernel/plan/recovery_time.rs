@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use crate::model::{
-    ActionSpec, EffectKind, HumanDuration, Parameter, Plan, PlanName, ScenarioSettings, Settings, Step, Work,
+    ActionSpec, EffectKind, HumanDuration, Parameter, Plan, PlanName, ScenarioSettings, Settings, Step, StepEndKind,
+    StepGuard, Work,
 };
 use crate::plan::correlation::{correlation_budget, indexed_correlation_budget};
 use crate::plan::detection_time::detection_budget;
+use crate::plan::moves::effect;
 use crate::plan::service_index::ServiceIndex;
 use crate::plan::step_graph::{CriticalPath, ancestors, critical_path, critical_path_total};
 
@@ -92,6 +94,24 @@ pub fn time_to_promotion(plan: &Plan) -> Duration {
     let is_promotion = |step: &&Step| step.work.action().is_some_and(|spec| spec.effect == EffectKind::Promote);
     let before: Vec<_> = plan.steps.iter().filter(is_promotion).flat_map(|step| ancestors(plan, &step.name)).collect();
     critical_path_total(plan, |step| if before.contains(&step.name) { step.estimate.get() } else { Duration::ZERO })
+}
+
+/// Returns the time from the fence of a switchover until its clients have moved; `None` if no database moves.
+#[doc(hidden)]
+pub fn pause_of_switchover(
+    plan: &Plan,
+    record_ttl: RecordTtl,
+    duration: &dyn Fn(&Step) -> Duration,
+) -> Option<Duration> {
+    let first = plan.steps.iter().find(|step| matches!(effect(step), Some(EffectKind::Fence | EffectKind::Promote)))?;
+    let earlier = ancestors(plan, &first.name);
+    let is_fallback = |step: &Step| {
+        step.terms.when.iter().any(|guard| matches!(guard, StepGuard::Step { ended: StepEndKind::Failed, .. }))
+    };
+    let pause = critical_path_total(plan, |step| {
+        if earlier.contains(&step.name) || is_fallback(step) { Duration::ZERO } else { duration(step) }
+    });
+    Some(pause + cache_time(plan, record_ttl))
 }
 
 /// Returns a step's expected duration if it is neither measured nor configured. The estimate is capped at the step's

@@ -39,7 +39,10 @@ impl Units {
                 servers.entry(&scenario.service).or_default().insert(server);
             }
             let routes = moves(plan).filter(|spec| spec.effect == EffectKind::Route);
-            for record in routes.flat_map(|spec| touches(spec, &plan.parameters)) {
+            // No guard watches an optional database, so it ties services together only as a record does.
+            let optional = plan.steps.iter().filter(|step| step.terms.is_of_optional_part());
+            let optional = optional.filter_map(|step| step.work.action());
+            for record in routes.chain(optional).flat_map(|spec| touches(spec, &plan.parameters)) {
                 users.entry(record.clone()).or_default().push(&scenario.service);
                 records.entry(&scenario.service).or_default().insert(record);
                 servers.entry(&scenario.service).or_default();

@@ -42,7 +42,7 @@ pub fn describe_loss<'a>(impacts: impl IntoIterator<Item = &'a Impact>) -> Strin
     match losses.map(|known| known.into_iter().max()) {
         None => " The loss of writes is unknown.".to_owned(),
         Some(None) => String::new(),
-        Some(Some(loss)) if loss.get().is_zero() => " This loses no write.".to_owned(),
+        Some(Some(loss)) if loss.get().is_zero() => " This loses no write to a database.".to_owned(),
         Some(Some(loss)) => format!(" This loses up to {} of writes.", format_span(loss.get())),
     }
 }
@@ -80,7 +80,7 @@ pub fn describe_irreversible<'a>(services: impl IntoIterator<Item = &'a Requeste
 #[doc(hidden)]
 pub fn describe_write_pause<'a>(standbys: impl IntoIterator<Item = &'a StandbyView>) -> String {
     match standbys.into_iter().filter_map(|standby| standby.write_pause).max() {
-        Some(pause) => format!("Writes pause for about {}, and none is lost.", format_span(pause.get())),
+        Some(pause) => format!("Writes pause for about {}, and the databases lose none.", format_span(pause.get())),
         None => "No database moves.".to_owned(),
     }
 }

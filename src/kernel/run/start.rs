@@ -10,6 +10,8 @@ use crate::decide::regions::all_active::{open_healthy_regions, size_for_load};
 use crate::decide::regions::stored::{Direction, is_standby_run};
 use crate::journal::state::incident::Incident;
 use crate::journal::state::run::StepState;
+use crate::journal::writer::nothing_depends_on;
+use crate::model::AbortCause;
 use crate::model::EffectKind;
 use crate::model::Step;
 use crate::model::execution::touch::ResourceKind;
@@ -22,6 +24,7 @@ use crate::model::{
 use crate::notify::context::Emitter;
 use crate::plan::moves::{moves, steps_before};
 use crate::plan::router_check::{insert_router_checks, router_checks};
+use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::drills::lifecycle::preempt_drill;
 use crate::run::guards::precheck::begin_precheck;
@@ -78,6 +81,12 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
         && direction.is_some_and(|direction| !take_control(&mut cx.decide_context(), now, direction))
     {
         return None;
+    }
+    if let Some(direction) = direction
+        && moves(&plan).next().is_some()
+        && !matches!(purpose, Purpose::Drill { .. })
+    {
+        cancel_fence(cx, now, direction);
     }
     let outage_start = match incident {
         Some(incident) => incident.outage_start,
@@ -142,6 +151,16 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
         subject,
     );
     Some(run)
+}
+
+/// Ends a fence of the direction's `to`, which is to serve. The new run's step on that server waits for the call in
+/// flight, and then observes what the fence has done.
+fn cancel_fence(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
+    let fence = cx.journal.ledger().active_run_of(&direction.fence_lane()).filter(|run| run.abort.is_none());
+    if let Some(id) = fence.map(|run| run.id.clone()) {
+        let reason = format!("{} is to serve in {}", direction.service(), direction.pair.to);
+        nothing_depends_on(abandon(cx, now, &id, AbortCause::GaveWay { reason }));
+    }
 }
 
 /// Records for each other service of the unit that it must accompany this run.

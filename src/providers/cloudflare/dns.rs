@@ -16,8 +16,8 @@ use crate::sdk::clients::{Clients, Failure, FailureKind, Redactor};
 use crate::sdk::net::dns;
 use crate::sdk::net::http::{HttpResponse, send};
 use crate::sdk::probe::traffic::{ReadTraffic, Traffic, points_to};
-use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction};
-use kernel::model::{Applied, Observed, Verified};
+use crate::sdk::traits::{Action, ActionContext, ActionResult, ParameterError, ReadyContext, TryAction};
+use kernel::model::{Applied, Finding, Observed, Verified};
 
 /// The default TTL of a new record, in seconds.
 const DEFAULT_TTL_SECS: u64 = 60;
@@ -169,6 +169,11 @@ impl SetRecord {
 
     /// Returns the records that the desired record would replace.
     async fn fetch_records(&self, deadline: Instant) -> Result<Vec<DnsRecord>, Failure> {
+        Ok(self.list_records(deadline).await?.into_iter().filter(|record| self.replaces(record)).collect())
+    }
+
+    /// Returns all records of the name.
+    async fn list_records(&self, deadline: Instant) -> Result<Vec<DnsRecord>, Failure> {
         let token = self.token()?;
         let client = self.clients.http(None)?;
         let mut url = self.url(None)?;
@@ -179,10 +184,7 @@ impl SetRecord {
         if response.result_info.is_some_and(|paging| paging.total_count > listed.len()) {
             return Err(Failure::unknown("cloudflare list: the answer holds only a part of the records"));
         }
-        Ok(listed
-            .into_iter()
-            .filter(|record| dns::normalize_text(&record.name) == self.name && self.replaces(record))
-            .collect())
+        Ok(listed.into_iter().filter(|record| dns::normalize_text(&record.name) == self.name).collect())
     }
 
     async fn fetch_record(&self, deadline: Instant) -> Result<Option<DnsRecord>, Failure> {
@@ -321,6 +323,17 @@ impl ReadTraffic for SetRecord {
 }
 
 impl TryAction for SetRecord {
+    async fn try_ready(&self, ready: &ReadyContext) -> Result<Vec<Finding>, Finding> {
+        let mut findings = vec![Finding::from_observed(&ready.subject, self.observe(&ready.context).await)];
+        if let Some(other) = self.params.record.other_version()
+            && let Ok(records) = self.list_records(call_deadline(&ready.context, READ_TIMEOUT)).await
+            && records.iter().any(|record| record.record_type.as_deref() == Some(other.as_str()))
+        {
+            findings.push(other.left_behind(&self.name));
+        }
+        Ok(findings)
+    }
+
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let current = self.fetch_unless_fenced(context, call_deadline(context, READ_TIMEOUT)).await?;
         let evidence = self.describe(current.as_ref());

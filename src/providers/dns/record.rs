@@ -4,6 +4,9 @@ use hickory_resolver::proto::rr::RecordType;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::sdk::readiness::left_behind;
+use kernel::model::Finding;
+
 /// The types of a record that traffic follows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "UPPERCASE")]
@@ -18,6 +21,21 @@ pub enum RouteRecordType {
 }
 
 impl RouteRecordType {
+    /// Returns the type of the address record for the other IP version.
+    pub(crate) fn other_version(self) -> Option<Self> {
+        match self {
+            Self::A => Some(Self::Aaaa),
+            Self::Aaaa => Some(Self::A),
+            Self::Cname => None,
+        }
+    }
+
+    /// Returns the finding for a record of this type that no step moves.
+    pub(crate) fn left_behind(self, name: &str) -> Finding {
+        let fix = format!("declare a second part with `record = \"{}\"`", self.as_str());
+        left_behind(name, &format!("its {} record", self.as_str()), &fix)
+    }
+
     /// Returns the type's name in DNS.
     pub fn as_str(self) -> &'static str {
         match self {

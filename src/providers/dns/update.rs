@@ -146,6 +146,14 @@ impl Update {
         }
     }
 
+    /// Returns a finding if the name is seen to have a record for the other IP version.
+    async fn check_other_version(&self, deadline: Instant) -> Option<Finding> {
+        let (other, server) = (self.params.record.other_version()?, self.resolve_server(deadline).await.ok()?);
+        let records = self.fetch_records(server, &self.name, other.into(), deadline).await.ok()?;
+        let exists = records.iter().any(|record| record.record_type() == other.into());
+        exists.then(|| other.left_behind(&self.params.name))
+    }
+
     async fn fetch_state(&self, deadline: Instant) -> Result<ZoneState, Failure> {
         let server = self.resolve_server(deadline).await?;
         let current = self.fetch_records(server, &self.name, self.record, deadline).await?;
@@ -431,6 +439,7 @@ impl TryAction for Update {
             }
         };
         let mut findings = vec![record_finding, key];
+        findings.extend(self.check_other_version(call_deadline(&ready_context.context, READ_TIMEOUT / 4)).await);
         findings.extend(check_targets(&self.desired.values, &self.params.name, ready_context).await);
         Ok(findings)
     }

@@ -1,6 +1,8 @@
 //! Actions and probes that run local programs.
 
 mod job;
+mod observer;
+mod part;
 mod perfdata;
 pub(crate) mod probe;
 mod probe_settings;
@@ -13,6 +15,7 @@ use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
 use crate::sdk::traits::{AnyAction, ParameterError};
 
+pub(crate) use part::ProcessPart;
 pub use probe_settings::ExecProbe;
 pub use settings::{ExecEffect, ExecRun};
 

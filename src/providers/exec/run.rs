@@ -45,7 +45,7 @@ impl Run {
     /// # Errors
     /// Fails unless each command starts with an absolute path.
     pub(super) fn new(params: ExecRun) -> Result<Self, ParameterError> {
-        for argv in std::iter::once(&params.argv).chain(&params.observe) {
+        for argv in commands(&params) {
             match argv.first() {
                 None => return Err(ParameterError::Constraint("no program is named")),
                 Some(path) if !path.starts_with('/') => return Err(ParameterError::invalid(path, "an absolute path")),
@@ -126,11 +126,15 @@ impl Run {
 
     /// Runs the `observe` program to check whether the change was made. Returns `None` if there is no such program.
     pub(super) async fn run_observer(&self, context: &ActionContext) -> Result<Option<(bool, String)>, Failure> {
-        let Some(argv) = &self.params.observe else { return Ok(None) };
-        let execution = self.run_read_only(context, argv, &[0], call_deadline(context, READ_TIMEOUT)).await?;
-        match execution.ending {
-            Termination::Code(code @ (0 | 1)) => Ok(Some((code == 0, execution.summary))),
-            _ => Err(Failure::unknown(format!("observe: {}", execution.summary))),
+        let Some(observer) = self.params.observer() else { return Ok(None) };
+        let execution = self.run_read_only(context, observer.argv, &[0], call_deadline(context, READ_TIMEOUT)).await?;
+        let answer = match execution.ending {
+            Termination::Code(code) => observer.is_in_effect(code),
+            Termination::Signal(_) | Termination::Killed => None,
+        };
+        match answer {
+            Some(is_in_effect) => Ok(Some((is_in_effect, execution.summary))),
+            None => Err(Failure::unknown(format!("observe: {}", execution.summary))),
         }
     }
 
@@ -139,7 +143,8 @@ impl Run {
     }
 
     fn execution_deadline(&self, context: &ActionContext) -> Instant {
-        call_deadline(context, self.params.time_limit.map_or(WRITE_TIMEOUT, |limit| limit.get()))
+        let default = if self.params.controls_process() { Duration::MAX } else { WRITE_TIMEOUT };
+        call_deadline(context, self.params.time_limit.map_or(default, |limit| limit.get()))
     }
 
     /// Describes an attempt of this step that started before a crash and is still running, if there is one.
@@ -160,6 +165,10 @@ impl Run {
             Termination::Signal(_) | Termination::Killed => Applied::Unknown { reason: text },
         }
     }
+}
+
+fn commands(params: &ExecRun) -> impl Iterator<Item = &[String]> {
+    std::iter::once(&params.argv[..]).chain(params.observer().map(|observer| observer.argv))
 }
 
 fn check_program(path: &str) -> Finding {
@@ -228,11 +237,15 @@ fn output_tail(captured: &CapturedOutput, redactor: &Redactor) -> String {
 }
 
 impl TryAction for Run {
-    /// Runs no program, not even a read-only one, because the cost of running it every few minutes is unknown.
-    async fn try_ready(&self, _context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
-        let programs = std::iter::once(&self.params.argv).chain(&self.params.observe);
+    /// Runs no program but a status command, because the cost of running any other every few minutes is unknown.
+    async fn try_ready(&self, ready: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let mut findings: Vec<Finding> =
-            programs.filter_map(|argv| argv.first()).map(|path| check_program(path)).collect();
+            commands(&self.params).filter_map(<[String]>::first).map(|path| check_program(path)).collect();
+        findings.dedup();
+        if self.params.controls_process() {
+            let problem = self.run_observer(&ready.context).await.err().map(|failure| failure.reason);
+            findings.push(Finding::from_problem("the status of the process", Aspect::Exists, problem));
+        }
         if let Some(user) = self.params.user.as_deref() {
             let problem = resolve_user(user).err().map(|failure| failure.reason);
             findings.push(Finding::from_problem(format!("user {user}"), Aspect::Permitted, problem));

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::observer::{Observer, Question};
 use crate::sdk::action::metadata::metadata;
 use crate::sdk::action::requirements::{RequiredPermissions, Requirement};
 use crate::sdk::config::diagnostics::report::Report;
@@ -68,6 +69,10 @@ pub struct ExecRun {
     pub success: Vec<u8>,
     /// Program that checks whether the change was made, and its arguments. Exit code 0 means yes, 1 means no, and any
     /// other that it is unknown. It runs with the same environment, directory and user.
+    ///
+    /// For a step that starts or stops a process, put `running` or `stopped` before a command that asks for its status.
+    /// Exit code 0 then means that it runs, and 1 to 3 that it does not. Readiness runs that command, and the step's
+    /// program may take until the `timeout` of the step.
     #[serde(default)]
     pub observe: Option<Vec<String>>,
     /// Whether the program can safely run twice (default: false).
@@ -108,10 +113,15 @@ impl RequiredPermissions for ExecRun {
 }
 
 impl Parameters for ExecRun {
-    metadata!(makes = true, messages = &["/stdin"]);
+    metadata!(messages = &["/stdin"]);
+
+    fn makes(&self) -> bool {
+        !self.controls_process()
+    }
 
     fn effect(&self) -> EffectKind {
         match self.effect {
+            ExecEffect::Call if self.controls_process() => EffectKind::Scale,
             ExecEffect::Call => EffectKind::Call,
             ExecEffect::Notify => EffectKind::Notify,
             ExecEffect::Fence => EffectKind::Fence,
@@ -144,7 +154,7 @@ impl Parameters for ExecRun {
     }
 
     fn works(&self) -> bool {
-        self.job
+        self.job || self.controls_process()
     }
 
     fn outputs(&self) -> &'static [Output] {
@@ -153,20 +163,20 @@ impl Parameters for ExecRun {
 
     fn syntax(&self, pointer: &str) -> Option<Syntax> {
         let (list, index) = pointer.rsplit_once('/')?;
-        let argv = match list {
-            "/argv" => &self.argv,
-            "/observe" => self.observe.as_ref()?,
+        let (list, program) = match list {
+            "/argv" => (&self.argv, self.argv.first()?),
+            "/observe" => (self.observe.as_ref()?, self.observer()?.argv.first()?),
             _ => return None,
         };
-        let option = argv.get(index.parse::<usize>().ok()?.checked_sub(1)?)?;
-        let is_script = is_shell(argv.first()?) && option.starts_with('-') && option.ends_with('c');
+        let option = list.get(index.parse::<usize>().ok()?.checked_sub(1)?)?;
+        let is_script = is_shell(program) && option.starts_with('-') && option.ends_with('c');
         is_script.then_some(Syntax::Shell)
     }
 
     fn check(&self, at: &Path, report: &mut Report<'_>) {
         check_command(report, &at.key("argv"), &self.argv);
-        if let Some(observe) = &self.observe {
-            check_command(report, &at.key("observe"), observe);
+        if let Some(observer) = self.observer() {
+            check_command(report, &at.key("observe"), observer.argv);
         }
         for (name, value) in &self.env {
             secret_validators::validate_variable(report, &at.key("env"), name, value);
@@ -192,12 +202,24 @@ impl ExecRun {
         Output { name: "log", meaning: "the path of the job's log", sample: "/var/lib/failoverd/sample" },
     ];
 
+    pub(super) fn observer(&self) -> Option<Observer<'_>> {
+        self.observe.as_deref().map(Observer::parse)
+    }
+
+    /// True for a step that starts or stops a process.
+    pub(super) fn controls_process(&self) -> bool {
+        self.observer().is_some_and(|observer| observer.question != Question::Done)
+    }
+
     fn check_limits(&self, at: &Path, report: &mut Report<'_>) {
         validate_nonzero(report, &at.key("time_limit"), self.time_limit);
         if self.job && self.time_limit.is_some() {
             let fix = "write it as the `timeout` of the step";
             report.error("contradiction", &at.key("time_limit"), "a job runs until its step times out", fix);
-        } else if self.effect != ExecEffect::Verify && self.time_limit.is_some_and(|limit| limit > MAX_APPLY_TIME) {
+        } else if self.effect != ExecEffect::Verify
+            && !self.works()
+            && self.time_limit.is_some_and(|limit| limit > MAX_APPLY_TIME)
+        {
             report.warn(
                 "longer_than_apply",
                 &at.key("time_limit"),

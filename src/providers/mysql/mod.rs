@@ -15,9 +15,12 @@ mod server;
 mod settings;
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use crate::sdk::action::family::actions;
 use crate::sdk::clients::Clients;
+use crate::sdk::config::SecretText;
+use crate::sdk::failure::Failure;
 use crate::sdk::traits::{AnyAction, ParameterError};
 
 pub use part::MysqlPart;
@@ -61,6 +64,18 @@ pub(crate) fn build(action: MysqlAction, clients: Arc<Clients>) -> Result<Box<dy
             Box::new(actions::query::Query(params))
         }
     })
+}
+
+/// True if the server replicates from no other.
+#[cfg(feature = "mysql")]
+pub(crate) async fn is_primary(url: &SecretText, deadline: Instant) -> Result<bool, Failure> {
+    let mut session = client::connect_by(deadline, url, None).await?;
+    Ok(server::state::State::fetch(&mut session).await?.channel().is_none())
+}
+
+#[cfg(not(feature = "mysql"))]
+pub(crate) async fn is_primary(_: &SecretText, _: Instant) -> Result<bool, Failure> {
+    Err(Failure::refused(crate::sdk::features::MissingFeature("mysql").to_string()))
 }
 
 /// Runs the parsers of URLs, option files and GTIDs.

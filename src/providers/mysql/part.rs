@@ -9,7 +9,17 @@ use serde_json::{Value, json};
 use super::Verb;
 use super::settings::MysqlReplication;
 use crate::sdk::config::SecretText;
-use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, hours, minutes, seconds};
+use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, hours, minutes, seconds, wait_for_clients};
+
+/// Ends the sessions of clients, on a server that takes no writes.
+const DISCONNECT: &str = "KILL SELECT ID FROM information_schema.PROCESSLIST WHERE @@GLOBAL.read_only \
+    AND USER NOT IN ('system user', 'event_scheduler', SUBSTRING_INDEX(USER(), '@', 1)) \
+    AND COMMAND IN ('Query', 'Execute', 'Sleep', 'Prepare', 'Fetch')";
+/// Selects 1 if a write was refused just now. MariaDB does not count errors, and skips the comment.
+/// <https://dev.mysql.com/doc/refman/8.4/en/performance-schema-error-summary-tables.html>
+const HAS_REFUSED: &str = "SELECT 0 /*!80000 + (SELECT COUNT(*) FROM \
+    performance_schema.events_errors_summary_global_by_error \
+    WHERE ERROR_NUMBER = 1290 AND LAST_SEEN > NOW() - INTERVAL 12 SECOND) */";
 
 /// A self-managed MySQL or MariaDB server in each region: the primary in the active one, and GTID replicas in the
 /// others. Servers that Group Replication, InnoDB ReplicaSet or Galera manages are refused.
@@ -69,6 +79,16 @@ impl Part for MysqlPart {
                     "ca_file": from.ca_file,
                 });
                 vec![step("rejoin", Verb::Rejoin, rejoin, hours(24))]
+            }
+            (Stage::Shrink, _) => {
+                let disconnect = json!({ "url": from.url, "ca_file": from.ca_file, "statement": DISCONNECT });
+                let writers =
+                    json!({ "url": from.url, "ca_file": from.ca_file, "statement": HAS_REFUSED, "expect": "0" });
+                vec![
+                    step("disconnect", Verb::Query, disconnect, seconds(30)),
+                    wait_for_clients(),
+                    step("no-writers", Verb::Query, writers, seconds(2)),
+                ]
             }
             _ => Vec::new(),
         }

@@ -16,7 +16,7 @@ use crate::sdk::config::{Secret, SecretText, secret_validators};
 use crate::sdk::net::dns::parse_host_and_port;
 use crate::sdk::rejoin::receipt::Receipt;
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, ResourceKind, Syntax, Touch};
+use kernel::model::{EffectKind, HumanDuration, Repeat, ResourceKind, Syntax, Touch};
 
 pub(super) const URL_SCHEMES: &[&str] = &["mysql", "mariadb"];
 pub(super) const DEFAULT_PORT: u16 = 3306;
@@ -359,6 +359,8 @@ impl Parameters for MysqlVerifyWrite {
 /// matches `expect`. Until then the query is repeated. The result is written to the journal, so do not query secrets.
 ///
 /// With `done_when` it makes a change, unless that query is true already. Done when it is true.
+///
+/// `KILL SELECT ID FROM …` ends each session that the query selects. Done when that was sent.
 /// <https://dev.mysql.com/doc/refman/8.4/en/sql-prepared-statements.html>
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -382,10 +384,19 @@ pub struct MysqlQuery {
 }
 
 impl MysqlQuery {
+    /// Returns the query that selects the sessions to end, if the statement is a `KILL`.
+    pub(super) fn sessions_to_end(&self) -> Option<&str> {
+        self.statement.strip_prefix("KILL ").filter(|_| self.done_when.is_none())
+    }
+
+    fn makes_change(&self) -> bool {
+        self.done_when.is_some() || self.sessions_to_end().is_some()
+    }
+
     /// Validates the statements, and returns the message and the fix of an error.
     pub(super) fn validate(&self) -> Result<(), (String, &'static str)> {
         let reject = |message: &str, fix| Err((message.to_owned(), fix));
-        let query = self.done_when.as_ref().unwrap_or(&self.statement);
+        let query = self.done_when.as_deref().or(self.sessions_to_end()).unwrap_or(&self.statement);
         let mut words = query.split(|c: char| !c.is_ascii_alphabetic()).filter(|word| !word.is_empty());
         if !words.next().is_some_and(|word| ["SELECT", "WITH", "SHOW"].contains(&word.to_ascii_uppercase().as_str())) {
             return reject("a query must start with SELECT, WITH or SHOW", "for a change, add a query as `done_when`");
@@ -396,6 +407,9 @@ impl MysqlQuery {
                 "a statement cannot contain a backtick or `#`",
                 "quote names as \"name\", and pass such values in `parameters`",
             );
+        }
+        if self.sessions_to_end().is_some() && (self.expect.is_some() || !self.parameters.is_empty()) {
+            return reject("`KILL` has neither `expect` nor `parameters`", "remove them");
         }
         if self.done_when.is_some() && self.expect.is_some() {
             return reject("`expect` and `done_when` exclude each other", "remove `expect`");
@@ -415,7 +429,11 @@ impl Parameters for MysqlQuery {
     metadata!(estimate = HumanDuration::secs(1));
 
     fn effect(&self) -> EffectKind {
-        if self.done_when.is_some() { EffectKind::Call } else { EffectKind::Verify }
+        if self.makes_change() { EffectKind::Call } else { EffectKind::Verify }
+    }
+
+    fn repeat(&self) -> Repeat {
+        if self.sessions_to_end().is_some() { Repeat::AtLeastOnce } else { Repeat::ByObservation }
     }
 
     fn target(&self) -> String {
@@ -423,7 +441,7 @@ impl Parameters for MysqlQuery {
     }
 
     fn touches(&self) -> Vec<Touch> {
-        self.done_when.iter().map(|_| database(ResourceKind::Mysql, &self.url)).collect()
+        if self.makes_change() { vec![database(ResourceKind::Mysql, &self.url)] } else { Vec::new() }
     }
 
     fn syntax(&self, pointer: &str) -> Option<Syntax> {

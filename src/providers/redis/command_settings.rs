@@ -12,7 +12,7 @@ use crate::sdk::config::path::Path;
 use crate::sdk::config::secret_validators;
 use crate::sdk::config::values::secret::SecretText;
 use crate::{Output, Parameters};
-use kernel::model::{EffectKind, HumanDuration, ResourceKind, Touch};
+use kernel::model::{EffectKind, HumanDuration, Repeat, ResourceKind, Touch};
 
 /// `redis.command` sends one command. Only commands that are safe to repeat are allowed. Every other command is
 /// refused.
@@ -25,6 +25,7 @@ use kernel::model::{EffectKind, HumanDuration, ResourceKind, Touch};
 /// value… and HDEL (HMGET), DEL and UNLINK key… (EXISTS), EXPIRE key seconds (TTL is at most that), PERSIST key (TTL is
 /// -1), and CONFIG SET (CONFIG GET) of `maxmemory-policy`, `min-replicas-to-write`, `min-replicas-max-lag`,
 /// `replica-priority`, `replica-read-only`, `timeout` and `maxclients`. CONFIG SET lasts until the server restarts.
+/// CLIENT KILL TYPE normal disconnects the clients, and is done once it was sent.
 ///
 /// Arguments after the first are never shown, so a key or token can be given as a secret reference. With an ACL, the
 /// user needs the command and the one that confirms it. For the epoch it needs the same permissions as for
@@ -80,6 +81,15 @@ pub enum CommandKind {
 }
 
 impl RedisCommand {
+    /// True for `CLIENT KILL TYPE normal`, which has an action of its own because nothing confirms it.
+    pub(super) fn disconnects(&self) -> bool {
+        let words = ["CLIENT", "KILL", "TYPE", "normal"];
+        let is_word = |(index, word): (usize, &&str)| {
+            self.literal_argument(index).is_some_and(|given| given.eq_ignore_ascii_case(word))
+        };
+        self.command.len() == words.len() && words.iter().enumerate().all(is_word)
+    }
+
     /// Validates and classifies the command.
     ///
     /// # Errors
@@ -104,6 +114,7 @@ impl RedisCommand {
             "EXPIRE" => (CommandKind::Expire, arguments == 2 && self.seconds().is_some()),
             "PERSIST" => (CommandKind::Persist, arguments == 1),
             "CONFIG" => (CommandKind::Setting, arguments == 3 && self.setting().is_some()),
+            "CLIENT" => (CommandKind::Setting, self.disconnects()),
             _ => {
                 return Err((
                     format!("`{name}` is not a command that may be sent"),
@@ -183,6 +194,10 @@ impl Parameters for RedisCommand {
             Ok(CommandKind::Read) => EffectKind::Verify,
             _ => EffectKind::Call,
         }
+    }
+
+    fn repeat(&self) -> Repeat {
+        if self.disconnects() { Repeat::AtLeastOnce } else { Repeat::ByObservation }
     }
 
     fn target(&self) -> String {

@@ -60,6 +60,7 @@ pub(crate) fn build(action: RedisAction, clients: Arc<Clients>) -> Result<Box<dy
             let (url, replacement) = (params.url.clone(), Some("sentinel.promote"));
             Box::new(Unmanaged { action: Promote::new(params), url, replacement, clients })
         }
+        RedisAction::Command(params) if params.disconnects() => Box::new(actions::disconnect::Disconnect(params.url)),
         RedisAction::Command(params) => Box::new(actions::command::Command::new(params)?),
         RedisAction::Follow(params) => {
             let (url, replacement) = (params.url.clone(), Some("sentinel.rejoin"));

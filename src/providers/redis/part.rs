@@ -52,6 +52,10 @@ impl Part for RedisPart {
                 let rejoin = json!({ "url": from.url, "master": to.url, "save_to": from.save_to, "discard": discard });
                 vec![step("rejoin", Verb::Rejoin, rejoin, hours(1))]
             }
+            (Stage::Shrink, _) => {
+                let disconnect = json!({ "url": from.url, "command": ["CLIENT", "KILL", "TYPE", "normal"] });
+                vec![step("disconnect", Verb::Command, disconnect, seconds(10))]
+            }
             _ => Vec::new(),
         }
     }

@@ -18,6 +18,7 @@ pub static PARTS: &[PartKind] = &[
     PartKind::of::<crate::kubernetes::KubernetesPart>(Tier::Compute, "kubernetes"),
     PartKind::of::<crate::aws::autoscaling::AutoscalingPart>(Tier::Compute, "autoscaling"),
     PartKind::of::<crate::aws::ecs::EcsPart>(Tier::Compute, "ecs"),
+    PartKind::of::<crate::exec::ProcessPart>(Tier::Compute, "process"),
     // Traffic.
     PartKind::of::<crate::aws::route53::Route53Part>(Tier::Traffic, "route53"),
     PartKind::of::<crate::health_switch::HealthSwitchPart>(Tier::Traffic, "health_switch"),

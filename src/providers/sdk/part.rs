@@ -107,6 +107,8 @@ pub enum Stage {
     /// Compute: grows `to` to this percentage of the size that `from` had while it was healthy.
     Grow(u32),
     /// Compute: shrinks `from` to its standby size. A move asks for it to stop what runs in the active region only.
+    ///
+    /// Database: disconnects the clients that are left in `from`, and then fails if writes are still sent there.
     Shrink,
     /// Traffic: sends all clients to `to`.
     Route,
@@ -204,6 +206,11 @@ impl PartStep {
         self.table["on_error"] = "continue".into();
         self
     }
+}
+
+/// Returns the step in which disconnected clients connect again, and show whether they still write.
+pub(crate) fn wait_for_clients() -> PartStep {
+    PartStep::new("reconnect", json!({ "wait": seconds(15) }))
 }
 
 pub(crate) const fn seconds(count: u64) -> HumanDuration {

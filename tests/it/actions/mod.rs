@@ -7,6 +7,7 @@ pub mod cloudflare;
 mod dns;
 mod exec;
 mod fencing;
+mod generated;
 mod health_switch;
 mod http;
 pub mod kube;

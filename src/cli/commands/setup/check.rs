@@ -18,7 +18,9 @@ use crate::readiness::locations::Locator;
 use kernel::model::time_format::format_span;
 use kernel::model::{Mode, ServiceName, Settings};
 use kernel::plan::layout::Shortfall;
-use kernel::plan::{Units, cache_time_of, delayed_recoveries, left_region, predict_regions, recovery_budgets};
+use kernel::plan::{
+    Units, cache_time_of, delayed_recoveries, left_region, pause_of_switchover, predict_regions, recovery_budgets,
+};
 use providers::loader;
 use providers::registry::{record_ttl, touches};
 use providers::sdk::config::diagnostics::diagnostic::{Diagnostics, Level};
@@ -37,6 +39,7 @@ pub fn check(global: &Global, inspect: bool, explain: bool) -> Result<(), Failur
     let budgets = recovery_budgets(settings);
     let (objectives, regions) = (objectives(settings, &budgets), predict_regions(settings, &budgets, record_ttl));
     let mut notes = Vec::from_iter(resolver_note(&loaded));
+    notes.extend(pause_note(settings));
     notes.extend(aws_timing_notes(&loaded, &budgets));
     notes.extend(layout_notes(&loaded));
     notes.extend(unit_notes(&loaded));
@@ -119,6 +122,16 @@ fn resolver_note(loaded: &Loaded) -> Option<String> {
     let times = loaded.settings.scenarios.iter().map(|scenario| cache_time_of(&loaded.settings, scenario, record_ttl));
     let longest = times.max().filter(|time| !time.is_zero())?;
     Some(format!("PLAN includes up to {} in which resolvers keep the old answer.", format_span(longest)))
+}
+
+/// Predicts the longest pause in writes of any switchover.
+fn pause_note(settings: &Settings) -> Option<String> {
+    let pauses = settings.scenarios.iter().filter_map(|scenario| {
+        let plan = settings.plan(scenario.regions.as_ref()?.switchover.as_ref()?)?;
+        Some((pause_of_switchover(plan, record_ttl, &|step| step.estimate.get())?, &scenario.service))
+    });
+    let (pause, service) = pauses.max()?;
+    Some(format!("A switchover pauses writes for about {} ({service}).", format_span(pause)))
 }
 
 /// Says how long an approver has if services wait for each other.

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::parts::{DeclaredPart, Move, acted_on};
-use super::plan::{After, Plan};
+use super::plan::{After, Plan, join};
 use super::service::Service;
 use kernel::model::SizeChange;
 use providers::sdk::part::{Purpose, Stage, Tier};
@@ -66,8 +66,10 @@ impl Resize<'_> {
     pub(super) fn add_to(&self, plan: &mut Plan<'_>, after: &[String]) -> After {
         let stage = match self.change {
             SizeChange::Grow | SizeChange::Start => Stage::Grow(self.percent),
-            SizeChange::Stop | SizeChange::Shrink => Stage::Shrink,
+            SizeChange::Stop | SizeChange::Shrink | SizeChange::Disconnect => Stage::Shrink,
             SizeChange::Release => Stage::Release,
+            SizeChange::Promote => Stage::Promote,
+            SizeChange::Rejoin => Stage::Rejoin,
         };
         let region = plan.region_name(acted_on(stage, self.regions));
         let mut defaults = json!({ "sizing": { "change": self.change, "region": region } });
@@ -83,6 +85,22 @@ impl Resize<'_> {
 /// Adds a change of size between the plan's own regions.
 pub(super) fn resize(plan: &mut Plan<'_>, change: SizeChange, parts: &[&DeclaredPart], after: &[String]) -> After {
     Resize { change, parts, regions: plan.change, percent: 100, suffix: "" }.add_to(plan, after)
+}
+
+/// Grows or starts parts in a failover: beside the promotion where they can, and otherwise once it is `writable`.
+pub(super) fn resize_in_failover(
+    plan: &mut Plan<'_>,
+    change: SizeChange,
+    parts: &[&DeclaredPart],
+    after: &After,
+    writable: &After,
+) -> After {
+    let mut last_steps = After::new();
+    for part in parts {
+        let after = if part.starts_after_promotion() { join(&[after, writable]) } else { after.clone() };
+        last_steps.extend(resize(plan, change, &[part], &after));
+    }
+    last_steps
 }
 
 /// Stops parts in the old region, and then starts them in the new one.

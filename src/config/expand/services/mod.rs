@@ -5,7 +5,10 @@
 
 mod all_active;
 mod compute;
+mod database_names;
+mod followers;
 mod health_switches;
+mod old_region;
 mod one_active;
 mod output;
 mod pacing;
@@ -16,6 +19,7 @@ mod service;
 use serde_json::{Map, Value, json};
 
 use self::output::Output;
+pub(crate) use self::parts::moves_database_record;
 use self::service::{Context, Service};
 use super::steps::Order;
 use crate::config::raw::declaration::Declaration;
@@ -60,6 +64,8 @@ pub(super) fn expand(tree: &mut Value, report: &mut Report<'_>) -> Order {
                 table.extend(probes.map(|probes| ("traffic_probes".to_owned(), probes)));
             }
             one_active::generate(&service, &mut output, report);
+            database_names::warn_of_database_names(&service, report);
+            old_region::warn(&service, report);
         }
         service.parts.iter().for_each(|part| part.validate_identity(report));
         add_default_regions(&service, &mut regions);
@@ -108,6 +114,7 @@ fn generate_traffic_probes(service: &Service<'_>, output: &mut Output, report: &
     let mut parts: Vec<_> = service.parts_of(Tier::Traffic).collect();
     // People who move traffic without the daemon do so at the provider, so our own switches come last.
     parts.sort_by_key(|part| part.kind.name == "health_switch");
+    parts.extend(service.database_records());
     let (part, probes) = parts.into_iter().find_map(|part| {
         let probes: Option<Vec<Value>> = (0..part.regions.len()).map(|region| part.probe(region)).collect();
         Some((part, probes?))

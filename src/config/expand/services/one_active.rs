@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::compute::{Workloads, hand_over, resize};
+use super::compute::{Workloads, hand_over, resize, resize_in_failover};
+use super::followers::{disconnect_clients, promote_optional, rejoin_optional};
 use super::output::Output;
 use super::parts::Move;
 use super::plan::{After, Plan, join};
@@ -53,7 +54,12 @@ impl<'a> Direction<'a> {
     fn standby_healthy(&self) -> StandbyHealthy {
         let change = Move { purpose: Purpose::Failover, from: self.from, to: self.to };
         let is_pilot_light = Workloads::of(self.service, change).is_pilot_light(self.to);
-        let default = if is_pilot_light { StandbyHealthy::AfterGrowth } else { StandbyHealthy::Always };
+        let default = match is_pilot_light {
+            // In an outage, its application still finds the lost database under that name.
+            _ if !self.service.database_records().is_empty() => StandbyHealthy::AfterPromotion,
+            true => StandbyHealthy::AfterGrowth,
+            false => StandbyHealthy::Always,
+        };
         self.service.declaration.standby_healthy.unwrap_or(default)
     }
 
@@ -114,12 +120,12 @@ impl<'a> Direction<'a> {
         let mut plan = self.plan(Purpose::Failover, &format!("failover-{from}-to-{to}"), &description);
         let prepared = plan.user_stage(UserStage::BeforePromotion, &[]);
         let fenced = self.fence_lost_region(&mut plan, &prepared);
-        let writable = promote(&mut plan, &fenced);
+        let writable = self.promote(&mut plan, &fenced);
         let workloads = Workloads::of(self.service, plan.change);
-        let mut grown = resize(&mut plan, SizeChange::Grow, &workloads.overlapping, &[]);
-        if !workloads.exclusive.is_empty() {
-            grown.extend(hand_over(&mut plan, &workloads.exclusive, &prepared));
-        }
+        let mut grown =
+            resize_in_failover(&mut plan, SizeChange::Grow, &workloads.overlapping, &After::new(), &writable);
+        let stopped = resize(&mut plan, SizeChange::Stop, &workloads.exclusive, &prepared);
+        grown.extend(resize_in_failover(&mut plan, SizeChange::Start, &workloads.exclusive, &stopped, &writable));
         let ready = plan.user_stage(UserStage::BeforeTraffic, &join(&[&writable, &grown]));
         let healthy = plan.verify_health("healthy", self.to, json!({}), &ready);
         let routed = plan.stage(Tier::Traffic, Stage::Route, &healthy);
@@ -150,8 +156,9 @@ impl<'a> Direction<'a> {
         let description = format!("Moves {} from {from} to {to} without losing a write.", self.service.name);
         let mut plan = self.plan(Purpose::Switchover, &format!("switchover-{from}-to-{to}"), &description);
         let workloads = Workloads::of(self.service, plan.change);
-        let is_healthy_late =
-            self.standby_healthy() == StandbyHealthy::AfterPromotion || !workloads.exclusive.is_empty();
+        // Until the fence, the name of a database still leads to a primary that works.
+        let needs_promotion = self.service.declaration.standby_healthy == Some(StandbyHealthy::AfterPromotion);
+        let is_healthy_late = needs_promotion || !workloads.exclusive.is_empty();
         let mut serving = resize(&mut plan, SizeChange::Grow, &workloads.overlapping, &[]);
         if !is_healthy_late {
             serving = plan.verify_health("healthy", self.to, json!({}), &serving);
@@ -162,7 +169,7 @@ impl<'a> Direction<'a> {
         let close = plan.stage(Tier::Database, Stage::CatchUp, &idle);
         let stopped = resize(&mut plan, SizeChange::Stop, &workloads.exclusive, &close);
         let fenced = plan.stage(Tier::Database, Stage::Fence, &stopped);
-        let writable = promote(&mut plan, &fenced);
+        let writable = self.promote(&mut plan, &fenced);
         let started = resize(&mut plan, SizeChange::Start, &workloads.exclusive, &writable);
         let mut ready = plan.user_stage(UserStage::BeforeTraffic, &started);
         if is_healthy_late {
@@ -172,6 +179,15 @@ impl<'a> Direction<'a> {
         plan.with_defaults(&json!({ "post_recovery": true }), |plan| plan.user_stage(UserStage::Afterwards, &routed));
         plan.with_defaults(&in_background(), |plan| resize(plan, SizeChange::Start, &workloads.background, &routed));
         plan
+    }
+
+    /// Makes the databases writable in `to`, and points their records there.
+    fn promote(&self, plan: &mut Plan<'a>, after: &[String]) -> After {
+        let promoted = plan.stage(Tier::Database, Stage::Promote, after);
+        let writable = plan.stage(Tier::Database, Stage::Verify, &promoted);
+        let mut last_steps = plan.stage_of(&self.service.database_records(), Stage::Route, plan.change, "", &writable);
+        last_steps.extend(promote_optional(plan, self.service, &writable));
+        last_steps
     }
 
     fn fence(&self) -> Plan<'a> {
@@ -191,10 +207,12 @@ impl<'a> Direction<'a> {
         let description = format!("Makes {returned} a standby of {} in {active}.", self.service.name);
         let mut plan = self.plan(Purpose::Reprotect, &format!("reprotect-{returned}-from-{active}"), &description);
         let fenced = plan.stage(Tier::Database, Stage::Fence, &[]);
-        if self.service.has(Tier::Database) {
+        if !self.service.declaration.database.is_empty() {
             plan.allow_discard();
         }
         let following = plan.stage(Tier::Database, Stage::Rejoin, &fenced);
+        rejoin_optional(&mut plan, self.service, &following);
+        disconnect_clients(&mut plan, self.service, &following);
         let parts: Vec<_> = self.service.parts_of(Tier::Compute).collect();
         let shrunk = plan.with_defaults(&json!({ "on_error": "continue" }), |plan| {
             let shrunk = resize(plan, SizeChange::Shrink, &parts, &following);
@@ -209,9 +227,4 @@ impl<'a> Direction<'a> {
 /// Returns the keys of a step that the recovery does not wait for. The engine repeats it if it fails.
 fn in_background() -> Value {
     json!({ "post_recovery": true, "on_error": "continue" })
-}
-
-fn promote(plan: &mut Plan<'_>, after: &[String]) -> After {
-    let promoted = plan.stage(Tier::Database, Stage::Promote, after);
-    plan.stage(Tier::Database, Stage::Verify, &promoted)
 }

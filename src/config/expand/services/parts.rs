@@ -9,7 +9,7 @@ use crate::config::deserialize::{from_table, read_table};
 use crate::config::expand::aws_role;
 use crate::config::expand::regional::{Scope, Written, part_label, part_probe};
 use crate::config::raw::Probe;
-use crate::config::raw::declaration::Declaration;
+use crate::config::raw::declaration::{Declaration, OPTIONAL_KEY, RECORD_KEY, RECORD_KINDS};
 use providers::registry::actions::AWS_FAMILIES;
 use providers::registry::parts::PARTS;
 use providers::sdk::config::diagnostics::report::{Origin, Report};
@@ -37,6 +37,10 @@ pub(super) struct DeclaredPart {
     pub at: Path,
     /// The settings, in the order of the service's `regions`.
     pub regions: Vec<PartInRegion>,
+    /// True for a database that the service can do without.
+    pub is_optional: bool,
+    /// The DNS record that follows the primary of a database.
+    pub record: Option<Box<DeclaredPart>>,
     service: String,
     /// True once a probe or step that calls AWS has been generated.
     calls_aws: Cell<bool>,
@@ -46,7 +50,7 @@ pub(super) struct DeclaredPart {
 pub(super) struct PartInRegion {
     pub probe_name: String,
     pub origin: Arc<dyn Origin>,
-    region: String,
+    pub region: String,
     pub table: Value,
     settings: Box<AnySettings>,
     /// `role_arn`, `external_id` and `profile`, as far as they are set.
@@ -88,6 +92,25 @@ fn find_kind(tier: Tier, name: &str, at: &Path, report: &mut Report<'_>) -> Opti
     kind
 }
 
+/// The end of the label of a database's record.
+const RECORD_SUFFIX: &str = "-record";
+
+/// True for the name of a step that moves the record of a database, such as `route-postgres-record`.
+pub(crate) fn moves_database_record(step: &str) -> bool {
+    let label = step.strip_prefix("route-").and_then(|rest| rest.strip_suffix(RECORD_SUFFIX));
+    let name = label.and_then(|label| label.split('-').next());
+    PARTS.iter().any(|kind| kind.tier == Tier::Database && Some(kind.name) == name)
+}
+
+fn read_optional(database: &Written, regions: &[String], report: &mut Report<'_>) -> bool {
+    let Some(written) = database.child(OPTIONAL_KEY, regions) else { return false };
+    let values: Vec<Value> = regions.iter().map(|region| written.resolve(Scope::of(region))).collect();
+    if !values.iter().all(|value| value.is_boolean() && *value == values[0]) {
+        report.error("wrong_value", &written.at, "`optional` is true or false, in all regions alike", "write `true`");
+    }
+    values.iter().all(|value| *value == true)
+}
+
 impl DeclaredPart {
     fn read(
         service: &str,
@@ -105,6 +128,9 @@ impl DeclaredPart {
                 report.error_in_secret("wrong_value", &written.at, "a part is a table", "write a table: { … }");
                 return None;
             };
+            if kind.tier == Tier::Database {
+                table.retain(|key, _| key != OPTIONAL_KEY && key != RECORD_KEY);
+            }
             let identity = aws_role::KEYS.iter().filter_map(|key| table.remove_entry(*key)).collect();
             let (table, origin) = (Value::Object(table), written.origin(region));
             let probe_name = part_probe(service, &label, region);
@@ -117,12 +143,39 @@ impl DeclaredPart {
             Some(PartInRegion { probe_name, origin, region: region.clone(), table, settings, identity })
         };
         // Every region is read before any failure counts, so that each reports its errors.
-        let regions: Vec<Option<PartInRegion>> = regions.iter().map(read_region).collect();
-        let regions = regions.into_iter().collect::<Option<_>>()?;
-        let part =
-            Self { kind, label, at: written.at.clone(), regions, service: service.to_owned(), calls_aws: false.into() };
+        let sites: Vec<Option<PartInRegion>> = regions.iter().map(read_region).collect();
+        let mut part = Self {
+            kind,
+            label,
+            at: written.at.clone(),
+            regions: sites.into_iter().collect::<Option<_>>()?,
+            is_optional: false,
+            record: None,
+            service: service.to_owned(),
+            calls_aws: false.into(),
+        };
         (kind.check)(&part.sites(), &part.at, report);
+        if kind.tier == Tier::Database {
+            part.is_optional = read_optional(written, regions, report);
+            part.record = part.read_record(written, regions, report).map(Box::new);
+        }
         Some(part)
+    }
+
+    fn read_record(&self, database: &Written, regions: &[String], report: &mut Report<'_>) -> Option<Self> {
+        let record = database.child(RECORD_KEY, regions)?;
+        let resolved = record.resolve(Scope::of(regions.first()?));
+        let keys: Vec<&String> = resolved.as_object().into_iter().flat_map(Map::keys).collect();
+        let kind = match keys[..] {
+            [name] if RECORD_KINDS.contains(&name.as_str()) => find_kind(Tier::Traffic, name, &record.at, report)?,
+            _ => {
+                let fix = format!("write one of {}, as in `record.dns = {{ … }}`", RECORD_KINDS.join(", "));
+                report.error_at_key("wrong_value", &record.at, "`record` needs exactly one DNS provider", fix);
+                return None;
+            }
+        };
+        let label = format!("{}{RECORD_SUFFIX}", self.label);
+        Self::read(&self.service, kind, label, &record.child(kind.name, regions)?, regions, report)
     }
 
     fn sites(&self) -> Vec<Site<'_, AnySettings>> {
@@ -150,6 +203,11 @@ impl DeclaredPart {
     /// True for a compute part that runs jobs on a schedule, and so serves no client.
     pub(super) fn is_scheduled(&self) -> bool {
         self.regions.iter().any(|part| part.table.get("cronjob").is_some())
+    }
+
+    /// True for a compute part that starts within moments, and may give up if its database takes no writes by then.
+    pub(super) fn starts_after_promotion(&self) -> bool {
+        self.kind.name == "process"
     }
 
     /// Returns the part's probe in a region, without the `region` key.
@@ -216,6 +274,7 @@ impl DeclaredPart {
 
     /// Rejects an AWS identity that none of the generated probes and steps uses.
     pub(super) fn validate_identity(&self, report: &mut Report<'_>) {
+        self.record.iter().for_each(|record| record.validate_identity(report));
         let key = self.regions.iter().find_map(|part| part.identity.keys().next());
         if let Some(key) = key
             && !self.calls_aws.get()

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
+use super::old_region;
 use super::parts::{DeclaredPart, Move};
 use super::service::Service;
 use crate::config::expand::regional::Scope;
 use crate::config::raw::declaration::UserStage;
 use providers::sdk::config::diagnostics::report::Origin;
-use providers::sdk::part::{Stage, Tier};
+use providers::sdk::part::{Purpose, Stage, Tier};
 
 /// The names of the steps that the next stage waits for.
 pub(super) type After = Vec<String>;
@@ -105,8 +106,13 @@ impl<'a> Plan<'a> {
     pub(super) fn user_stage(&mut self, stage: UserStage, after: &[String]) -> After {
         let (service, scope) = (self.service, self.scope());
         let steps = service.steps.iter().filter(|(_, step_stage, _)| *step_stage == stage);
-        let added = steps
-            .flat_map(|(name, _, step)| self.add(name.clone(), step.resolve(scope), after, step.origin(scope.region)));
+        let is_failover = self.change.purpose == Purpose::Failover;
+        let added = steps.flat_map(|(name, _, step)| {
+            let defaults = if is_failover { old_region::defaults(service, name, stage, step) } else { json!({}) };
+            self.with_defaults(&defaults, |plan| {
+                plan.add(name.clone(), step.resolve(scope), after, step.origin(scope.region))
+            })
+        });
         or_unchanged(added.collect(), after)
     }
 

@@ -94,12 +94,22 @@ impl<'a> Service<'a> {
         self.has(Tier::Database) || self.has(Tier::Traffic) || has_own_route
     }
 
+    /// Returns the parts of a tier that the service needs.
     pub(super) fn parts_of(&self, tier: Tier) -> impl Iterator<Item = &DeclaredPart> {
-        self.parts.iter().filter(move |part| part.kind.tier == tier)
+        self.parts.iter().filter(move |part| part.kind.tier == tier && !part.is_optional)
+    }
+
+    pub(super) fn optional_parts(&self) -> impl Iterator<Item = &DeclaredPart> {
+        self.parts.iter().filter(|part| part.is_optional)
+    }
+
+    /// Returns the records that follow the primaries of the databases that the service needs.
+    pub(super) fn database_records(&self) -> Vec<&DeclaredPart> {
+        self.parts_of(Tier::Database).filter_map(|part| part.record.as_deref()).collect()
     }
 
     pub(super) fn has(&self, tier: Tier) -> bool {
-        !self.declaration.parts(tier).is_empty()
+        self.parts_of(tier).next().is_some()
     }
 
     /// Returns the value of one key of the declaration, if it is set.
@@ -193,7 +203,7 @@ impl<'a> Service<'a> {
 
     fn validate_parts(&self, report: &mut Report<'_>) {
         let at = &self.written.at;
-        if self.is_active_in_all() && self.has(Tier::Database) {
+        if self.is_active_in_all() && !self.declaration.database.is_empty() {
             let message = "a service with a database is active in one region, because one region takes the writes";
             let fix = "leave `active` out, or declare the database as a service of its own and name it in `after`";
             return report.error("contradiction", &at.key("active"), message, fix);
@@ -202,7 +212,8 @@ impl<'a> Service<'a> {
             let message = "this service has neither `database` nor `traffic`, so an outage only alerts";
             report.warn("no_effect", at, message, "add a part, such as `traffic.route53 = { … }`");
         }
-        for part in self.parts_of(Tier::Database) {
+        for part in self.parts_of(Tier::Database).chain(self.optional_parts()) {
+            part.record.iter().for_each(|record| self.validate_traffic(record, report));
             let probes = (0..self.regions().len()).map(|region| part.probe(region));
             self.reject_equal(&probes.collect::<Vec<_>>(), &part.at, "database", report);
         }

@@ -32,6 +32,7 @@ traffic.route53 = { zone = "Z1", name = "web.example", set_identifier = "{region
 const OWN_STEPS: &str = r#"
 [services.shop.steps.warm]
 stage = "before_traffic"
+on_error = "park"
 http.request = { url = "https://api.{region}.shop.example/warm?left={from}" }
 [services.shop.steps.ask]
 stage = "before_promotion"

@@ -199,3 +199,101 @@ fn managed_database_with_a_login_is_also_probed_through_the_api() {
         assert_eq!(probe.kind.name(), "rds");
     }
 }
+
+const POSTGRES: &str = "rpo = '10s'\ndatabase.postgres = { url = 'postgresql://dr@db.{region}.example' }";
+
+fn step_names(loaded: &Loaded, plan: &str) -> Vec<String> {
+    loaded.settings.plan(&plan.into()).unwrap().steps.iter().map(|step| step.name.to_string()).collect()
+}
+
+/// Returns a step of a plan and the names of all that it waits for.
+fn step_after<'a>(loaded: &'a Loaded, plan: &str, name: &str) -> (&'a kernel::model::Step, Vec<String>) {
+    let plan = loaded.settings.plan(&plan.into()).unwrap();
+    let step =
+        plan.step(&name.into()).unwrap_or_else(|| panic!("no {name} in {:?}", step_names(loaded, plan.name.as_str())));
+    (step, kernel::plan::ancestors(plan, &step.name).iter().map(ToString::to_string).collect())
+}
+
+fn dns(name: &str) -> String {
+    format!(
+        "{{ server = '127.0.0.1', zone = 'shop.example', name = '{name}.shop.example', record = 'CNAME', \
+         values = ['{name}.{{region}}.example'], key_name = 'k', key.file = '/etc/tsig.key' }}"
+    )
+}
+
+#[test]
+fn rds_switchover_asks_by_sql_and_falls_back_to_the_metric() {
+    let loaded =
+        load_parts("rpo = '10s'\ndatabase.rds = { instance = 'shop', url = 'postgresql://app@{region}.example' }");
+    let expected = "postgres.catch_up rds.fence postgres.sql rds.wait_replica rds.promote_read_replica";
+    assert!(kinds(&loaded, SWITCHOVER).starts_with(expected), "{}", kinds(&loaded, SWITCHOVER));
+    assert_eq!(step_after(&loaded, SWITCHOVER, "last-metric-rds").0.terms.when.len(), 1);
+}
+
+#[test]
+fn name_that_cloudfront_uses_as_its_origin_is_the_one_that_moves() {
+    let loaded = load_parts(&RECORD.replace("api.shop", "origin.shop"));
+    let names: Vec<_> = actions(&loaded, FAILOVER).into_iter().map(|(_, change)| change["name"].clone()).collect();
+    assert_eq!(names, ["origin.shop.example"]);
+}
+
+#[test]
+fn process_stops_before_the_fence_and_starts_after_the_promotion() {
+    let commands = "via = ['/usr/bin/ssh', '{region}'], start = ['up'], stop = ['down'], status = ['ask']";
+    let loaded = load_parts(&format!("{POSTGRES}\n{RECORD}\ncompute.process = {{ {commands}, active_only = true }}"));
+    for plan in [FAILOVER, SWITCHOVER] {
+        let (_, earlier) = step_after(&loaded, plan, "start-process");
+        assert!(
+            ["stop-process", "promote-postgres"].iter().all(|name| earlier.contains(&(*name).to_owned())),
+            "{earlier:?}"
+        );
+    }
+    assert!(step_after(&loaded, SWITCHOVER, "fence-postgres").1.contains(&"stop-process".to_owned()));
+    assert!(!step_after(&loaded, FAILOVER, "promote-postgres").1.contains(&"stop-process".to_owned()));
+    let stop = &step_after(&loaded, FAILOVER, "stop-process").0.work.action().unwrap().params["exec"]["run"];
+    assert_eq!(stop["argv"], json!(["/usr/bin/ssh", "us-west-2", "down"]));
+}
+
+#[test]
+fn record_of_a_database_moves_before_health_is_asked() {
+    let record = format!("', record.dns = {} }}", dns("db"));
+    let loaded = load_parts(&format!("{}\n{RECORD}", POSTGRES.replace("' }", &record)));
+    assert!(step_after(&loaded, FAILOVER, "healthy").1.contains(&"route-postgres-record".to_owned()));
+    assert!(step_after(&loaded, FAILOVER, "route-postgres-record").1.contains(&"promote-postgres".to_owned()));
+    assert!(crate::config::expand::moves_database_record("route-postgres-record"));
+    assert!(!crate::config::expand::moves_database_record("route-api-record"));
+    assert!(step_names(&loaded, REPROTECT).contains(&"disconnect-postgres".to_owned()));
+    assert!(!step_names(&load_parts(POSTGRES), REPROTECT).contains(&"disconnect-postgres".to_owned()));
+}
+
+#[test]
+fn traffic_part_that_names_a_database_is_warned_of() {
+    for (name, is_warned_of) in [("db", true), ("pg-main", true), ("admin", false)] {
+        let loaded = load_parts(&format!("{POSTGRES}\n{RECORD}\ntraffic.dns = {}", dns(name)));
+        assert_eq!(loaded.warnings.to_string().contains("database.postgres.record.dns"), is_warned_of, "{name}");
+    }
+}
+
+#[test]
+fn optional_database_neither_starts_nor_holds_a_failover() {
+    let loaded =
+        load_parts(&format!("{POSTGRES}\ndatabase.redis = {{ url = 'redis://{{region}}.example', optional = true }}"));
+    assert!(!format!("{:?}", loaded.settings.scenarios).contains("redis"));
+    assert!(step_after(&loaded, FAILOVER, "promote-redis").0.terms.is_of_optional_part());
+    assert!(step_names(&loaded, REPROTECT).iter().any(|name| name.ends_with("redis")));
+}
+
+#[test]
+fn own_step_on_the_old_region_holds_a_failover_only_if_its_author_says_so() {
+    use kernel::model::OnError;
+    for (keys, on_error, is_warned_of) in [("", OnError::Continue, true), (", on_error = 'park'", OnError::Park, false)]
+    {
+        let step = format!(
+            "steps.stop = {{ stage = 'before_promotion', exec.run.argv = ['/usr/bin/ssh', '{{from}}']{keys} }}"
+        );
+        let loaded = load_parts(&format!("{POSTGRES}\n{step}"));
+        assert_eq!(step_after(&loaded, FAILOVER, "stop").0.on_error, on_error);
+        assert_eq!(loaded.warnings.to_string().contains("works on the old region"), is_warned_of);
+        assert_ne!(step_after(&loaded, SWITCHOVER, "stop").0.on_error, OnError::Continue);
+    }
+}

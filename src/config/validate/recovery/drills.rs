@@ -147,10 +147,12 @@ fn mark_steps(report: &mut Report<'_>, at: &Path, table: &DrillTable, plan: &mut
     }
 }
 
-/// True for a step that would stop an active-only workload or run it twice, unless the drill names it.
+/// True for a step that would stop an active-only workload, run it twice or promote an optional database, unless the drill names it.
 fn is_left_out(table: &DrillTable, step: &Step) -> bool {
     let name = step.name.to_string();
-    step.terms.sizing().is_some_and(|sizing| matches!(sizing.change, SizeChange::Stop | SizeChange::Start))
+    step.terms
+        .sizing()
+        .is_some_and(|sizing| matches!(sizing.change, SizeChange::Stop | SizeChange::Start | SizeChange::Promote))
         && !table.steps.contains_key(&name)
         && !table.as_is.contains(&name)
 }

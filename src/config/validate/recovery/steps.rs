@@ -50,8 +50,15 @@ impl StepBuilder<'_, '_> {
     /// Validates and builds a step. A step with an invalid action is still returned, so that the step order can be
     /// validated.
     pub fn build(&mut self, report: &mut Report<'_>, at: &Path, name: &str, table: &StepTable) -> Step {
-        let work = self.build_work(report, at, name, table).unwrap_or(Work::Wait { duration: HumanDuration::ZERO });
+        let mut work = self.build_work(report, at, name, table).unwrap_or(Work::Wait { duration: HumanDuration::ZERO });
         let terms = self.build_terms(report, at, table);
+        // The service neither moves with such a database, nor is it guarded by its fence.
+        if let Work::Action(spec) = &mut work
+            && terms.is_of_optional_part()
+            && spec.effect != EffectKind::Verify
+        {
+            (spec.effect, spec.service) = (EffectKind::Call, None);
+        }
         let (timeout, estimate) = super::timing::resolve(self.file, report, at, table, &work);
         if let Some(retry) = &table.retry {
             validate_retry(report, &at.key("retry"), retry);

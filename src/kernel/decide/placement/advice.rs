@@ -12,7 +12,7 @@ use crate::decide::placement::observe::control::{other_daemon, unknown_epoch};
 use crate::decide::placement::observe::servers::missing_databases;
 use crate::decide::placement::observe::{Assessment, assess};
 use crate::decide::placement::situation::{
-    ACTIVE, Data, Database, Move, MoveStage, RegionId, Replication, Situation, Traffic, Writes,
+    ACTIVE, Data, Database, Move, MoveStage, RegionId, Replication, Router, Situation, Traffic, Writes,
 };
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::source::check_source;
@@ -275,7 +275,8 @@ fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<Offe
         } else if situation.current_move().is_some_and(is_left_to_run) {
             return None;
         } else {
-            (format!("To run in {name}{caveat}, {cost}"), failover(inputs, now, assessment, region))
+            let record = if situation.router == Router::LeadsElsewhere { " and overwrite the record" } else { "" };
+            (format!("To run in {name}{record}{caveat}, {cost}"), failover(inputs, now, assessment, region))
         };
         Some(Offer { region, summary, remedy })
     };

@@ -5,7 +5,7 @@ use crate::decide::regions::all_active::{drains, is_drain, is_drained, sized_reg
 use crate::decide::regions::stored::Direction;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
-use crate::model::SizeChange::{Grow, Release, Shrink, Start, Stop};
+use crate::model::SizeChange::{Disconnect, Grow, Promote, Rejoin, Release, Shrink, Start, Stop};
 use crate::model::{
     Applied, JournalEntry, Now, PendingResize, PlanName, RunId, RunResult, ServiceName, Settings, Sizing,
 };
@@ -69,6 +69,9 @@ pub(crate) fn resize_after_move(
         from_plan(settings, plan, Start.in_region(to)),
         from_plan(settings, reprotect, Shrink.in_region(from)),
         from_plan(settings, reprotect, Release.in_region(to)),
+        from_plan(settings, reprotect, Disconnect.in_region(from)),
+        from_plan(settings, plan, Promote.in_region(to)),
+        from_plan(settings, reprotect, Rejoin.in_region(from)),
     ];
     store_resizes(cx, now, direction.service(), resizes.into_iter().flatten());
 }
@@ -82,7 +85,8 @@ pub(crate) fn resize_after_run(cx: &mut DecideContext<'_>, now: Now, id: &RunId,
     let mut pending = inputs.ledger.resizes.get(&run.service).cloned().unwrap_or_default();
     let wanted = match (Direction::named(inputs.settings, inputs, &run.scenario), result) {
         (Some(direction), RunResult::Done) if run.is_reprotect() => {
-            Vec::from_iter(from_plan(inputs.settings, Some(&run.plan.name), Shrink.in_region(&direction.pair.to)))
+            let changes = [Shrink, Rejoin].map(|change| change.in_region(&direction.pair.to)).into_iter();
+            changes.filter_map(|sizing| from_plan(inputs.settings, Some(&run.plan.name), sizing)).collect()
         }
         (Some(direction), RunResult::Aborted) if direction.is_active(inputs.ledger) => {
             after_given_up_move(inputs, direction, run)

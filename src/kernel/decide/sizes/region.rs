@@ -28,6 +28,8 @@ pub(crate) struct RegionState {
     pub(crate) is_routed: Truth,
     /// Whether the databases of the active region take writes.
     pub(crate) is_writable: Truth,
+    /// True if the region's own databases answer, and take no writes.
+    pub(crate) refuses_writes: bool,
     /// True if no region that serves is failing.
     pub(crate) is_service_healthy: bool,
     /// The last time at which one of the region's probes came up; `None` if none is up.
@@ -80,6 +82,7 @@ fn among_directions(
         role,
         is_routed,
         is_writable,
+        refuses_writes: role != RegionRole::Active && matches!(observed.target(), Database::Standby | Database::Fenced),
         is_service_healthy: is_healthy(inputs, now, direction.scenario),
         up_since: up_since(inputs, leaving.scenario),
     })
@@ -94,6 +97,7 @@ fn among_all_active(inputs: Inputs<'_>, now: Now, service: &ServiceName, region:
         role: if is_drained(inputs, own) { RegionRole::Drained } else { RegionRole::Sharing },
         is_routed: Truth::True,
         is_writable: Truth::True,
+        refuses_writes: false,
         is_service_healthy: drains.iter().all(|drain| is_drained(inputs, drain) || is_healthy(inputs, now, drain)),
         up_since: up_since(inputs, own),
     })

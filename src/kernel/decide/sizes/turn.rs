@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::sizes::region::{RegionRole, RegionState};
-use crate::model::SizeChange::{Grow, Release, Shrink, Start, Stop};
+use crate::model::SizeChange::{Disconnect, Grow, Promote, Rejoin, Release, Shrink, Start, Stop};
 use crate::model::{MonoTime, Now, PendingResize, ServiceName, Sizing, Truth};
 use crate::plan::longest_ttl;
 
@@ -12,9 +12,11 @@ use crate::plan::longest_ttl;
 const DRAIN_TIME: Duration = Duration::from_mins(2);
 /// The time after the TTL for an autoscaler to see the load. CloudWatch's basic metrics come every five minutes.
 const WARM_UP_TIME: Duration = Duration::from_mins(10);
+/// The time after the TTL for the last client with the old answer to connect.
+const CONNECT_TIME: Duration = Duration::from_secs(2);
 /// The wait after the first failure. It doubles with each further one.
 const FIRST_BACKOFF: Duration = Duration::from_secs(5);
-/// The longest wait for a change that the service needs, and for one that only saves money.
+/// The longest wait for a change that the service needs, and for one that only saves money or looks for stray clients.
 const MAX_URGENT_BACKOFF: Duration = Duration::from_mins(5);
 const MAX_BACKOFF: Duration = Duration::from_hours(1);
 
@@ -58,6 +60,9 @@ fn by_placement(sizing: &Sizing, region: &RegionState) -> Turn {
         (Shrink,  Returning)           => Turn::Held,
         (Shrink,  Standby | Sharing)   => carries_load,
         (Release, Active | Sharing)    => carries_load,
+        (Promote, Active)              => given(&[region.is_writable]),
+        (Rejoin,  Standby | Returning) => has_moved,
+        (Disconnect, Standby | Returning) => if region.refuses_writes { has_moved } else { Turn::Held },
         _ => Turn::Obsolete,
     }
 }
@@ -68,14 +73,16 @@ fn awaits_run(inputs: Inputs<'_>, service: &ServiceName, sizing: &Sizing) -> boo
     let steps = run.sizing_steps(sizing);
     let has_failed = steps.iter().any(|step| run.steps[*step].is_finished() && !run.is_done(*step));
     let is_moving = !run.is_reprotect() && !run.has_moved_roles;
-    is_moving || (!steps.is_empty() && !has_failed)
+    // A rejoin has sessions of its own on the former primary.
+    let is_in_the_way = sizing.change == Disconnect && run.is_reprotect() && !run.is_parked();
+    is_moving || is_in_the_way || (!steps.is_empty() && !has_failed)
 }
 
 fn awaits_other_resize(inputs: Inputs<'_>, service: &ServiceName, sizing: &Sizing) -> bool {
     inputs.ledger.resizes.get(service).into_iter().flatten().any(|other| match (sizing.change, other.sizing.change) {
         // The old region may never answer, so it gets one attempt.
         (Start, Stop) => other.failed_at.is_none(),
-        (Shrink, Grow) => true,
+        (Shrink, Grow) | (Rejoin, Promote) => true,
         (Release, Grow | Start | Shrink) => other.sizing.region == sizing.region,
         _ => false,
     })
@@ -91,7 +98,8 @@ pub(crate) fn due_at(inputs: Inputs<'_>, now: Now, resize: &PendingResize, regio
     let change = resize.sizing.change;
     let retry_at = match resize.failed_at {
         Some(failed) if resize.failures > 0 => {
-            let longest = if change.is_deferred() { MAX_BACKOFF } else { MAX_URGENT_BACKOFF };
+            let longest =
+                if change.only_saves_money() || change == Disconnect { MAX_BACKOFF } else { MAX_URGENT_BACKOFF };
             now.mono_of(failed) + (FIRST_BACKOFF * (1 << (resize.failures - 1).min(10))).min(longest)
         }
         _ => MonoTime::ZERO,
@@ -99,7 +107,8 @@ pub(crate) fn due_at(inputs: Inputs<'_>, now: Now, resize: &PendingResize, regio
     let margin = match change {
         Shrink => DRAIN_TIME,
         Release => WARM_UP_TIME,
-        Grow | Start | Stop => return retry_at,
+        Disconnect | Rejoin => CONNECT_TIME,
+        Grow | Start | Stop | Promote => return retry_at,
     };
     // This plan routes to the region, so it has the TTL of the region's record.
     let plan = inputs.settings.scenarios[region.scenario].plan.as_ref().and_then(|plan| inputs.settings.plan(plan));

@@ -1,16 +1,13 @@
 //! Builds the views of the services that have several regions, and of the roles of targets.
 
-use std::time::Duration;
-
 use crate::decide::context::Inputs;
 use crate::decide::placement::observe::standby::standby_state;
 use crate::decide::regions::stored::open_incident;
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::decide::regions::target::best_direction;
 use crate::journal::state::ledger::Ledger;
-use crate::model::{EffectKind, HumanDuration, Now, ServiceSettings};
-use crate::plan::moves::effect;
-use crate::plan::{ancestors, cache_time, critical_path_total};
+use crate::model::{HumanDuration, Now, ServiceSettings, Step};
+use crate::plan::pause_of_switchover;
 use crate::report::view::{PlacementView, StandbyView, TargetRoleView};
 
 /// Returns the views, sorted by service.
@@ -56,18 +53,12 @@ fn placement_view(inputs: Inputs<'_>, now: Now, service: &ServiceSettings) -> Op
     })
 }
 
-/// Returns the time from the fence of a switchover until its clients have moved.
 fn write_pause(inputs: Inputs<'_>, direction: Direction<'_>) -> Option<HumanDuration> {
     let plan = inputs.settings.plan(direction.pair.switchover.as_ref()?)?;
-    let first = plan.steps.iter().find(|step| matches!(effect(step), Some(EffectKind::Fence | EffectKind::Promote)))?;
-    let earlier = ancestors(plan, &first.name);
-    let pause = critical_path_total(plan, |step| {
-        if earlier.contains(&step.name) {
-            return Duration::ZERO;
-        }
+    let duration = |step: &Step| {
         inputs.ledger.measured_p95(&plan.name, &step.name, &step.work.kind()).unwrap_or(step.estimate.get())
-    });
-    Some(HumanDuration(pause + cache_time(plan, inputs.decider.record_ttl)))
+    };
+    pause_of_switchover(plan, inputs.decider.record_ttl, &duration).map(HumanDuration)
 }
 
 /// Returns the roles of targets that another server has than the configuration says.

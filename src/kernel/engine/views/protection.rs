@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::decide::context::Inputs;
-use crate::decide::guards::guard::{Guard, GuardName};
+use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
+use crate::decide::guards::target::lacks_only_application;
 use crate::decide::maintenance::blocking_window;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standby::{describe_standby, standby_state};
@@ -13,7 +14,8 @@ use crate::engine::hanging_commits::describe_hang;
 use crate::engine::views::region_loss::RegionLoss;
 use crate::journal::state::run::RunLedger;
 use crate::model::sabotage::{Sabotage, is_broken};
-use crate::model::{Hold, Mode, Now, PolicyDecision, Role, ScenarioSettings, ServiceName, Truth};
+use crate::model::{Health, Hold, Mode, Now, PolicyDecision, ProbeName, Role, ScenarioSettings, ServiceName, Truth};
+use crate::plan::application::application_probes;
 use crate::plan::layout::Layout;
 use crate::plan::{home_region, target_region};
 use crate::report::protection::{Protection, Reason, Unprotected};
@@ -92,7 +94,7 @@ pub(crate) fn service_protection(
             match inputs.decider.scenario_index(&scenario.name).and_then(|index| Direction::at(inputs.settings, index))
             {
                 Some(direction) => targets.push(target_protection(inputs, now, direction, evaluated, &mut loss)),
-                None => weaken(inputs, &mut protection, scenario, evaluated),
+                None => weaken(inputs, now, &mut protection, scenario, evaluated),
             }
         }
         let best = targets.into_iter().min_by_key(|target| target.as_ref().map(|target| target.reason));
@@ -113,7 +115,7 @@ fn target_protection(
     loss: &mut RegionLoss<'_>,
 ) -> Option<Unprotected> {
     let mut protection = Protection { service: direction.service().clone(), unprotected: None };
-    weaken(inputs, &mut protection, direction.scenario, evaluated);
+    weaken(inputs, now, &mut protection, direction.scenario, evaluated);
     let directions = active_directions(inputs.settings, inputs, direction.service());
     if let Some(lead) = directions.iter().find_map(|direction| direction.awaited_move(inputs)) {
         protection.mark_unprotected(Reason::RunActive, || format!("run {} moves its database", lead.id));
@@ -160,7 +162,26 @@ fn has_lost_source(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bo
     is_failing && !observed.source().answers() && direction.pending(inputs.ledger).is_none()
 }
 
-fn weaken(inputs: Inputs<'_>, protection: &mut Protection, scenario: &ScenarioSettings, evaluated: &Evaluated) {
+/// True if only the application of a standby fails, and has not passed its check since its database became a standby.
+fn may_need_primary(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> bool {
+    let moved_at = inputs.ledger.roles.get(&scenario.service).and_then(|roles| roles.moved_at);
+    let standby_since = moved_at.map(|at| now.mono_of(at));
+    let has_never_passed = |probe: &ProbeName| {
+        let probe = inputs.monitor.detector(probe);
+        probe.is_some_and(|probe| probe.health() == Some(Health::Down) && probe.last_up <= standby_since)
+    };
+    !scenario.replication.is_empty()
+        && application_probes(inputs.settings, scenario).into_iter().any(has_never_passed)
+        && lacks_only_application(GuardContext { inputs, now, scenario, incident: None })
+}
+
+fn weaken(
+    inputs: Inputs<'_>,
+    now: Now,
+    protection: &mut Protection,
+    scenario: &ScenarioSettings,
+    evaluated: &Evaluated,
+) {
     let Evaluated { view, blocking } = evaluated;
     // A reprotect can take hours. The state of its standby is the reason then, which is announced.
     let is_in_the_way = |run: &&RunLedger| !run.is_reprotect() || (run.scenario == scenario.name && run.is_parked());
@@ -194,7 +215,12 @@ fn weaken(inputs: Inputs<'_>, protection: &mut Protection, scenario: &ScenarioSe
         if let Some(hold) = &guard.hold_reason
             && let Some(reason) = meaning(guard.name, hold)
         {
-            protection.mark_unprotected(reason, || hold.to_string());
+            protection.mark_unprotected(reason, || match hold {
+                Hold::StandbyUnhealthy { .. } if may_need_primary(inputs, now, scenario) => format!(
+                    "{hold}. If that check needs a database that takes writes, set `standby_healthy = \"after_promotion\"`"
+                ),
+                _ => hold.to_string(),
+            });
         }
     }
     if view.truth == Truth::Unknown {

@@ -1,4 +1,5 @@
-//! Marks the steps that give a region its size, so that the daemon can repeat them outside their plan.
+//! Marks the steps that bring a region in line with its role, such as by giving it its size, so that the daemon can
+//! repeat them outside their plan.
 
 use std::fmt;
 
@@ -36,7 +37,7 @@ impl Sizing {
     }
 }
 
-/// A change of a region's compute.
+/// A change that follows the role of a region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[doc(hidden)]
@@ -51,12 +52,28 @@ pub enum SizeChange {
     Shrink,
     /// Gives the autoscaler its owner's limits back.
     Release,
+    /// Sends away the clients that are left on a former primary.
+    Disconnect,
+    /// Promotes a database that the service can do without.
+    Promote,
+    /// Makes such a database a standby.
+    Rejoin,
 }
 
 impl SizeChange {
     /// True if the change must wait until clients have moved. The run of its plan leaves it to a resize.
     pub(crate) fn is_deferred(self) -> bool {
+        self.only_saves_money() || matches!(self, Self::Disconnect | Self::Rejoin)
+    }
+
+    pub(crate) fn only_saves_money(self) -> bool {
         matches!(self, Self::Shrink | Self::Release)
+    }
+
+    /// True for a change of a database that the service can do without. Its steps are no part of the move: no guard
+    /// watches them, and they may fail.
+    pub fn is_of_optional_part(self) -> bool {
+        matches!(self, Self::Promote | Self::Rejoin)
     }
 
     pub(crate) fn in_region(self, region: &RegionName) -> Sizing {
@@ -72,6 +89,9 @@ impl fmt::Display for SizeChange {
             Self::Stop => "stop",
             Self::Shrink => "shrink",
             Self::Release => "release",
+            Self::Disconnect => "disconnect",
+            Self::Promote => "promote",
+            Self::Rejoin => "rejoin",
         })
     }
 }

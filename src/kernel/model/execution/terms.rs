@@ -54,6 +54,12 @@ impl Terms {
         self.values.insert(SIZING.to_owned(), serde_json::json!(sizing));
     }
 
+    /// True for a step on a database that its service can do without.
+    #[doc(hidden)]
+    pub fn is_of_optional_part(&self) -> bool {
+        self.sizing().is_some_and(|sizing| sizing.change.is_of_optional_part())
+    }
+
     pub(crate) fn is_part_of(&self, sizing: &Sizing) -> bool {
         self.sizing().as_ref() == Some(sizing)
     }

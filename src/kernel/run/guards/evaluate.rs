@@ -8,6 +8,7 @@ use crate::decide::failback::failback_scenario;
 use crate::decide::guards::evaluate::control_guard;
 use crate::decide::guards::guard::GuardContext;
 use crate::decide::placement::observe::fences::is_target_cut_off;
+use crate::decide::placement::observe::servers::{Observed, describe_record};
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::parts::scenario_of_run;
 use crate::decide::regions::stored::Direction;
@@ -81,8 +82,9 @@ impl<'a> RunGuards<'a> {
 
     /// Returns the first objection that no operator has overruled.
     pub(crate) fn objection(&self, context: CheckContext) -> Option<Objection> {
-        let guards: [&dyn Fn() -> Option<Objection>; 6] = [
+        let guards: [&dyn Fn() -> Option<Objection>; 7] = [
             &|| self.stood_down(),
+            &|| self.foreign_record(),
             &|| self.condition_cleared(context),
             &|| self.data_loss(context),
             &|| self.promoted_earlier(),
@@ -160,6 +162,35 @@ impl<'a> RunGuards<'a> {
         };
         let (cost_to_continue, cost_to_stay) = ("moves the service all the same", "the service stays where it is");
         Some(self.new_objection(StopReason::ConditionCleared, problem, cost_to_continue, cost_to_stay))
+    }
+
+    /// Returns the run's direction if the record of its service matters at this gate. A person who starts a run has it
+    /// overwritten, and a run that has fenced goes on until the record is the next thing to change.
+    fn direction_with_record(&self) -> Option<Direction<'a>> {
+        let is_at_stake = match self.gate {
+            Gate::BeforeTraffic => true,
+            Gate::BeforeFence | Gate::BeforePromotion => !self.run.has_begun_move(),
+            Gate::AfterPromotion | Gate::BeforeCall => false,
+        };
+        if !is_at_stake || self.run.purpose.is_manual() {
+            return None;
+        }
+        Direction::named(self.inputs.settings, self.inputs, &self.run.scenario)
+    }
+
+    /// Returns the probes that must read the record before the gate opens. A router that is known to be silent delays
+    /// no promotion.
+    pub(crate) fn unread_record(&self) -> Vec<&'a Detector> {
+        let Some(direction) = self.direction_with_record() else { return Vec::new() };
+        let unanswered = Observed::new(self.inputs, self.now, direction).unanswered_traffic_probes();
+        unanswered.filter(|probe| self.gate == Gate::BeforeTraffic || probe.attempted_at().is_none()).collect()
+    }
+
+    /// Objects to overwriting a record that leads to no region, which may have been read only after the run started.
+    fn foreign_record(&self) -> Option<Objection> {
+        let problem = describe_record(self.inputs, self.now, self.direction_with_record()?)?;
+        let (cost_to_continue, cost_to_stay) = ("overwrites that record", "the record stays as it is");
+        Some(self.new_objection(StopReason::ConditionCleared, problem, cost_to_continue, cost_to_stay).immediate())
     }
 
     /// Until the first fence, promotion or traffic change, a service that is healthy again is not moved (S10).

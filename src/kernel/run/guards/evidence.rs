@@ -43,10 +43,8 @@ pub(crate) fn pass_evidence_gate(
     }
     let direction = Direction::named(cx.settings, inputs, &run.scenario);
     // Of the resizes, only those of a standby could take a region from its clients.
-    if run
-        .resize()
-        .is_some_and(|sizing| direction.is_none() || !matches!(sizing.change, SizeChange::Stop | SizeChange::Shrink))
-    {
+    let of_standby = [SizeChange::Stop, SizeChange::Shrink, SizeChange::Disconnect, SizeChange::Rejoin];
+    if run.resize().is_some_and(|sizing| direction.is_none() || !of_standby.contains(&sizing.change)) {
         return GateResult::Open;
     }
     let activity = &mut driver.steps[index];

@@ -42,7 +42,8 @@ impl GateWait {
             }
             None => false,
         };
-        let requested = guards.probes().into_iter().filter(is_stale).collect();
+        let unread = guards.unread_record().into_iter().map(|probe| probe.settings.name.clone());
+        let requested = guards.probes().into_iter().filter(is_stale).chain(unread).collect();
         Self { since: now, wake: now, requested, probes: Vec::new(), why: String::new() }
     }
 }
@@ -62,10 +63,13 @@ pub(crate) fn pass_gate(
     let mut wait = activity.gate.take().unwrap_or_else(|| GateWait::new(&guards));
     let is_unanswered =
         |probe| guards.detector(probe).is_some_and(|detector| detector.attempted_at() < Some(wait.since));
-    let is_refreshing = now.mono < wait.since + REFRESH_TIMEOUT && wait.requested.iter().any(is_unanswered);
+    let reads = guards.unread_record().into_iter().filter(|probe| probe.attempted_at() < Some(wait.since));
+    let refresh_ends =
+        wait.since + reads.map(|probe| probe.settings.timeout.get()).fold(REFRESH_TIMEOUT, Duration::max);
+    let is_refreshing = now.mono < refresh_ends && wait.requested.iter().any(is_unanswered);
     let objection = guards.unread_target(wait.since).or_else(|| guards.objection(CheckContext::AtGate(wait.since)));
     (wait.wake, wait.why) = match &objection {
-        _ if is_refreshing => (wait.since + REFRESH_TIMEOUT, "for fresh probe results".to_owned()),
+        _ if is_refreshing => (refresh_ends, "for fresh probe results".to_owned()),
         Some(objection) if now.mono >= wait.since + objection.grace => {
             stop_run(cx, now, driver, index, objection);
             return GateResult::Stopped;

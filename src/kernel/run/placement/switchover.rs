@@ -8,7 +8,7 @@ use crate::decide::guards::admit::{Admitted, NotAdmitted, Occasion, Request, adm
 use crate::decide::guards::limits::concurrency_hold;
 use crate::decide::guards::target::StandbyApplication;
 use crate::decide::placement::observe::fault::is_application_failure;
-use crate::decide::placement::observe::servers::Observed;
+use crate::decide::placement::observe::servers::{Observed, describe_record};
 use crate::decide::placement::observe::standby::{describe_standby, standby_state};
 use crate::decide::regions::source::{UnsafeSource, check_source, check_source_database};
 use crate::decide::regions::stored::{Direction, store_roles, wake_at};
@@ -94,6 +94,11 @@ fn check_roles(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, occasion:
     }
     if Observed::new(inputs, now, direction).is_routing_unavailable() {
         return Err(Obstacle::RoutingUnavailable);
+    }
+    if occasion == Occasion::ScheduledSwitchover
+        && let Some(record) = describe_record(inputs, now, direction)
+    {
+        return Err(Obstacle::Roles(record));
     }
     match standby_state(inputs, now, direction) {
         StandbyState::Ready => Ok(()),

@@ -4,7 +4,7 @@ use crate::decide::sizes::pending::{remove_resize, store_resizes};
 use crate::decide::sizes::region::observe_region;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::{
-    AbortCause, Alert, AlertCause, AlertKey, Importance, Notice, NoticeKind, Now, PendingResize, RunId,
+    AbortCause, Alert, AlertCause, AlertKey, EffectKind, Importance, Notice, NoticeKind, Now, PendingResize, RunId,
     ScenarioSettings, SizeChange, Sizing, StepEnd,
 };
 use crate::notify::context::Emitter;
@@ -19,6 +19,9 @@ pub(crate) fn resize_failure(run: &RunLedger) -> Option<AbortCause> {
     run.resize()?;
     run.step_indexes().find_map(|index| match &run.steps[index].state {
         StepState::Ended(StepEnd::Failed { reason }) => Some(run.step_failure(index, reason)),
+        StepState::Ended(StepEnd::Skipped { .. }) if run.plan.steps[index].terms.is_of_optional_part() => {
+            Some(run.step_failure(index, "its database is not up"))
+        }
         _ => None,
     })
 }
@@ -34,7 +37,8 @@ pub(crate) fn record_resize(cx: &mut RunContext<'_>, now: Now, id: &RunId) {
         Some(AbortCause::Superseded { .. }) => {}
         Some(cause) => record_failure(cx, now, scenario, id, resize, &cause),
         None => {
-            if run.has_changes() || resize.failed_at.is_some() {
+            let is_news = run.has_changes() && sizing.change != SizeChange::Disconnect;
+            if is_news || resize.failed_at.is_some() {
                 let subject = format!("{}: {} (run {id})", scenario.service, describe_success(&sizing));
                 let alert = resize.has_paged.then(|| Alert::resolved(alert_key(scenario, &sizing)));
                 notify(cx, now, scenario, Importance::Info, alert, subject);
@@ -56,8 +60,23 @@ fn record_failure(
     // The loss of a region has paged already.
     let is_region_up = cx.journal.run(id).has_changes()
         || observe_region(cx.inputs(), now, service, &sizing.region).is_some_and(|region| region.up_since.is_some());
-    let limit = if sizing.change.is_deferred() { TOLERATED_FAILURES } else { URGENT_FAILURES };
-    let subject = format!("{service}: {}: {cause}. It is tried again (run {id})", describe_failure(sizing));
+    let run = cx.journal.run(id);
+    let have_come_back =
+        sizing.change == SizeChange::Disconnect && run.steps_with(EffectKind::Call).all(|step| run.is_done(step));
+    let limit = match sizing.change {
+        _ if have_come_back => 1,
+        change if change.is_deferred() => TOLERATED_FAILURES,
+        _ => URGENT_FAILURES,
+    };
+    let subject = if have_come_back {
+        format!(
+            "{service}: clients still try to write to the former primary in {}, which refuses that. They were \
+             disconnected and have come back, as behind a pooler or with a fixed address (run {id})",
+            sizing.region
+        )
+    } else {
+        format!("{service}: {}: {cause}. It is tried again (run {id})", describe_failure(sizing))
+    };
     resize.failures += 1;
     if is_region_up && resize.failures >= limit && !resize.has_paged {
         let subject = format!("{subject}. Remove the cause, or leave it as it is with `failoverd abort {id}`");
@@ -77,6 +96,9 @@ fn describe_success(Sizing { change, region }: &Sizing) -> String {
         SizeChange::Stop => format!("the active-only workloads are stopped in {region}"),
         SizeChange::Shrink => format!("{region} has shrunk"),
         SizeChange::Release => format!("the autoscalers in {region} may scale in again"),
+        SizeChange::Disconnect => format!("no client is seen to write to the former primary in {region} any more"),
+        SizeChange::Promote => format!("the optional databases take writes in {region}"),
+        SizeChange::Rejoin => format!("the optional databases in {region} are standbys again"),
     }
 }
 
@@ -87,6 +109,9 @@ fn describe_failure(Sizing { change, region }: &Sizing) -> String {
         SizeChange::Stop => format!("the active-only workloads may still run in {region}"),
         SizeChange::Shrink => format!("{region} has not shrunk"),
         SizeChange::Release => format!("the autoscalers in {region} may still have a raised minimum"),
+        SizeChange::Disconnect => format!("clients may be left on the former primary in {region}"),
+        SizeChange::Promote => format!("an optional database takes no writes in {region}"),
+        SizeChange::Rejoin => format!("an optional database in {region} is not a standby"),
     }
 }
 

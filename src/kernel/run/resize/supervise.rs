@@ -10,10 +10,11 @@ use crate::decide::sizes::region::{RegionState, observe_region};
 use crate::decide::sizes::turn::{Turn, due_at, has_returned_since_failure, turn};
 use crate::journal::writer::nothing_depends_on;
 use crate::model::{
-    AbortCause, Arguments, MonoTime, Now, OnError, PendingResize, Plan, Purpose, RunKind, ScenarioSettings,
-    ServiceName, Truth,
+    AbortCause, Arguments, EffectKind, MonoTime, Now, OnError, PendingResize, Plan, Purpose, RunKind, ScenarioSettings,
+    ServiceName, SizeChange, Step, StepGuard, Truth,
 };
 use crate::plan::edit::remove_steps;
+use crate::plan::moves::effect;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::placement::reprotect::admit_beside;
@@ -65,8 +66,25 @@ fn supervise(cx: &mut RunContext<'_>, now: Now, service: &ServiceName, mut resiz
     if now.mono < due {
         return Some(due);
     }
-    start(cx, now, &cx.settings.scenarios[region.scenario], &resize);
+    let scenario = &cx.settings.scenarios[region.scenario];
+    let Some(plan) = derive_plan(cx.inputs(), now, scenario, &resize) else {
+        remove_resize(&mut cx.decide_context(), now, service, &resize.sizing);
+        return None;
+    };
+    if plan.steps.iter().all(|step| awaits_part(cx.inputs(), now, step)) {
+        return Some(now.mono + POLL_INTERVAL);
+    }
+    start(cx, now, scenario, &resize, plan);
     None
+}
+
+/// True for a step on an optional part that is not up.
+fn awaits_part(inputs: Inputs<'_>, now: Now, step: &Step) -> bool {
+    let is_unmet = |guard: &StepGuard| match guard {
+        StepGuard::Holds(condition) => inputs.monitor.truth(condition, now.mono) != Truth::True,
+        StepGuard::Parameter { .. } | StepGuard::Step { .. } => false,
+    };
+    step.terms.is_of_optional_part() && step.terms.when.iter().any(is_unmet)
 }
 
 /// Starts or resets the wait for clients, and ends the backoff of a region that has returned. Returns true on a change.
@@ -83,15 +101,12 @@ fn track_region(now: Now, resize: &mut PendingResize, region: &RegionState) -> b
     before != (resize.routed_since, resize.failures)
 }
 
-fn start(cx: &mut RunContext<'_>, now: Now, scenario: &ScenarioSettings, resize: &PendingResize) {
+fn start(cx: &mut RunContext<'_>, now: Now, scenario: &ScenarioSettings, resize: &PendingResize, plan: Plan) {
     // Any run preempts a drill, and saving money is no reason for that.
-    if resize.sizing.change.is_deferred() && cx.journal.ledger().active_drill().is_some() {
+    if resize.sizing.change.only_saves_money() && cx.journal.ledger().active_drill().is_some() {
         return;
     }
     let Some(admitted) = admit_beside(cx.inputs(), now, Occasion::Resize, scenario) else { return };
-    let Some(plan) = derive_plan(cx.inputs(), now, scenario, resize) else {
-        return remove_resize(&mut cx.decide_context(), now, &scenario.service, &resize.sizing);
-    };
     let service = resize.sizing.run_key(&scenario.service);
     let scenario = &ScenarioSettings { service, replication: Vec::new(), ..scenario.clone() };
     let new = NewRun { scenario, incident: None, purpose: Purpose::Resize, plan, kind: RunKind::Graceful };
@@ -104,6 +119,10 @@ fn derive_plan(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, resize
     let mut plan = bind_load(inputs, now, scenario, Share::Serving, configured)
         .or_else(|| configured.bind(&Arguments::new()).ok())?;
     remove_steps(&mut plan, |step| !step.terms.is_part_of(&resize.sizing));
+    if resize.sizing.change == SizeChange::Disconnect && resize.has_paged {
+        // Clients that have come back would do so again, and those who mean to read there would be disturbed each time.
+        remove_steps(&mut plan, |step| effect(step) == Some(EffectKind::Call));
+    }
     for step in &mut plan.steps {
         // One workload that fails must not hold up the others.
         step.on_error = OnError::Continue;

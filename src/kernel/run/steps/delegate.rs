@@ -31,7 +31,7 @@ pub(crate) fn delegated_steps(inputs: Inputs<'_>, facts: &ActionFacts, run: &Run
         let (own, other) = (&run.plan.steps[step], &lead.plan.steps[lead_step]);
         let Some((spec, lead_spec)) = own.work.action().zip(other.work.action()) else { return false };
         match spec.effect {
-            _ if spec.kind != lead_spec.kind => false,
+            _ if spec.kind != lead_spec.kind || spec.effect != lead_spec.effect => false,
             EffectKind::Fence | EffectKind::Promote if is_of_database(spec) => {
                 facts.touches(spec, &run.plan.parameters) == facts.touches(lead_spec, &lead.plan.parameters)
             }

@@ -14,6 +14,8 @@ use crate::run::state::activity::Activity;
 const MIN_WAIT: Duration = Duration::from_secs(5);
 /// The time that a best-effort fence waits for a first response at most, and that it gets to finish at least.
 const FENCE_WAIT: Duration = Duration::from_secs(10);
+/// The time that a move waits for a database that its service can do without. A resize then takes over.
+const OPTIONAL_PART_WAIT: Duration = Duration::from_secs(10);
 
 /// True if the run continues when this step fails. Promotions and traffic changes are never optional, because later
 /// steps rely on them.
@@ -54,6 +56,9 @@ pub(crate) fn time_limit(run: &RunLedger, index: StepIndex) -> Duration {
     let timeout = run.plan.steps[index].timeout.get();
     if is_best_effort_fence(run, index) && !run.lacks_rto() {
         return timeout.min(share_of_rto(run, index).max(FENCE_WAIT));
+    }
+    if run.plan.steps[index].terms.is_of_optional_part() && !run.is_resize() {
+        return timeout.min(OPTIONAL_PART_WAIT);
     }
     timeout
 }

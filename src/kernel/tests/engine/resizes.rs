@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use failoverd_kernel::Command;
-use failoverd_kernel::model::SizeChange::{Grow, Release, Shrink, Start, Stop};
+use failoverd_kernel::model::SizeChange::{Disconnect, Grow, Promote, Rejoin, Release, Shrink, Start, Stop};
 use failoverd_kernel::model::*;
 use serde_json::json;
 
@@ -212,6 +212,95 @@ fn alert_only_resizes_nothing() {
     harness.reload(Settings { mode: Mode::AlertOnly, ..harness.engine.settings().clone() });
     route(&mut harness, &["b"]);
     assert_eq!(changes_within(&mut harness, 4 * TTL), "");
+}
+
+/// Adds steps to the plans of `two_regions`: `moving` to the move from `a` to `b`, and `following` to the reprotect of `a`.
+fn add_steps(harness: &mut Harness, moving: Vec<Step>, following: Vec<Step>) {
+    let mut settings = harness.engine.settings().clone();
+    settings.probes.extend(["db-a", "db-b"].map(probe));
+    for (name, steps) in [("a-to-b", moving), ("reprotect-a", following)] {
+        settings.plans.iter_mut().find(|plan| plan.name.as_str() == name).expect("a plan").steps.extend(steps);
+    }
+    harness.reload(settings);
+}
+
+fn with_optional_database() -> Harness {
+    let mut harness = two_regions();
+    let optional = |change: SizeChange, region: &str| {
+        let mut step = step(&format!("{change}-{region}"), &[], EffectKind::Call);
+        step.terms.set_sizing(&Sizing { change, region: region.into() });
+        step.terms.when.push(StepGuard::Holds(probe_is(&format!("db-{region}"), Health::Up)));
+        vec![Step { on_error: OnError::Continue, ..step }]
+    };
+    add_steps(&mut harness, optional(Promote, "b"), optional(Rejoin, "a"));
+    harness
+}
+
+#[test]
+fn optional_database_that_is_down_holds_no_move_and_follows_when_it_is_back() {
+    let mut harness = with_optional_database();
+    harness.fail_probes(&["db-a", "db-b"]);
+    assert_eq!(changes_within(&mut harness, 30), "");
+    harness.fail_probes(&["a"]);
+    let changes = changes_within(&mut harness, 18);
+    assert!(changes.ends_with("route-b") && !changes.contains("promote"), "{changes}");
+    route(&mut harness, &["b"]);
+    harness.set_observation("db-a", up());
+    assert!(!changes_within(&mut harness, 2 * TTL).contains("rejoin"), "it would follow a server that is down");
+    harness.set_observation("db-b", up());
+    assert_eq!(changes_within(&mut harness, 30), "promote-b rejoin-a");
+}
+
+#[test]
+fn optional_database_that_is_silent_delays_a_move_by_seconds() {
+    let mut harness = with_optional_database();
+    harness.run_for(10);
+    let silent = Reply::Return(CallOutcome::Observed(Observed::Unknown { reason: "no answer".into() }));
+    harness.script_always("promote-b", Phase::Observe, &silent);
+    harness.fail_probes(&["a"]);
+    harness.run_for(35);
+    let failover = harness.runs()[0];
+    assert_eq!((failover.plan.name.as_str(), failover.ended.map(|end| end.0)), ("a-to-b", Some(RunResult::Done)));
+}
+
+/// Returns a service whose database and traffic have just moved from `a` to `b`.
+fn with_clients_on_former_primary() -> Harness {
+    let mut harness = two_regions();
+    let steps = [("disconnect", &[][..], EffectKind::Call), ("no-writers", &["disconnect"], EffectKind::Verify)];
+    let steps = steps.map(|(name, after, effect)| {
+        let mut step = step(name, after, effect);
+        step.terms.set_sizing(&Sizing { change: Disconnect, region: "a".into() });
+        Step { on_error: OnError::Continue, ..step }
+    });
+    add_steps(&mut harness, Vec::new(), steps.to_vec());
+    let mut settings = harness.engine.settings().clone();
+    for (scenario, (from, to)) in settings.scenarios.iter_mut().zip([("db-a", "db-b"), ("db-b", "db-a")]) {
+        scenario.replication = vec![ReplicationPair { standby: to.into(), primary: Some(from.into()) }];
+    }
+    harness.reload(settings);
+    for (primary, standby, region) in [("db-a", "db-b", "a"), ("db-b", "db-a", "b")] {
+        harness.set_observation(primary, up_with(Facts { role: Some(Role::Primary), ..Facts::default() }));
+        harness.set_observation(standby, lagging(Duration::ZERO));
+        route(&mut harness, &[region]);
+        harness.run_for(20);
+    }
+    harness
+}
+
+#[test]
+fn clients_of_a_former_primary_are_disconnected_once_after_the_ttl() {
+    let mut harness = with_clients_on_former_primary();
+    assert!(!changes_within(&mut harness, TTL - 30).contains("disconnect"));
+    assert_eq!(changes_within(&mut harness, 60), "disconnect no-writers");
+    assert!(!changes_within(&mut harness, 4 * TTL).contains("disconnect"));
+}
+
+#[test]
+fn writers_that_come_back_are_reported_and_not_disconnected_again() {
+    let mut harness = with_clients_on_former_primary();
+    harness.script_always("no-writers", Phase::Observe, &unanswered());
+    assert_eq!(changes_within(&mut harness, 4 * TTL).matches("disconnect").count(), 1);
+    assert_eq!(pages_about(&harness, "clients still try to write to the former primary in a").len(), 1);
 }
 
 /// Returns a service that is active in `a`, `b` and `c`.

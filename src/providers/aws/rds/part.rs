@@ -14,13 +14,30 @@ use crate::sdk::config::SecretText;
 use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, api_probe, hours, minutes, seconds};
 use kernel::model::HumanDuration;
 
+const LAST_WRITE: &str = "last-write";
+
+/// Select whether a replica has just heard from its fenced source, and has applied all that the source had then. The
+/// message was sent after the source's last client had gone, because the fence's reboot takes longer than 3 s.
+///
+/// An idle PostgreSQL sends its position after half of `wal_receiver_timeout`, and MySQL a heartbeat after half of
+/// `replica_net_timeout`, once it has no more events.
+/// <https://www.postgresql.org/docs/current/protocol-replication.html>
+/// <https://dev.mysql.com/doc/refman/8.4/en/performance-schema-replication-connection-status-table.html>
+const POSTGRES_HAS_ALL: &str = "SELECT EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming' \
+    AND least(last_msg_send_time, last_msg_receipt_time) > clock_timestamp() - interval '3 s' \
+    AND latest_end_lsn <= pg_last_wal_replay_lsn())::int";
+const MYSQL_HAS_ALL: &str = "SELECT COUNT(*) FROM performance_schema.replication_connection_status \
+    WHERE SERVICE_STATE = 'ON' AND LAST_HEARTBEAT_TIMESTAMP > NOW(6) - INTERVAL 3 SECOND AND @@GLOBAL.gtid_mode = 'ON' \
+    AND GTID_SUBSET(RECEIVED_TRANSACTION_SET, @@GLOBAL.gtid_executed)";
+
 /// An RDS DB instance in each region: the primary, and its read replicas.
 ///
 /// A failover fences the primary if RDS answers there, and promotes the replica. A former primary that returns is
 /// fenced, saved in a snapshot, renamed and kept. A new replica gets its identifier and endpoint (`rds.rejoin`).
 ///
-/// RDS has no switchover for PostgreSQL, MySQL and MariaDB. A switchover fences, waits until CloudWatch shows that the
-/// replica has the last write, and promotes. Writes pause for several minutes.
+/// RDS has no switchover for PostgreSQL, MySQL and MariaDB. A switchover fences, waits until the replica has the last
+/// write, and promotes. Writes pause for several minutes. With a `url`, PostgreSQL and MySQL show the last write within
+/// seconds; otherwise CloudWatch takes three to seven minutes for that.
 ///
 /// The fence replaces the security groups by one without inbound rules, and reboots the instance. Each rejoin leaves a
 /// snapshot and a retired instance, also after a switchover, and AWS bills both. RDS cannot count the writes that only
@@ -83,6 +100,24 @@ impl RdsPart {
         }
     }
 
+    /// Returns the step that asks a replica by SQL whether it has the last write. The fence shuts the daemon out of the
+    /// source too, so their positions cannot be compared.
+    fn ask_for_last_write(&self) -> Option<PartStep> {
+        let url = self.url.as_ref()?;
+        let query = |statement| json!({ "url": url, "ca_file": self.ca_file, "statement": statement, "expect": "1" });
+        let is_mariadb = matches!(self.engine, Some(Engine::Mariadb))
+            || matches!(url, SecretText::Plain(url) if url.starts_with("mariadb:"));
+        let step = match self.is_mysql() {
+            // It does not record the time of a heartbeat.
+            true if is_mariadb => return None,
+            true => PartStep::of(LAST_WRITE, crate::mysql::Verb::Query, query(MYSQL_HAS_ALL)).estimate(seconds(60)),
+            false => {
+                PartStep::of(LAST_WRITE, crate::postgres::Verb::Sql, query(POSTGRES_HAS_ALL)).estimate(seconds(15))
+            }
+        };
+        Some(step.timeout(minutes(2)).optional())
+    }
+
     fn api_probe(site: &Site<'_, Self>) -> Value {
         api_probe("rds", &json!({ "region": site.region, "instance": site.settings.instance }), site.settings.interval)
     }
@@ -108,7 +143,20 @@ impl Part for RdsPart {
             let wait = json!({ "region": to.region, "instance": to.settings.instance, "replica_of": primary, "max_lag": max_lag });
             PartStep::of(name, Verb::WaitReplica, wait).timeout(minutes(15))
         };
+        let last_write = || {
+            // A datapoint is up to three minutes old. That of an idle PostgreSQL proves nothing for five minutes.
+            let by_metric = |name| wait(name, None).estimate(minutes(if to.settings.is_mysql() { 3 } else { 7 }));
+            let Some(by_sql) = to.settings.ask_for_last_write() else { return vec![by_metric(LAST_WRITE)] };
+            let mut fallback = by_metric("last-metric");
+            fallback.table["when"] = json!({ "step": change.step_name(LAST_WRITE), "ended": "failed" });
+            vec![by_sql, fallback]
+        };
         match stage {
+            Stage::CatchUp if !to.settings.is_mysql() && to.settings.url.is_some() && from.settings.url.is_some() => {
+                let pair =
+                    json!({ "url": to.settings.url, "source": from.settings.url, "ca_file": to.settings.ca_file });
+                vec![PartStep::of("catch-up", crate::postgres::Verb::CatchUp, pair).timeout(minutes(5))]
+            }
             // The lag of an idle PostgreSQL source reaches five minutes.
             Stage::CatchUp => vec![wait("catch-up", Some("7m"))],
             Stage::Fence => {
@@ -120,7 +168,7 @@ impl Part for RdsPart {
                 match purpose {
                     // The promotion waits no longer than this, so `check` counts all of it.
                     Purpose::Failover => vec![fence.estimate(seconds(40)).timeout(seconds(40))],
-                    Purpose::Switchover => vec![fence.timeout(minutes(15)), wait("last-write", None)],
+                    Purpose::Switchover => [vec![fence.timeout(minutes(15))], last_write()].concat(),
                     _ => vec![fence.timeout(minutes(15))],
                 }
             }

@@ -19,7 +19,7 @@ use crate::sdk::action::router::Rewrite;
 use crate::sdk::clients::{Clients, Failure, FailureKind};
 use crate::sdk::failure::WriteFailure;
 use crate::sdk::readiness::{
-    ALL_RECORDS_MOVE, ONLY_DAEMON_MOVES, SERVICE_RULE, acceptable_finding, check_targets, finding_from_failure,
+    ONLY_DAEMON_MOVES, SERVICE_RULE, acceptable_finding, check_targets, finding_from_failure, left_behind,
 };
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
@@ -73,21 +73,16 @@ impl RecordDiff {
 
     /// Returns a finding for each way in which clients could reach another region than the active one.
     fn check_service_rules(&self, name: &str) -> impl Iterator<Item = Finding> {
-        let left_behind = self.other_family.as_ref().map(|record| {
-            let problem = format!("{record} would not move: point it to the same target, or set `dual_stack = true`");
-            (ALL_RECORDS_MOVE, "other-record", problem)
-        });
+        let fix = "point it to the same target, or set `dual_stack = true`";
         let health_checked = self.health_checked.as_ref().map(|record| {
             let problem = format!(
                 "Route 53 checks the health of {record}, and would send the clients to a read-only standby: remove \
                  the health check, and turn off the evaluation of the target's health"
             );
-            (ONLY_DAEMON_MOVES, "health-check", problem)
+            acceptable_finding(format!("records of {name}"), Aspect::Matches, &format!("{name}:health-check"), problem)
+                .with(SERVICE_RULE, ONLY_DAEMON_MOVES)
         });
-        left_behind.into_iter().chain(health_checked).map(move |(rule, key, problem)| {
-            acceptable_finding(format!("records of {name}"), Aspect::Matches, &format!("{name}:{key}"), problem)
-                .with(SERVICE_RULE, rule)
-        })
+        self.other_family.as_ref().map(|record| left_behind(name, record, fix)).into_iter().chain(health_checked)
     }
 }
 

@@ -22,7 +22,7 @@ use kernel::model::{EffectKind, HumanDuration, Syntax, Touch, UNRESOLVED};
 ///
 /// The object is first written to a temporary file in the same directory. This file replaces the target only if its
 /// size is correct, and its checksum if S3 has one. Only the user of failoverd can read the file. The systemd unit must
-/// allow writing there (`ReadWritePaths=`). If a `postgres.restore` follows, only a dump that it can restore is accepted,
+/// allow writing there (`BindPaths=`). If a `postgres.restore` follows, only a dump that it can restore is accepted,
 /// and readiness checks that too.
 /// <https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetObject.html>
 ///

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use crate::mysql::client::connect;
+use crate::mysql::server::read_only::kill;
 use crate::mysql::settings::MysqlQuery;
 use crate::sdk::action::phases::refuse_read_only;
 use crate::sdk::failure::{Failure, one_line};
@@ -52,6 +53,9 @@ impl TryAction for Query {
     }
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
+        if self.0.sessions_to_end().is_some() {
+            return Ok(Observed::Unobservable);
+        }
         if self.0.done_when.is_none() {
             return Ok(Observed::InProgress { evidence: "running the query".into() });
         }
@@ -62,6 +66,12 @@ impl TryAction for Query {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        if let Some(query) = self.0.sessions_to_end() {
+            let mut session = connect(context, &self.0.url, self.0.ca_file.as_deref()).await?;
+            let own = session.id();
+            kill(context, &mut session, query, own).await?;
+            return Ok(Applied::Accepted { evidence: "the selected sessions were ended".into() });
+        }
         if self.0.done_when.is_none() {
             return Ok(refuse_read_only());
         }
@@ -76,6 +86,9 @@ impl TryAction for Query {
     }
 
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
+        if self.0.sessions_to_end().is_some() {
+            return Ok(Verified::yes("the selected sessions were ended"));
+        }
         Ok(match self.evaluate(context).await? {
             (true, evidence) => Verified::yes(evidence),
             (false, evidence) => Verified::NotYet { evidence },

@@ -63,7 +63,7 @@ pub(crate) async fn set(context: &ActionContext, session: &mut Session, state: &
 }
 
 /// Ends the sessions that `query` selects, but for `spared`.
-async fn kill(context: &ActionContext, session: &mut Session, query: &str, spared: u32) -> ActionResult<()> {
+pub(crate) async fn kill(context: &ActionContext, session: &mut Session, query: &str, spared: u32) -> ActionResult<()> {
     let rows = session.query(query).await?;
     let ids: Vec<u64> = rows.iter().map(|row| row.number("id")).filter(|id| *id != u64::from(spared)).collect();
     for id in ids {

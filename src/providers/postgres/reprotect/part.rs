@@ -10,7 +10,14 @@ use crate::postgres::Verb;
 use crate::sdk::config::SecretText;
 use crate::sdk::config::diagnostics::report::Report;
 use crate::sdk::config::path::Path;
-use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, hours, minutes, seconds};
+use crate::sdk::part::{Change, Part, PartStep, Purpose, Site, Stage, hours, minutes, seconds, wait_for_clients};
+
+/// Selects the sessions of clients, on a server that takes no writes. A backup is no client that has lost its way.
+const CLIENTS: &str = "FROM pg_stat_activity WHERE backend_type = 'client backend' AND pid <> pg_backend_pid() \
+    AND application_name !~ '^(failoverd|pg_dump)' \
+    AND (pg_is_in_recovery() OR current_setting('default_transaction_read_only') = 'on')";
+/// The server keeps the last statement of each session, but not its error.
+const LAST_WAS_WRITE: &str = r"(state LIKE '%aborted%' OR query ~* '(^|;|\*/)\s*(insert|update|delete|merge)\s')";
 
 /// A self-managed PostgreSQL server in each region: the primary in the active one, and streaming standbys in the
 /// others. Readiness refuses servers that have a manager: use `patroni` or `cloudnativepg` for those.
@@ -91,6 +98,21 @@ impl Part for PostgresPart {
                     "ca_file": from.ca_file,
                 });
                 vec![step("rejoin", Verb::Rejoin, rejoin, hours(24))]
+            }
+            (Stage::Shrink, _) => {
+                let disconnect = json!({
+                    "url": from.url, "ca_file": from.ca_file, "read_only": false, "idempotent": true,
+                    "statement": format!("SELECT count(pg_terminate_backend(pid)) {CLIENTS}"),
+                });
+                let writers = json!({
+                    "url": from.url, "ca_file": from.ca_file, "expect": "0",
+                    "statement": format!("SELECT count(*) {CLIENTS} AND {LAST_WAS_WRITE}"),
+                });
+                vec![
+                    step("disconnect", Verb::Sql, disconnect, seconds(10)),
+                    wait_for_clients(),
+                    step("no-writers", Verb::Sql, writers, seconds(2)),
+                ]
             }
             _ => Vec::new(),
         }

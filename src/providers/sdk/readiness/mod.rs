@@ -36,9 +36,30 @@ pub const ONLY_DAEMON_MOVES: &str = "only failoverd moves the name of a database
 #[doc(hidden)]
 pub const CUSTOMER_KEY: &str = "customer-managed key";
 
+pub(crate) const ARCHIVING: &str = "archiving";
+pub(crate) const OTHER_STANDBYS: &str = "other_standbys";
+pub(crate) const SYSTEMD_UNIT: &str = "systemd_unit";
+
+/// True for a problem that a move would cause beside the service, which would be writable all the same.
+#[doc(hidden)]
+pub fn spares_service(finding: &Finding) -> bool {
+    let names = [ARCHIVING, OTHER_STANDBYS, SYSTEMD_UNIT];
+    finding
+        .seen
+        .get(ACCEPT_AS)
+        .is_some_and(|name| name.ends_with("replication_slots") || names.contains(&name.as_str()))
+}
+
 /// Creates the finding for a problem that does not stop the step, and that an operator may accept under `name`.
 pub(crate) fn acceptable_finding(subject: String, aspect: Aspect, name: &str, problem: String) -> Finding {
     Finding::not_ready(subject, aspect, problem).with(ACCEPT_AS, name)
+}
+
+/// Creates the finding for an address record of `name` that a step leaves as it is.
+pub(crate) fn left_behind(name: &str, record: &str, fix: &str) -> Finding {
+    let (subject, accept_as) = (format!("records of {name}"), format!("{name}:other-record"));
+    acceptable_finding(subject, Aspect::Matches, &accept_as, format!("{record} would not move: {fix}"))
+        .with(SERVICE_RULE, ALL_RECORDS_MOVE)
 }
 
 /// Converts a failed read to a finding about `subject`.
@@ -55,9 +76,12 @@ pub fn finding_from_failure(subject: &str, failure: Failure) -> Finding {
 const MAX_TARGETS: usize = 8;
 
 /// Checks that the targets to which `name` would be pointed are serving. On port 443 they need a certificate for that
-/// name.
+/// name. Without ports, nothing is checked.
 pub async fn check_targets(targets: &[String], name: &str, ready_context: &ReadyContext) -> Vec<Finding> {
     let limits = &ready_context.limits;
+    if limits.ports.is_empty() {
+        return Vec::new();
+    }
     let mut findings = Vec::new();
     for host in targets.iter().take(MAX_TARGETS) {
         let target = reachability::Target {

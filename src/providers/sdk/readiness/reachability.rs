@@ -19,6 +19,10 @@ use kernel::model::{Aspect, Finding, HumanDuration};
 /// Shared, because loading the system's CA certificates is expensive.
 static TRUST_STORE: LazyLock<TrustStore> = LazyLock::new(TrustStore::default);
 
+/// The beginning of the reason for a target that accepts no connection.
+#[doc(hidden)]
+pub const NOT_SERVING: &str = "it does not serve";
+
 /// A target that must be serving.
 pub struct Target<'t> {
     /// A host name or IP address.
@@ -60,7 +64,7 @@ pub async fn check_serving(target: &Target<'_>, deadline: Instant) -> Vec<Findin
         }
     }
     errors.truncate(4);
-    vec![Finding::not_ready(subject, Aspect::Serves, format!("it does not serve: {}", errors.join("; ")))]
+    vec![Finding::not_ready(subject, Aspect::Serves, format!("{NOT_SERVING}: {}", errors.join("; ")))]
 }
 
 /// Checks a target that accepted a connection.

@@ -12,6 +12,7 @@ use crate::cli::options::{RegionArgs, region_as_source};
 use crate::cli::render::style::sanitize;
 use kernel::Command;
 use kernel::model::{Readiness, RegionName, ServiceName};
+use kernel::report::protection::Reason;
 use kernel::report::request_text::describe_write_pause;
 use kernel::report::view::{PlacementView, StatusView};
 use providers::sdk::readiness::ACCEPT_AS;
@@ -111,7 +112,17 @@ pub(super) async fn warn_of_costs(
         }
         _ => None,
     });
-    for cost in costs.collect::<BTreeSet<_>>() {
+    // Such as a record that leads to none of the regions, which the switchover overwrites.
+    let unready = status.protection.iter().filter(|entry| moved.contains(&entry.service)).filter_map(|entry| {
+        let unprotected =
+            entry.unprotected.as_ref().filter(|unprotected| unprotected.reason == Reason::PlanNotReady)?;
+        Some(format!("{} is unprotected: {}", entry.service, unprotected.detail))
+    });
+    let mut costs: BTreeSet<String> = costs.collect();
+    if costs.is_empty() {
+        costs.extend(unready);
+    }
+    for cost in costs {
         print_stderr(&format!("warning: {}\n", sanitize(&cost)));
     }
     Ok(())

@@ -140,13 +140,16 @@ impl<'a> Observed<'a> {
         self.sources().chain(self.targets()).any(is_due)
     }
 
+    fn moved_at(self) -> Option<MonoTime> {
+        let moved_at = self.inputs.ledger.roles.get(self.direction.service())?.moved_at?;
+        // A clock that was set back must not put the move into the future.
+        Some(self.now.mono_of(moved_at)).filter(|at| *at <= self.now.mono)
+    }
+
     /// Returns whether traffic has been seen to go to a region since the service last moved.
     pub(crate) fn traffic(self, region: &RegionName) -> Traffic {
         let Some(detector) = self.traffic_probe(region) else { return Traffic::Unobserved };
-        let moved_at = self.inputs.ledger.roles.get(self.direction.service()).and_then(|roles| roles.moved_at);
-        let (now, moved_at) = (self.now.mono, moved_at.map(|at| self.now.mono_of(at)));
-        // A clock that was set back must not put the move into the future.
-        let moved_at = moved_at.filter(|at| *at <= now);
+        let (now, moved_at) = (self.now.mono, self.moved_at());
         if let Some(role) = detector.role() {
             return match role {
                 _ if !detector.has_current_facts(now) || detector.facts_at < moved_at => Traffic::Unknown,
@@ -250,16 +253,23 @@ impl<'a> Observed<'a> {
         self.is_routing_unavailable() && detector.is_some_and(|detector| detector.health() == Some(Health::Unknown))
     }
 
-    /// Returns the target of the service's record if it is no region's. All probes must have read the same, because they
-    /// do not read at the same time.
+    /// Returns the target of the service's record if it was no region's when it was last read. All probes must have read
+    /// the same, because they do not read at the same time.
     pub(crate) fn undeclared_target(self) -> Option<&'a str> {
         let regions = &placement(self.inputs.settings, self.direction.service())?.regions;
         let mut targets = regions.iter().map(|region| {
-            let target = self.traffic_probe(region)?.facts.as_ref()?.source.as_deref()?;
-            (self.traffic(region) == Traffic::Elsewhere).then_some(target)
+            let probe = self.traffic_probe(region).filter(|probe| probe.facts_at >= self.moved_at())?;
+            probe.facts.as_ref()?.source.as_deref().filter(|_| probe.role() == Some(Role::Replica))
         });
         let first = targets.next()??;
         targets.all(|target| target == Some(first)).then_some(first)
+    }
+
+    /// Returns the traffic probes of all regions that have had no answer since the daemon started.
+    pub(crate) fn unanswered_traffic_probes(self) -> impl Iterator<Item = &'a Detector> {
+        let regions = placement(self.inputs.settings, self.direction.service()).map(|placement| &placement.regions);
+        let probes = regions.into_iter().flatten().filter_map(move |region| self.traffic_probe(region));
+        probes.filter(|probe| probe.facts_at.is_none() && matches!(probe.health(), None | Some(Health::Unknown)))
     }
 
     /// True if the system that routes the traffic has reported on `to` before, but did not at the last attempt.

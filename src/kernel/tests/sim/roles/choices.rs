@@ -272,3 +272,38 @@ fn record_that_leads_to_no_region_is_overwritten_only_by_a_person() {
     sim.obey_page();
     sim.expect(20, |sim| sim.world.services[SHOP].traffic == B);
 }
+
+#[test]
+fn record_that_turns_out_to_lead_to_no_region_stops_a_failover_before_the_traffic() {
+    let mut sim = Simulation::new(running());
+    (sim.world.is_up[A], sim.world.slow) = (false, vec!["promote"]);
+    sim.expect(40, |sim| sim.runs_of("failover") == 1);
+    sim.run_for(3);
+    sim.world.record_target = Some("cdn.example");
+    sim.run_for(15);
+    sim.world.slow.clear();
+    sim.run_for(60);
+    assert_eq!(sim.world.services[SHOP].traffic, A, "{}", sim.trace());
+    assert!(sim.pages("leads to cdn.example") > 0, "{}", sim.trace());
+}
+
+#[test]
+fn record_that_leads_to_no_region_is_respected_after_a_restart() {
+    let mut sim = Simulation::new(running());
+    (sim.world.record_target, sim.world.is_up[A]) = (Some("cdn.example"), false);
+    for _ in 0..3 {
+        sim.expect_no_run(45);
+        sim.crash();
+    }
+}
+
+#[test]
+fn standby_whose_application_never_passed_its_check_is_told_of_standby_healthy() {
+    let reason = |sim: &Simulation| format!("{:?}", sim.status().protection[SHOP].unprotected);
+    let mut sim = Simulation::new(running());
+    sim.world.is_broken[B] = true;
+    sim.expect(30, |sim| sim.reason().is_some());
+    assert!(!reason(&sim).contains("standby_healthy"), "it has passed before: {}", reason(&sim));
+    sim.crash();
+    sim.expect(30, |sim| reason(sim).contains("standby_healthy"));
+}

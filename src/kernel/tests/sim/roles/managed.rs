@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use failoverd_kernel::Command;
 use failoverd_kernel::model::*;
 
 use super::cases::{A, B, C, SHOP};
@@ -154,6 +155,25 @@ fn fence_goes_on_after_the_promotion_has_stopped_waiting_for_it() {
     sim.world.slow = vec!["promote"];
     sim.expect(20, |sim| !sim.world.is_writable(SHOP, A));
     assert!(!sim.world.is_writable(SHOP, B), "the promotion still takes its time");
+}
+
+#[test]
+fn fence_that_goes_on_ends_when_its_side_is_chosen() {
+    let mut sim = managed(Mode::Auto, false);
+    (sim.world.is_broken[A], sim.world.slow) = (true, vec!["fence"]);
+    sim.expect(120, |sim| sim.world.serves(SHOP, B));
+    let is_fencing = |sim: &Simulation| {
+        sim.ledger().runs.values().any(|run| run.plan.name.as_str().contains("fence-a") && run.ended.is_none())
+    };
+    sim.expect(20, is_fencing);
+    (sim.world.is_broken[A], sim.world.is_up[B]) = (false, false);
+    sim.run_for(20);
+    let allow_data_loss = Some(HumanDuration::secs(3_600));
+    sim.command(Command::Failover { scenario: "shop@a".into(), allow_data_loss }).expect("accepted");
+    sim.expect(20, |sim| !is_fencing(sim));
+    sim.world.slow.clear();
+    sim.expect(60, |sim| sim.world.serves(SHOP, A));
+    assert!(!sim.run_until(120, |sim| !sim.world.is_writable(SHOP, A)), "{}", sim.trace());
 }
 
 #[test]
