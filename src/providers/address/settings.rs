@@ -20,7 +20,7 @@ use kernel::model::{EffectKind, HumanDuration, Syntax, Touch};
 /// server has another name. Done when the file has the new host.
 ///
 /// The rest of the URL stays, including user and password. So do the owner and the mode of the file. The systemd unit
-/// must allow writing in its directory (`ReadWritePaths=`), so keep such files in `/var/lib/failoverd`. An undo writes
+/// must allow writing in its directory (`BindPaths=`), so keep such files in `/var/lib/failoverd`. An undo writes
 /// the former host.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

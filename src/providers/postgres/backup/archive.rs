@@ -121,6 +121,12 @@ impl Archive {
         Ok(archive)
     }
 
+    /// True if failoverd took the dump, which is then of a whole database. The archive itself does not say that.
+    pub(super) fn is_whole(&self) -> bool {
+        let name = self.original.file_name().unwrap_or_default().to_string_lossy();
+        (name.starts_with("RUN-") || name.contains(".RUN-")) && name.ends_with(".dump")
+    }
+
     /// Returns the file that the programs read.
     pub(super) fn file(&self) -> PathBuf {
         self.unpacked.as_ref().map_or(&self.original, |unpacked| &unpacked.0).clone()

@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::lineage::check_same_history;
 use super::progress::USER_RELATIONS;
 use super::settings::PostgresCompareLive;
 use crate::postgres::client::connect;
 use crate::sdk::action::phases::{call_deadline, refuse_read_only, single_output};
-use crate::sdk::clients::Failure;
+use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::config::SecretText;
 use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
 use kernel::model::{Applied, Observed, Verified};
@@ -36,6 +37,13 @@ struct Table {
 type Tables = BTreeMap<String, Table>;
 
 impl CompareLive {
+    async fn check_history(&self, context: &ActionContext) -> Result<(), Failure> {
+        let (deadline, ca_file) = (call_deadline(context, TIMEOUT), self.0.ca_file.as_deref());
+        let (copy, live) =
+            (connect(&self.0.url, ca_file, deadline).await?, connect(&self.0.live, ca_file, deadline).await?);
+        check_same_history(&copy, &live, deadline).await
+    }
+
     async fn count(&self, context: &ActionContext, url: &SecretText) -> Result<Tables, Failure> {
         let deadline = call_deadline(context, TIMEOUT);
         let session = connect(url, self.0.ca_file.as_deref(), deadline).await?;
@@ -104,6 +112,11 @@ impl TryAction for CompareLive {
     async fn try_verify(&self, context: &ActionContext) -> ActionResult<Verified> {
         let (copy, live) = tokio::join!(self.count(context, &self.0.url), self.count(context, &self.0.live));
         let copy = copy?;
+        if live.is_ok()
+            && let Err(Failure { kind: FailureKind::Refused, reason, .. }) = self.check_history(context).await
+        {
+            return Ok(Verified::Failed { reason });
+        }
         let beside = match &live {
             Ok(live) => format!("the live database {}{}", format_totals(live), format_differences(&copy, live)),
             Err(_) => "and the live database cannot be read".to_owned(),

@@ -4,6 +4,7 @@ mod archive;
 mod base_backup;
 pub(super) mod compare_counts;
 pub(super) mod compare_live;
+mod lineage;
 pub(super) mod point_in_time;
 mod progress;
 pub(super) mod restore;

@@ -15,6 +15,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use super::base_backup::{BaseBackup, MANIFEST};
+use super::lineage::IS_RECOVERED;
 use super::progress::marker_key;
 use super::settings::PostgresRestorePointInTime;
 use super::tools::{arguments, check_success};
@@ -30,6 +31,7 @@ use crate::sdk::traits::{ActionContext, ActionResult, ParameterError, TryAction}
 use kernel::model::{Applied, Observed, Verified};
 
 const MARKER: &str = "failoverd.recovery";
+const TABLESPACES: &str = "pg_tblspc";
 const LOG: &str = "failoverd.recovery.log";
 /// A socket's path has at most 107 bytes, and its name takes 14.
 const MAX_DIRECTORY_BYTES: usize = 90;
@@ -141,6 +143,7 @@ impl PointInTime {
 
     /// Deletes the data, and the marker last.
     fn remove(&self) -> io::Result<()> {
+        let _absent = fs::set_permissions(self.directory().join(TABLESPACES), fs::Permissions::from_mode(0o700));
         for entry in fs::read_dir(self.directory())? {
             let entry = entry?;
             if entry.file_type()?.is_dir() {
@@ -194,7 +197,11 @@ impl PointInTime {
         // Whoever reaches the socket is trusted.
         fs::set_permissions(self.directory(), fs::Permissions::from_mode(0o700))?;
         let (directory, time) = (self.directory().display(), self.time.strftime("%F %T%.6f+00"));
-        let settings = format!("{SETTINGS}unix_socket_directories = '{directory}'\nrecovery_target_time = '{time}'\n");
+        let settings = format!(
+            "{SETTINGS}{IS_RECOVERED} = on\nunix_socket_directories = '{directory}'\nrecovery_target_time = '{time}'\n"
+        );
+        // The replay of `CREATE TABLESPACE` would link to the directory of the live server, and overwrite its files.
+        fs::set_permissions(self.directory().join(TABLESPACES), fs::Permissions::from_mode(0o500))?;
         let _absent = fs::remove_file(self.directory().join("standby.signal"));
         let empty = ["postgresql.auto.conf", "pg_ident.conf", "recovery.signal"].map(|name| (name, ""));
         let mut files =
@@ -216,7 +223,11 @@ impl PointInTime {
     }
 
     async fn explain_stop(&self, context: &ActionContext) -> String {
-        let words = self.on_disk(context, Self::last_words).await.unwrap_or_else(|failure| failure.reason);
+        let mut words = self.on_disk(context, Self::last_words).await.unwrap_or_else(|failure| failure.reason);
+        if words.contains(TABLESPACES) {
+            words =
+                "a tablespace was created before that time, and a copy must not write there; recover by hand".into();
+        }
         format!("the recovery to {} stopped: {words}; see {}", self.time, self.directory().join(LOG).display())
     }
 }

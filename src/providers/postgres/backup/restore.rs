@@ -17,7 +17,7 @@ use super::restore_marker::RestoreMarker;
 use super::rows::{Request, Transfer};
 use super::settings::RowMode;
 use super::side::{SideDatabase, check_may_create, obstacle_to_swap};
-use super::tools::{PendingFile, Tools, replaced_path};
+use super::tools::{PendingFile, Tools, arguments, replaced_path};
 use crate::postgres::client::dump::{Dump, DumpFormat};
 use crate::postgres::client::{Session, connect};
 use crate::postgres::{PostgresRestore, epoch};
@@ -125,8 +125,7 @@ impl Restore {
         }
         let mut summary = format!("restored {}", archive.describe());
         if destination == Destination::Live {
-            let obstacle =
-                obstacle_to_swap(&self.connect(tools.context).await?, &archive.contents, tools.deadline).await?;
+            let obstacle = obstacle_to_swap(&self.connect(tools.context).await?, archive, tools.deadline).await?;
             // Without the dump's grants, clients depend on those of the live schemas.
             let obstacle = obstacle.or_else(|| self.params.no_owner.then(|| "`no_owner` is set".to_owned()));
             let Some(obstacle) = obstacle else { return self.restore_aside(tools, archive).await };
@@ -142,8 +141,35 @@ impl Restore {
         } else {
             self.pg_restore(tools, archive, self.params.jobs, &[]).await?;
         }
+        if destination != Destination::Live && archive.form == DumpFormat::Custom {
+            // The data is there, so a person decides whether the application can do without them.
+            if let Err(error) = self.restore_properties(tools, archive).await {
+                let reason = error.into_failure()?.reason;
+                summary.push_str(&format!("; the settings and rights of the database are NOT restored: {reason}"));
+            }
+        }
         self.record(tools.context, Ok(&summary)).await.map_err(|error| error.after_change("it was restored"))?;
         Ok(summary)
+    }
+
+    /// Gives the database the settings and rights of the one that was dumped, such as its `search_path`. `pg_restore`
+    /// does that only with `--create`, and only under the original's name.
+    async fn restore_properties(&self, tools: &Tools<'_>, archive: &Archive) -> ActionResult<()> {
+        let arguments = [arguments(&["--create", "--list", "--"]), vec![archive.file().into()]].concat();
+        let entries = tools.read("pg_restore", arguments).await?;
+        let is_property = |line: &&str| line.contains(" DATABASE PROPERTIES - ") || line.contains(" ACL - DATABASE ");
+        let entries: Vec<&str> = entries.lines().filter(is_property).collect();
+        if entries.is_empty() {
+            return Ok(());
+        }
+        let name = self.connect(tools.context).await?.query_value("SELECT current_database()", tools.deadline).await?;
+        if archive.contents.database.as_ref() != Some(&name) {
+            return Err(ActionError::refused("it has another name"));
+        }
+        let (list, _) =
+            PendingFile::create(replaced_path(tools.context, &self.clients, "list")?, tools.deadline).await?;
+        tokio::fs::write(&list.partial, entries.join("\n")).await.map_err(|error| list.failure(&error))?;
+        self.pg_restore(tools, archive, Some(1), &["--create", "--use-list", &list.partial.to_string_lossy()]).await
     }
 
     /// Drops what the dump holds, and restores it. `pg_restore` drops in the reverse order of its list, and fails at the

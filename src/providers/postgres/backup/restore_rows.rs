@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+use super::lineage::check_same_history;
 use super::progress::{Progress, mark_begun};
 use super::rows::{Request, Transfer};
 use super::settings::PostgresRestoreRows;
@@ -49,6 +50,7 @@ impl TryAction for RestoreRows {
         if copy.query_value(IDENTITY_QUERY, deadline).await? == live.query_value(IDENTITY_QUERY, deadline).await? {
             return Err(ActionError::refused("`source` is the live database itself: name the restored copy"));
         }
+        check_same_history(&copy, &live, deadline).await?;
         let request = Request {
             source: display_url(&params.source),
             tables: &params.tables,

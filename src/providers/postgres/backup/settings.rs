@@ -22,10 +22,10 @@ use crate::{Output, Parameters};
 use kernel::model::{EffectKind, HumanDuration, ResourceKind, Syntax, Touch};
 
 /// `postgres.dump` writes a dump in the custom format to a directory on this machine. Done when the dump has been read
-/// to its end and has the data of a table.
+/// to its end and has the data of a table. A fenced former primary is refused, and so is a standby that has stalled.
 ///
 /// The file is `DATABASE.RUN.STEP.dump`, and the link `DATABASE.latest` points to the newest. Only the user of failoverd
-/// can read them. The systemd unit must allow writing there (`ReadWritePaths=`). Undoing the step keeps the dump.
+/// can read them. The systemd unit must allow writing there (`BindPaths=`). Undoing the step keeps the dump.
 /// <https://www.postgresql.org/docs/current/app-pgdump.html>
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -94,7 +94,8 @@ impl Parameters for PostgresDump {
 ///
 /// The server is for reading, as with `postgres.restore_rows` or `postgres.dump`. It has a socket in its data directory
 /// and no TCP port. It uses none of the backup's settings, so it archives nothing and starts no subscription. The base
-/// backup and the archive are only read. Backups with tablespaces and incremental ones are refused.
+/// backup and the archive are only read. Backups with tablespaces and incremental ones are refused, and a recovery stops
+/// where a tablespace is created.
 ///
 /// The server is a child process of failoverd, and runs as the owner of the directory around `data_directory`, who must
 /// be able to read the backup and the archive. Undoing the step stops the server and deletes its data. After a

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::archive::Contents;
+use super::archive::Archive;
 use super::progress::{USER_RELATIONS, result_statement, session_name};
 use crate::postgres::client::Session;
 use crate::postgres::quote::{quote_identifier, quote_literal};
@@ -60,16 +60,18 @@ pub(super) async fn check_may_create(live: &Session, deadline: Instant) -> Resul
 /// dump is of another database.
 pub(super) async fn obstacle_to_swap(
     live: &Session,
-    contents: &Contents,
+    archive: &Archive,
     deadline: Instant,
 ) -> Result<Option<String>, Failure> {
+    let contents = &archive.contents;
     let objects = live.query_column(&objects_query(), deadline).await?;
     let name = live.query_value("SELECT current_database()", deadline).await?;
     let shares_table = objects.iter().any(|object| object.starts_with("TABLE ") && contents.has(object));
     if let Some(other) = contents.database.as_ref().filter(|other| **other != name && !shares_table) {
         return Err(Failure::refused(format!("the dump is of the database {other}, and has no table of {name}")));
     }
-    if let Some(object) = objects.iter().find(|object| !contents.has(object)) {
+    // What a whole dump lacks is newer than it. What another lacks may have been left out.
+    if let Some(object) = objects.iter().find(|object| !archive.is_whole() && !contents.has(object)) {
         return Ok(Some(format!("the dump lacks {}", object.trim_end_matches([' ', '(']))));
     }
     let sql = format!(
@@ -147,7 +149,10 @@ impl SideDatabase {
         let start: String = name.char_indices().take_while(|(index, _)| *index < 36).map(|(_, c)| c).collect();
         let kept = format!("{start}_before_{}", jiff::Timestamp::now().strftime("%Y%m%d_%H%M%S"));
         let fate = if discard { "discarded".to_owned() } else { format!("kept as the database {kept}") };
-        let summary = format!("restored {source}; what it replaced is {fate}");
+        let mut summary = format!("restored {source}; what it replaced is {fate}");
+        if !discard && live.query("SELECT FROM pg_stat_replication", deadline).await?.returned > 0 {
+            summary.push_str("; sessions on standbys go on reading that, so end them");
+        }
         let rename = |from, to| format!("ALTER DATABASE {} RENAME TO {}", quote_identifier(from), quote_identifier(to));
         let mut statements = vec![
             format!("SET application_name = {}", quote_literal(&session_name(context))),

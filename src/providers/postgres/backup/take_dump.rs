@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use super::archive::{Archive, modified_time};
+use super::lineage::check_is_current;
 use super::settings::PostgresDump;
 use super::tools::{PendingFile, Tools, file_stem};
 use crate::postgres::client::connect;
@@ -104,6 +105,8 @@ impl TryAction for TakeDump {
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let (tools, dumps) = (Tools::new(context, &self.0.url, &self.0.bin_directory)?, self.dumps(context).await?);
+        let deadline = call_deadline(context, READ_TIMEOUT);
+        check_is_current(&connect(&self.0.url, self.0.ca_file.as_deref(), deadline).await?, deadline).await?;
         let (file, _) = PendingFile::create(dumps.path(), tools.deadline).await?;
         tools.dump_to(&file).await?;
         Archive::open(&tools, &file.partial).await?;

@@ -9,10 +9,10 @@ use kernel::model::{RunResult, Verified};
 use serde_json::{Value, json};
 
 use super::restore::Fixture;
-use super::sql::psql;
+use super::sql::{postgres_action, psql};
 use crate::actions::{ActionUnderTest, WAIT_TIMEOUT, clients, expect_accepted, expect_impossible, secret_file};
 use crate::fleet::child::{command, run};
-use crate::fleet::servers::postgres::{PgOptions, Postgres, bin_dir, chown_to_postgres};
+use crate::fleet::servers::postgres::{PgOptions, Postgres, StandbyOptions, bin_dir, chown_to_postgres};
 use crate::fleet::{eventually, merged};
 use crate::operations::shop::{Shop, ShopOptions, stop};
 
@@ -110,12 +110,7 @@ impl Archived {
         psql(&url, "SELECT pg_sleep(1); INSERT INTO orders DEFAULT VALUES")?;
         let good_time = Timestamp::now();
         psql(&url, "DROP TABLE orders")?;
-        let last = psql(&url, "SELECT pg_walfile_name(pg_switch_wal())")?;
-        eventually(WAIT_TIMEOUT, "the WAL to be archived", async || {
-            ensure!(psql(&url, "SELECT last_archived_wal FROM pg_stat_archiver")? == last, "{}", server.log());
-            Ok(())
-        })
-        .await?;
+        archive_all(&url).await?;
         Ok(Self { server, dir, good_time })
     }
 
@@ -152,6 +147,56 @@ async fn dropped_table_returns_from_a_point_in_time() -> Result<()> {
     // Another run neither uses nor deletes that server.
     ensure!(expect_impossible(archived.action(json!({})).observe().await)?.contains("it exists"));
     Ok(())
+}
+
+/// Waits until the server has archived all that it has written.
+async fn archive_all(url: &str) -> Result<()> {
+    let last = psql(url, "SELECT pg_walfile_name(pg_switch_wal())")?;
+    eventually(WAIT_TIMEOUT, "the WAL to be archived", async || {
+        ensure!(psql(url, "SELECT last_archived_wal FROM pg_stat_archiver")? == last);
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn recovery_does_not_write_into_a_tablespace_of_the_live_server() -> Result<()> {
+    let archived = Archived::new().await?;
+    let (url, disk) = (archived.server.url(), archived.dir.path().join("disk"));
+    std::fs::create_dir(&disk)?;
+    chown_to_postgres(&disk)?;
+    psql(&url, &format!("CREATE TABLESPACE big LOCATION '{}'", disk.display()))?;
+    psql(&url, "CREATE TABLE events TABLESPACE big AS SELECT 1 AS id")?;
+    let step = archived.action(json!({ "time": Timestamp::now().to_string() }));
+    psql(&url, "INSERT INTO events VALUES (2)")?;
+    archive_all(&url).await?;
+    expect_accepted(step.apply().await)?;
+    eventually(WAIT_TIMEOUT, "the recovery to stop", async || match step.verify_once().await {
+        Verified::Failed { reason } if reason.contains("a tablespace was created") => Ok(()),
+        other => anyhow::bail!("{other:?}"),
+    })
+    .await
+}
+
+#[tokio::test]
+async fn copy_on_the_timeline_of_a_test_restore_is_refused() -> Result<()> {
+    let archived = Archived::new().await?;
+    let command = psql(&archived.server.url(), "SHOW archive_command")?;
+    let settings = vec![("archive_mode".into(), "on".into()), ("archive_command".into(), command)];
+    let staging = archived.server.standby(StandbyOptions { settings, ..StandbyOptions::default() }).await?;
+    archive_all(&archived.server.url()).await?;
+    staging.promote().await?;
+    psql(&staging.url(), "CREATE TABLE masked AS SELECT 1 AS id")?;
+    let step = archived.action(json!({ "time": Timestamp::now().to_string() }));
+    psql(&staging.url(), "INSERT INTO masked VALUES (2)")?;
+    archive_all(&staging.url()).await?;
+    step.run().await?;
+    let copy = &step.verify_with_outputs().await?.1["url"];
+    let (_file, compare) = postgres_action("compare_live", copy, json!({ "live": archived.server.url() }))?;
+    let verified = compare.verify_once().await;
+    ensure!(matches!(&verified, Verified::Failed { reason } if reason.contains("timeline 2")), "{verified:?}");
+    let (_file, compare) = postgres_action("compare_live", copy, json!({ "live": staging.url() }))?;
+    compare.verify().await.map(drop)
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ use crate::actions::{
 use crate::fleet::child::{Proc, command};
 use crate::fleet::eventually;
 use crate::fleet::merged;
-use crate::fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, bin_dir};
+use crate::fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions, bin_dir};
 
 const STEP_KEY: &str = "RUN-20261101-001/step";
 
@@ -459,6 +459,53 @@ async fn database_with_more_than_the_dump_is_saved_and_restored_in_place() -> Re
     let (_file, step) = fixture.action("restore", &former, restore_params(&fixture.replaced_file()?))?;
     step.run().await?;
     assert_eq!(psql(&former, COUNTS_QUERY)?, "1000 3");
+    Ok(())
+}
+
+#[tokio::test]
+async fn own_dump_is_swapped_in_after_a_release_has_added_a_table() -> Result<()> {
+    let fixture = Fixture::new().await?;
+    let (live, dump) = (fixture.url("shop"), fixture.dump("shop.RUN-20261031-001.dump.dump", "c")?);
+    psql(&live, "CREATE TABLE refunds (filing int REFERENCES filings); DELETE FROM filings WHERE id > 3")?;
+    let (_file, step) = fixture.action("restore", &live, restore_params_with(&dump, json!({ "clean": true })))?;
+    step.run().await?;
+    assert_eq!(psql(&live, COUNTS_QUERY)?, "1000 500");
+    Ok(())
+}
+
+#[tokio::test]
+async fn database_of_the_same_name_gets_the_settings_and_rights() -> Result<()> {
+    let fixture = Fixture::new().await?;
+    let (server, shop) = (fixture.server.url(), fixture.url("shop"));
+    psql(&server, "ALTER DATABASE shop SET search_path = sales, public; REVOKE CONNECT ON DATABASE shop FROM PUBLIC")?;
+    let dump = fixture.dump("shop.dump", "c")?;
+    psql(&server, "DROP DATABASE shop")?;
+    psql(&server, "CREATE DATABASE shop")?;
+    let properties =
+        "SELECT current_setting('search_path') || ' ' || has_database_privilege('clerk', 'shop', 'CONNECT')";
+    let (_file, step) = fixture.action("restore", &fixture.create_target("scratch")?, restore_params(&dump))?;
+    step.run().await?;
+    ensure!(step.verify().await?.contains("NOT restored"));
+    assert_eq!(psql(&shop, properties)?, "\"$user\", public true", "a drill has changed another database");
+    let (_file, step) = fixture.action("restore", &shop, restore_params(&dump))?;
+    step.run().await?;
+    assert_eq!(psql(&shop, properties)?, "sales, public false");
+    Ok(())
+}
+
+#[tokio::test]
+async fn server_that_misses_newer_writes_is_not_dumped() -> Result<()> {
+    let fixture = Fixture::new().await?;
+    let standby = fixture.server.standby(StandbyOptions::default()).await?;
+    let dump = |url: &str| fixture.action("dump", url, json!({ "directory": fixture.dir.path() }));
+    let (_file, of_standby) = dump(&standby.url().replace("/postgres?", "/shop?"))?;
+    of_standby.run().await?;
+    standby.sql("SELECT pg_wal_replay_pause()").await?;
+    ensure!(expect_refused(of_standby.apply().await, false)?.contains("does not replay"));
+    let (_file, fence) = postgres_action("fence", &fixture.url("shop"), json!({}))?;
+    fence.run().await?;
+    let (_file, of_primary) = dump(&fixture.url("shop"))?;
+    ensure!(expect_refused(of_primary.apply().await, false)?.contains("fenced former primary"));
     Ok(())
 }
 

@@ -67,7 +67,7 @@ pub(crate) fn spans(timeline: u32, history: &str) -> Vec<Span> {
 
 /// Returns the parts of `own` that are not in the history of `source`. Empty if both are on the same timeline, and
 /// `None` if they share none.
-pub(super) fn diverged_spans(own: &[Span], source: &[Span]) -> Option<Vec<Span>> {
+pub(crate) fn diverged_spans(own: &[Span], source: &[Span]) -> Option<Vec<Span>> {
     let is_same = |(own, other): &(&Span, &Span)| (own.timeline, own.start) == (other.timeline, other.start);
     let last_shared = own.iter().zip(source).take_while(is_same).count().checked_sub(1)?;
     let shared = own[last_shared];
