@@ -25,9 +25,13 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: 20
-      - uses: azure/setup-helm@v4
+      # For Helm, Valkey and MySQL, which Debian lacks.
+      - uses: mamba-org/setup-micromamba@v2
+      - uses: Swatinem/rust-cache@v2
         with:
-          version: v4.2.0
+          workspaces: |
+            . -> target
+            . -> target/kernel
       - name: Install the Rust tools
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
