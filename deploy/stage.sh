@@ -7,10 +7,8 @@ cd "$(dirname "$0")/.."
 put() { mkdir -p "$(dirname "$usr/$1")" && cat >"$usr/$1"; }
 
 install -D -s "$binary" "$usr/bin/failoverd"
-put lib/systemd/system/failoverd.service <systemd/failoverd.service
-put lib/systemd/system/failoverd-agent.service <systemd/failoverd-agent.service
-put lib/systemd/system/failoverd-job.socket <systemd/failoverd-job.socket
-put lib/systemd/system/failoverd-job@.service <systemd/failoverd-job@.service
+for unit in systemd/*.{service,socket}; do put "lib/systemd/system/${unit##*/}" <"$unit"; done
+install -D systemd/agent-unit.sh "$usr/lib/failoverd/agent-unit"
 put lib/sysusers.d/failoverd.conf <systemd/failoverd.sysusers.conf
 put lib/tmpfiles.d/failoverd.conf <systemd/failoverd.tmpfiles.conf
 "$binary" completions bash | put share/bash-completion/completions/failoverd

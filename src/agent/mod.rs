@@ -5,12 +5,14 @@
 mod config;
 mod listener;
 
-use std::path::Path;
+use std::io::ErrorKind::NotFound;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::ServerConfig;
-use rustls::pki_types::UnixTime;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -24,12 +26,17 @@ use crate::daemon::systemd::Systemd;
 use crate::daemon::telemetry::logging::{self, LoggingError};
 use crate::vantage::identity::{Identity, IdentityError};
 use crate::vantage::serve::{LIMITS, TlsSource};
+use kernel::model::Readiness;
 use providers::postgres::agent::node::{Node, StateError};
+use providers::sdk::readiness::reachability::check_certificate_expiry;
 
 pub use config::{ConfigError, DEFAULT_CONFIG};
 
 /// Interval at which the certificate files are read again.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The link that `systemctl enable` creates for the agent's unit.
+const ENABLED_LINK: &str = "/etc/systemd/system/multi-user.target.wants/failoverd-agent.service";
 
 /// The reason that the agent cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -56,11 +63,23 @@ pub enum AgentError {
 /// # Errors
 /// Returns the first problem.
 pub fn check(file: &Path) -> Result<(), AgentError> {
-    Identity::load(&AgentConfig::load_installed(file)?.vantage_tls)?.server_config()?;
+    let files = AgentConfig::load_installed(file)?.vantage_tls;
+    Identity::load(&files)?.server_config()?;
+    for (field, path) in [("certificate_file", &files.certificate_file), ("ca_file", &files.ca_file)] {
+        let Ok(certificate) = CertificateDer::from_pem_file(path) else { continue };
+        if let Readiness::NotReady { reason } =
+            check_certificate_expiry(String::new(), &certificate, Duration::ZERO).verdict
+        {
+            return Err(
+                IdentityError { field, reason: format!("{reason}; issue another with `failoverd certs`") }.into()
+            );
+        }
+    }
     Ok(())
 }
 
-/// Runs the agent until SIGTERM or SIGINT. The PostgreSQL server keeps running.
+/// Runs the agent until SIGTERM or SIGINT. The PostgreSQL server keeps running, and is left to itself if the agent has been
+/// disabled or uninstalled.
 ///
 /// # Errors
 /// Returns an [`AgentError`] if it cannot start.
@@ -75,6 +94,7 @@ pub async fn run(file: &Path) -> Result<(), AgentError> {
     let on_signal = |kind| signal(kind).map_err(|error| AgentError::System("cannot handle signals".into(), error));
     let (mut terminate, mut interrupt) = (on_signal(SignalKind::terminate())?, on_signal(SignalKind::interrupt())?);
 
+    let installation = installed_files(file);
     let node = Node::open(config.postgres)?;
     let summary =
         format!("agent of {} in {}, listening on {}", config.services.join(", "), config.region, config.listen);
@@ -97,7 +117,16 @@ pub async fn run(file: &Path) -> Result<(), AgentError> {
         _ = interrupt.recv() => {}
     }
     systemd.stopping("ended");
+    if installation.iter().any(|path| path.symlink_metadata().is_err_and(|error| error.kind() == NotFound)) {
+        node.leave().await;
+    }
     Ok(())
+}
+
+/// Returns the files without any of which the agent will not be started again.
+fn installed_files(config: &Path) -> Vec<PathBuf> {
+    let files = [config.to_owned(), ENABLED_LINK.into()].into_iter().chain(std::env::current_exe());
+    files.filter(|path| path.symlink_metadata().is_ok()).collect()
 }
 
 /// Switches to a new certificate whenever the files hold a valid one.

@@ -5,6 +5,7 @@
 //! Decisions are made in the kernel crate, and the protocols of targets are in the providers crate. May import every
 //! other module.
 
+mod agents;
 mod clock;
 mod cluster;
 mod commands;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use super::agents::KnownAgents;
 use super::clock::Clock;
 use super::error::{BuildError, StartError};
 use super::open_files;
@@ -31,6 +32,7 @@ pub(crate) struct ProbeSet {
     marker: Arc<Marker>,
     /// An unchanged probe survives a reload, and so does its connection. Sorted by name.
     probes: Vec<CachedProbe>,
+    agents: KnownAgents,
 }
 
 /// A probe and the settings from which it was built.
@@ -59,8 +61,13 @@ impl ProbeSet {
             _ => None,
         };
         let marker = Marker::new(loaded.settings.name.as_str(), cluster.as_deref());
-        let mut probes =
-            Self { clients: ProbeClients::system().with_apis(clients), runner, marker, probes: Vec::new() };
+        let mut probes = Self {
+            clients: ProbeClients::system().with_apis(clients),
+            runner,
+            marker,
+            probes: Vec::new(),
+            agents: KnownAgents::load(loaded),
+        };
         probes.reconfigure(loaded)?;
         Ok((probes, probe_runner, reports))
     }
@@ -136,6 +143,7 @@ impl ProbeSet {
         }
         probes.sort_unstable_by(|left, right| left.name.cmp(&right.name));
         self.probes = probes;
+        self.agents.update(loaded, &self.clients.apis);
         open_files::provide_for(&specs);
         self.runner.replace(specs);
         Ok(())

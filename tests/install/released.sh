@@ -16,8 +16,10 @@ size_mb=$(($(stat -L -c %s "$work"/failoverd-*/failoverd) / 1000000))
 echo "the binary has $size_mb MB of its budget of $budget_mb MB"
 
 "$here/../../deploy/debian/bare.sh" "$work/debian" systemd,ca-certificates
-ROOT="$work/debian" "$here/debian.sh" ./*.deb 2>"$work/log" || { cat "$work/log" >&2; exit 1; }
+ROOT="$work/debian" "$here/debian.sh" ./*_"$(dpkg --print-architecture)".deb 2>"$work/log" || { cat "$work/log" >&2; exit 1; }
 echo "the package works on a bare Debian"
+"$here/postgresql_routine.sh" ./*_"$(dpkg --print-architecture)".deb 2>"$work/log" || { cat "$work/log" >&2; exit 1; }
+echo "the package leaves PostgreSQL an ordinary server"
 
 mkdir "$work/oci"
 tar -C "$work/oci" -xf ./*.oci.tar

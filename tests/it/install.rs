@@ -11,13 +11,17 @@ use crate::fleet::kube::Kube;
 use crate::fleet::{child, port, scratch_dir, venv_bin};
 
 async fn run_script(name: &str, prepare: impl FnOnce(&mut Command) -> &mut Command) -> Result<()> {
+    run_script_for(Duration::from_secs(330), name, prepare).await
+}
+
+async fn run_script_for(limit: Duration, name: &str, prepare: impl FnOnce(&mut Command) -> &mut Command) -> Result<()> {
     let (dir, python) = (scratch_dir("install")?, venv_bin("python3")?);
     let bin = python.with_file_name("");
     let mut script = Command::new(format!("{}/tests/install/{name}", env!("CARGO_MANIFEST_DIR")));
     script.env("PATH", format!("{0}:{0}/../../helm/bin:/usr/sbin:{1}", bin.display(), std::env::var("PATH")?));
     script.env("AWS_EC2_METADATA_DISABLED", "true").env("AWS_ENDPOINT_URL", "http://127.0.0.1:9");
     prepare(script.arg(env!("CARGO_BIN_EXE_failoverd")).env("TMPDIR", dir.path()).env("PORT", port()?.to_string()));
-    child::run(script, Duration::from_secs(330)).await.map(drop)
+    child::run(script, limit).await.map(drop)
 }
 
 #[tokio::test]
@@ -32,13 +36,55 @@ async fn cloudformation_accepts_the_templates() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "make faults"]
 async fn aws_sandbox_proves_the_service_and_leaves_nothing() -> Result<()> {
-    run_script("aws_sandbox.py", |script| script.arg("complete")).await
+    run_script_for(Duration::from_mins(15), "aws_sandbox.py", |script| script.arg("complete")).await
+}
+
+#[tokio::test]
+async fn init_follows_names_to_resources_with_generated_names() -> Result<()> {
+    let moto = Moto::start().await?;
+    run_script("aws_init.py", |script| script.envs(moto.env())).await
+}
+
+async fn move_in_aws_time(kind: &str) -> Result<()> {
+    let moto = Moto::start().await?;
+    run_script_for(Duration::from_mins(25), "aws_managed.py", |script| script.arg(kind).envs(moto.env())).await
+}
+
+#[tokio::test]
+#[ignore = "make faults"]
+async fn aurora_is_lost_returns_and_switches_over_in_aws_time() -> Result<()> {
+    move_in_aws_time("aurora").await
+}
+
+#[tokio::test]
+#[ignore = "make faults"]
+async fn elasticache_is_lost_returns_and_switches_over_in_aws_time() -> Result<()> {
+    move_in_aws_time("elasticache").await
+}
+
+#[tokio::test]
+#[ignore = "make faults"]
+async fn postgresql_stays_an_ordinary_server_under_systemd() -> Result<()> {
+    run_script_for(Duration::from_mins(10), "postgresql_routine.sh", |script| script).await
+}
+
+#[tokio::test]
+#[ignore = "make faults"]
+async fn gitea_with_a_cold_standby_is_lost_returns_and_switches_over() -> Result<()> {
+    run_script("application.py", |script| script.arg("cold")).await
+}
+
+#[tokio::test]
+#[ignore = "make faults"]
+async fn gitea_with_a_warm_standby_is_lost_returns_and_switches_over() -> Result<()> {
+    run_script("application.py", |script| script.arg("warm")).await
 }
 
 #[tokio::test]
 async fn aws_sandbox_leaves_nothing_after_a_failure_or_an_interruption() -> Result<()> {
-    run_script("aws_sandbox.py", |script| script.args(["failed", "interrupted", "killed"])).await
+    run_script("aws_sandbox.py", |script| script.args(["refused", "failed", "interrupted", "killed"])).await
 }
 
 #[tokio::test]

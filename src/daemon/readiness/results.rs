@@ -7,8 +7,8 @@ use crate::readiness::ReadinessConfig;
 use kernel::model::{Aspect, Finding, Plan, PlanName, PlanReadiness, Readiness, WallTime};
 use kernel::report::readiness::{combine, has_unchecked_move};
 use kernel::report::view::{PlanReadinessView, ScenarioView, StandbyState, StatusView};
-use providers::sdk::readiness::ACCEPT_AS;
 use providers::sdk::readiness::database::Question;
+use providers::sdk::readiness::spares_service;
 
 /// A result that is older than this decides nothing.
 const MAX_AGE: Duration = Duration::from_secs(600);
@@ -38,7 +38,7 @@ impl Results {
         if has_unchecked_move(plan, &readiness) || readiness.findings().any(|(_, finding)| is_unanswered(finding)) {
             summary.unchecked = self.summary(&plan.name).map_or(0, |last| last.unchecked).saturating_add(1);
         }
-        let deciding = combine(readiness.findings().filter(|(_, finding)| !is_about_consumers(finding)));
+        let deciding = combine(readiness.findings().filter(|(_, finding)| !spares_service(finding)));
         let earlier_failure = self.plans.get(&plan.name).and_then(|last| last.failing_since);
         let failing_since = match summary.verdict {
             Readiness::Ready => None,
@@ -132,16 +132,12 @@ impl Results {
         if reprotect.verdict == Readiness::Ready {
             return None;
         }
-        match combine(reprotect.findings().filter(|(_, finding)| finding.aspect == Aspect::Permitted)) {
+        let is_obstacle = |finding: &Finding| finding.aspect == Aspect::Permitted && !spares_service(finding);
+        match combine(reprotect.findings().filter(|(_, finding)| is_obstacle(finding))) {
             Readiness::NotReady { reason } => Some(format!("there would be no way back: {}: {reason}", reprotect.plan)),
             Readiness::Ready | Readiness::Unknown { .. } => None,
         }
     }
-}
-
-/// True for a replication slot that a move would lose. The service would be writable all the same.
-fn is_about_consumers(finding: &Finding) -> bool {
-    finding.seen.get(ACCEPT_AS).is_some_and(|name| name.ends_with("replication_slots"))
 }
 
 /// True if a standby has not said whether it could take over.

@@ -110,6 +110,13 @@ impl Machine {
         self.agent.insert(command.start()?).wait_log(START_TIMEOUT, "listening on").await
     }
 
+    /// Ends the agent as systemd does.
+    pub async fn stop_agent(&mut self) -> Result<()> {
+        let mut agent = self.agent.take().context("the agent does not run")?;
+        agent.signal(Signal::TERM)?;
+        agent.wait_exit(START_TIMEOUT).await.map(drop)
+    }
+
     /// Waits until the agent has made sure that this primary restarts read-only.
     pub async fn wait_until_guarded(&self) -> Result<()> {
         eventually(START_TIMEOUT, "the start guard", async || {

@@ -18,6 +18,7 @@ use crate::patroni::client::snapshot::{Member, Snapshot};
 use crate::patroni::client::{Client, MEMBER_TIMEOUT};
 use crate::patroni::settings::PatroniRejoin;
 use crate::postgres::client::Session;
+use crate::postgres::replication::comparison::ServerPair;
 use crate::postgres::reprotect::catch_up::replication_problem;
 use crate::sdk::action::blocker::stalled;
 use crate::sdk::action::parameters::display_url;
@@ -417,13 +418,19 @@ impl TryAction for Rejoin {
 
     async fn try_ready(&self, context: &ReadyContext) -> Result<Vec<Finding>, Finding> {
         let checked = check_access(&self.own, call_deadline(&context.context, READ_TIMEOUT)).await;
-        let (snapshot, _) = checked.map_err(|failure| finding_from_failure(&context.subject, failure))?;
+        let (snapshot, leader) = checked.map_err(|failure| finding_from_failure(&context.subject, failure))?;
         let problem = (!snapshot.config.uses_rewind()).then(|| NO_REWIND.to_owned());
         let mut findings =
             vec![Question::ServesOldPrimary.mark(Finding::from_problem(&context.subject, Aspect::Permitted, problem))];
         if let Some(directory) = &self.save_to {
             let deadline = call_deadline(&context.context, READ_TIMEOUT);
             findings.extend(room::check(&context.subject, directory, USUAL_WAL_BYTES, deadline).await);
+        }
+        // The other cluster has checks of its own for when it does not answer.
+        let deadline = call_deadline(&context.context, READ_TIMEOUT);
+        if let Ok((_, standby)) = check_access(&self.source, deadline).await {
+            let pair = ServerPair { primary: &leader, standby: &standby, followers: None, deadline };
+            findings.extend(pair.findings(&context.subject).await.unwrap_or_default());
         }
         Ok(findings)
     }

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Instant;
 
+use reqwest::tls::TlsInfo;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -99,6 +100,7 @@ fn build_client([ca, certificate, key]: &[PathBuf; 3]) -> Result<reqwest::Client
         .tls_certs_only(reqwest::Certificate::from_pem_bundle(read(ca)?.as_bytes()).map_err(invalid)?)
         .redirect(reqwest::redirect::Policy::none())
         .no_proxy()
+        .tls_info(true)
         .connect_timeout(CONNECT_TIMEOUT)
         // The agent closes a connection that is idle for 10 s.
         .pool_idle_timeout(CONNECT_TIMEOUT)
@@ -114,6 +116,8 @@ pub(crate) struct Reply<T = Status> {
     pub(crate) is_restarting: bool,
     /// `None` if the agent is of a release that does not report it.
     pub(crate) epoch: Option<Epoch>,
+    /// The certificate that the agent has presented, in DER.
+    pub(crate) certificate: Option<Vec<u8>>,
 }
 
 /// Sends one request.
@@ -123,7 +127,12 @@ pub(crate) async fn call(
     operation: Operation,
     deadline: Instant,
 ) -> Result<Reply, CallError> {
-    post(clients, agent, PATH, operation, deadline).await
+    post(clients, agent, PATH, operation, clients.is_alert_only(&agent.service), deadline).await
+}
+
+/// Tells the agent that this daemon will not move its service any more.
+pub(super) async fn sign_off(clients: &Clients, agent: &AgentAddress, deadline: Instant) -> Result<(), CallError> {
+    post::<Status>(clients, agent, PATH, Operation::Heartbeat, true, deadline).await.map(drop)
 }
 
 /// Returns the agent's checks, or `None` if it is of a release that makes none.
@@ -132,7 +141,8 @@ pub(crate) async fn checks(
     agent: &AgentAddress,
     deadline: Instant,
 ) -> Result<Option<Checks>, Failure> {
-    Ok(post(clients, agent, CHECKS_PATH, Operation::Status, deadline).await?.body)
+    let is_alert_only = clients.is_alert_only(&agent.service);
+    Ok(post(clients, agent, CHECKS_PATH, Operation::Status, is_alert_only, deadline).await?.body)
 }
 
 async fn post<T: DeserializeOwned>(
@@ -140,6 +150,7 @@ async fn post<T: DeserializeOwned>(
     agent: &AgentAddress,
     path: &str,
     operation: Operation,
+    is_alert_only: bool,
     deadline: Instant,
 ) -> Result<Reply<T>, CallError> {
     let files = clients.local_files().vantage_tls.as_ref().ok_or_else(|| {
@@ -149,14 +160,10 @@ async fn post<T: DeserializeOwned>(
     let request = Request { service: agent.service.clone(), region: agent.region.clone(), operation };
     let exchange = async {
         let url = format!("{}{path}", agent.url.trim_end_matches('/'));
-        let mut response = client
-            .post(url)
-            .header(ALERT_ONLY_HEADER, clients.is_alert_only(&agent.service).to_string())
-            .json(&request)
-            .send()
-            .await?;
+        let mut response =
+            client.post(url).header(ALERT_ONLY_HEADER, is_alert_only.to_string()).json(&request).send().await?;
         if path == CHECKS_PATH && response.status() == reqwest::StatusCode::NOT_FOUND {
-            return Ok(Reply { body: None, is_restarting: false, epoch: None });
+            return Ok(Reply { body: None, is_restarting: false, epoch: None, certificate: None });
         }
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await? {
@@ -171,7 +178,9 @@ async fn post<T: DeserializeOwned>(
             .map_err(CallError::Rejected)?;
         let epoch = response.headers().get(EPOCH_HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
         let is_restarting = response.headers().get(RESTARTING_HEADER).is_some_and(|value| value == "true");
-        Ok(Reply { body, is_restarting, epoch: epoch.map(Epoch) })
+        let certificate =
+            response.extensions().get::<TlsInfo>().and_then(TlsInfo::peer_certificate).map(<[u8]>::to_vec);
+        Ok(Reply { body, is_restarting, epoch: epoch.map(Epoch), certificate })
     };
     let timed_out = |_| CallError::NoResponse("timed out".into());
     tokio::time::timeout_at(deadline.into(), exchange).await.map_err(timed_out)?

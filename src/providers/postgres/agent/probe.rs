@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::client::{AgentAddress, CallError, call};
+use super::client::{AgentAddress, CallError, call, sign_off};
 use super::protocol::Operation;
 use crate::sdk::clients::Clients;
 use crate::sdk::config::diagnostics::report::Report;
@@ -17,6 +17,9 @@ use crate::sdk::prober::{ProbeBuildError, ProbeContext, with_facts};
 use crate::sdk::traits::{AnyProbe, Probe};
 use crate::{CauseRow, ProbeParameters};
 use kernel::model::{CauseKind, Facts, HumanDuration, Observation};
+
+const SIGN_OFF_ATTEMPTS: u32 = 10;
+const SIGN_OFF_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Calls a `failoverd agent`, with the certificate of `[vantage_tls]`. The agent is up if it answers, whatever the
 /// state of its PostgreSQL server.
@@ -37,6 +40,24 @@ pub struct AgentProbe {
 impl AgentProbe {
     fn address(&self) -> AgentAddress {
         AgentAddress { url: self.url.clone(), service: self.service.clone(), region: self.region.clone() }
+    }
+
+    /// Tells the agent that its service has left the configuration, so that its primary restarts as usual again.
+    #[doc(hidden)]
+    pub async fn sign_off(&self, clients: &Clients) {
+        let mut result = Ok(());
+        // The first pause lets the last heartbeat arrive, which says the opposite.
+        for _ in 0..SIGN_OFF_ATTEMPTS {
+            tokio::time::sleep(SIGN_OFF_INTERVAL).await;
+            result = sign_off(clients, &self.address(), Instant::now() + SIGN_OFF_INTERVAL).await;
+            if result.is_ok() {
+                break;
+            }
+        }
+        if let Err(error) = result {
+            let Self { service, region, .. } = self;
+            tracing::warn!("the agent in {region} was not told that {service} is gone; disable it there: {error}");
+        }
     }
 }
 

@@ -45,6 +45,12 @@ pub struct Checks {
     pub(crate) lack_of_room: Option<String>,
     /// The receipt of the last rejoin.
     pub(crate) receipt: Option<Receipt>,
+    /// The names under which the peers stream, if all have answered.
+    pub(crate) peer_names: Option<Vec<String>>,
+    /// The systemd unit of the server, if it runs outside of it.
+    pub(crate) bypassed_unit: Option<String>,
+    /// The segments of a former primary that the archive has refused.
+    pub(crate) skipped_segments: Vec<String>,
 }
 
 /// Separates the method in the evidence of a job from what the owner must know or do.

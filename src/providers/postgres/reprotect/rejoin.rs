@@ -7,20 +7,23 @@ use serde_json::Value;
 
 use super::catch_up::replication_problem;
 use super::settings::PostgresRejoin;
-use crate::postgres::agent::client::{change, checks, status};
+use crate::postgres::agent::client::{AgentAddress, call, change, checks, status};
 use crate::postgres::agent::protocol::{Checks, JobState, NOTE_SEPARATOR, Operation, ServerState, Status};
 use crate::postgres::client::connect;
 use crate::postgres::manager::{RoleChange, check_if_reachable};
+use crate::postgres::replication::comparison::{ServerPair, warning};
+use crate::postgres::replication::facts::NAME_QUERY;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::clients::{Clients, Failure};
 use crate::sdk::failure::one_line;
 use crate::sdk::readiness::database::Question;
-use crate::sdk::readiness::finding_from_failure;
+use crate::sdk::readiness::reachability::check_certificate_expiry;
+use crate::sdk::readiness::{ACCEPT_AS, ARCHIVING, SYSTEMD_UNIT, finding_from_failure};
 use crate::sdk::rejoin::receipt::{self, Proof, Receipt};
 use crate::sdk::rejoin::room;
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
-use kernel::model::{Applied, Aspect, Finding, Observed, Verified};
+use kernel::model::{Applied, Aspect, Finding, Observed, Readiness, Verified};
 
 /// Time allowed for asking the server whether it has a manager. It may hang.
 const MANAGER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -39,25 +42,59 @@ impl Rejoin {
         status(&self.clients, agent, call_deadline(context, READ_TIMEOUT)).await.map(Some)
     }
 
-    /// Has the agent try its access to the future primary.
-    async fn check_way_back(&self, context: &ReadyContext) -> Option<Finding> {
-        let deadline = call_deadline(&context.context, READ_TIMEOUT);
-        let (subject, peer) = (&context.subject, &self.params.peer);
-        let finding = match checks(&self.clients, self.params.agent.as_ref()?, deadline).await.transpose()? {
-            Ok(Checks { lack_of_room: Some(problem), problems, .. }) if !problems.contains_key(peer) => {
-                return Some(room::finding(subject, one_line(&problem)));
+    /// Has the agent try its access to the future primary. Also returns the names of the standbys that follow a move.
+    async fn check_agent(&self, context: &ReadyContext, agent: &AgentAddress) -> (Vec<Finding>, Option<Vec<String>>) {
+        let (subject, deadline) = (&context.subject, call_deadline(&context.context, READ_TIMEOUT));
+        let (checks, heartbeat) = tokio::join!(
+            checks(&self.clients, agent, deadline),
+            call(&self.clients, agent, Operation::Heartbeat, deadline)
+        );
+        let certificate = heartbeat.ok().and_then(|reply| reply.certificate).map(|certificate| {
+            let name = format!("certificate of the agent in {}", agent.region);
+            let finding = check_certificate_expiry(name, &certificate, context.limits.certificate_left);
+            // It counts whatever the roles are, and stops no rejoin that can still be made.
+            Finding { aspect: Aspect::Permitted, ..finding }.with(ACCEPT_AS, "agent_certificate")
+        });
+        let mut findings = Vec::from_iter(certificate.filter(|finding| finding.verdict != Readiness::Ready));
+        match checks {
+            Ok(Some(checks)) => {
+                findings.push(self.way_back(subject, &checks));
+                findings.extend(warnings(subject, &checks));
+                return (findings, checks.peer_names);
             }
-            Ok(checks) => match checks.unknown.get(peer) {
-                Some(reason) => Finding::unknown(subject, Aspect::Permitted, one_line(reason)),
-                None => Finding::from_problem(
-                    subject,
-                    Aspect::Permitted,
-                    checks.problems.get(peer).map(|problem| one_line(problem)),
-                ),
-            },
-            Err(failure) => finding_from_failure(subject, failure),
+            Ok(None) => {}
+            Err(failure) => findings.push(Question::ServesOldPrimary.mark(finding_from_failure(subject, failure))),
+        }
+        (findings, None)
+    }
+
+    fn way_back(&self, subject: &str, checks: &Checks) -> Finding {
+        let peer = &self.params.peer;
+        let finding = match (checks.problems.get(peer), &checks.lack_of_room, checks.unknown.get(peer)) {
+            (None, Some(problem), _) => return room::finding(subject, one_line(problem)),
+            (_, _, Some(reason)) => Finding::unknown(subject, Aspect::Permitted, one_line(reason)),
+            (problem, _, None) => {
+                Finding::from_problem(subject, Aspect::Permitted, problem.map(|problem| one_line(problem)))
+            }
         };
-        Some(Question::ServesOldPrimary.mark(finding))
+        Question::ServesOldPrimary.mark(finding)
+    }
+
+    /// Compares the server, while it is the primary, with the standby that it would follow after a move.
+    async fn compare(
+        &self,
+        context: &ReadyContext,
+        mut followers: Option<Vec<String>>,
+    ) -> Result<Vec<Finding>, Failure> {
+        let (deadline, ca_file) = (call_deadline(&context.context, READ_TIMEOUT), self.params.ca_file.as_deref());
+        let (primary, standby) = tokio::try_join!(
+            connect(&self.params.url, ca_file, deadline),
+            connect(&self.params.source, ca_file, deadline)
+        )?;
+        if self.params.agent.is_none() {
+            followers = standby.query_value(NAME_QUERY, deadline).await.ok().map(|name| vec![name]);
+        }
+        ServerPair { primary: &primary, standby: &standby, followers, deadline }.findings(&context.subject).await
     }
 
     /// Returns the agent's receipt for a saved copy. An agent of an earlier release has none.
@@ -89,6 +126,25 @@ impl Rejoin {
     }
 }
 
+/// Returns the findings about what an agent has noticed beside the rejoin.
+fn warnings(subject: &str, checks: &Checks) -> Vec<Finding> {
+    let unit = checks.bypassed_unit.as_ref().map(|unit| {
+        let problem = format!(
+            "it runs outside of {unit}, so systemctl cannot restart it. That ends with the next move; or stop it with \
+             pg_ctl, and start the unit"
+        );
+        warning(subject, SYSTEMD_UNIT, &problem)
+    });
+    let archive = (!checks.skipped_segments.is_empty()).then(|| {
+        let problem = format!(
+            "its archive has refused {}. Check that the former primary has put that there, or take a new base backup",
+            checks.skipped_segments.join(", ")
+        );
+        warning(subject, ARCHIVING, &problem)
+    });
+    unit.into_iter().chain(archive).collect()
+}
+
 fn run_name(context: &ActionContext) -> String {
     context.run.as_ref().map(ToString::to_string).unwrap_or_default()
 }
@@ -99,10 +155,11 @@ impl TryAction for Rejoin {
             .await
             .map_err(|failure| finding_from_failure(&context.subject, failure))?;
         let status = self.status(&context.context).await;
-        let problem = match status.map_err(|failure| finding_from_failure(&context.subject, failure))? {
-            // A failover works without an agent.
-            None => return Ok(Vec::new()),
-            Some(status) if !status.peers.contains(&self.params.peer) => {
+        let status = status.map_err(|failure| finding_from_failure(&context.subject, failure))?;
+        let (mut findings, mut followers) = (Vec::new(), None);
+        // A failover works without an agent.
+        if let Some((status, agent)) = status.zip(self.params.agent.as_ref()) {
+            if !status.peers.contains(&self.params.peer) {
                 let problem = format!("`postgres.peers` of the agent has no region {}", self.params.peer);
                 return Err(Question::ServesOldPrimary.mark(Finding::not_ready(
                     &context.subject,
@@ -110,13 +167,13 @@ impl TryAction for Rejoin {
                     problem,
                 )));
             }
-            Some(Status { server: server @ ServerState::Unresponsive { .. }, .. }) => {
-                Some(one_line(&server.to_string()))
-            }
-            Some(_) => None,
-        };
-        let mut findings = vec![Finding::from_problem(&context.subject, Aspect::Matches, problem)];
-        findings.extend(self.check_way_back(context).await);
+            let is_unresponsive = matches!(status.server, ServerState::Unresponsive { .. });
+            let problem = is_unresponsive.then(|| one_line(&status.server.to_string()));
+            (findings, followers) = self.check_agent(context, agent).await;
+            findings.insert(0, Finding::from_problem(&context.subject, Aspect::Matches, problem));
+        }
+        // The probes report a server that does not answer.
+        findings.extend(self.compare(context, followers).await.unwrap_or_default());
         Ok(findings)
     }
 

@@ -20,6 +20,8 @@ use crate::fleet::two_way::agent::{Certificates, Machine};
 use crate::fleet::{eventually, scratch_dir};
 use crate::probes::expect_facts;
 
+mod ordinary;
+
 /// A primary with its agent in `east`, and its standby in `west`.
 struct Fixture {
     east: Machine,
@@ -51,11 +53,17 @@ impl Fixture {
 
     /// `extra` has more keys of `[postgres]`.
     async fn unguarded(extra: &str) -> Result<Self> {
+        Self::with_settings(extra, &[], &[]).await
+    }
+
+    async fn with_settings(extra: &str, east: &[(&str, &str)], west: &[(&str, &str)]) -> Result<Self> {
+        let owned =
+            |settings: &[(&str, &str)]| settings.iter().map(|&(name, value)| (name.into(), value.into())).collect();
         let dir = scratch_dir("agent")?;
         let certificates = Certificates::create(dir.path())?;
-        let primary = Postgres::primary(PgOptions::default()).await?;
+        let primary = Postgres::primary(PgOptions { settings: owned(east), ..PgOptions::default() }).await?;
         primary.sql("CREATE TABLE writes (id int)").await?;
-        let west = primary.standby(StandbyOptions::default()).await?;
+        let west = primary.standby(StandbyOptions { settings: owned(west), ..StandbyOptions::default() }).await?;
         let mut east = machine(primary)?;
         east.configure("east", &certificates, &[("west", west.url())], extra)?;
         east.start_agent().await?;

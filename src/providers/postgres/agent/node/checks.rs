@@ -9,7 +9,7 @@ use rustix::fs::{Access, access};
 use super::server::{QUERY_TIMEOUT, Server};
 use super::slots;
 use super::state::Slot;
-use super::stranded;
+use super::{stranded, synchronous};
 use crate::postgres::agent::protocol::Checks;
 use crate::postgres::client::connect;
 use crate::postgres::client::programs::{Program, Target};
@@ -39,6 +39,10 @@ pub(super) async fn run(server: &Server) -> Checks {
         }
     }
     checks.unsynchronized_slots.extend(missing);
+    checks.bypassed_unit = server.bypassed_unit();
+    if checks.unknown.is_empty() && checks.problems.is_empty() {
+        checks.peer_names = Some(synchronous::peer_names(server).await);
+    }
     checks.lack_of_room = tokio::time::timeout(TIMEOUT, stranded::lack_of_room(server)).await.unwrap_or_default();
     checks
 }

@@ -1,5 +1,6 @@
 //! The agent's side: one PostgreSQL server, and the operations on it.
 
+mod archive;
 mod checks;
 mod isolation;
 mod lineage;
@@ -13,6 +14,7 @@ mod slots;
 mod source;
 mod state;
 mod stranded;
+mod supervisor;
 mod synchronous;
 pub(crate) mod wal;
 
@@ -99,7 +101,26 @@ impl Node {
 
     /// Tries what a rejoin needs, without changing anything.
     pub async fn checks(&self) -> Checks {
-        Checks { receipt: self.state.get().receipt, ..checks::run(&self.server).await }
+        let (receipt, skipped_segments) = (self.state.get().receipt, archive::skipped(&self.state));
+        Checks { receipt, skipped_segments, ..checks::run(&self.server).await }
+    }
+
+    /// Leaves the server to itself, because the agent is being removed. A primary that takes writes then restarts as
+    /// usual, and any other server stays as it is.
+    #[doc(hidden)]
+    pub async fn leave(&self) {
+        let (observed, signal) = (self.server.observe(&mut None).await, self.server.file("standby.signal"));
+        if !self.server.is_guarded() {
+            return tracing::info!("the agent is removed, and {observed}");
+        }
+        if observed != (ServerState::Primary { read_only: false }) || self.state.get().is_rejoining() {
+            return tracing::warn!("the agent is removed, and {observed}: {} keeps it read-only", signal.display());
+        }
+        self.state.update(|state| state.daemon_modes.clear());
+        match self.server.remove_signal() {
+            Ok(()) => tracing::info!("the agent is removed: this primary from now on restarts as usual"),
+            Err(failure) => tracing::error!("this primary would restart read-only: {failure}"),
+        }
     }
 
     /// Watches the server for as long as the future is polled.

@@ -4,6 +4,7 @@
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use super::archive::Handover;
 use super::isolation::{Isolation, MAX_SILENCE};
 use super::lineage::check_not_behind;
 use super::peers::{Peers, Role};
@@ -41,6 +42,7 @@ pub(super) struct Monitor<'a> {
     last_armed: Instant,
     last_learned: Option<Instant>,
     release: Release<'a>,
+    archive: Handover<'a>,
     isolation: Isolation,
     /// The last message that was logged, so that it is not repeated.
     last_message: String,
@@ -65,6 +67,7 @@ impl<'a> Monitor<'a> {
             last_armed: Instant::now(),
             last_learned: None,
             release,
+            archive: Handover::new(server, state),
             isolation: Isolation::default(),
             last_message,
         }
@@ -94,6 +97,7 @@ impl<'a> Monitor<'a> {
                 {
                     // Readiness reports a peer that cannot be asked.
                     let _unknown = synchronous::learn(self.server, self.state, session, source).await;
+                    self.archive.follow(source).await;
                     self.last_learned = Some(Instant::now());
                 }
                 Ok(())
@@ -129,7 +133,7 @@ impl<'a> Monitor<'a> {
     async fn check_primary(&mut self, session: &Session) -> Result<(), Failure> {
         // The server was promoted, or a person has lifted the fence.
         self.state.update(State::reset_for_primary);
-        let armed = self.arm(session).await;
+        let armed = self.arm(session).await.and(self.archive.lead(session).await);
         if self.may_go_on_alone() && self.isolation.track(self.server, session).await? {
             tracing::warn!("neither the daemon nor every peer answers: the server goes on taking writes");
         }

@@ -5,14 +5,15 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use super::server::{AUTO_CONF, Server, action_context, to_failure};
+use super::server::{AUTO_CONF, QUERY_TIMEOUT, Server, action_context, to_failure};
 use super::source::Source;
 use super::state::StateFile;
 use super::stranded::{self, Surplus};
 use super::wal::{self, ControlData};
-use super::{checks, progress, slots};
+use super::{archive, checks, progress, slots};
 use crate::postgres::agent::protocol::{FenceState, JobState, NOTE_SEPARATOR, ServerState};
 use crate::postgres::client::connect;
 use crate::postgres::client::programs::Target;
@@ -27,6 +28,7 @@ use crate::sdk::clients::{Failure, FailureKind};
 use crate::sdk::config::SecretText;
 use crate::sdk::rejoin::receipt::{Proof, Receipt};
 use crate::sdk::rejoin::steps::{Comparison, OldData, Replacement, replace};
+use crate::sdk::sync::lock;
 use crate::sdk::traits::{ActionContext, ActionResult};
 
 const JOB_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -59,12 +61,14 @@ struct Rejoin<'a> {
     url: &'a SecretText,
     discard: bool,
     context: ActionContext,
+    /// What the owner must know once the job is done.
+    notes: Mutex<Vec<String>>,
 }
 
 /// Runs the job that `state` has begun, and stores its result there.
 pub(super) async fn run(server: &Server, state: &StateFile, url: &SecretText, discard: bool) {
     let context = action_context(state.get().epoch, JOB_TIMEOUT);
-    let result = Rejoin { server, state, url, discard, context }.run().await;
+    let result = Rejoin { server, state, url, discard, context, notes: Mutex::default() }.run().await;
     let ended = match result {
         Ok(evidence) => {
             tracing::info!("the server is a standby: {evidence}");
@@ -127,7 +131,7 @@ impl Rejoin<'_> {
     }
 
     async fn rejoin(&self, is_standby: bool) -> Result<String, Failure> {
-        let position = if is_standby { self.standby_position().await } else { None };
+        let position = if is_standby { self.standby_position().await } else { self.held_position().await };
         // Read after the standby, so that one that follows cannot be ahead.
         let source = Source::fetch(self.url, self.server).await?;
         checks::try_replication(self.server, self.url, READ_TIMEOUT).await?;
@@ -153,6 +157,14 @@ impl Rejoin<'_> {
     async fn standby_position(&self) -> Option<u64> {
         let sql = "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0'";
         self.server.query(sql, READ_TIMEOUT).await.ok()??.parse().ok()
+    }
+
+    /// Returns the end of the WAL of a fenced former primary, once it has replayed all of that and waits for more.
+    async fn held_position(&self) -> Option<u64> {
+        let sql = "SELECT pg_last_wal_replay_lsn() - '0/0' FROM pg_stat_activity WHERE backend_type = 'startup' \
+            AND wait_event IN ('RecoveryRetrieveRetryInterval', 'RecoveryWalAll', 'RecoveryWalStream') \
+            AND current_setting('default_transaction_read_only') = 'on'";
+        self.server.query(sql, QUERY_TIMEOUT).await.ok()??.parse().ok()
     }
 
     /// True if a standby that has lost its stream finds it again, which may be by way of the archive.
@@ -192,6 +204,7 @@ impl Rejoin<'_> {
         if !lost.is_empty() {
             sentences.push(format!("Lost replication slots: {}", lost.join(", ")));
         }
+        sentences.append(&mut lock(&self.notes));
         Ok(sentences.join(NOTE_SEPARATOR))
     }
 
@@ -240,11 +253,7 @@ impl Rejoin<'_> {
     }
 
     /// Stops the server, and returns what it has and the method that its state calls for.
-    async fn stop_and_compare(
-        &self,
-        source: &Source,
-        standby_position: Option<u64>,
-    ) -> Result<(Survey, Method), Failure> {
+    async fn stop_and_compare(&self, source: &Source, position: Option<u64>) -> Result<(Survey, Method), Failure> {
         let server = self.server;
         self.report("stopping the server");
         self.state.update(|state| state.fence = Some(FenceState::Superseded));
@@ -261,7 +270,7 @@ impl Rejoin<'_> {
         let control =
             self.control_data().await?.filter(|control| control.system_identifier == source.system_identifier);
         let (surplus, method) = match &control {
-            Some(control) => self.compare(control, source, standby_position).await,
+            Some(control) => self.compare(control, source, position).await,
             None => (Surplus::Unknown, Method::Copy),
         };
         if self.state.get().slots.is_empty() && method != Method::Repoint {
@@ -271,12 +280,7 @@ impl Rejoin<'_> {
         Ok((survey, if self.state.get().is_dirty { Method::Copy } else { method }))
     }
 
-    async fn compare(
-        &self,
-        control: &ControlData,
-        source: &Source,
-        standby_position: Option<u64>,
-    ) -> (Surplus, Method) {
+    async fn compare(&self, control: &ControlData, source: &Source, position: Option<u64>) -> (Surplus, Method) {
         let history = fs::read_to_string(self.server.file(&format!("pg_wal/{:08X}.history", control.timeline)));
         let own = wal::spans(control.timeline, &history.unwrap_or_default());
         let is_standby = !self.server.is_guarded();
@@ -286,13 +290,24 @@ impl Rejoin<'_> {
             return (Surplus::Unknown, Method::Copy);
         };
         let is_twin = !is_standby && source.own_timelines.contains(&control.timeline);
-        if is_twin || (spans.is_empty() && standby_position.unwrap_or(control.redo) > source.position) {
+        if is_twin || (spans.is_empty() && position.unwrap_or(control.redo) > source.position) {
             return (Surplus::Unknown, Method::Copy);
         }
-        let surplus = stranded::measure(self.server, control, &spans).await;
-        let resumes_at = spans.first().map(|span| span.start).or(standby_position);
+        let surplus = match spans[..] {
+            [only] if !is_standby && position.is_some_and(|end| end <= only.start) => Surplus::Nothing,
+            _ => stranded::measure(self.server, control, &spans).await.unwrap_or_else(|failure| {
+                tracing::warn!("cannot count the stranded transactions: {failure}");
+                lock(&self.notes).push(format!("There may be none: the count has failed ({failure})"));
+                Surplus::Unknown
+            }),
+        };
+        let resumes_at = spans.first().map(|span| span.start).or(position);
+        if let Some(fork) = resumes_at {
+            let note = archive::upload_rest(self.server, &control.segment_name(fork), source).await;
+            lock(&self.notes).extend(note);
+        }
         let method = match surplus {
-            _ if resumes_at.is_some_and(|position| control.segment_name(position) < source.oldest_segment) => {
+            _ if resumes_at.is_some_and(|position| source.begins_after(&control.segment_name(position))) => {
                 Method::Copy
             }
             Surplus::Nothing if is_standby => Method::Repoint,
@@ -470,7 +485,7 @@ struct DataDirectory<'a> {
     job: &'a Rejoin<'a>,
     source: &'a Source,
     has_data: bool,
-    /// The end of the WAL, if the server ran as a standby.
+    /// The end of the WAL, if the server ran in recovery.
     position: Option<u64>,
     survey: Option<Survey>,
     method: Method,

@@ -16,6 +16,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use super::settings::AgentSettings;
+use super::supervisor::Supervisor;
 use crate::postgres::actions::fence::Fence;
 use crate::postgres::agent::protocol::ServerState;
 use crate::postgres::client::owner::Owner;
@@ -75,11 +76,13 @@ pub(super) enum Fenced {
 pub(super) struct Server {
     pub(super) settings: AgentSettings,
     pub(super) data_dir: DataDir,
+    supervisor: Supervisor,
 }
 
 impl Server {
     pub(super) fn new(settings: AgentSettings) -> Self {
-        Self { data_dir: DataDir::new(&settings.data_directory), settings }
+        let supervisor = Supervisor::new(settings.config_directory.as_deref());
+        Self { data_dir: DataDir::new(&settings.data_directory), supervisor, settings }
     }
 
     pub(super) fn file(&self, name: &str) -> PathBuf {
@@ -94,15 +97,32 @@ impl Server {
     }
 
     pub(super) fn is_running(&self) -> bool {
-        self.data_dir.process() != ServerProcess::None
+        self.postmaster().is_some()
+    }
+
+    fn postmaster(&self) -> Option<i32> {
+        match self.data_dir.process() {
+            ServerProcess::Primary { pid } | ServerProcess::Standby { pid } => Some(pid),
+            ServerProcess::None => None,
+        }
+    }
+
+    /// Returns the systemd unit through which the server is started and stopped.
+    fn unit(&self) -> Option<String> {
+        self.supervisor.unit().filter(|_| self.settings.start.is_empty())
+    }
+
+    /// Returns that unit if the server runs outside of it.
+    pub(super) fn bypassed_unit(&self) -> Option<String> {
+        self.unit().and(self.supervisor.bypassed_unit(self.postmaster()?))
     }
 
     /// Returns the state of the server. `session` is used if it still works, and is replaced otherwise.
     pub(super) async fn observe(&self, session: &mut Option<Session>) -> ServerState {
-        if !self.is_running() {
+        let Some(postmaster) = self.postmaster() else {
             *session = None;
             return ServerState::Stopped;
-        }
+        };
         let deadline = Instant::now() + QUERY_TIMEOUT;
         if let Some(open) = session.take()
             && let Ok(state) = self.query_state(&open, deadline).await
@@ -110,6 +130,7 @@ impl Server {
             *session = Some(open);
             return state;
         }
+        self.supervisor.learn(postmaster);
         let query = async {
             let open = connect(&self.settings.url, None, deadline).await?;
             self.query_state(session.insert(open), deadline).await
@@ -359,7 +380,28 @@ impl Server {
         while pid_file.lines().next().is_some_and(is_zombie) && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
+        if let Some(unit) = self.unit() {
+            match self.start_unit(&unit).await {
+                Err(failure) if !self.is_running() => tracing::warn!("starting the server with pg_ctl: {failure}"),
+                result => return result,
+            }
+        }
         self.start_with(&self.settings.start).await
+    }
+
+    async fn start_unit(&self, unit: &str) -> Result<(), Failure> {
+        // Debian's unit watches a server that answers for two more seconds, which would lengthen a pause in writes.
+        let answers = async {
+            while matches!(self.observe(&mut None).await, ServerState::Stopped | ServerState::Unresponsive { .. }) {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            started = self.supervisor.request("start", unit) => started?,
+            () = answers => {}
+        }
+        if self.is_running() { Ok(()) } else { Err(Failure::unknown(format!("{unit} has started no server"))) }
     }
 
     async fn start_with(&self, command: &[String]) -> Result<(), Failure> {
@@ -374,6 +416,13 @@ impl Server {
 
     /// Stops the server: cleanly if that is done within `patience`, else without a checkpoint, else by SIGKILL.
     pub(super) async fn stop(&self, patience: Duration) -> Result<(), Failure> {
+        // systemd must know that the stop is intended, or it may restart the server. It sets no time limit of ours.
+        if let Some(unit) = self.unit()
+            && let Ok(Err(failure)) =
+                tokio::time::timeout(patience.max(QUERY_TIMEOUT), self.supervisor.request("stop", &unit)).await
+        {
+            tracing::warn!("{failure}");
+        }
         for (mode, timeout) in [("fast", patience), ("immediate", QUERY_TIMEOUT)] {
             if self.is_running() && !timeout.is_zero() {
                 // Only the state of the process counts.
@@ -381,7 +430,7 @@ impl Server {
             }
         }
         let deadline = Instant::now() + FENCE_TIMEOUT;
-        while let ServerProcess::Primary { pid } | ServerProcess::Standby { pid } = self.data_dir.process() {
+        while let Some(pid) = self.postmaster() {
             if Instant::now() >= deadline {
                 return Err(Failure::unknown(format!("the server (process {pid}) cannot be stopped")));
             }

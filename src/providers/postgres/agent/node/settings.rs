@@ -32,7 +32,7 @@ pub struct AgentSettings {
     /// Directory for copies that hold stranded writes (default: the data directory with `.failoverd-stranded` added).
     #[serde(default)]
     pub save_to: Option<PathBuf>,
-    /// Program that starts the server, and its arguments (default: `pg_ctl start`).
+    /// Program that starts the server, and its arguments (default: its systemd unit, or else `pg_ctl start`).
     #[serde(default)]
     pub start: Vec<String>,
     /// Maximum time that a primary takes writes after it has lost the daemon and a standby (default: unlimited).

@@ -1,5 +1,6 @@
 //! Reads what a rejoin needs to know about the primary.
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use super::peers::Role;
@@ -21,8 +22,8 @@ pub(super) struct Source {
     pub(super) position: u64,
     /// See [`OWN_TIMELINES`].
     pub(super) own_timelines: Vec<u32>,
-    /// The name of its oldest WAL file, without the timeline.
-    pub(super) oldest_segment: String,
+    /// The names of its WAL files.
+    pub(super) segments: BTreeSet<String>,
     /// The slot that the local server is set to use, if the primary has it. Left unused, it would retain WAL for ever.
     pub(super) slot: Option<String>,
 }
@@ -39,7 +40,7 @@ impl Source {
         if !is_writable {
             return Err(Failure::retryable("the server to follow is a primary that is fenced"));
         }
-        let oldest = "SELECT min(substr(name, 9)) FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}$'";
+        let segments = "SELECT name FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}$'";
         let slot = format!(
             "SELECT slot_name FROM pg_replication_slots WHERE slot_name = {slot} AND wal_status IS DISTINCT FROM 'lost'"
         );
@@ -52,7 +53,12 @@ impl Source {
             system_identifier: session.system_identifier(deadline).await?,
             spans: wal::spans(timeline, &session.query_value(&history_query(timeline), deadline).await?),
             timeline,
-            oldest_segment: session.query_value(oldest, deadline).await?,
+            segments: session.query_column(segments, deadline).await?.into_iter().collect(),
         })
+    }
+
+    /// True if all of its WAL is later than `segment`, a name without the timeline.
+    pub(super) fn begins_after(&self, segment: &str) -> bool {
+        self.segments.iter().all(|name| name.get(8..) > Some(segment))
     }
 }

@@ -50,6 +50,20 @@ pub(super) struct State {
     pub(super) standby_name: Option<String>,
     /// `synchronous_standby_names` of the primary that waited for this server, until this one waits in its turn.
     pub(super) inherited_names: Option<String>,
+    /// What the primary of this standby had not archived when it was last asked.
+    pub(super) archive_backlog: Option<Backlog>,
+    /// The segments that this server archives for its predecessor, which may have archived them too.
+    pub(super) doubtful_segments: Vec<String>,
+    /// Those that the archive has refused, each with that time in Unix seconds.
+    pub(super) skipped_segments: BTreeMap<String, i64>,
+}
+
+/// The WAL that a peer has yet to archive.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Backlog {
+    pub(super) peer: String,
+    /// The name of its first segment, without the timeline.
+    pub(super) first: String,
 }
 
 /// Whether a daemon may promote another server.

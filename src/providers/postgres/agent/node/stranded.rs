@@ -2,6 +2,7 @@
 //! <https://www.postgresql.org/docs/current/pgwaldump.html>
 
 use std::ffi::OsString;
+use std::io::Read;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -32,39 +33,49 @@ pub(super) enum Surplus {
 }
 
 /// Reads the given parts of the local WAL.
-pub(super) async fn measure(server: &Server, control: &ControlData, spans: &[Span]) -> Surplus {
+///
+/// # Errors
+/// Returns the failure of `pg_waldump`, which says nothing about the writes.
+pub(super) async fn measure(server: &Server, control: &ControlData, spans: &[Span]) -> Result<Surplus, Failure> {
     let mut total = Surplus::Nothing;
     for span in spans {
-        total = match (total, measure_span(server, control, span).await) {
+        total = match (total, measure_span(server, control, span).await?) {
             (Surplus::Unknown, _) | (_, Surplus::Unknown) => Surplus::Unknown,
             (Surplus::Commits(sum), Surplus::Commits(more)) => Surplus::Commits(sum.saturating_add(more)),
             (Surplus::Nothing, other) | (other, Surplus::Nothing) => other,
         };
     }
-    total
+    Ok(total)
 }
 
-async fn measure_span(server: &Server, control: &ControlData, span: &Span) -> Surplus {
+/// False for a segment that is missing, or that the server has only prepared: that is filled with zeros.
+fn is_written(segment: &Path) -> bool {
+    let mut magic = [0; 2];
+    match fs::File::open(segment).and_then(|mut file| file.read_exact(&mut magic)) {
+        Ok(()) => magic != [0; 2],
+        Err(error) => error.kind() != io::ErrorKind::NotFound,
+    }
+}
+
+async fn measure_span(server: &Server, control: &ControlData, span: &Span) -> Result<Surplus, Failure> {
     // After the last checkpoint, missing WAL was never written. Before it, it may have been recycled.
     let if_missing = if control.redo <= span.start { Surplus::Nothing } else { Surplus::Unknown };
-    if !server.file(&format!("pg_wal/{:08X}{}", span.timeline, control.segment_name(span.start))).exists() {
-        return if_missing;
-    }
-    let (timeline, start, end) = (span.timeline.to_string(), format_lsn(span.start), span.end.map(format_lsn));
-    let mut options = vec!["--stats=record", "--rmgr=Transaction", "--timeline", &timeline, "--start", &start];
-    options.extend(end.iter().flat_map(|end| ["--end", end.as_str()]));
-    options.push("--path");
-    match server.run_tool("pg_waldump", &options, SCAN_TIMEOUT).await {
-        // Without `--end`, the end of the WAL is reported as an error.
-        Ok(process) if process.well || process.said.contains("error in WAL record") => {
-            Surplus::Commits(count_commits(&process.output))
-        }
-        Ok(process) if process.said.contains("could not find a valid record") => if_missing,
-        Ok(process) => {
-            tracing::warn!("cannot count the stranded transactions: {}", process.describe());
-            Surplus::Unknown
-        }
-        Err(_) => Surplus::Unknown,
+    let segment = |position| server.file(&format!("pg_wal/{:08X}{}", span.timeline, control.segment_name(position)));
+    let written = (0..).map_while(|index| span.start.checked_add(index * control.segment_bytes)).map(segment);
+    let Some(last) = written.take_while(|path| is_written(path)).last() else { return Ok(if_missing) };
+    let last = span.end.map_or(last, |end| segment(end.saturating_sub(1)));
+    // Without the name of a segment, pg_waldump takes the size from any file of the directory, which may be empty.
+    let options = ["--stats=record", "--rmgr=Transaction", "--start", &format_lsn(span.start)].map(OsString::from);
+    let end = span.end.into_iter().flat_map(|end| ["--end".into(), format_lsn(end).into()]);
+    let arguments = options.into_iter().chain(end).chain([segment(span.start).into(), last.into()]).collect();
+    let process = server.run(server.settings.bin_directory.join("pg_waldump"), arguments, SCAN_TIMEOUT).await?;
+    // Without `--end`, the end of the WAL is reported as an error.
+    if process.well || process.said.contains("error in WAL record") {
+        Ok(Surplus::Commits(count_commits(&process.output)))
+    } else if process.said.contains("could not find a valid record") {
+        Ok(if_missing)
+    } else {
+        Err(Failure::unknown(process.describe()))
     }
 }
 
@@ -148,6 +159,23 @@ pub(super) async fn save(server: &Server) -> Result<PathBuf, Failure> {
         Ok(()) => Ok(target),
         Err(failure) => remove_tree(partial).await.and(Err(failure)),
     }
+}
+
+/// Copies WAL segments to a directory beside the saved copies, and returns its path.
+pub(super) async fn keep_segments(server: &Server, names: &[String]) -> Result<PathBuf, Failure> {
+    let (parent, owner) = (directory(server), server.owner()?);
+    let target = parent.join("unarchived-wal");
+    let created = create_directory(&parent, owner).and_then(|()| create_directory(&target, owner));
+    created.map_err(|error| io_failure("create", &target, &error))?;
+    let bytes = names.iter().filter_map(|name| fs::metadata(server.file("pg_wal").join(name)).ok());
+    if let Some(problem) = room::problem(&target, bytes.map(|file| file.len()).sum()) {
+        return Err(Failure::refused(problem));
+    }
+    for batch in names.chunks(1000) {
+        let files = batch.iter().map(|name| server.file("pg_wal").join(name).into());
+        run(server, "/bin/cp", files.chain([target.clone().into()]).collect()).await?;
+    }
+    Ok(target)
 }
 
 /// Checks that PostgreSQL recognizes a saved copy.

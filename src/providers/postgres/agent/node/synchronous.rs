@@ -69,7 +69,7 @@ pub(super) async fn restore(
 }
 
 /// Returns the names under which the peers stream.
-async fn peer_names(server: &Server) -> Vec<String> {
+pub(super) async fn peer_names(server: &Server) -> Vec<String> {
     let deadline = Instant::now() + QUERY_TIMEOUT;
     let fetch =
         |url| async move { connect(url, None, deadline).await.ok()?.query_value(NAME_QUERY, deadline).await.ok() };
