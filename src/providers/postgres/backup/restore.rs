@@ -153,23 +153,29 @@ impl Restore {
     }
 
     /// Gives the database the settings and rights of the one that was dumped, such as its `search_path`. `pg_restore`
-    /// does that only with `--create`, and only under the original's name.
+    /// writes them only with `--create`, and only for the original's name.
     async fn restore_properties(&self, tools: &Tools<'_>, archive: &Archive) -> ActionResult<()> {
-        let arguments = [arguments(&["--create", "--list", "--"]), vec![archive.file().into()]].concat();
-        let entries = tools.read("pg_restore", arguments).await?;
-        let is_property = |line: &&str| line.contains(" DATABASE PROPERTIES - ") || line.contains(" ACL - DATABASE ");
+        let with_file = |words: &[&str]| [arguments(words), vec!["--".into(), archive.file().into()]].concat();
+        let entries = tools.read("pg_restore", with_file(&["--create", "--list"])).await?;
+        let is_property = |line: &&str| {
+            line.contains(" DATABASE PROPERTIES - ") || (line.contains(" ACL - DATABASE ") && !self.params.no_owner)
+        };
         let entries: Vec<&str> = entries.lines().filter(is_property).collect();
         if entries.is_empty() {
             return Ok(());
         }
-        let name = self.connect(tools.context).await?.query_value("SELECT current_database()", tools.deadline).await?;
-        if archive.contents.database.as_ref() != Some(&name) {
+        let session = self.connect(tools.context).await?;
+        if archive.contents.database != Some(session.query_value("SELECT current_database()", tools.deadline).await?) {
             return Err(ActionError::refused("it has another name"));
         }
         let (list, _) =
             PendingFile::create(replaced_path(tools.context, &self.clients, "list")?, tools.deadline).await?;
         tokio::fs::write(&list.partial, entries.join("\n")).await.map_err(|error| list.failure(&error))?;
-        self.pg_restore(tools, archive, Some(1), &["--create", "--use-list", &list.partial.to_string_lossy()]).await
+        let options = ["--create", "--file=-", "--use-list", &list.partial.to_string_lossy()];
+        let script = tools.read("pg_restore", with_file(&options)).await?;
+        let permit = tools.context.acquire_permit()?;
+        session.execute(permit, &after_creation(&script), tools.deadline).await?;
+        Ok(())
     }
 
     /// Drops what the dump holds, and restores it. `pg_restore` drops in the reverse order of its list, and fails at the
@@ -288,6 +294,15 @@ impl Restore {
     async fn record(&self, context: &ActionContext, result: Result<&str, &str>) -> ActionResult<()> {
         mark_result(context, &self.connect(context).await?, result).await
     }
+}
+
+/// Returns the SQL of a script from the point where it connects to the database that it has created.
+fn after_creation(script: &str) -> String {
+    let is_for_psql = |line: &str| {
+        ["\\connect ", "\\encoding ", "\\restrict ", "\\unrestrict "].iter().any(|word| line.starts_with(word))
+    };
+    let lines = script.lines().skip_while(|line| !line.starts_with("\\connect "));
+    lines.filter(|line| !is_for_psql(line)).collect::<Vec<_>>().join("\n")
 }
 
 /// Runs a plain dump. Its objects cannot be dropped for another attempt, so the marker is finished in its transaction.
