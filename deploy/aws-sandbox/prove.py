@@ -371,7 +371,7 @@ def prove(sandbox: Sandbox, binary: str, allow_from: str) -> bool:
     if any(sandbox.stack(region) for region in sandbox.regions):
         raise Failure(f"a stack {sandbox.name} exists: choose another name, or remove it with --remove")
     zones = {region: check_region(region) for region in sandbox.regions}
-    for number in (signal.SIGTERM, signal.SIGHUP):
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
     folder = Path(tempfile.mkdtemp(prefix="sandbox-"))
     say(f"the configuration, the policy and the daemon's log are in {folder}")

@@ -33,7 +33,9 @@ def admits_clients(region, group_id):
 
 def is_cut_off(region):
     """vpc/latest/userguide/nacl-rules.html: the rule with the lowest number decides. Any ACL of the region counts."""
-    acls = ec2_backends[ACCOUNT][region].network_acls.values()
+    ec2 = ec2_backends[ACCOUNT][region]
+    # moto keeps the default ACL of a VPC that was deleted.
+    acls = [acl for acl in ec2.network_acls.values() if acl.vpc_id in ec2.vpcs]
     return any(entry.rule_action == "deny" and int(entry.rule_number) < 100 for acl in acls for entry in acl.network_acl_entries)
 
 

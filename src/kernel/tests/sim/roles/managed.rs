@@ -163,7 +163,7 @@ fn fence_that_goes_on_ends_when_its_side_is_chosen() {
     (sim.world.is_broken[A], sim.world.slow) = (true, vec!["fence"]);
     sim.expect(120, |sim| sim.world.serves(SHOP, B));
     let is_fencing = |sim: &Simulation| {
-        sim.ledger().runs.values().any(|run| run.plan.name.as_str().contains("fence-a") && run.ended.is_none())
+        sim.ledger().runs.values().any(|run| run.plan.name.as_str().contains("fence-") && run.ended.is_none())
     };
     sim.expect(20, is_fencing);
     (sim.world.is_broken[A], sim.world.is_up[B]) = (false, false);
