@@ -103,7 +103,7 @@ pub(crate) fn cluster_of_region<'a>(
         let Some(plan) = scenario.plan.as_ref().and_then(|plan| settings.plan(plan)) else { continue };
         for step in &plan.steps {
             let Some(spec) = step.work.action() else { continue };
-            let acts_there = step.terms.sizing().is_some_and(|sizing| sizing.region.as_str() == region)
+            let acts_there = step.terms.adjustment().is_some_and(|sizing| sizing.region.as_str() == region)
                 || (leads_there && spec.effect == EffectKind::Promote);
             if !acts_there {
                 continue;

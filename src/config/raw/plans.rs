@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{ConditionConfig, DrillTable, SwitchTable};
-use kernel::model::{HumanDuration, OnError, ParameterKind, Retry, RunKind, Sizing, StepEndKind, StepRoles};
+use kernel::model::{Adjustment, HumanDuration, OnError, ParameterKind, Retry, RunKind, StepEndKind, StepRoles};
 use providers::{ActionConfig, Family, with_actions};
 
 /// A plan: steps, and the order in which they run.
@@ -159,7 +159,7 @@ pub struct Step {
     /// after a move by hand. A `shrink`, `release`, `disconnect` or `rejoin` does not run with its plan, but after clients
     /// have moved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub sizing: Option<Sizing>,
+    pub sizing: Option<Adjustment>,
     /// What happens if this fence fails. `required` (default): the steps after it wait until the fence is confirmed.
     /// `best-effort`: the run continues without it.
     #[serde(default)]

@@ -9,6 +9,7 @@ pub(crate) mod model;
 pub(crate) mod predictions;
 pub(crate) mod records;
 mod renamed;
+pub(crate) mod sizing;
 
 pub use crate::detect::voting::ballot::{BallotRejection as Refused, BallotValidator as Juror};
 pub use crate::engine::Engine as Brain;

@@ -1,5 +1,6 @@
 //! Former paths below `model`.
 
+pub use super::sizing::{SizeChange, Sizing};
 pub use crate::journal::legacy::entry::{Entry, Record};
 pub use crate::journal::legacy::trigger::Trigger;
 pub use crate::model::detection::condition::ExpectedState as Is;

@@ -46,7 +46,7 @@ pub use execution::readiness::{
 pub use execution::reference::Reference;
 pub use execution::result::{RunResult, StepEnd};
 pub use execution::schedule::{BlackoutWindow, Schedule};
-pub use execution::sizing::{SizeChange, Sizing};
+pub use execution::sizing::{Adjustment, AdjustmentKind};
 pub use execution::step::{Applied, Blocker, CallOutcome, Observed, Outputs, Phase, StepCall, Urgency, Verified};
 pub use execution::target::{Assignment, Assignments, RoleServer, StepRoles};
 pub use execution::terms::{DrillPart, RunKind, StepEndKind, StepGuard, Terms};

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::model::{
-    Condition, EffectKind, ExpectedState, Plan, ProbeName, ScenarioSettings, Settings, SizeChange, Step, StepName, Work,
+    AdjustmentKind, Condition, EffectKind, ExpectedState, Plan, ProbeName, ScenarioSettings, Settings, Step, StepName,
+    Work,
 };
 use crate::plan::moves::effect;
 use crate::plan::step_graph::ancestors;
@@ -67,7 +68,7 @@ fn up_to_promotion(plan: &Plan) -> BTreeSet<StepName> {
 /// Returns the steps that scale something, and that no promotion waits for.
 pub(crate) fn scales_beside_promotion(plan: &Plan) -> BTreeSet<StepName> {
     let early = up_to_promotion(plan);
-    let stops = |step: &Step| step.terms.sizing().is_some_and(|sizing| sizing.change == SizeChange::Stop);
+    let stops = |step: &Step| step.terms.adjustment().is_some_and(|sizing| sizing.change == AdjustmentKind::Stop);
     let recovery = plan.steps.iter().filter(|step| !step.terms.post_recovery);
     let scales = recovery.filter(|step| effect(step) == Some(EffectKind::Scale) && !stops(step));
     scales.map(|step| step.name.clone()).filter(|name| !early.contains(name)).collect()

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::json;
 
 use crate::model::execution::reference::Reference;
-use crate::model::{ActionSpec, EffectKind, HumanDuration, OnError, Plan, SizeChange, Step, StepName, Terms, Work};
+use crate::model::{ActionSpec, AdjustmentKind, EffectKind, HumanDuration, OnError, Plan, Step, StepName, Terms, Work};
 use crate::plan::ancestors;
 use crate::plan::moves::{effect, steps_before};
 
@@ -65,7 +65,7 @@ pub(crate) fn insert_router_checks(plan: &mut Plan, mut checks: Vec<Step>) {
     };
     // Workloads that must not run in two regions are stopped just before the fence.
     let is_last_stop = |step: &Step| {
-        step.terms.sizing().is_some_and(|sizing| sizing.change == SizeChange::Stop)
+        step.terms.adjustment().is_some_and(|sizing| sizing.change == AdjustmentKind::Stop)
             && plan.steps.iter().any(|next| is_fence(next) && next.after.contains(&step.name))
     };
     let interruptions: BTreeSet<StepName> =

@@ -9,7 +9,7 @@ use super::plan::{After, Plan, join};
 use super::service::Service;
 use crate::config::raw::declaration::{Restore, UserStage};
 use kernel::model::execution::sizing::{LOAD_PARAMETER, load_percent};
-use kernel::model::{HumanDuration, SizeChange};
+use kernel::model::{AdjustmentKind, HumanDuration};
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::config::validators::validate_nonzero;
 use providers::sdk::part::{Purpose, Stage, Tier};
@@ -90,7 +90,7 @@ impl<'a> Loss<'a> {
     }
 
     /// Resizes the compute of a region if it is healthy. A failure does not stop the run.
-    fn resize(&self, plan: &mut Plan<'a>, change: SizeChange, region: usize, after: &[String]) -> After {
+    fn resize(&self, plan: &mut Plan<'a>, change: AdjustmentKind, region: usize, after: &[String]) -> After {
         let parts: Vec<_> = self.service.parts_of(Tier::Compute).collect();
         let resize = Resize {
             change,
@@ -103,7 +103,7 @@ impl<'a> Loss<'a> {
         plan.with_defaults(&defaults, |plan| resize.add_to(plan, after))
     }
 
-    fn resize_others(&self, plan: &mut Plan<'a>, change: SizeChange, after: &[String]) -> After {
+    fn resize_others(&self, plan: &mut Plan<'a>, change: AdjustmentKind, after: &[String]) -> After {
         join(&[&self.others().flat_map(|region| self.resize(plan, change, region, after)).collect()])
     }
 
@@ -112,7 +112,7 @@ impl<'a> Loss<'a> {
         let description = format!("Takes {} out of the traffic of {}.", service.regions()[self.lost], service.name);
         let mut plan = self.plan(Purpose::Drain, "drain", &description);
         let prepared = plan.user_stage(UserStage::BeforePromotion, &[]);
-        let grown = self.resize_others(&mut plan, SizeChange::Grow, &prepared);
+        let grown = self.resize_others(&mut plan, AdjustmentKind::Grow, &prepared);
         let ready = plan.user_stage(UserStage::BeforeTraffic, &grown);
         let drained = match self.others().collect::<Vec<_>>()[..] {
             // The only other region may still be drained from an earlier outage, so it gets its full share too.
@@ -135,7 +135,7 @@ impl<'a> Loss<'a> {
         let hold =
             json!({ "verify": { "probe": { "for": restore.hold } }, "timeout": timeout, "estimate": restore.hold });
         // Its autoscaler may have scaled in while it had no traffic.
-        let grown = self.resize(&mut plan, SizeChange::Grow, self.lost, &[]);
+        let grown = self.resize(&mut plan, AdjustmentKind::Grow, self.lost, &[]);
         let restored = plan.with_defaults(&json!({ "on_error": "compensate" }), |plan| {
             let mut after = grown;
             for percent in restore.shares.iter().copied().chain([100]) {
@@ -149,8 +149,8 @@ impl<'a> Loss<'a> {
             }
             after
         });
-        let shrunk = self.resize_others(&mut plan, SizeChange::Shrink, &restored);
-        self.resize_others(&mut plan, SizeChange::Release, &shrunk);
+        let shrunk = self.resize_others(&mut plan, AdjustmentKind::Shrink, &restored);
+        self.resize_others(&mut plan, AdjustmentKind::Release, &shrunk);
         plan.user_stage(UserStage::AfterRejoin, &shrunk);
         plan
     }

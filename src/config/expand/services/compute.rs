@@ -5,7 +5,7 @@ use serde_json::json;
 use super::parts::{DeclaredPart, Move, acted_on};
 use super::plan::{After, Plan, join};
 use super::service::Service;
-use kernel::model::SizeChange;
+use kernel::model::AdjustmentKind;
 use providers::sdk::part::{Purpose, Stage, Tier};
 
 /// The time that a failover waits for a workload to stop. Kubernetes and ECS give it 30 s before they kill it.
@@ -52,7 +52,7 @@ impl<'a> Workloads<'a> {
 
 /// One change of size for some parts.
 pub(super) struct Resize<'a> {
-    pub change: SizeChange,
+    pub change: AdjustmentKind,
     pub parts: &'a [&'a DeclaredPart],
     pub regions: Move,
     /// The size that a growth reaches, in percent of that of `regions.from`.
@@ -65,15 +65,15 @@ impl Resize<'_> {
     /// Adds the steps side by side.
     pub(super) fn add_to(&self, plan: &mut Plan<'_>, after: &[String]) -> After {
         let stage = match self.change {
-            SizeChange::Grow | SizeChange::Start => Stage::Grow(self.percent),
-            SizeChange::Stop | SizeChange::Shrink | SizeChange::Disconnect => Stage::Shrink,
-            SizeChange::Release => Stage::Release,
-            SizeChange::Promote => Stage::Promote,
-            SizeChange::Rejoin => Stage::Rejoin,
+            AdjustmentKind::Grow | AdjustmentKind::Start => Stage::Grow(self.percent),
+            AdjustmentKind::Stop | AdjustmentKind::Shrink | AdjustmentKind::Disconnect => Stage::Shrink,
+            AdjustmentKind::Release => Stage::Release,
+            AdjustmentKind::Promote => Stage::Promote,
+            AdjustmentKind::Rejoin => Stage::Rejoin,
         };
         let region = plan.region_name(acted_on(stage, self.regions));
         let mut defaults = json!({ "sizing": { "change": self.change, "region": region } });
-        if self.change == SizeChange::Stop && self.regions.purpose == Purpose::Failover {
+        if self.change == AdjustmentKind::Stop && self.regions.purpose == Purpose::Failover {
             defaults["on_error"] = "continue".into();
             defaults["timeout"] = STOP_TIMEOUT.into();
             defaults["estimate"] = STOP_ESTIMATE.into();
@@ -83,14 +83,14 @@ impl Resize<'_> {
 }
 
 /// Adds a change of size between the plan's own regions.
-pub(super) fn resize(plan: &mut Plan<'_>, change: SizeChange, parts: &[&DeclaredPart], after: &[String]) -> After {
+pub(super) fn resize(plan: &mut Plan<'_>, change: AdjustmentKind, parts: &[&DeclaredPart], after: &[String]) -> After {
     Resize { change, parts, regions: plan.change, percent: 100, suffix: "" }.add_to(plan, after)
 }
 
 /// Grows or starts parts in a failover: beside the promotion where they can, and otherwise once it is `writable`.
 pub(super) fn resize_in_failover(
     plan: &mut Plan<'_>,
-    change: SizeChange,
+    change: AdjustmentKind,
     parts: &[&DeclaredPart],
     after: &After,
     writable: &After,
@@ -105,6 +105,6 @@ pub(super) fn resize_in_failover(
 
 /// Stops parts in the old region, and then starts them in the new one.
 pub(super) fn hand_over(plan: &mut Plan<'_>, parts: &[&DeclaredPart], after: &[String]) -> After {
-    let stopped = resize(plan, SizeChange::Stop, parts, after);
-    resize(plan, SizeChange::Start, parts, &stopped)
+    let stopped = resize(plan, AdjustmentKind::Stop, parts, after);
+    resize(plan, AdjustmentKind::Start, parts, &stopped)
 }

@@ -10,7 +10,7 @@ use super::plan::{After, Plan, join};
 use super::service::Service;
 use crate::config::raw::FenceNeed;
 use crate::config::raw::declaration::{StandbyHealthy, UserStage};
-use kernel::model::SizeChange;
+use kernel::model::AdjustmentKind;
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::part::{Purpose, Stage, Tier};
 
@@ -123,9 +123,9 @@ impl<'a> Direction<'a> {
         let writable = self.promote(&mut plan, &fenced);
         let workloads = Workloads::of(self.service, plan.change);
         let mut grown =
-            resize_in_failover(&mut plan, SizeChange::Grow, &workloads.overlapping, &After::new(), &writable);
-        let stopped = resize(&mut plan, SizeChange::Stop, &workloads.exclusive, &prepared);
-        grown.extend(resize_in_failover(&mut plan, SizeChange::Start, &workloads.exclusive, &stopped, &writable));
+            resize_in_failover(&mut plan, AdjustmentKind::Grow, &workloads.overlapping, &After::new(), &writable);
+        let stopped = resize(&mut plan, AdjustmentKind::Stop, &workloads.exclusive, &prepared);
+        grown.extend(resize_in_failover(&mut plan, AdjustmentKind::Start, &workloads.exclusive, &stopped, &writable));
         let ready = plan.user_stage(UserStage::BeforeTraffic, &join(&[&writable, &grown]));
         let healthy = plan.verify_health("healthy", self.to, json!({}), &ready);
         let routed = plan.stage(Tier::Traffic, Stage::Route, &healthy);
@@ -159,25 +159,27 @@ impl<'a> Direction<'a> {
         // Until the fence, the name of a database still leads to a primary that works.
         let needs_promotion = self.service.declaration.standby_healthy == Some(StandbyHealthy::AfterPromotion);
         let is_healthy_late = needs_promotion || !workloads.exclusive.is_empty();
-        let mut serving = resize(&mut plan, SizeChange::Grow, &workloads.overlapping, &[]);
+        let mut serving = resize(&mut plan, AdjustmentKind::Grow, &workloads.overlapping, &[]);
         if !is_healthy_late {
             serving = plan.verify_health("healthy", self.to, json!({}), &serving);
         }
         let prepared = plan.user_stage(UserStage::BeforePromotion, &serving);
         // Workers finish their jobs while the database still takes writes.
-        let idle = resize(&mut plan, SizeChange::Stop, &workloads.background, &prepared);
+        let idle = resize(&mut plan, AdjustmentKind::Stop, &workloads.background, &prepared);
         let close = plan.stage(Tier::Database, Stage::CatchUp, &idle);
-        let stopped = resize(&mut plan, SizeChange::Stop, &workloads.exclusive, &close);
+        let stopped = resize(&mut plan, AdjustmentKind::Stop, &workloads.exclusive, &close);
         let fenced = plan.stage(Tier::Database, Stage::Fence, &stopped);
         let writable = self.promote(&mut plan, &fenced);
-        let started = resize(&mut plan, SizeChange::Start, &workloads.exclusive, &writable);
+        let started = resize(&mut plan, AdjustmentKind::Start, &workloads.exclusive, &writable);
         let mut ready = plan.user_stage(UserStage::BeforeTraffic, &started);
         if is_healthy_late {
             ready = plan.verify_health("healthy", self.to, json!({}), &ready);
         }
         let routed = plan.stage(Tier::Traffic, Stage::Route, &ready);
         plan.with_defaults(&json!({ "post_recovery": true }), |plan| plan.user_stage(UserStage::Afterwards, &routed));
-        plan.with_defaults(&in_background(), |plan| resize(plan, SizeChange::Start, &workloads.background, &routed));
+        plan.with_defaults(&in_background(), |plan| {
+            resize(plan, AdjustmentKind::Start, &workloads.background, &routed)
+        });
         plan
     }
 
@@ -215,8 +217,8 @@ impl<'a> Direction<'a> {
         disconnect_clients(&mut plan, self.service, &following);
         let parts: Vec<_> = self.service.parts_of(Tier::Compute).collect();
         let shrunk = plan.with_defaults(&json!({ "on_error": "continue" }), |plan| {
-            let shrunk = resize(plan, SizeChange::Shrink, &parts, &following);
-            resize(plan, SizeChange::Release, &parts, &following);
+            let shrunk = resize(plan, AdjustmentKind::Shrink, &parts, &following);
+            resize(plan, AdjustmentKind::Release, &parts, &following);
             shrunk
         });
         plan.user_stage(UserStage::AfterRejoin, &shrunk);

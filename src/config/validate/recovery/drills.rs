@@ -9,8 +9,8 @@ use crate::config::validate::detection::conditions::Resolver;
 use kernel::ActionFacts;
 use kernel::model::execution::drill::is_or_comes_from;
 use kernel::model::{
-    Arguments, BlackoutWindow, DrillPart, DrillSettings, DrillTerms, Drills, EffectKind, Health, HumanDuration, Plan,
-    ScenarioSettings, Schedule, SizeChange, Step, Work,
+    AdjustmentKind, Arguments, BlackoutWindow, DrillPart, DrillSettings, DrillTerms, Drills, EffectKind, Health,
+    HumanDuration, Plan, ScenarioSettings, Schedule, Step, Work,
 };
 use kernel::run::drills::substitutes::{real_plans, touches_production};
 use providers::registry::touches;
@@ -150,10 +150,9 @@ fn mark_steps(report: &mut Report<'_>, at: &Path, table: &DrillTable, plan: &mut
 /// True for a step that would stop an active-only workload, run it twice or promote an optional database, unless the drill names it.
 fn is_left_out(table: &DrillTable, step: &Step) -> bool {
     let name = step.name.to_string();
-    step.terms
-        .sizing()
-        .is_some_and(|sizing| matches!(sizing.change, SizeChange::Stop | SizeChange::Start | SizeChange::Promote))
-        && !table.steps.contains_key(&name)
+    step.terms.adjustment().is_some_and(|sizing| {
+        matches!(sizing.change, AdjustmentKind::Stop | AdjustmentKind::Start | AdjustmentKind::Promote)
+    }) && !table.steps.contains_key(&name)
         && !table.as_is.contains(&name)
 }
 

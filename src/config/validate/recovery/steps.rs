@@ -208,7 +208,7 @@ impl StepBuilder<'_, '_> {
             roles: table.roles.clone(),
         };
         if let Some(sizing) = &table.sizing {
-            terms.set_sizing(sizing);
+            terms.set_adjustment(sizing);
         }
         terms
     }

@@ -3,7 +3,9 @@
 
 use crate::decide::context::Inputs;
 use crate::model::execution::sizing::{LOAD_PARAMETER, load_percent};
-use crate::model::{Arguments, Now, OnError, Plan, RegionName, ScenarioSettings, ServiceName, SizeChange, Step, Truth};
+use crate::model::{
+    AdjustmentKind, Arguments, Now, OnError, Plan, RegionName, ScenarioSettings, ServiceName, Step, Truth,
+};
 use crate::plan::edit::{final_routes, insert_before_routes};
 use crate::plan::moves::{is_same_move, moves};
 
@@ -73,8 +75,8 @@ pub(crate) fn is_drained(inputs: Inputs<'_>, drain: &ScenarioSettings) -> bool {
 /// Returns the region that a scenario drains, if it has compute. That is the one which its failback grows.
 pub(crate) fn sized_region(inputs: Inputs<'_>, drain: &ScenarioSettings) -> Option<RegionName> {
     let restore = inputs.settings.plan(drain.failback.as_ref()?)?;
-    let mut changes = restore.steps.iter().filter_map(|step| step.terms.sizing());
-    changes.find(|sizing| sizing.change == SizeChange::Grow).map(|sizing| sizing.region)
+    let mut changes = restore.steps.iter().filter_map(|step| step.terms.adjustment());
+    changes.find(|sizing| sizing.change == AdjustmentKind::Grow).map(|sizing| sizing.region)
 }
 
 /// Whether the region of a scenario gets traffic after a run.

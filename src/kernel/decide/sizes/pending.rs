@@ -5,9 +5,9 @@ use crate::decide::regions::all_active::{drains, is_drain, is_drained, sized_reg
 use crate::decide::regions::stored::Direction;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
-use crate::model::SizeChange::{Disconnect, Grow, Promote, Rejoin, Release, Shrink, Start, Stop};
+use crate::model::AdjustmentKind::{Disconnect, Grow, Promote, Rejoin, Release, Shrink, Start, Stop};
 use crate::model::{
-    Applied, JournalEntry, Now, PendingResize, PlanName, RunId, RunResult, ServiceName, Settings, Sizing,
+    Adjustment, Applied, JournalEntry, Now, PendingResize, PlanName, RunId, RunResult, ServiceName, Settings,
 };
 use crate::notify::context::Emitter;
 
@@ -43,12 +43,12 @@ pub(crate) fn store_resizes(
     });
 }
 
-pub(crate) fn remove_resize(cx: &mut DecideContext<'_>, now: Now, service: &ServiceName, sizing: &Sizing) {
+pub(crate) fn remove_resize(cx: &mut DecideContext<'_>, now: Now, service: &ServiceName, sizing: &Adjustment) {
     update_resizes(cx, now, service, |pending| pending.retain(|resize| resize.sizing != *sizing));
 }
 
 /// Returns the resize if the plan has steps for it.
-fn from_plan(settings: &Settings, plan: Option<&PlanName>, sizing: Sizing) -> Option<PendingResize> {
+fn from_plan(settings: &Settings, plan: Option<&PlanName>, sizing: Adjustment) -> Option<PendingResize> {
     let plan = settings.plan(plan?)?;
     plan.steps.iter().any(|step| step.terms.is_part_of(&sizing)).then(|| PendingResize::new(sizing, plan.name.clone()))
 }
@@ -79,7 +79,7 @@ pub(crate) fn resize_after_move(
 /// Records what a run that has ended leaves to do, and removes what it has done.
 pub(crate) fn resize_after_run(cx: &mut DecideContext<'_>, now: Now, id: &RunId, result: RunResult) {
     let (inputs, run) = (cx.inputs(), cx.journal.run(id));
-    if run.is_drill() || run.plan.steps.iter().all(|step| step.terms.sizing().is_none()) {
+    if run.is_drill() || run.plan.steps.iter().all(|step| step.terms.adjustment().is_none()) {
         return;
     }
     let mut pending = inputs.ledger.resizes.get(&run.service).cloned().unwrap_or_default();
@@ -120,7 +120,7 @@ pub(crate) fn resize_after_run(cx: &mut DecideContext<'_>, now: Now, id: &RunId,
 fn after_given_up_move(inputs: Inputs<'_>, direction: Direction<'_>, run: &RunLedger) -> Vec<PendingResize> {
     let (active, target) = (&direction.pair.from, &direction.pair.to);
     let back = direction.reversed(inputs.settings, inputs).and_then(|back| back.scenario.plan.as_ref());
-    let may_remain = |sizing: Sizing| {
+    let may_remain = |sizing: Adjustment| {
         let mut steps = run.sizing_steps(&sizing).into_iter().map(|index| &run.steps[index]);
         steps.any(|step| step.attempts > 0 && !matches!(step.state, StepState::Undone(Applied::Accepted { .. })))
     };
@@ -138,7 +138,7 @@ fn after_given_up_move(inputs: Inputs<'_>, direction: Direction<'_>, run: &RunLe
 /// Returns what the serving regions need after a drain or a restore.
 fn after_new_shares(inputs: Inputs<'_>, run: &RunLedger) -> Vec<PendingResize> {
     let drains = drains(inputs, &run.service);
-    let from_any_restore = |sizing: Sizing| {
+    let from_any_restore = |sizing: Adjustment| {
         drains.iter().find_map(|drain| from_plan(inputs.settings, drain.failback.as_ref(), sizing.clone()))
     };
     let serving = drains.iter().filter(|drain| !is_drained(inputs, drain));

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::decide::context::Inputs;
 use crate::decide::sizes::region::{RegionRole, RegionState};
-use crate::model::SizeChange::{Disconnect, Grow, Promote, Rejoin, Release, Shrink, Start, Stop};
-use crate::model::{MonoTime, Now, PendingResize, ServiceName, Sizing, Truth};
+use crate::model::AdjustmentKind::{Disconnect, Grow, Promote, Rejoin, Release, Shrink, Start, Stop};
+use crate::model::{Adjustment, MonoTime, Now, PendingResize, ServiceName, Truth};
 use crate::plan::longest_ttl;
 
 /// The time after the TTL for open connections to end, and for a provider's health checks to see a switch.
@@ -31,7 +31,7 @@ pub(crate) enum Turn {
     Obsolete,
 }
 
-pub(crate) fn turn(inputs: Inputs<'_>, service: &ServiceName, sizing: &Sizing, region: &RegionState) -> Turn {
+pub(crate) fn turn(inputs: Inputs<'_>, service: &ServiceName, sizing: &Adjustment, region: &RegionState) -> Turn {
     match by_placement(sizing, region) {
         Turn::Obsolete => Turn::Obsolete,
         _ if awaits_run(inputs, service, sizing) || awaits_other_resize(inputs, service, sizing) => Turn::Held,
@@ -41,7 +41,7 @@ pub(crate) fn turn(inputs: Inputs<'_>, service: &ServiceName, sizing: &Sizing, r
 
 /// The table of resizes. Capacity is added unless the evidence disagrees, and removed only if it agrees.
 #[rustfmt::skip]
-fn by_placement(sizing: &Sizing, region: &RegionState) -> Turn {
+fn by_placement(sizing: &Adjustment, region: &RegionState) -> Turn {
     use RegionRole::{Active, Returning, Sharing, Standby};
 
     let given = |facts: &[Truth]| match facts {
@@ -68,7 +68,7 @@ fn by_placement(sizing: &Sizing, region: &RegionState) -> Turn {
 }
 
 /// True if the service's own run is about to change the placement, or makes this change itself.
-fn awaits_run(inputs: Inputs<'_>, service: &ServiceName, sizing: &Sizing) -> bool {
+fn awaits_run(inputs: Inputs<'_>, service: &ServiceName, sizing: &Adjustment) -> bool {
     let Some(run) = inputs.ledger.active_run_of(service) else { return false };
     let steps = run.sizing_steps(sizing);
     let has_failed = steps.iter().any(|step| run.steps[*step].is_finished() && !run.is_done(*step));
@@ -78,7 +78,7 @@ fn awaits_run(inputs: Inputs<'_>, service: &ServiceName, sizing: &Sizing) -> boo
     is_moving || is_in_the_way || (!steps.is_empty() && !has_failed)
 }
 
-fn awaits_other_resize(inputs: Inputs<'_>, service: &ServiceName, sizing: &Sizing) -> bool {
+fn awaits_other_resize(inputs: Inputs<'_>, service: &ServiceName, sizing: &Adjustment) -> bool {
     inputs.ledger.resizes.get(service).into_iter().flatten().any(|other| match (sizing.change, other.sizing.change) {
         // The old region may never answer, so it gets one attempt.
         (Start, Stop) => other.failed_at.is_none(),

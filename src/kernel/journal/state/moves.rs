@@ -7,8 +7,8 @@ use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{
-    Applied, EffectKind, Hold, IncidentId, JournalEntry, Objectives, Plan, PolicyDecision, ProbeName, Purpose,
-    Requester, RunId, RunKind, RunResult, ScenarioName, ServiceName, Sizing, StepEnd, WallTime, Work,
+    Adjustment, Applied, EffectKind, Hold, IncidentId, JournalEntry, Objectives, Plan, PolicyDecision, ProbeName,
+    Purpose, Requester, RunId, RunKind, RunResult, ScenarioName, ServiceName, StepEnd, WallTime, Work,
 };
 use crate::plan::moves::{effect, includes_moves, is_move, moves};
 
@@ -76,17 +76,17 @@ impl RunLedger {
     }
 
     /// Returns the change that the run makes, if it is a resize.
-    pub(crate) fn resize(&self) -> Option<Sizing> {
-        if self.is_resize() { self.plan.steps.first()?.terms.sizing() } else { None }
+    pub(crate) fn resize(&self) -> Option<Adjustment> {
+        if self.is_resize() { self.plan.steps.first()?.terms.adjustment() } else { None }
     }
 
     /// True if the run leaves this step to a resize.
     pub(crate) fn defers(&self, index: StepIndex) -> bool {
-        !self.is_resize() && self.plan.steps[index].terms.sizing().is_some_and(|step| step.change.is_deferred())
+        !self.is_resize() && self.plan.steps[index].terms.adjustment().is_some_and(|step| step.change.is_deferred())
     }
 
     /// Returns the steps with which the run itself makes a change of size.
-    pub(crate) fn sizing_steps(&self, sizing: &Sizing) -> Vec<StepIndex> {
+    pub(crate) fn sizing_steps(&self, sizing: &Adjustment) -> Vec<StepIndex> {
         let is_part = |index: &StepIndex| self.plan.steps[*index].terms.is_part_of(sizing) && !self.defers(*index);
         self.step_indexes().filter(is_part).collect()
     }

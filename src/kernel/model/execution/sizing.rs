@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::ids::{RegionName, ServiceName};
 
+#[doc(hidden)]
+pub use crate::compat::sizing::*;
+
 /// The parameter of a drain or a restore that holds the load of each serving region, in percent of its normal load.
 #[doc(hidden)]
 pub const LOAD_PARAMETER: &str = "load_percent";
@@ -21,16 +24,17 @@ pub fn load_percent(regions: usize, serving: usize) -> usize {
 /// The part that a step has in giving a region its size.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(rename = "Sizing")]
 #[doc(hidden)]
-pub struct Sizing {
+pub struct Adjustment {
     /// What the step does.
-    pub change: SizeChange,
+    pub change: AdjustmentKind,
     /// The region that it changes.
     #[schemars(with = "String")]
     pub region: RegionName,
 }
 
-impl Sizing {
+impl Adjustment {
     /// Returns the service name under which the change runs. A service has one run at a time, and a move must not wait.
     pub(crate) fn run_key(&self, service: &ServiceName) -> ServiceName {
         ServiceName::new(format!("{service}@{}-{}", self.change, self.region))
@@ -40,8 +44,9 @@ impl Sizing {
 /// A change that follows the role of a region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(rename = "SizeChange")]
 #[doc(hidden)]
-pub enum SizeChange {
+pub enum AdjustmentKind {
     /// Adds the capacity for the region's load.
     Grow,
     /// Starts a workload that runs in the active region only.
@@ -60,7 +65,7 @@ pub enum SizeChange {
     Rejoin,
 }
 
-impl SizeChange {
+impl AdjustmentKind {
     /// True if the change must wait until clients have moved. The run of its plan leaves it to a resize.
     pub(crate) fn is_deferred(self) -> bool {
         self.only_saves_money() || matches!(self, Self::Disconnect | Self::Rejoin)
@@ -76,12 +81,12 @@ impl SizeChange {
         matches!(self, Self::Promote | Self::Rejoin)
     }
 
-    pub(crate) fn in_region(self, region: &RegionName) -> Sizing {
-        Sizing { change: self, region: region.clone() }
+    pub(crate) fn in_region(self, region: &RegionName) -> Adjustment {
+        Adjustment { change: self, region: region.clone() }
     }
 }
 
-impl fmt::Display for SizeChange {
+impl fmt::Display for AdjustmentKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Grow => "grow",

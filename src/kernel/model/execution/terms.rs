@@ -8,12 +8,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::reference;
-use super::sizing::Sizing;
+use super::sizing::Adjustment;
 use super::target::StepRoles;
 use crate::model::detection::condition::Condition;
 use crate::model::ids::{ProbeName, StepName};
 
-/// The entry of [`Terms::values`] that holds the step's [`Sizing`]. No parameter can have this name. An earlier release
+/// The entry of [`Terms::values`] that holds the step's [`Adjustment`]. No parameter can have this name. An earlier release
 /// would drop a field of its own, and then reject the plan's hash.
 const SIZING: &str = "@sizing";
 
@@ -45,23 +45,25 @@ pub struct Terms {
 
 impl Terms {
     /// Returns the part that the step has in giving a region its size.
-    pub fn sizing(&self) -> Option<Sizing> {
-        Sizing::deserialize(self.values.get(SIZING)?).ok()
+    #[doc(hidden)]
+    pub fn adjustment(&self) -> Option<Adjustment> {
+        Adjustment::deserialize(self.values.get(SIZING)?).ok()
     }
 
     /// Marks the step as one that gives a region its size.
-    pub fn set_sizing(&mut self, sizing: &Sizing) {
+    #[doc(hidden)]
+    pub fn set_adjustment(&mut self, sizing: &Adjustment) {
         self.values.insert(SIZING.to_owned(), serde_json::json!(sizing));
     }
 
     /// True for a step on a database that its service can do without.
     #[doc(hidden)]
     pub fn is_of_optional_part(&self) -> bool {
-        self.sizing().is_some_and(|sizing| sizing.change.is_of_optional_part())
+        self.adjustment().is_some_and(|sizing| sizing.change.is_of_optional_part())
     }
 
-    pub(crate) fn is_part_of(&self, sizing: &Sizing) -> bool {
-        self.sizing().as_ref() == Some(sizing)
+    pub(crate) fn is_part_of(&self, sizing: &Adjustment) -> bool {
+        self.adjustment().as_ref() == Some(sizing)
     }
 
     /// Returns true for the default terms: the step always runs, as part of the recovery.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::response::saved_copy::SavedCopy;
 use crate::model::serde_helpers::with_text_in_by;
 use crate::model::{
-    Epoch, IncidentId, PlanName, RegionName, RegionPair, Requester, RunId, ServiceName, Sizing, WallTime,
+    Adjustment, Epoch, IncidentId, PlanName, RegionName, RegionPair, Requester, RunId, ServiceName, WallTime,
 };
 
 /// The active region of a service, and the work that its other regions need.
@@ -190,7 +190,7 @@ pub(crate) struct SwitchoverRequest {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[doc(hidden)]
 pub struct PendingResize {
-    pub(crate) sizing: Sizing,
+    pub(crate) sizing: Adjustment,
     /// The plan that has its steps.
     pub(crate) plan: PlanName,
     /// The time since which new clients have been sent only to the regions that serve.
@@ -202,7 +202,7 @@ pub struct PendingResize {
 }
 
 impl PendingResize {
-    pub(crate) fn new(sizing: Sizing, plan: PlanName) -> Self {
+    pub(crate) fn new(sizing: Adjustment, plan: PlanName) -> Self {
         Self { sizing, plan, routed_since: None, failures: 0, failed_at: None, has_paged: false }
     }
 }

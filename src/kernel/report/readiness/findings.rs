@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::model::{
-    Aspect, EffectKind, Finding, OnError, Plan, PlanReadiness, Readiness, SizeChange, Step, StepCheck, StepName,
+    AdjustmentKind, Aspect, EffectKind, Finding, OnError, Plan, PlanReadiness, Readiness, Step, StepCheck, StepName,
     StepReadiness, Work,
 };
 use crate::plan::ancestors;
@@ -102,7 +102,7 @@ pub fn discount_outage_findings(plan: &Plan, steps: &mut [StepReadiness]) {
     }
     let is_on_lost_side = |step: &Step| {
         let fences = step.work.action().is_some_and(|spec| spec.effect == EffectKind::Fence);
-        let stops = step.terms.sizing().is_some_and(|sizing| sizing.change == SizeChange::Stop);
+        let stops = step.terms.adjustment().is_some_and(|sizing| sizing.change == AdjustmentKind::Stop);
         step.terms.only_in == Some(crate::model::RunKind::Graceful) || ((fences || stops) && is_dispensable(step))
     };
     for step in steps.iter_mut().filter(|readiness| plan.step(&readiness.step).is_some_and(is_on_lost_side)) {

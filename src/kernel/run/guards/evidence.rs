@@ -19,7 +19,7 @@ use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{EffectKind, Mode, Now, SizeChange};
+use crate::model::{AdjustmentKind, EffectKind, Mode, Now};
 use crate::plan::moves::effect;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
@@ -43,7 +43,7 @@ pub(crate) fn pass_evidence_gate(
     }
     let direction = Direction::named(cx.settings, inputs, &run.scenario);
     // Of the resizes, only those of a standby could take a region from its clients.
-    let of_standby = [SizeChange::Stop, SizeChange::Shrink, SizeChange::Disconnect, SizeChange::Rejoin];
+    let of_standby = [AdjustmentKind::Stop, AdjustmentKind::Shrink, AdjustmentKind::Disconnect, AdjustmentKind::Rejoin];
     if run.resize().is_some_and(|sizing| direction.is_none() || !of_standby.contains(&sizing.change)) {
         return GateResult::Open;
     }

@@ -51,7 +51,7 @@ impl Reinstatement {
             // The health check guards only a change of the traffic.
             (Work::VerifyProbe { .. }, _) => keeps_traffic || observed.traffic(&direction.pair.from) == Traffic::Here,
             // The active region has never shrunk, and a resize starts what the move has stopped.
-            _ => growth.contains(&step.name) || step.terms.sizing().is_some(),
+            _ => growth.contains(&step.name) || step.terms.adjustment().is_some(),
         });
         plan.name = PlanName::new(format!("{}@reinstate", plan.name));
         plan.point_of_no_return = None;

@@ -4,8 +4,8 @@ use crate::decide::sizes::pending::{remove_resize, store_resizes};
 use crate::decide::sizes::region::observe_region;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::{
-    AbortCause, Alert, AlertCause, AlertKey, EffectKind, Importance, Notice, NoticeKind, Now, PendingResize, RunId,
-    ScenarioSettings, SizeChange, Sizing, StepEnd,
+    AbortCause, Adjustment, AdjustmentKind, Alert, AlertCause, AlertKey, EffectKind, Importance, Notice, NoticeKind,
+    Now, PendingResize, RunId, ScenarioSettings, StepEnd,
 };
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -37,7 +37,7 @@ pub(crate) fn record_resize(cx: &mut RunContext<'_>, now: Now, id: &RunId) {
         Some(AbortCause::Superseded { .. }) => {}
         Some(cause) => record_failure(cx, now, scenario, id, resize, &cause),
         None => {
-            let is_news = run.has_changes() && sizing.change != SizeChange::Disconnect;
+            let is_news = run.has_changes() && sizing.change != AdjustmentKind::Disconnect;
             if is_news || resize.failed_at.is_some() {
                 let subject = format!("{}: {} (run {id})", scenario.service, describe_success(&sizing));
                 let alert = resize.has_paged.then(|| Alert::resolved(alert_key(scenario, &sizing)));
@@ -62,7 +62,7 @@ fn record_failure(
         || observe_region(cx.inputs(), now, service, &sizing.region).is_some_and(|region| region.up_since.is_some());
     let run = cx.journal.run(id);
     let have_come_back =
-        sizing.change == SizeChange::Disconnect && run.steps_with(EffectKind::Call).all(|step| run.is_done(step));
+        sizing.change == AdjustmentKind::Disconnect && run.steps_with(EffectKind::Call).all(|step| run.is_done(step));
     let limit = match sizing.change {
         _ if have_come_back => 1,
         change if change.is_deferred() => TOLERATED_FAILURES,
@@ -89,33 +89,33 @@ fn record_failure(
     store_resizes(&mut cx.decide_context(), now, service, [resize]);
 }
 
-fn describe_success(Sizing { change, region }: &Sizing) -> String {
+fn describe_success(Adjustment { change, region }: &Adjustment) -> String {
     match change {
-        SizeChange::Grow => format!("{region} has grown to its full size"),
-        SizeChange::Start => format!("the active-only workloads run in {region}"),
-        SizeChange::Stop => format!("the active-only workloads are stopped in {region}"),
-        SizeChange::Shrink => format!("{region} has shrunk"),
-        SizeChange::Release => format!("the autoscalers in {region} may scale in again"),
-        SizeChange::Disconnect => format!("no client is seen to write to the former primary in {region} any more"),
-        SizeChange::Promote => format!("the optional databases take writes in {region}"),
-        SizeChange::Rejoin => format!("the optional databases in {region} are standbys again"),
+        AdjustmentKind::Grow => format!("{region} has grown to its full size"),
+        AdjustmentKind::Start => format!("the active-only workloads run in {region}"),
+        AdjustmentKind::Stop => format!("the active-only workloads are stopped in {region}"),
+        AdjustmentKind::Shrink => format!("{region} has shrunk"),
+        AdjustmentKind::Release => format!("the autoscalers in {region} may scale in again"),
+        AdjustmentKind::Disconnect => format!("no client is seen to write to the former primary in {region} any more"),
+        AdjustmentKind::Promote => format!("the optional databases take writes in {region}"),
+        AdjustmentKind::Rejoin => format!("the optional databases in {region} are standbys again"),
     }
 }
 
-fn describe_failure(Sizing { change, region }: &Sizing) -> String {
+fn describe_failure(Adjustment { change, region }: &Adjustment) -> String {
     match change {
-        SizeChange::Grow => format!("{region} is smaller than its load needs"),
-        SizeChange::Start => format!("the active-only workloads have not started in {region}"),
-        SizeChange::Stop => format!("the active-only workloads may still run in {region}"),
-        SizeChange::Shrink => format!("{region} has not shrunk"),
-        SizeChange::Release => format!("the autoscalers in {region} may still have a raised minimum"),
-        SizeChange::Disconnect => format!("clients may be left on the former primary in {region}"),
-        SizeChange::Promote => format!("an optional database takes no writes in {region}"),
-        SizeChange::Rejoin => format!("an optional database in {region} is not a standby"),
+        AdjustmentKind::Grow => format!("{region} is smaller than its load needs"),
+        AdjustmentKind::Start => format!("the active-only workloads have not started in {region}"),
+        AdjustmentKind::Stop => format!("the active-only workloads may still run in {region}"),
+        AdjustmentKind::Shrink => format!("{region} has not shrunk"),
+        AdjustmentKind::Release => format!("the autoscalers in {region} may still have a raised minimum"),
+        AdjustmentKind::Disconnect => format!("clients may be left on the former primary in {region}"),
+        AdjustmentKind::Promote => format!("an optional database takes no writes in {region}"),
+        AdjustmentKind::Rejoin => format!("an optional database in {region} is not a standby"),
     }
 }
 
-fn alert_key(scenario: &ScenarioSettings, sizing: &Sizing) -> AlertKey {
+fn alert_key(scenario: &ScenarioSettings, sizing: &Adjustment) -> AlertKey {
     AlertKey::new(AlertCause::Run, sizing.run_key(&scenario.service))
 }
 

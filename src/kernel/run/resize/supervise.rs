@@ -10,8 +10,8 @@ use crate::decide::sizes::region::{RegionState, observe_region};
 use crate::decide::sizes::turn::{Turn, due_at, has_returned_since_failure, turn};
 use crate::journal::writer::nothing_depends_on;
 use crate::model::{
-    AbortCause, Arguments, EffectKind, MonoTime, Now, OnError, PendingResize, Plan, Purpose, RunKind, ScenarioSettings,
-    ServiceName, SizeChange, Step, StepGuard, Truth,
+    AbortCause, AdjustmentKind, Arguments, EffectKind, MonoTime, Now, OnError, PendingResize, Plan, Purpose, RunKind,
+    ScenarioSettings, ServiceName, Step, StepGuard, Truth,
 };
 use crate::plan::edit::remove_steps;
 use crate::plan::moves::effect;
@@ -119,7 +119,7 @@ fn derive_plan(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, resize
     let mut plan = bind_load(inputs, now, scenario, Share::Serving, configured)
         .or_else(|| configured.bind(&Arguments::new()).ok())?;
     remove_steps(&mut plan, |step| !step.terms.is_part_of(&resize.sizing));
-    if resize.sizing.change == SizeChange::Disconnect && resize.has_paged {
+    if resize.sizing.change == AdjustmentKind::Disconnect && resize.has_paged {
         // Clients that have come back would do so again, and those who mean to read there would be disturbed each time.
         remove_steps(&mut plan, |step| effect(step) == Some(EffectKind::Call));
     }

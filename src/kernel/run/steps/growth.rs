@@ -6,7 +6,7 @@ use crate::decide::regions::all_active::is_drain;
 use crate::journal::state::run::StepState;
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
-use crate::model::{Blocker, EffectKind, Importance, NoticeKind, Now, OnError, Phase, SizeChange, Verdict};
+use crate::model::{AdjustmentKind, Blocker, EffectKind, Importance, NoticeKind, Now, OnError, Phase, Verdict};
 use crate::notify::context::Emitter;
 use crate::plan::application::{application_probes, is_growth};
 use crate::plan::moves::effect;
@@ -36,7 +36,7 @@ pub(crate) fn stall_reason(cx: &RunContext<'_>, now: Now, driver: &Driver, index
             (activity.is_stalled() || is_late || holds_up_drain).then(|| evidence.to_owned())
         }
         // The API of a region may be down while its application serves.
-        (_, ActivityState::Backoff { .. }) if run.plan.steps[index].terms.sizing().is_some() => {
+        (_, ActivityState::Backoff { .. }) if run.plan.steps[index].terms.adjustment().is_some() => {
             let is_late = now.mono >= activity.started? + share_of_rto(run, index);
             is_late.then(|| activity.last_error.clone().unwrap_or_else(|| "it has not begun".to_owned()))
         }
@@ -56,7 +56,7 @@ pub(crate) fn can_serve_short(cx: &RunContext<'_>, now: Now, driver: &Driver, in
     if is_drain(scenario) {
         // The other regions serve already.
         return step.on_error == OnError::Continue
-            && step.terms.sizing().is_some_and(|sizing| sizing.change == SizeChange::Grow);
+            && step.terms.adjustment().is_some_and(|sizing| sizing.change == AdjustmentKind::Grow);
     }
     step.on_error == OnError::Park
         // Until then the growth holds nothing up, and may still succeed.

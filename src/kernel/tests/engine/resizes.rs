@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use failoverd_kernel::Command;
-use failoverd_kernel::model::SizeChange::{Disconnect, Grow, Promote, Rejoin, Release, Shrink, Start, Stop};
+use failoverd_kernel::model::AdjustmentKind::{Disconnect, Grow, Promote, Rejoin, Release, Shrink, Start, Stop};
 use failoverd_kernel::model::*;
 use serde_json::json;
 
@@ -12,9 +12,9 @@ use crate::settings::*;
 
 const TTL: u64 = 300;
 
-fn sizing_step(change: SizeChange, region: &str, after: &[&str]) -> Step {
+fn sizing_step(change: AdjustmentKind, region: &str, after: &[&str]) -> Step {
     let mut step = step(&format!("{change}-{region}"), after, EffectKind::Scale);
-    step.terms.set_sizing(&Sizing { change, region: region.into() });
+    step.terms.set_adjustment(&Adjustment { change, region: region.into() });
     Step { on_error: OnError::Continue, ..step }
 }
 
@@ -226,9 +226,9 @@ fn add_steps(harness: &mut Harness, moving: Vec<Step>, following: Vec<Step>) {
 
 fn with_optional_database() -> Harness {
     let mut harness = two_regions();
-    let optional = |change: SizeChange, region: &str| {
+    let optional = |change: AdjustmentKind, region: &str| {
         let mut step = step(&format!("{change}-{region}"), &[], EffectKind::Call);
-        step.terms.set_sizing(&Sizing { change, region: region.into() });
+        step.terms.set_adjustment(&Adjustment { change, region: region.into() });
         step.terms.when.push(StepGuard::Holds(probe_is(&format!("db-{region}"), Health::Up)));
         vec![Step { on_error: OnError::Continue, ..step }]
     };
@@ -269,7 +269,7 @@ fn with_clients_on_former_primary() -> Harness {
     let steps = [("disconnect", &[][..], EffectKind::Call), ("no-writers", &["disconnect"], EffectKind::Verify)];
     let steps = steps.map(|(name, after, effect)| {
         let mut step = step(name, after, effect);
-        step.terms.set_sizing(&Sizing { change: Disconnect, region: "a".into() });
+        step.terms.set_adjustment(&Adjustment { change: Disconnect, region: "a".into() });
         Step { on_error: OnError::Continue, ..step }
     });
     add_steps(&mut harness, Vec::new(), steps.to_vec());
