@@ -76,6 +76,7 @@ impl EngineDriver {
             requested_transfer: None,
         };
         driver.restore_alerts();
+        driver.publish_verified_backups();
         driver.adapters.recording.begin(now, &driver.engine);
         let effects = driver.engine.start(now, env!("CARGO_PKG_VERSION"));
         driver.adapters.recording.record_effects(&effects);
@@ -314,6 +315,9 @@ impl EngineDriver {
         if !records.is_empty() {
             self.adapters.executor.reconcile_jobs(self.engine.ledger());
         }
+        if !mutations.is_empty() {
+            self.publish_verified_backups();
+        }
         mutations.into_iter().for_each(|call| self.adapters.executor.start(call));
         if self.pacing.record_change(is_significant, Instant::now()) {
             self.publish_status();
@@ -333,10 +337,18 @@ impl EngineDriver {
         metrics.journal_append(started.elapsed());
         dispatcher.wake_workers(notices);
         records.iter().for_each(|record| journal_metrics::observe(metrics, self.engine.ledger(), record));
-        for (plan, taken) in self.engine.ledger().verified_backups() {
-            metrics.set_verified_backup(plan, self.engine.settings().plan(plan).map(|_| *taken));
-        }
         Ok(())
+    }
+
+    /// Tells the metrics and the steps that delete old backups which ones have passed a drill.
+    fn publish_verified_backups(&self) {
+        let (ledger, mut kept) = (self.engine.ledger(), Vec::new());
+        for (plan, taken) in ledger.verified_backups() {
+            let taken = self.engine.settings().plan(plan).map(|_| *taken);
+            self.adapters.metrics.set_verified_backup(plan, taken);
+            kept.extend(taken.map(|taken| (taken, ledger.verified_file(plan).cloned())));
+        }
+        self.adapters.executor.clients().set_verified_backups(kept);
     }
 
     fn address(&mut self, notice: Notice, queue: &mut Vec<AddressedNotice>) {
@@ -419,6 +431,7 @@ impl EngineDriver {
     pub(crate) fn publish_status(&mut self) {
         let started = Instant::now();
         self.publish_tokens();
+        self.publish_verified_backups();
         let view = self.status_view();
         self.adapters.status.publish(view);
         self.pacing.record_publication(started, Instant::now());

@@ -63,6 +63,10 @@ impl Executor {
         (Self { clients, authority, results, running: HashMap::new(), next_job_cleanup: Instant::now() }, receiver)
     }
 
+    pub(crate) fn clients(&self) -> &Clients {
+        &self.clients
+    }
+
     /// Starts a call.
     pub(crate) fn start(&mut self, call: StepCall) {
         let (id, phase, is_local_work) = (call.call, call.phase, call.spec.works);

@@ -16,7 +16,7 @@ use crate::sdk::config::fields::Fields;
 use crate::sdk::config::path::Path;
 use crate::sdk::config::validators::{validate_at_least_one, validate_not_empty};
 use crate::sdk::config::values::secret::SecretText;
-use crate::sdk::retention::TAKEN;
+use crate::sdk::retention::{FILE, TAKEN};
 use crate::{Output, Parameters};
 use kernel::model::{EffectKind, HumanDuration, ResourceKind, Touch};
 
@@ -134,10 +134,10 @@ impl Parameters for PostgresFollow {
 ///
 /// The dump is first read to its end. One that is cut off, or has the data of no table, is refused.
 ///
-/// The database must exist. It must have no user tables, unless `clean = true`. The dump is then restored into a new
-/// database on the same server, which takes the name of the live one when it is complete. The live one is kept as
-/// `NAME_before_TIME`. Where a swap is not possible, the live database is dumped beside `daemon.state`, and then
-/// replaced in one transaction.
+/// The database must exist. It must have no user tables, unless `clean = true`. The dump is restored into a new database
+/// on the same server, which takes the other's name when it is complete. One that had tables is kept as
+/// `NAME_before_TIME`. Where such a swap is not possible, the dump is restored in place, and live data is first dumped
+/// beside `daemon.state`. The roles of a dump of `postgres.dump` are created where they are missing.
 ///
 /// With `tables`, these are restored into a temporary database and copied as by `postgres.restore_rows`: with `clean`,
 /// in its mode `replace`.
@@ -145,8 +145,8 @@ impl Parameters for PostgresFollow {
 /// Prefer dumps in the custom format (`pg_dump --format=custom`), which `pg_restore` restores. A plain dump (`.sql`,
 /// `.sql.gz`) is restored with `psql`, always whole, in one transaction and into an empty database: `clean`, `tables` and
 /// `no_owner` are refused, and `jobs` has no effect. `psql` runs whatever the file says, so restore only plain dumps that
-/// you trust. A plain dump with large objects ends its transaction in the middle. If such a restore fails, empty the
-/// database before the next attempt.
+/// you trust. A plain dump with large objects ends its transaction in the middle. If such a restore fails in place,
+/// empty the database before the next attempt.
 ///
 /// The comment of the database (`COMMENT ON DATABASE`) gets a line for each step of a run, which says whether the
 /// restore has begun or ended. Other text in the comment stays. After a crash, this line decides. If the restore ended,
@@ -168,10 +168,11 @@ pub struct PostgresRestore {
     /// Whether to replace what the database holds (default: false). Needs an `approval` step before it.
     #[serde(default)]
     pub clean: bool,
-    /// Whether to delete what `clean` replaces, instead of keeping it (default: false, and always true in a drill).
+    /// Whether to delete what `clean` replaces, instead of keeping it. Without `clean`, whether undoing the step deletes
+    /// what it has restored. Default: false, and true in a drill.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub discard: bool,
-    /// Number of connections that restore in parallel. If it fails in an empty database, a part stays there.
+    /// Number of connections that restore in parallel. If it fails in place in an empty database, a part stays there.
     #[serde(default)]
     pub jobs: Option<u32>,
     /// Whether to leave out owners and grants, so that everything belongs to the user of `url` (default: false).
@@ -191,6 +192,7 @@ impl PostgresRestore {
         Output { name: "tables", meaning: "the number of tables in the database after the restore", sample: "12" },
         SUMMARY,
         TAKEN,
+        FILE,
     ];
 }
 
@@ -203,7 +205,7 @@ pub(super) const SUMMARY: Output = Output {
 impl RequiredPermissions for PostgresRestore {
     const NEEDS: &'static [Requirement<Self>] = &[
         Requirement::manual(
-            "to own the database, `CREATEDB` for `tables`, the roles that own the dump's objects (or `no_owner`), and a `pg_restore` (`psql` for a plain dump) that is not older than the `pg_dump` that made the dump",
+            "to own the database, `CREATEDB`, the roles that own the dump's objects (or `CREATEROLE`, or `no_owner`), and a `pg_restore` (`psql` for a plain dump) of the server's major version",
         ),
         Requirement::call(|params| Endpoint::Postgres(params.url.clone())),
     ];

@@ -88,7 +88,7 @@ pub(crate) fn build(action: PostgresAction, clients: Arc<Clients>) -> Result<Box
         PostgresAction::Rejoin(params) => Box::new(reprotect::rejoin::Rejoin { params, clients }),
         PostgresAction::Follow(params) => Box::new(follow::Follow::new(params)),
         PostgresAction::Restore(params) => Box::new(backup::restore::Restore::new(params, clients)?),
-        PostgresAction::Dump(params) => Box::new(backup::take_dump::TakeDump(params)),
+        PostgresAction::Dump(params) => Box::new(backup::take_dump::TakeDump { params, clients }),
         PostgresAction::RestorePointInTime(params) => Box::new(backup::point_in_time::PointInTime::new(params)?),
         PostgresAction::RestoreRows(params) => Box::new(backup::restore_rows::RestoreRows { params, clients }),
         PostgresAction::CompareLive(params) => Box::new(backup::compare_live::CompareLive(params)),

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 
 use crate::Output;
-use kernel::model::{Applied, HumanDuration};
+use kernel::model::{Applied, HumanDuration, WallTime};
 
 /// After a long pause, all backups but the new one are past `keep`, and the new one may already hold the damage.
 const ALWAYS_KEPT: usize = 3;
@@ -19,23 +19,42 @@ pub(crate) const KEPT: Output = Output {
 pub(crate) const TAKEN: Output =
     Output { name: "taken", meaning: "the time of the backup, or `unknown`", sample: "2026-11-01T03:30:00Z" };
 
-/// Complete backups, newest first.
-pub(crate) struct Backups<T>(Vec<(Timestamp, T)>);
+/// The output of a restore by which its dump is recognized, also after it was copied or uploaded.
+pub(crate) const FILE: Output =
+    Output { name: "file", meaning: "the name of the dump's file, or `unknown`", sample: "shop.dump" };
 
-impl<T> FromIterator<(Timestamp, T)> for Backups<T> {
-    fn from_iter<I: IntoIterator<Item = (Timestamp, T)>>(backups: I) -> Self {
+/// The newest backup that a passed drill of each plan has restored: its time, and the name of its file if it has one.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct VerifiedBackups(pub(crate) Vec<(WallTime, Option<String>)>);
+
+impl VerifiedBackups {
+    fn contains(&self, taken: Timestamp, name: &str) -> bool {
+        // A restore reports whole seconds. Only the files of `postgres.dump` have names that do not repeat.
+        let file = name.rsplit('/').next().filter(|file| file.contains("RUN-"));
+        self.0.iter().any(|(time, verified)| {
+            time.0.abs_diff(taken.as_millisecond()) < 1000 || (file.is_some() && verified.as_deref() == file)
+        })
+    }
+}
+
+/// The times and names of complete backups, newest first.
+pub(crate) struct Backups(Vec<(Timestamp, String)>);
+
+impl FromIterator<(Timestamp, String)> for Backups {
+    fn from_iter<I: IntoIterator<Item = (Timestamp, String)>>(backups: I) -> Self {
         let mut backups: Vec<_> = backups.into_iter().collect();
         backups.sort_by_key(|(taken, _)| std::cmp::Reverse(*taken));
         Self(backups)
     }
 }
 
-impl<T> Backups<T> {
-    /// Returns those that are more than `keep` older than the newest. While no backup succeeds, none expires.
-    pub(crate) fn expired(&self, keep: Option<HumanDuration>) -> Vec<&T> {
+impl Backups {
+    /// Returns those that are more than `keep` older than the newest. While no backup succeeds, none expires, and while
+    /// none passes a drill, the last that did stays.
+    pub(crate) fn expired(&self, keep: Option<HumanDuration>, verified: &VerifiedBackups) -> Vec<&String> {
         let cutoff = self.0.first().zip(keep).and_then(|((newest, _), keep)| newest.checked_sub(keep.get()).ok());
-        let expired = self.0.iter().skip(ALWAYS_KEPT).filter(|(taken, _)| Some(*taken) < cutoff);
-        expired.map(|(_, backup)| backup).collect()
+        let old = self.0.iter().skip(ALWAYS_KEPT).filter(|(taken, _)| Some(*taken) < cutoff);
+        old.filter(|(taken, name)| !verified.contains(*taken, name)).map(|(_, name)| name).collect()
     }
 
     pub(crate) fn describe(&self) -> String {
@@ -55,15 +74,22 @@ pub(crate) fn keep_backup() -> Applied {
 mod tests {
     use super::*;
 
-    fn taken_at(seconds: &[i64]) -> Backups<i64> {
-        seconds.iter().map(|second| (Timestamp::from_second(*second).unwrap(), *second)).collect()
+    fn taken_at(seconds: &[i64]) -> Backups {
+        seconds.iter().map(|second| (Timestamp::from_second(*second).unwrap(), format!("a/RUN-{second}"))).collect()
     }
 
     #[test]
     fn backups_expire_by_the_newest_and_three_always_stay() {
-        let keep = Some(HumanDuration::secs(30));
-        assert_eq!(taken_at(&[10, 20, 30, 40, 50, 60]).expired(keep), [&20, &10]);
-        assert_eq!(taken_at(&[10, 20, 30, 9000]).expired(keep), [&10]);
-        assert!(taken_at(&[10, 20, 30, 9000]).expired(None).is_empty());
+        let (keep, none) = (Some(HumanDuration::secs(30)), &VerifiedBackups::default());
+        assert_eq!(taken_at(&[10, 20, 30, 40, 50, 60]).expired(keep, none), ["a/RUN-20", "a/RUN-10"]);
+        assert_eq!(taken_at(&[10, 20, 30, 9000]).expired(keep, none), ["a/RUN-10"]);
+        assert!(taken_at(&[10, 20, 30, 9000]).expired(None, none).is_empty());
+    }
+
+    #[test]
+    fn backup_that_passed_a_drill_stays_by_its_time_or_its_file() {
+        let verified = VerifiedBackups(vec![(WallTime(10_000), None), (WallTime(0), Some("RUN-30".into()))]);
+        let backups = taken_at(&[10, 20, 30, 9000, 9001, 9002]);
+        assert_eq!(backups.expired(Some(HumanDuration::secs(30)), &verified), ["a/RUN-20"]);
     }
 }

@@ -66,7 +66,7 @@ pub fn validate(
         providers::sdk::config::validators::validate_name_key(report, &at, &target);
         plan.name = plan_name.as_str().into();
         mark_steps(report, &at, table, &mut plan);
-        discard_replaced_data(&mut plan);
+        discard_restored_data(&mut plan, table);
         let drill = DrillSettings {
             plan,
             terms: DrillTerms {
@@ -112,12 +112,13 @@ fn validate_unattended(report: &mut Report<'_>, at: &Path, plan: &Plan, scenario
     }
 }
 
-/// Keeps each run of a drill from leaving another copy of its stand-in's database.
-fn discard_replaced_data(plan: &mut Plan) {
+/// Keeps a drill from leaving data behind: what its restore replaces, or else the restored database, unless the drill
+/// has a cleanup of its own.
+fn discard_restored_data(plan: &mut Plan, table: &DrillTable) {
     for step in &mut plan.steps {
         if let Work::Action(spec) = &mut step.work
-            && let Some(restore) =
-                spec.params.pointer_mut("/postgres/restore").filter(|restore| restore["clean"] == true)
+            && let Some(restore) = spec.params.pointer_mut("/postgres/restore")
+            && (restore["clean"] == true || table.cleanup.is_none())
         {
             restore["discard"] = true.into();
         }

@@ -2,6 +2,7 @@
 
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
+use crate::model::execution::step::DISPOSABLE;
 use crate::model::indexes::StepIndex;
 use crate::model::text::{output_lines, without_output};
 use crate::model::{Applied, HumanDuration, Now, Phase, StepEnd, Work};
@@ -58,6 +59,9 @@ fn step_view(ledger: &Ledger, driver: Option<&Driver>, now: Now, run: &RunLedger
         StepState::Ended(StepEnd::Skipped { by }) => (StepStateView::Skipped, format!("by {by}")),
         StepState::Parked { reason } => (StepStateView::Parked, reason.clone()),
         StepState::Undoing => (StepStateView::Applying, "undoing".to_owned()),
+        StepState::Undone(Applied::Accepted { evidence }) if recorded.before == DISPOSABLE && run.has_passed() => {
+            (StepStateView::Done, evidence.clone())
+        }
         StepState::Undone(Applied::Accepted { evidence }) => (StepStateView::Compensated, evidence.clone()),
         StepState::Undone(Applied::Refused { reason, .. } | Applied::Unknown { reason }) => {
             (StepStateView::Failed, format!("not undone: {reason}"))

@@ -60,6 +60,9 @@ pub struct Index {
     /// The time of the newest backup that a passed drill of each plan has restored.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) verified_backups: BTreeMap<PlanName, WallTime>,
+    /// The name of its file, if it is a dump.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) verified_files: BTreeMap<PlanName, String>,
 }
 
 /// Outage counts, keyed by end time and start time.
@@ -156,9 +159,12 @@ impl Index {
                 newest.failover = newest.failover.take().max(Some(end));
             }
         }
-        if let Some(taken) = run.verified_backup() {
-            let newest = self.verified_backups.entry(run.plan.name.clone()).or_insert(taken);
-            *newest = taken.max(*newest);
+        if let Some((taken, file)) = run.verified_backup()
+            && self.verified_backups.get(&run.plan.name).is_none_or(|newest| taken >= *newest)
+        {
+            self.verified_backups.insert(run.plan.name.clone(), taken);
+            self.verified_files.remove(&run.plan.name);
+            self.verified_files.extend(file.map(|file| (run.plan.name.clone(), file.clone())));
         }
         if run.open_tasks().next().is_some() {
             self.with_tasks.insert(run.id.clone());

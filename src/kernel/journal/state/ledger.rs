@@ -144,6 +144,12 @@ impl Ledger {
         &self.index.verified_backups
     }
 
+    /// Returns the name of that backup's file, if it is a dump.
+    #[doc(hidden)]
+    pub fn verified_file(&self, plan: &PlanName) -> Option<&String> {
+        self.index.verified_files.get(plan)
+    }
+
     /// Returns the state after applying all records.
     ///
     /// # Errors

@@ -41,14 +41,23 @@ impl RunLedger {
         render_template(template, &values).or_else(|_| render_with_gaps(template, &values))
     }
 
-    /// Returns the time of the oldest backup that the run restored, if it is a drill that passed.
-    pub(crate) fn verified_backup(&self) -> Option<WallTime> {
-        self.judged.as_ref().filter(|judged| judged.verdict == DrillVerdict::Passed)?;
-        let times = self.step_indexes().filter(|index| !self.is_cleanup(*index)).filter_map(|index| {
+    /// Returns the time and the file of the oldest backup that the run restored, if it is a drill that passed.
+    pub(crate) fn verified_backup(&self) -> Option<(WallTime, Option<&String>)> {
+        self.restored_backups().min().filter(|_| self.has_passed())
+    }
+
+    /// True for a drill that has passed.
+    pub(crate) fn has_passed(&self) -> bool {
+        self.judged.as_ref().is_some_and(|judged| judged.verdict == DrillVerdict::Passed)
+    }
+
+    /// Returns the time and the file of each backup that the run has restored.
+    pub(crate) fn restored_backups(&self) -> impl Iterator<Item = (WallTime, Option<&String>)> {
+        self.step_indexes().filter(|index| !self.is_cleanup(*index)).filter_map(|index| {
             let StepState::Ended(StepEnd::Done { outputs, .. }) = &self.steps[index].state else { return None };
-            outputs.get("taken")?.parse::<jiff::Timestamp>().ok()
-        });
-        times.min().map(|time| WallTime(time.as_millisecond()))
+            let taken = outputs.get("taken")?.parse::<jiff::Timestamp>().ok()?;
+            Some((WallTime(taken.as_millisecond()), outputs.get("file")))
+        })
     }
 
     /// Returns the server that a step assigns, or `None` if its address is missing or invalid.

@@ -209,3 +209,8 @@ pub enum Blocker {
     /// New instances have no machine to run on, or a quota refuses them. An autoscaler may yet add one.
     NoRoom,
 }
+
+/// The earlier state that an action reports if it makes something only for the later steps of a drill. Throwing that
+/// away afterwards is part of the step, which so stays done.
+#[doc(hidden)]
+pub const DISPOSABLE: &str = "disposable";

@@ -289,10 +289,12 @@ impl RunGuards<'_> {
             loss.as_ref().map_or("an unknown amount".to_owned(), |loss| format!("up to {}", format_span(*loss)));
         let limit = format_span(self.loss_limit(sides));
         if sides.has_regressed() && !is_within && !self.is_overruled(StopReason::Shortfall) {
-            let problem = format!(
-                "{target} was promoted without all the log that it had received, which may be damaged: {amount} of \
-                 acknowledged writes are missing, where {limit} were accepted"
-            );
+            let cause = match self.run.restored_backups().min() {
+                Some((taken, _)) => format!("was restored from a backup of {taken}"),
+                None => "was promoted without all the log that it had received, which may be damaged".to_owned(),
+            };
+            let problem =
+                format!("{target} {cause}: {amount} of acknowledged writes are missing, where {limit} were accepted");
             let cost_to_stay = format!("the service stays down, and {source} or a backup may still have them");
             let objection = self.new_objection(StopReason::Shortfall, problem, "those writes are lost", &cost_to_stay);
             return Some(objection.with_loss(loss.ok()).immediate());

@@ -33,7 +33,7 @@ pub(super) struct Put {
 
 struct Listing {
     is_uploaded: bool,
-    backups: Backups<String>,
+    backups: Backups,
 }
 
 impl Put {
@@ -152,7 +152,7 @@ impl TryAction for Put {
 
     async fn try_observe(&self, context: &ActionContext) -> ActionResult<Observed> {
         let Listing { is_uploaded, backups } = self.list(context).await?;
-        Ok(if is_uploaded && backups.expired(self.params.keep).is_empty() {
+        Ok(if is_uploaded && backups.expired(self.params.keep, &self.clients.verified_backups()).is_empty() {
             Observed::Done { evidence: backups.describe() }
         } else {
             Observed::NotDone { evidence: backups.describe(), before: Value::Null }
@@ -164,7 +164,7 @@ impl TryAction for Put {
             self.upload(context).await?;
         }
         let backups = self.list(context).await?.backups;
-        let expired = backups.expired(self.params.keep);
+        let expired = backups.expired(self.params.keep, &self.clients.verified_backups());
         for key in &expired {
             let deadline = call_deadline(context, WRITE_TIMEOUT);
             let request = self.client(deadline).await?.delete_object().bucket(&self.params.bucket).key(*key);

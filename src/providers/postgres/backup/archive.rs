@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
+use super::roles::Roles;
 use super::tools::{Tools, arguments};
 use crate::postgres::client::dump::{Dump, DumpFormat, Unpacked, unpack};
 use crate::sdk::action::phases::run_blocking;
@@ -27,6 +28,8 @@ pub(super) struct Archive {
     pub(super) form: DumpFormat,
     /// Empty for a plain dump.
     pub(super) contents: Contents,
+    /// Only a dump of `postgres.dump` has them.
+    pub(super) roles: Option<Roles>,
     modified: Option<Timestamp>,
     original: PathBuf,
     unpacked: Option<Unpacked>,
@@ -71,6 +74,12 @@ impl Contents {
         lines.join("\n")
     }
 
+    /// Returns the part of the list for the large objects and their rights.
+    pub(super) fn large_objects(&self) -> String {
+        let is_wanted = |entry: &str| entry.starts_with("BLOB") || entry.starts_with("ACL - LARGE OBJECT");
+        self.list.lines().filter(|line| entry_of(line).is_some_and(is_wanted)).collect::<Vec<_>>().join("\n")
+    }
+
     /// True if an entry begins with `prefix`.
     pub(super) fn has(&self, prefix: &str) -> bool {
         self.entries.range(prefix.to_owned()..).next().is_some_and(|entry| entry.starts_with(prefix))
@@ -89,6 +98,7 @@ impl Archive {
             Ok::<_, Failure>(Self {
                 form,
                 contents: Contents::default(),
+                roles: None,
                 modified: modified_time(&original),
                 original,
                 unpacked,
@@ -112,6 +122,8 @@ impl Archive {
                 let list = tools.read("pg_restore", with_file("--list")).await.map_err(unreadable)?;
                 tools.read("pg_restore", with_file("--file=/dev/null")).await.map_err(unreadable)?;
                 archive.contents = Contents::parse(&list);
+                let roles = run_blocking(deadline, move || Roles::read_from(&file)).await?;
+                archive.roles = roles.map_err(|error| unusable(&format!("cannot be read: {error}")))?;
                 archive.contents.has("TABLE DATA ")
             }
         };
@@ -121,10 +133,11 @@ impl Archive {
         Ok(archive)
     }
 
-    /// True if failoverd took the dump, which is then of a whole database. The archive itself does not say that.
+    /// True if failoverd took the dump, which is then of a whole database. Those of earlier releases show that only by
+    /// their name.
     pub(super) fn is_whole(&self) -> bool {
         let name = self.original.file_name().unwrap_or_default().to_string_lossy();
-        (name.starts_with("RUN-") || name.contains(".RUN-")) && name.ends_with(".dump")
+        self.roles.is_some() || ((name.starts_with("RUN-") || name.contains(".RUN-")) && name.ends_with(".dump"))
     }
 
     /// Returns the file that the programs read.

@@ -1,39 +1,32 @@
 //! `postgres.restore`.
 //!
-//! It proves that the dump is complete, writes the step's marker, restores, and marks the restore as finished. After a
-//! crash at any point, the marker determines what to do: see [`Progress`]. Live data changes only in one transaction,
-//! and is kept.
+//! It proves that the dump is complete, writes the step's marker, restores into a new database, and puts that to use in
+//! the transaction that marks the restore as finished. After a crash at any point, the marker determines what to do: see
+//! [`Progress`].
 
-use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
 
 use super::archive::{Archive, modified_time};
-use super::progress::{Progress, count_tables, mark_begun, mark_result, marker_key};
-use super::restore_marker::RestoreMarker;
-use super::rows::{Request, Transfer};
-use super::settings::RowMode;
+use super::copy::{Replaced, create_successor, is_refusal, replace_database, replace_tables};
+use super::in_place;
+use super::loader::Loader;
+use super::progress::{Progress, count_tables, mark_begun, mark_result};
+use super::properties::DumpedProperties;
 use super::side::{SideDatabase, check_may_create, obstacle_to_swap};
-use super::tools::{PendingFile, Tools, arguments, replaced_path};
+use super::tools::Tools;
+use super::versions::compare_versions;
 use crate::postgres::client::dump::{Dump, DumpFormat};
 use crate::postgres::client::{Session, connect};
 use crate::postgres::{PostgresRestore, epoch};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, run_blocking, single_output};
 use crate::sdk::clients::{Clients, Failure};
-use crate::sdk::retention::TAKEN;
-use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ParameterError, TryAction};
-use kernel::model::{Applied, Observed, Verified};
-
-/// Selects the keys and indexes that partitions inherit, deepest first, as a dump lists them.
-const PARTITION_INDEXES_QUERY: &str = "
-    SELECT coalesce('CONSTRAINT ' || nspname || ' ' || t.relname || ' ' || conname, 'INDEX ' || nspname || ' ' || i.relname)
-    FROM pg_class i JOIN pg_namespace n ON n.oid = i.relnamespace
-        LEFT JOIN pg_constraint ON conindid = i.oid AND contype <> 'f' LEFT JOIN pg_class t ON t.oid = conrelid
-    WHERE i.relispartition AND i.relkind IN ('i', 'I')
-    ORDER BY (SELECT count(*) FROM pg_partition_ancestors(i.oid)) DESC";
+use crate::sdk::retention::{FILE, TAKEN};
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ParameterError, ReadyContext, TryAction};
+use kernel::model::execution::step::DISPOSABLE;
+use kernel::model::{Applied, Finding, Observed, Verified};
 
 /// Restores a dump.
 pub(crate) struct Restore {
@@ -47,7 +40,7 @@ enum Destination {
     Empty,
     /// An emptied former primary, which an earlier switch has fenced.
     EmptyAndFenced,
-    /// Only what an earlier attempt of this step has restored.
+    /// What an earlier attempt of this step may have restored in place.
     Leftovers,
     Live,
 }
@@ -96,9 +89,9 @@ impl Restore {
             check_may_create(session, call_deadline(context, READ_TIMEOUT)).await?;
         }
         let destination = match (progress, form) {
-            (Progress::Interrupted { .. }, DumpFormat::Custom) if !self.params.clean => Destination::Leftovers,
             _ if tables == 0 => Destination::Empty,
             _ if self.params.clean => Destination::Live,
+            (Progress::Interrupted { .. }, DumpFormat::Custom) => Destination::Leftovers,
             // A failed plain restore is rolled back, unless the dump has large objects, which commit the transaction
             // midway.
             (Progress::Interrupted { last_error }, _) => {
@@ -118,177 +111,93 @@ impl Restore {
         check_writable(context, session, destination).await
     }
 
+    /// True if the restored database is deleted when the step is undone, as after a drill.
+    fn is_temporary(&self) -> bool {
+        self.params.discard && !self.params.clean && self.params.tables.is_empty()
+    }
+
     /// Restores the dump, records that, and returns the summary.
-    async fn restore(&self, tools: &Tools<'_>, archive: &Archive, destination: Destination) -> ActionResult<String> {
-        if !self.params.tables.is_empty() {
-            return self.restore_aside(tools, archive).await;
-        }
-        let mut summary = format!("restored {}", archive.describe());
-        if destination == Destination::Live {
-            let obstacle = obstacle_to_swap(&self.connect(tools.context).await?, archive, tools.deadline).await?;
-            // Without the dump's grants, clients depend on those of the live schemas.
-            let obstacle = obstacle.or_else(|| self.params.no_owner.then(|| "`no_owner` is set".to_owned()));
-            let Some(obstacle) = obstacle else { return self.restore_aside(tools, archive).await };
-            summary.push_str(&format!("; in place, as {obstacle}"));
-            if !self.params.discard {
-                summary.push_str(&format!("; what it replaced is kept in {}", self.save_live(tools).await?.display()));
-            }
-            self.replace_in_place(tools, archive, None).await?;
-        } else if archive.form == DumpFormat::Plain {
-            run_plain(tools, archive).await?;
-        } else if self.params.clean || destination == Destination::Leftovers {
-            self.replace_in_place(tools, archive, self.params.jobs).await?;
-        } else {
-            self.pg_restore(tools, archive, self.params.jobs, &[]).await?;
-        }
-        if destination != Destination::Live && archive.form == DumpFormat::Custom {
-            // The data is there, so a person decides whether the application can do without them.
-            if let Err(error) = self.restore_properties(tools, archive).await {
-                let reason = error.into_failure()?.reason;
-                summary.push_str(&format!("; the settings and rights of the database are NOT restored: {reason}"));
-            }
-        }
-        self.record(tools.context, Ok(&summary)).await.map_err(|error| error.after_change("it was restored"))?;
-        Ok(summary)
-    }
-
-    /// Gives the database the settings and rights of the one that was dumped, such as its `search_path`. `pg_restore`
-    /// writes them only with `--create`, and only for the original's name.
-    async fn restore_properties(&self, tools: &Tools<'_>, archive: &Archive) -> ActionResult<()> {
-        let with_file = |words: &[&str]| [arguments(words), vec!["--".into(), archive.file().into()]].concat();
-        let entries = tools.read("pg_restore", with_file(&["--create", "--list"])).await?;
-        let is_property = |line: &&str| {
-            line.contains(" DATABASE PROPERTIES - ") || (line.contains(" ACL - DATABASE ") && !self.params.no_owner)
-        };
-        let entries: Vec<&str> = entries.lines().filter(is_property).collect();
-        if entries.is_empty() {
-            return Ok(());
-        }
-        let session = self.connect(tools.context).await?;
-        if archive.contents.database != Some(session.query_value("SELECT current_database()", tools.deadline).await?) {
-            return Err(ActionError::refused("it has another name"));
-        }
-        let (list, _) =
-            PendingFile::create(replaced_path(tools.context, &self.clients, "list")?, tools.deadline).await?;
-        tokio::fs::write(&list.partial, entries.join("\n")).await.map_err(|error| list.failure(&error))?;
-        let options = ["--create", "--file=-", "--use-list", &list.partial.to_string_lossy()];
-        let script = tools.read("pg_restore", with_file(&options)).await?;
-        let permit = tools.context.acquire_permit()?;
-        session.execute(permit, &after_creation(&script), tools.deadline).await?;
-        Ok(())
-    }
-
-    /// Drops what the dump holds, and restores it. `pg_restore` drops in the reverse order of its list, and fails at the
-    /// key of a partition unless that of its table has gone before.
-    async fn replace_in_place(&self, tools: &Tools<'_>, archive: &Archive, jobs: Option<u32>) -> ActionResult<()> {
-        let inherited =
-            self.connect(tools.context).await?.query_column(PARTITION_INDEXES_QUERY, tools.deadline).await?;
-        if inherited.is_empty() {
-            return self.pg_restore(tools, archive, jobs, &["--clean", "--if-exists"]).await;
-        }
-        let (list, _) =
-            PendingFile::create(replaced_path(tools.context, &self.clients, "list")?, tools.deadline).await?;
-        let written = tokio::fs::write(&list.partial, archive.contents.with_indexes_first(&inherited)).await;
-        written.map_err(|error| list.failure(&error))?;
-        self.pg_restore(
-            tools,
-            archive,
-            jobs,
-            &["--clean", "--if-exists", "--use-list", &list.partial.to_string_lossy()],
-        )
-        .await
-    }
-
-    async fn save_live(&self, tools: &Tools<'_>) -> ActionResult<PathBuf> {
-        let (file, _) =
-            PendingFile::create(replaced_path(tools.context, &self.clients, "dump")?, tools.deadline).await?;
-        let explain = |failure: Failure| Failure {
-            reason: format!("the live database cannot be saved, which `discard = true` would skip: {}", failure.reason),
-            ..failure
-        };
-        tools.dump_to(&file).await.map_err(|error| error.map_failure(explain))?;
-        Ok(file.finish(tools.deadline).await?)
-    }
-
-    async fn restore_aside(&self, tools: &Tools<'_>, archive: &Archive) -> ActionResult<String> {
-        let context = tools.context;
-        let side = SideDatabase::create(context, &self.connect(context).await?, tools.deadline).await?;
-        let tools = self.tools(context)?.in_database(&side.name);
+    async fn restore(&self, loader: &Loader<'_>, destination: Destination, is_repeat: bool) -> ActionResult<String> {
+        let context = loader.tools.context;
+        let side = SideDatabase::beside(&loader.connect().await?, loader.tools.deadline).await?;
         let result = if self.params.tables.is_empty() {
-            self.replace_database(&tools, archive, &side).await
+            self.restore_all(loader, &side, destination, is_repeat).await
         } else {
-            self.replace_tables(&tools, archive, &side).await
+            let notes = self.create_roles(loader, false).await?;
+            replace_tables(loader, &side, [vec![loader.archive.describe()], notes].concat().join("; ")).await
         };
-        if let Err(error) = async { side.remove(context, &self.connect(context).await?).await }.await {
-            tracing::warn!(database = side.name, %error, "the temporary database of a restore is left: drop it");
-        }
+        remove_or_warn(context, &side, loader.connect().await).await;
         result
     }
 
-    async fn replace_database(
+    async fn restore_all(
         &self,
-        tools: &Tools<'_>,
-        archive: &Archive,
+        loader: &Loader<'_>,
         side: &SideDatabase,
+        destination: Destination,
+        is_repeat: bool,
     ) -> ActionResult<String> {
-        self.pg_restore(tools, archive, self.params.jobs, &[]).await?;
-        // Clients would otherwise meet tables without statistics.
-        let copy = self.connect(tools.context).await?.open_database(&side.name, tools.deadline).await?;
-        copy.query("SET statement_timeout = 0; ANALYZE", tools.deadline).await?;
-        drop(copy);
-        side.swap(tools.context, self.connect(tools.context).await?, &archive.describe(), self.params.discard).await
-    }
-
-    /// Restores all definitions aside, with the rows of the named tables only, and copies these rows.
-    async fn replace_tables(&self, tools: &Tools<'_>, archive: &Archive, side: &SideDatabase) -> ActionResult<String> {
-        let Tools { context, deadline, .. } = *tools;
-        let options = ["--schema-only", "--no-subscriptions", "--no-publications"];
-        self.pg_restore(tools, archive, Some(1), &options).await?;
-        let request = Request {
-            source: archive.describe(),
-            tables: &self.params.tables,
-            condition: None,
-            mode: if self.params.clean { RowMode::Replace } else { RowMode::Missing },
-            save_to: (!self.params.discard).then(|| replaced_path(context, &self.clients, "sql")).transpose()?,
+        let (Loader { archive, tools, .. }, is_live) = (loader, destination == Destination::Live);
+        let mut obstacle = match destination {
+            Destination::Leftovers => Some("an earlier attempt has left a part".to_owned()),
+            _ => obstacle_to_swap(&loader.connect().await?, archive, tools.deadline).await?,
         };
-        let live = self.connect(context).await?;
-        let copy = live.open_database(&side.name, deadline).await?;
-        let transfer = Transfer::prepare(tools, &copy, &live, request).await?;
-        transfer.prepare_for_loading(context, &copy, deadline).await?;
-        drop((live, copy));
-
-        // `pg_restore` takes every named table from every named schema, so it runs once for each schema.
-        let mut by_schema: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-        for (kind, schema, name) in transfer.data_entries() {
-            if !archive.contents.has(&format!("{kind} {schema} {name} ")) && kind == "TABLE DATA" {
-                return Err(ActionError::refused(format!("the dump was taken without the rows of {schema}.{name}")));
+        let mut notes = vec![format!("restored {}", archive.describe())];
+        notes.extend(self.create_roles(loader, !is_live && !self.params.discard).await?);
+        // A live database keeps its own, which are newer.
+        let properties = match is_live {
+            true => DumpedProperties::default(),
+            false => DumpedProperties::read(tools, archive, self.params.no_owner).await?,
+        };
+        if obstacle.is_none() {
+            match create_successor(loader, side, properties.locale.as_deref()).await {
+                Ok(note) => notes.extend(note),
+                Err(error) if is_refusal(&error) => obstacle = Some(format!("no new database can be used: {error}")),
+                Err(error) => return Err(error),
             }
-            by_schema
-                .entry(schema)
-                .or_insert_with(|| vec!["--data-only", "--schema", schema])
-                .extend(["--table", name]);
         }
-        for options in by_schema.values() {
-            self.pg_restore(tools, archive, self.params.jobs, options).await?;
+        let Some(obstacle) = obstacle else {
+            let replaced = match (is_live, self.params.discard) {
+                (true, false) => Replaced::Kept,
+                (true, true) => Replaced::Discarded,
+                _ if self.is_temporary() => Replaced::SetAside,
+                _ => Replaced::Empty,
+            };
+            return replace_database(loader, side, &properties, replaced, notes).await;
+        };
+
+        notes.push(format!("in place, as {obstacle}"));
+        if is_live && !self.params.discard {
+            notes.push(format!("what it replaced is kept in {}", in_place::save_live(loader).await?.display()));
         }
-        let live = self.connect(context).await?;
-        transfer.run(context, live.open_database(&side.name, deadline).await?, live, deadline).await
+        let loaded = match archive.form {
+            DumpFormat::Custom if is_live => in_place::replace(loader, None).await,
+            DumpFormat::Custom if is_repeat || self.params.clean || self.params.discard => {
+                in_place::replace(loader, self.params.jobs).await
+            }
+            _ => in_place::fill(loader).await,
+        };
+        let explain = |failure: Failure| Failure {
+            reason: format!("{}; it was restored in place, as {obstacle}", failure.reason),
+            ..failure
+        };
+        loaded.map_err(|error| error.map_failure(explain))?;
+        let finish = async {
+            let session = loader.connect().await?;
+            let name = session.query_value("SELECT current_database()", tools.deadline).await?;
+            notes.extend(properties.apply(tools, &session, &name).await?);
+            let summary = notes.join("; ");
+            mark_result(tools.context, &session, Ok(&summary)).await.map(|()| summary)
+        };
+        finish.await.map_err(|error| error.after_change("it was restored"))
     }
 
-    async fn pg_restore(
-        &self,
-        tools: &Tools<'_>,
-        archive: &Archive,
-        jobs: Option<u32>,
-        options: &[&str],
-    ) -> ActionResult<()> {
-        let mut arguments = tools.connected(options);
-        arguments.push(jobs.map_or_else(|| "--single-transaction".into(), |jobs| format!("--jobs={jobs}").into()));
-        if self.params.no_owner {
-            arguments.extend(["--no-owner", "--no-privileges"].map(Into::into));
-        }
-        arguments.extend(["--exit-on-error".into(), "--".into(), archive.file().into()]);
-        tools.run("pg_restore", arguments).await
+    async fn create_roles(&self, loader: &Loader<'_>, is_replacement: bool) -> ActionResult<Vec<String>> {
+        let Some(roles) = loader.archive.roles.as_ref().filter(|_| !self.params.no_owner) else {
+            return Ok(Vec::new());
+        };
+        let Tools { context, deadline, .. } = loader.tools;
+        roles.create_missing(context, &loader.connect().await?, is_replacement, deadline).await
     }
 
     async fn record(&self, context: &ActionContext, result: Result<&str, &str>) -> ActionResult<()> {
@@ -296,28 +205,11 @@ impl Restore {
     }
 }
 
-/// Returns the SQL of a script from the point where it connects to the database that it has created.
-fn after_creation(script: &str) -> String {
-    let is_for_psql = |line: &str| {
-        ["\\connect ", "\\encoding ", "\\restrict ", "\\unrestrict "].iter().any(|word| line.starts_with(word))
-    };
-    let lines = script.lines().skip_while(|line| !line.starts_with("\\connect "));
-    lines.filter(|line| !is_for_psql(line)).collect::<Vec<_>>().join("\n")
-}
-
-/// Runs a plain dump. Its objects cannot be dropped for another attempt, so the marker is finished in its transaction.
-/// <https://www.postgresql.org/docs/current/app-psql.html>
-async fn run_plain(tools: &Tools<'_>, archive: &Archive) -> ActionResult<()> {
-    let finish = RestoreMarker::finish_statement(&marker_key(tools.context), tools.context.epoch.0);
-    let mut arguments = tools.connected(&[
-        "--no-psqlrc",
-        "--quiet",
-        "--output=/dev/null",
-        "--single-transaction",
-        "--set=ON_ERROR_STOP=1",
-    ]);
-    arguments.extend(["--file".into(), archive.file().into(), "--command".into(), finish.into()]);
-    tools.run("psql", arguments).await
+/// Drops a temporary database. If that fails, the step has still done its work.
+async fn remove_or_warn(context: &ActionContext, side: &SideDatabase, server: Result<Session, Failure>) {
+    if let Err(error) = async { side.remove(context, &server?).await }.await {
+        tracing::warn!(database = side.name, %error, "the temporary database of a restore is left: drop it");
+    }
 }
 
 /// Refuses a read-only server, unless failoverd has fenced it and it has no data left that the fence protects.
@@ -369,20 +261,27 @@ impl TryAction for Restore {
         if progress.check_idle().is_ok() {
             self.check_can_start(context, &session, &progress).await?;
         }
-        Ok(progress.into_observed())
+        Ok(match progress.into_observed() {
+            Observed::NotDone { evidence, .. } if self.is_temporary() => {
+                Observed::NotDone { evidence, before: DISPOSABLE.into() }
+            }
+            observed => observed,
+        })
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         let tools = self.tools(context)?;
         let archive = Archive::open(&tools, &self.params.dump).await?;
         let session = self.connect(context).await?;
-        let destination = self.check_can_start(context, &session, &Progress::fetch(context, &session).await?).await?;
+        let progress = Progress::fetch(context, &session).await?;
+        let destination = self.check_can_start(context, &session, &progress).await?;
         if destination == Destination::EmptyAndFenced {
             lift_fence(context, &session).await?;
         }
         mark_begun(context, &session).await?;
         drop(session);
-        let error = match self.restore(&tools, &archive, destination).await {
+        let loader = Loader { params: &self.params, clients: &self.clients, archive: &archive, tools };
+        let error = match self.restore(&loader, destination, matches!(progress, Progress::Interrupted { .. })).await {
             Ok(evidence) => return Ok(Applied::Accepted { evidence }),
             Err(error) => error,
         };
@@ -402,10 +301,50 @@ impl TryAction for Restore {
         let progress = Progress::fetch(context, &session).await?;
         let mut outputs = single_output("tables", &count_tables(context, &session).await?.to_string());
         let path = self.params.dump.clone();
-        let taken =
-            run_blocking(call_deadline(context, READ_TIMEOUT), move || modified_time(&path)).await.ok().flatten();
-        outputs.insert(TAKEN.name.into(), taken.map_or_else(|| "unknown".into(), |taken| format!("{taken:.0}")));
+        let read = move || modified_time(&path).zip(std::fs::canonicalize(&path).ok());
+        let found = run_blocking(call_deadline(context, READ_TIMEOUT), read).await.ok().flatten();
+        let (taken, file) = found.map_or_else(
+            || ("unknown".into(), "unknown".into()),
+            |(taken, path)| (format!("{taken:.0}"), path.file_name().unwrap_or_default().display().to_string()),
+        );
+        outputs.extend([(TAKEN.name.into(), taken), (FILE.name.into(), file)]);
         Ok(progress.into_verified(outputs))
+    }
+
+    /// Puts the empty database back and drops the restored one, or empties one that was restored in place.
+    async fn try_compensate(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
+        if !self.is_temporary() {
+            return Err(ActionError::refused("a restore cannot be undone"));
+        }
+        let (live, deadline) = (self.connect(context).await?, call_deadline(context, WRITE_TIMEOUT));
+        let empty = SideDatabase::emptied_by(&live, deadline).await?;
+        let progress = Progress::fetch(context, &live).await?;
+        if matches!(progress, Progress::Finished { .. }) && empty.exists(&live, deadline).await? {
+            empty.swap(context, live, None, "SELECT").await?;
+            remove_or_warn(context, &empty, self.connect(context).await).await;
+        } else if matches!(progress, Progress::NotStarted) || count_tables(context, &live).await? == 0 {
+            remove_or_warn(context, &SideDatabase::beside(&live, deadline).await?, Ok(live)).await;
+        } else {
+            in_place::delete_data(context, &live, deadline).await?;
+        }
+        let done = if let Progress::Finished { summary, .. } = progress { summary } else { "not restored".into() };
+        Ok(Applied::Accepted { evidence: format!("{done}; the database is empty again") })
+    }
+
+    async fn try_ready(&self, ready: &ReadyContext) -> Result<Vec<Finding>, Finding> {
+        let ReadyContext { context, subject, .. } = ready;
+        let observed = self.try_observe(context).await.unwrap_or_else(ActionError::into_observed);
+        let mut findings = vec![Finding::from_observed(subject, observed)];
+        // `psql` sends a plain dump as it is.
+        if let Ok(server) = self.connect(context).await
+            && !matches!(self.check_format(), Ok(DumpFormat::Plain))
+        {
+            let versions = async { compare_versions(&self.tools(context)?, &server, "pg_restore", subject).await };
+            findings.push(
+                versions.await.unwrap_or_else(|failure| Finding::from_observed(subject, failure.into_observed())),
+            );
+        }
+        Ok(findings)
     }
 
     fn verify_interval(&self) -> Duration {

@@ -24,6 +24,8 @@ use kernel::model::{EffectKind, HumanDuration, ResourceKind, Syntax, Touch};
 /// `postgres.dump` writes a dump in the custom format to a directory on this machine. Done when the dump has been read
 /// to its end and has the data of a table. A fenced former primary is refused, and so is a standby that has stalled.
 ///
+/// The server's roles are appended to the dump, with the hashes of their passwords if the login can read them.
+///
 /// The file is `DATABASE.RUN.STEP.dump`, and the link `DATABASE.latest` points to the newest. Only the user of failoverd
 /// can read them. The systemd unit must allow writing there (`BindPaths=`). Undoing the step keeps the dump.
 /// <https://www.postgresql.org/docs/current/app-pgdump.html>
@@ -36,7 +38,7 @@ pub struct PostgresDump {
     /// Absolute path of the directory. It must exist. Give each server and each `keep` its own.
     pub directory: PathBuf,
     /// How long the dumps that failoverd wrote there of this database are kept (default: forever). The newest three
-    /// always stay.
+    /// always stay, and so does the newest that has passed a drill.
     #[serde(default)]
     pub keep: Option<HumanDuration>,
     /// Directory of `pg_dump` and `pg_restore` (default: `/usr/bin`).
@@ -55,7 +57,7 @@ impl PostgresDump {
 
 impl RequiredPermissions for PostgresDump {
     const NEEDS: &'static [Requirement<Self>] = &[
-        Requirement::manual("`pg_read_all_data`, and a `pg_dump` that is not older than the server"),
+        Requirement::manual("`pg_read_all_data`, and a `pg_dump` of the server's major version"),
         Requirement::call(|params| Endpoint::Postgres(params.url.clone())),
     ];
 }

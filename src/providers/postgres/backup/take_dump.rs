@@ -2,22 +2,29 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use serde_json::Value;
 
 use super::archive::{Archive, modified_time};
 use super::lineage::check_is_current;
+use super::progress::USER_RELATIONS;
+use super::roles::{Roles, may_read_passwords};
 use super::settings::PostgresDump;
 use super::tools::{PendingFile, Tools, file_stem};
-use crate::postgres::client::connect;
+use super::versions::compare_versions;
+use crate::postgres::client::{Session, connect};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, run_blocking, single_output};
-use crate::sdk::clients::Failure;
-use crate::sdk::retention::{Backups, KEPT, keep_backup};
-use crate::sdk::traits::{ActionContext, ActionResult, TryAction};
-use kernel::model::{Applied, HumanDuration, Observed, Verified};
+use crate::sdk::clients::{Clients, Failure};
+use crate::sdk::retention::{Backups, KEPT, VerifiedBackups, keep_backup};
+use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
+use kernel::model::{Applied, Aspect, Finding, HumanDuration, Observed, Verified};
 
 /// Takes a dump.
-pub(crate) struct TakeDump(pub(crate) PostgresDump);
+pub(crate) struct TakeDump {
+    pub(crate) params: PostgresDump,
+    pub(crate) clients: Arc<Clients>,
+}
 
 /// The dumps of one database in a directory.
 #[derive(Clone)]
@@ -50,8 +57,9 @@ impl Dumps {
         Ok(paths)
     }
 
-    fn backups(&self) -> io::Result<Backups<PathBuf>> {
-        Ok(self.list(".dump")?.into_iter().filter_map(|path| Some((modified_time(&path)?, path))).collect())
+    fn backups(&self) -> io::Result<Backups> {
+        let backup = |path: PathBuf| Some((modified_time(&path)?, path.file_name()?.to_str()?.to_owned()));
+        Ok(self.list(".dump")?.into_iter().filter_map(backup).collect())
     }
 
     /// Returns the list of backups if this step is done. The link is its last change.
@@ -62,8 +70,10 @@ impl Dumps {
     }
 
     /// Deletes expired dumps and what crashes have left, and points the link to the new dump.
-    fn rotate(&self, keep: Option<HumanDuration>) -> io::Result<()> {
-        self.backups()?.expired(keep).into_iter().chain(&self.list(".partial")?).try_for_each(std::fs::remove_file)?;
+    fn rotate(&self, keep: Option<HumanDuration>, verified: &VerifiedBackups) -> io::Result<()> {
+        let backups = self.backups()?;
+        let expired = backups.expired(keep, verified).into_iter().map(|name| self.directory.join(name));
+        expired.chain(self.list(".partial")?).try_for_each(std::fs::remove_file)?;
         let link = self.path().with_added_extension("link.partial");
         std::os::unix::fs::symlink(&self.own, &link)?;
         std::fs::rename(link, self.link())
@@ -81,13 +91,41 @@ impl Dumps {
 }
 
 impl TakeDump {
+    async fn connect(&self, context: &ActionContext) -> Result<Session, Failure> {
+        connect(&self.params.url, self.params.ca_file.as_deref(), call_deadline(context, READ_TIMEOUT)).await
+    }
+
+    /// Checks that the programs and the login can take a dump that is whole, and that this server can load.
+    async fn check_completeness(&self, ready: &ReadyContext) -> Result<Vec<Finding>, Failure> {
+        let ReadyContext { context, subject, .. } = ready;
+        let (server, deadline) = (self.connect(context).await?, call_deadline(context, READ_TIMEOUT));
+        let tools = Tools::new(context, &self.params.url, &self.params.bin_directory)?;
+        let sql = format!(
+            "SELECT format('%I.%I', nspname, relname) FROM {USER_RELATIONS} WHERE relkind IN ('r', 'p', 'S') \
+             AND (NOT has_table_privilege(c.oid, 'SELECT') OR row_security_active(c.oid)) ORDER BY 1 LIMIT 5"
+        );
+        let hidden = server.query_column(&sql, deadline).await?;
+        let rights = if !hidden.is_empty() {
+            let reason = format!(
+                "the login cannot read all rows of {}: give it `pg_read_all_data`, and BYPASSRLS for row security",
+                hidden.join(", ")
+            );
+            Finding::not_ready(subject, Aspect::Permitted, reason)
+        } else if may_read_passwords(&server, deadline).await? {
+            Finding::ready(subject, Aspect::Permitted)
+        } else {
+            let reason = "the login cannot read passwords, so a restore on a new server creates the roles without them";
+            Finding::unknown(subject, Aspect::Permitted, reason)
+        };
+        Ok(vec![compare_versions(&tools, &server, "pg_dump", subject).await?, rights])
+    }
+
     async fn dumps(&self, context: &ActionContext) -> Result<Dumps, Failure> {
-        let deadline = call_deadline(context, READ_TIMEOUT);
-        let session = connect(&self.0.url, self.0.ca_file.as_deref(), deadline).await?;
+        let (session, deadline) = (self.connect(context).await?, call_deadline(context, READ_TIMEOUT));
         let name = session.query_value("SELECT current_database()", deadline).await?;
         let database: String = url::form_urlencoded::byte_serialize(name.as_bytes()).collect();
         let own = format!("{database}.{}.dump", file_stem(context));
-        Ok(Dumps { directory: self.0.directory.clone(), database, own })
+        Ok(Dumps { directory: self.params.directory.clone(), database, own })
     }
 }
 
@@ -104,15 +142,22 @@ impl TryAction for TakeDump {
     }
 
     async fn try_apply(&self, context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
-        let (tools, dumps) = (Tools::new(context, &self.0.url, &self.0.bin_directory)?, self.dumps(context).await?);
+        let (tools, dumps) =
+            (Tools::new(context, &self.params.url, &self.params.bin_directory)?, self.dumps(context).await?);
         let deadline = call_deadline(context, READ_TIMEOUT);
-        check_is_current(&connect(&self.0.url, self.0.ca_file.as_deref(), deadline).await?, deadline).await?;
+        let server = self.connect(context).await?;
+        check_is_current(&server, deadline).await?;
+        let roles = Roles::fetch(&server, deadline).await?;
+        drop(server);
         let (file, _) = PendingFile::create(dumps.path(), tools.deadline).await?;
         tools.dump_to(&file).await?;
+        let partial = file.partial.clone();
+        run_blocking(tools.deadline, move || roles.append_to(&partial)).await?.map_err(|error| file.failure(&error))?;
         Archive::open(&tools, &file.partial).await?;
-        let (path, keep) = (file.finish(tools.deadline).await?, self.0.keep);
+        let verified = self.clients.verified_backups();
+        let (path, keep) = (file.finish(tools.deadline).await?, self.params.keep);
         let permit = context.acquire_permit()?;
-        permit.send(dumps.on_disk(context, move |dumps| dumps.rotate(keep))).await?;
+        permit.send(dumps.on_disk(context, move |dumps| dumps.rotate(keep, &verified))).await?;
         Ok(Applied::Accepted { evidence: format!("{} is written, and was read to its end", path.display()) })
     }
 
@@ -129,5 +174,16 @@ impl TryAction for TakeDump {
 
     async fn try_compensate(&self, _context: &ActionContext, _before: &Value) -> ActionResult<Applied> {
         Ok(keep_backup())
+    }
+
+    async fn try_ready(&self, ready: &ReadyContext) -> Result<Vec<Finding>, Finding> {
+        let observed = self.try_observe(&ready.context).await.unwrap_or_else(ActionError::into_observed);
+        let is_reachable = matches!(observed, Observed::Done { .. } | Observed::NotDone { .. });
+        let mut findings = vec![Finding::from_observed(&ready.subject, observed)];
+        if is_reachable {
+            let failed = |failure: Failure| vec![Finding::from_observed(&ready.subject, failure.into_observed())];
+            findings.extend(self.check_completeness(ready).await.unwrap_or_else(failed));
+        }
+        Ok(findings)
     }
 }

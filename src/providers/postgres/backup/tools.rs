@@ -20,6 +20,7 @@ use crate::sdk::traits::{ActionContext, ActionResult};
 const MAX_OUTPUT_BYTES: usize = 64 << 20;
 
 /// The programs of one attempt.
+#[derive(Clone)]
 pub(super) struct Tools<'a> {
     pub(super) context: &'a ActionContext,
     /// The end of the work, which leaves time to record its result.

@@ -120,6 +120,15 @@ impl Session {
         connect_to(address, deadline).await
     }
 
+    /// Opens a session with the same port, login and database on another machine.
+    pub(crate) async fn open_host(&self, ip: &str, deadline: Instant) -> Result<Self, Failure> {
+        let (ServerEndpoint::Tcp { port, .. }, Ok(_)) = (&self.address.place, ip.parse::<std::net::IpAddr>()) else {
+            return Err(Failure::refused("postgres: the address of the other server is not known"));
+        };
+        let place = ServerEndpoint::Tcp { host: ip.to_owned(), address: ip.to_owned(), port: *port };
+        connect_to(Address { place, ..self.address.clone() }, deadline).await
+    }
+
     /// Returns all rows of a query, whose columns are named like the fields of `T`.
     pub(crate) async fn query_all<T: DeserializeOwned>(&self, sql: &str, deadline: Instant) -> Result<Vec<T>, Failure> {
         let sql = format!("SELECT coalesce(json_agg(found), '[]')::text FROM ({sql}) AS found");

@@ -56,6 +56,7 @@ impl ProcessOutput {
 }
 
 /// The server that a program connects to.
+#[derive(Clone)]
 pub struct Target {
     /// The URL without its password, safe to pass as an argument.
     pub url: String,

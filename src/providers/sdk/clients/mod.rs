@@ -130,6 +130,7 @@ pub(crate) struct Shared {
     /// Authenticates with the vantage certificate.
     pub(crate) vantage_client: super::host::watched_files::Watched<reqwest::Client>,
     alert_only: std::sync::Mutex<AlertOnly>,
+    verified_backups: std::sync::Mutex<super::retention::VerifiedBackups>,
     changes: std::sync::Mutex<BTreeMap<String, String>>,
 }
 
@@ -146,6 +147,7 @@ impl Clients {
             http_clients: std::sync::Mutex::default(),
             vantage_client: Default::default(),
             alert_only: std::sync::Mutex::default(),
+            verified_backups: std::sync::Mutex::default(),
             changes: std::sync::Mutex::default(),
         };
         Self { shared: Arc::new(shared), home: Arc::default(), local_files: Arc::default(), jobs: None, role: None }
@@ -184,6 +186,16 @@ impl Clients {
             AlertOnly::All => true,
             AlertOnly::Services(names) => names.contains(service),
         }
+    }
+
+    /// Sets the backups that no step may delete, each by its time and the name of its file.
+    #[doc(hidden)]
+    pub fn set_verified_backups(&self, backups: Vec<(kernel::model::WallTime, Option<String>)>) {
+        super::sync::lock(&self.shared.verified_backups).0 = backups;
+    }
+
+    pub(crate) fn verified_backups(&self) -> super::retention::VerifiedBackups {
+        super::sync::lock(&self.shared.verified_backups).clone()
     }
 
     /// Returns the files on the daemon's machine.

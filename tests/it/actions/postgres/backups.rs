@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Result, ensure};
 use jiff::Timestamp;
 use kernel::model::{RunResult, Verified};
+use kernel::report::view::StepStateView;
 use serde_json::{Value, json};
 
 use super::restore::Fixture;
@@ -41,12 +42,7 @@ async fn dump_counts_as_good_once_a_drill_has_restored_it() -> Result<()> {
         steps = [{{ postgres.dump = {{ url.file = {live:?}, directory = {dir:?}, keep = "30d", bin_directory = {bin:?} }} }}]
         [plans.test-backup]
         steps = [{{ postgres.restore = {{ url.file = {scratch:?}, dump = {latest:?}, bin_directory = {bin:?} }} }}]
-        drills.nightly = {{ as_is = ["restore", "cleanup.empty"], cleanup.plan = "empty-scratch" }}
-        [plans.empty-scratch.steps.empty.postgres.sql]
-        url.file = {scratch:?}
-        statement = ["DROP SCHEMA public CASCADE", "CREATE SCHEMA public"]
-        read_only = false
-        idempotent = true"#
+        drills.nightly.as_is = ["restore"]"#
     );
     let shop = Shop::open(ShopOptions { extra_config, ..ShopOptions::default() }).await?;
     let mut daemon = shop.start().await?;
@@ -58,11 +54,25 @@ async fn dump_counts_as_good_once_a_drill_has_restored_it() -> Result<()> {
 
     shop.run_ok(&["drill", "test-backup", "--yes"]).await?;
     shop.wait_for_notice("drill of test-backup on nightly passed").await?;
+    ensure!(shop.client()?.runs().await?[0].steps[0].state == StepStateView::Done);
     stop(&mut daemon).await?;
     let _daemon = shop.start().await?;
     let taken = Timestamp::try_from(std::fs::metadata(latest)?.modified()?)?.as_second();
     let (_, metrics) = shop.get("/metrics").await?;
     ensure!(metrics.contains(&format!("{metric} {taken}\n")), "{metrics}");
+    assert_eq!(psql(&fixture.url("scratch"), "SELECT count(*) FROM pg_stat_user_tables")?, "0");
+
+    // Newer dumps have passed no drill.
+    let good = std::fs::canonicalize(dir.join("shop.latest"))?;
+    std::fs::File::open(&good)?.set_modified(SystemTime::now() - Duration::from_hours(24 * 99))?;
+    std::fs::write(dir.join("shop.RUN-4.a.dump"), "")?;
+    shop.run_ok(&["execute", "backup", "--yes"]).await?;
+    eventually(WAIT_TIMEOUT, "the oldest other dump to expire", async || {
+        ensure!(std::fs::canonicalize(dir.join("shop.latest"))? != good && !dir.join(old[1]).exists());
+        Ok(())
+    })
+    .await?;
+    ensure!(good.exists());
     Ok(())
 }
 

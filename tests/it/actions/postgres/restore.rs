@@ -11,8 +11,8 @@ use serde_json::json;
 use crate::actions::postgres::sql::{expect_check_outputs, postgres_action, psql};
 use crate::actions::{ActionUnderTest, clients, expect_not_yet, secret_file};
 use crate::actions::{
-    CANARY, WAIT_TIMEOUT, expect_done, expect_impossible, expect_not_done, expect_refused, expect_unknown,
-    expect_unobservable,
+    CANARY, WAIT_TIMEOUT, expect_accepted, expect_done, expect_impossible, expect_not_done, expect_refused,
+    expect_unknown, expect_unobservable,
 };
 use crate::fleet::child::{Proc, command};
 use crate::fleet::eventually;
@@ -52,6 +52,15 @@ impl Fixture {
         dump.args(["-d", &self.url("shop"), "-F", format, "-f"]).arg(&path);
         let output = dump.output()?;
         ensure!(output.status.success(), "pg_dump: {}", String::from_utf8_lossy(&output.stderr));
+        Ok(path)
+    }
+
+    /// Takes a dump with `postgres.dump`, and gives it the name of a download.
+    pub async fn own_dump(&self) -> Result<PathBuf> {
+        let (_file, step) = self.action("dump", &self.url("shop"), json!({ "directory": self.dir.path() }))?;
+        step.run().await?;
+        let path = self.dir.path().join("daily.dump");
+        std::fs::copy(self.dir.path().join("shop.latest"), &path)?;
         Ok(path)
     }
 
@@ -177,8 +186,9 @@ async fn interrupted_restore_is_awaited_and_retried() -> Result<()> {
         Ok(())
     })
     .await?;
-    let (_file, step) =
-        fixture.action("restore", &target, restore_params_with(&dump, json!({ "clean": true, "no_owner": true })))?;
+    // A view that the dump lacks keeps the restore in place.
+    psql(&target, "CREATE VIEW other AS SELECT 1")?;
+    let (_file, step) = fixture.action("restore", &target, restore_params_with(&dump, json!({ "clean": true })))?;
     let step = step.with_timeout(Duration::from_secs(5));
     let reason = expect_unknown(step.apply().await)?;
     ensure!(reason.contains("pg_restore did not end in time"), "{reason}");
@@ -283,13 +293,17 @@ async fn plain_dump_is_restored_in_one_transaction() -> Result<()> {
 }
 
 #[tokio::test]
-async fn partial_restore_with_large_objects_blocks_retry() -> Result<()> {
+async fn partial_restore_in_place_with_large_objects_blocks_retry() -> Result<()> {
     let fixture = Fixture::new().await?;
     psql(&fixture.url("shop"), "SELECT lo_from_bytea(0, 'a large object')")?;
     let dump = fixture.dump("shop.sql", "p")?;
     let target = fixture.create_target("restored")?;
     let original = std::fs::read_to_string(&dump)?;
     std::fs::write(&dump, format!("{original}\nSELECT 1 / 0;\n"))?;
+    let (_file, aside) = fixture.action("restore", &target, restore_params(&dump))?;
+    expect_refused(aside.apply().await, false)?;
+    expect_not_done(aside.observe().await)?;
+    psql(&target, "CREATE VIEW other AS SELECT 1")?;
     let (_file, step) = fixture.action("restore", &target, restore_params(&dump))?;
     expect_refused(step.apply().await, false)?;
     let reason = expect_impossible(step.observe().await)?;
@@ -465,31 +479,95 @@ async fn database_with_more_than_the_dump_is_saved_and_restored_in_place() -> Re
 #[tokio::test]
 async fn own_dump_is_swapped_in_after_a_release_has_added_a_table() -> Result<()> {
     let fixture = Fixture::new().await?;
-    let (live, dump) = (fixture.url("shop"), fixture.dump("shop.RUN-20261031-001.dump.dump", "c")?);
-    psql(&live, "CREATE TABLE refunds (filing int REFERENCES filings); DELETE FROM filings WHERE id > 3")?;
-    let (_file, step) = fixture.action("restore", &live, restore_params_with(&dump, json!({ "clean": true })))?;
-    step.run().await?;
-    assert_eq!(psql(&live, COUNTS_QUERY)?, "1000 500");
+    let (live, of_earlier_release) = (fixture.url("shop"), fixture.dump("shop.RUN-20261031-001.dump.dump", "c")?);
+    psql(&live, "CREATE ROLE reader")?;
+    let downloaded = fixture.own_dump().await?;
+    psql(&live, "ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT SELECT ON TABLES TO reader")?;
+    for (run, dump) in [("RUN-1", downloaded), ("RUN-2", of_earlier_release)] {
+        psql(&live, "CREATE TABLE refunds (filing int REFERENCES filings); DELETE FROM filings WHERE id > 3")?;
+        let params = restore_params_with(&dump, json!({ "clean": true, "no_owner": true, "discard": true }));
+        let (_file, mut step) = fixture.action("restore", &live, params)?;
+        step.context.run = Some(run.into());
+        step.run().await?;
+        assert_eq!(psql(&live, &format!("SET ROLE reader; {COUNTS_QUERY}"))?, "1000 500");
+    }
     Ok(())
 }
 
 #[tokio::test]
-async fn database_of_the_same_name_gets_the_settings_and_rights() -> Result<()> {
+async fn new_server_gets_the_roles_locale_settings_and_rights() -> Result<()> {
     let fixture = Fixture::new().await?;
-    let (server, shop) = (fixture.server.url(), fixture.url("shop"));
-    psql(&server, "ALTER DATABASE shop SET search_path = sales, public; REVOKE CONNECT ON DATABASE shop FROM PUBLIC")?;
-    let dump = fixture.dump("shop.dump", "c")?;
+    let server = fixture.server.url();
     psql(&server, "DROP DATABASE shop")?;
-    psql(&server, "CREATE DATABASE shop")?;
-    let properties =
-        "SELECT current_setting('search_path') || ' ' || has_database_privilege('clerk', 'shop', 'CONNECT')";
-    let (_file, step) = fixture.action("restore", &fixture.create_target("scratch")?, restore_params(&dump))?;
+    psql(&server, "CREATE DATABASE shop TEMPLATE template0 OWNER clerk ENCODING 'LATIN1' LOCALE 'C'")?;
+    psql(
+        &fixture.url("shop"),
+        "CREATE TABLE orders AS SELECT 1 AS id; ALTER TABLE orders OWNER TO clerk;
+         CREATE ROLE app LOGIN PASSWORD 'right' IN ROLE clerk; CREATE ROLE known LOGIN;
+         ALTER ROLE app SET search_path = \"A b\", public; ALTER DATABASE shop SET work_mem = '9MB';
+         REVOKE CONNECT ON DATABASE shop FROM PUBLIC",
+    )?;
+    let dump = fixture.own_dump().await?;
+    let spare = Postgres::primary(PgOptions::default()).await?;
+    psql(&spare.url(), "CREATE ROLE known NOLOGIN")?;
+    psql(&spare.url(), "CREATE DATABASE store")?;
+    let store = spare.url().replace("/postgres?", "/store?");
+    let (_file, step) = fixture.action("restore", &store, restore_params(&dump))?;
     step.run().await?;
-    ensure!(step.verify().await?.contains("NOT restored"));
-    assert_eq!(psql(&shop, properties)?, "\"$user\", public true", "a drill has changed another database");
-    let (_file, step) = fixture.action("restore", &shop, restore_params(&dump))?;
+    let facts = "SELECT pg_encoding_to_char(encoding), datdba::regrole, current_setting('work_mem'), \
+        has_database_privilege('known', d.oid, 'CONNECT'), pg_has_role('app', 'clerk', 'USAGE'), rolcanlogin, rolpassword, \
+        (SELECT rolconfig FROM pg_roles WHERE rolname = 'app') \
+        FROM pg_database d, pg_authid WHERE datname = current_database() AND rolname = 'app'";
+    assert_eq!(psql(&store, facts)?, psql(&fixture.url("shop"), facts)?);
+    assert_eq!(psql(&store, "SELECT rolcanlogin FROM pg_roles WHERE rolname = 'known'")?, "f");
+    assert_eq!(psql(&store, "SELECT count(*) FROM pg_database WHERE datname ~ 'before|failoverd'")?, "0");
+
+    // On the original server, these were dropped on purpose.
+    psql(&server, "DROP DATABASE shop")?;
+    psql(&server, "DROP ROLE app; DROP ROLE clerk")?;
+    let (_file, step) = fixture.action("restore", &fixture.create_target("shop")?, restore_params(&dump))?;
     step.run().await?;
-    assert_eq!(psql(&shop, properties)?, "sales, public false");
+    assert_eq!(
+        psql(&server, "SELECT rolname, rolcanlogin FROM pg_roles WHERE rolname IN ('app', 'clerk')")?,
+        "clerk|f"
+    );
+    Ok(())
+}
+
+#[tokio::test]
+async fn drill_leaves_its_database_empty_with_or_without_createdb() -> Result<()> {
+    let fixture = Fixture::new().await?;
+    psql(&fixture.url("shop"), "CREATE SCHEMA audit; CREATE TABLE audit.log AS SELECT lo_from_bytea(0, 'a') AS file")?;
+    let dump = fixture.own_dump().await?;
+    psql(&fixture.server.url(), &format!("CREATE ROLE tester LOGIN PASSWORD '{PASSWORD}'"))?;
+    psql(&fixture.server.url(), "CREATE DATABASE scratch OWNER tester")?;
+    let scratch = fixture.url("scratch");
+    let left = "SELECT (SELECT count(*) FROM pg_stat_user_tables) + (SELECT count(*) FROM pg_largeobject_metadata) \
+        + (SELECT count(*) FROM pg_database WHERE datname ~ 'failoverd')";
+    let in_place = format!("{scratch}&user=tester");
+    for (night, url) in [&scratch, &scratch, &in_place, &in_place].into_iter().enumerate() {
+        let params = restore_params_with(&dump, json!({ "discard": true, "no_owner": true }));
+        let (_file, mut step) = fixture.action("restore", url, params)?;
+        step.context.run = Some(format!("RUN-{night}").as_str().into());
+        let before = step.run().await?;
+        assert_eq!(step.verify().await?.contains("in place"), *url == in_place);
+        assert_eq!(psql(&scratch, COUNTS_QUERY)?, "1000 500");
+        expect_accepted(step.compensate(&before).await)?;
+        assert_eq!(psql(&scratch, left)?, "0");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn readiness_names_the_rows_that_a_dump_would_lack() -> Result<()> {
+    let fixture = Fixture::new().await?;
+    let live = fixture.url("shop");
+    psql(&live, &format!("CREATE ROLE backup LOGIN PASSWORD '{PASSWORD}' IN ROLE pg_read_all_data"))?;
+    let (_file, step) =
+        fixture.action("dump", &format!("{live}&user=backup"), json!({ "directory": fixture.dir.path() }))?;
+    assert_eq!(step.not_ready_reasons().await, "");
+    psql(&live, "ALTER TABLE filings ENABLE ROW LEVEL SECURITY")?;
+    ensure!(step.not_ready_reasons().await.contains("cannot read all rows of public.filings"));
     Ok(())
 }
 

@@ -169,3 +169,26 @@ async fn partitions_are_restored_in_place() -> Result<()> {
     psql(&live, "DROP TABLE newer")?;
     ensure_as_before(&fixture)
 }
+
+#[tokio::test]
+async fn rows_return_with_their_large_objects() -> Result<()> {
+    let fixture = Fixture::new().await?;
+    let live = fixture.url("shop");
+    psql(
+        &live,
+        "CREATE TABLE files (id int PRIMARY KEY, body oid); INSERT INTO files VALUES (1, lo_from_bytea(7, 'a'))",
+    )?;
+    psql(&live, "GRANT SELECT ON files TO clerk; GRANT SELECT ON LARGE OBJECT 7 TO clerk")?;
+    psql(&fixture.server.url(), "CREATE DATABASE copy TEMPLATE shop")?;
+    let from_dump = json!({ "dump": fixture.dump("shop.dump", "c")?, "tables": ["files"], "clean": true });
+    for (verb, params) in
+        [("restore_rows", from_copy(&fixture, json!({ "tables": ["files"] }))), ("restore", from_dump)]
+    {
+        psql(&live, "DELETE FROM files; SELECT lo_unlink(7)")?;
+        let (_file, mut step) = fixture.action(verb, &live, params)?;
+        step.context.step = verb.into();
+        step.run().await?;
+        assert_eq!(psql(&live, "SET ROLE clerk; SELECT encode(lo_get(body), 'escape') FROM files")?, "a");
+    }
+    Ok(())
+}

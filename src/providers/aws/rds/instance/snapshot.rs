@@ -29,7 +29,7 @@ pub(crate) struct Snapshot {
 struct Listing {
     /// The status of this step's snapshot, if it exists.
     status: Option<String>,
-    backups: Backups<String>,
+    backups: Backups,
 }
 
 impl Snapshot {
@@ -71,8 +71,8 @@ impl Snapshot {
     }
 
     /// Deletes what has expired beside the newest complete snapshot, which also makes room in the quota.
-    async fn delete_expired(&self, context: &ActionContext, backups: &Backups<String>) -> ActionResult<usize> {
-        let expired = backups.expired(self.params.keep);
+    async fn delete_expired(&self, context: &ActionContext, backups: &Backups) -> ActionResult<usize> {
+        let expired = backups.expired(self.params.keep, &self.clients.verified_backups());
         for name in &expired {
             let deadline = call_deadline(context, WRITE_TIMEOUT);
             let client = paced_client(&self.clients, &self.params.region, deadline).await?;

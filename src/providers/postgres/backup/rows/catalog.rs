@@ -27,6 +27,8 @@ pub(super) struct Column {
     pub(super) is_key: bool,
     /// True for `GENERATED ALWAYS AS IDENTITY`, which cannot be updated.
     pub(super) is_fixed: bool,
+    /// True for the type `oid` and its domains, by which rows refer to large objects.
+    pub(super) is_oid: bool,
 }
 
 /// A sequence that numbers a column.
@@ -81,7 +83,8 @@ pub(super) async fn fetch_columns(session: &Session, table: &str, deadline: Inst
     let sql = format!(
         "SELECT quote_ident(attname) AS sql, format_type(atttypid, atttypmod) AS data_type, attidentity = 'a' AS is_fixed,
             EXISTS (SELECT FROM pg_constraint WHERE conrelid = attrelid AND contype = 'p' AND attnum = ANY (conkey))
-                AS is_key
+                AS is_key,
+            'oid'::regtype IN (atttypid, (SELECT typbasetype FROM pg_type WHERE oid = atttypid)) AS is_oid
          FROM pg_attribute WHERE attrelid = to_regclass({}) AND attnum > 0 AND NOT attisdropped AND attgenerated = ''
          ORDER BY attnum",
         quote_literal(table)

@@ -5,6 +5,7 @@
 
 mod catalog;
 mod dropped;
+mod large_objects;
 mod merge;
 
 use std::path::PathBuf;
@@ -160,6 +161,10 @@ impl<'a> Transfer<'a> {
         leaves.map(|leaf| ("TABLE DATA", &*leaf.schema, &*leaf.name)).chain(sequences).collect()
     }
 
+    pub(super) fn may_have_large_objects(&self) -> bool {
+        self.tables.iter().flat_map(|table| &table.merge.columns).any(|column| column.is_oid)
+    }
+
     /// Lets a temporary copy that has only definitions take the rows of these tables, without those of others.
     pub(super) async fn prepare_for_loading(
         &self,
@@ -208,6 +213,10 @@ impl<'a> Transfer<'a> {
         let saved = self.save_replaced(&live, deadline).await?;
         let counts = self.merge(&live, deadline).await?;
         let mut notes = self.dropped.finish(&live, deadline).await?;
+        for Table { merge, .. } in &self.tables {
+            let count = large_objects::copy_missing(&copy, &live, merge, deadline).await?;
+            notes.extend((count > 0).then(|| format!("{count} large objects of {} returned", merge.table)));
+        }
         self.advance_sequences(&copy, &live, deadline).await?;
         if let Some(saved) = saved
             && counts.iter().any(|[deleted, changed, _]| deleted + changed > 0)
