@@ -3,7 +3,8 @@
 use jiff::Timestamp;
 
 use crate::Output;
-use kernel::model::{Applied, HumanDuration, WallTime};
+use crate::sdk::clients::verified_backups::VerifiedBackups;
+use kernel::model::{Applied, HumanDuration};
 
 /// After a long pause, all backups but the new one are past `keep`, and the new one may already hold the damage.
 const ALWAYS_KEPT: usize = 3;
@@ -22,20 +23,6 @@ pub(crate) const TAKEN: Output =
 /// The output of a restore by which its dump is recognized, also after it was copied or uploaded.
 pub(crate) const FILE: Output =
     Output { name: "file", meaning: "the name of the dump's file, or `unknown`", sample: "shop.dump" };
-
-/// The newest backup that a passed drill of each plan has restored: its time, and the name of its file if it has one.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct VerifiedBackups(pub(crate) Vec<(WallTime, Option<String>)>);
-
-impl VerifiedBackups {
-    fn contains(&self, taken: Timestamp, name: &str) -> bool {
-        // A restore reports whole seconds. Only the files of `postgres.dump` have names that do not repeat.
-        let file = name.rsplit('/').next().filter(|file| file.contains("RUN-"));
-        self.0.iter().any(|(time, verified)| {
-            time.0.abs_diff(taken.as_millisecond()) < 1000 || (file.is_some() && verified.as_deref() == file)
-        })
-    }
-}
 
 /// The times and names of complete backups, newest first.
 pub(crate) struct Backups(Vec<(Timestamp, String)>);
@@ -73,6 +60,7 @@ pub(crate) fn keep_backup() -> Applied {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kernel::model::WallTime;
 
     fn taken_at(seconds: &[i64]) -> Backups {
         seconds.iter().map(|second| (Timestamp::from_second(*second).unwrap(), format!("a/RUN-{second}"))).collect()

@@ -20,6 +20,7 @@ mod rows;
 pub(super) mod settings;
 mod side;
 mod standby_readers;
+mod statements;
 pub(super) mod take_dump;
 mod tools;
 mod versions;

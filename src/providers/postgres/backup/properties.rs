@@ -3,12 +3,13 @@
 use std::time::Instant;
 
 use super::archive::Archive;
+use super::statements::{settings_query, try_statement};
 use super::tools::{Tools, arguments};
 use crate::postgres::client::Session;
 use crate::postgres::client::dump::DumpFormat;
 use crate::postgres::quote::{quote_identifier, quote_literal};
-use crate::sdk::clients::{Failure, FailureKind};
-use crate::sdk::traits::{ActionContext, ActionResult};
+use crate::sdk::clients::Failure;
+use crate::sdk::traits::ActionResult;
 
 /// Selects the options of `CREATE DATABASE` for the encoding and locale of the current database. The columns differ by
 /// version. <https://www.postgresql.org/docs/current/catalog-pg-database.html>
@@ -31,19 +32,6 @@ pub(super) const OPTIONS_QUERY: &str = "
 /// The end of a `GRANT`, for a row of `aclexplode`.
 pub(super) const TO_GRANTEE: &str = "' TO ' || CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END \
     || CASE WHEN is_grantable THEN ' WITH GRANT OPTION' ELSE '' END";
-
-/// Returns a query for the statements that repeat the rows of `pg_db_role_setting` that meet `condition`. `command` is
-/// an expression such as `'ALTER ROLE x'`. A list of names is stored quoted, and a literal would be taken for one name.
-pub(super) fn settings_query(command: &str, condition: &str) -> String {
-    format!(
-        "SELECT CASE WHEN name ~ '^(search_path|temp_tablespaces|(session|local)_preload_libraries)$'
-            THEN format('SELECT pg_catalog.set_config(%L, %L, true); %s SET %I FROM CURRENT', name, value, command, name)
-            ELSE format('%s SET %I TO %L', command, name, value) END
-         FROM pg_db_role_setting, unnest(setconfig) setting, split_part(setting, '=', 1) name,
-            substr(setting, length(name) + 2) value, concat({command}) command
-         WHERE {condition}"
-    )
-}
 
 /// Returns the statements that give the database `to` the rights and settings of the session's.
 pub(super) async fn fetch_properties(from: &Session, to: &str, deadline: Instant) -> Result<Vec<String>, Failure> {
@@ -72,21 +60,6 @@ pub(super) async fn fetch_default_rights(from: &Session, deadline: Instant) -> R
             WHERE defaclnamespace IN (0, to_regnamespace('public'))"
     );
     from.query_column(&sql, deadline).await
-}
-
-/// Runs a statement that a restore can do without, and returns the server's reason if it is refused.
-pub(super) async fn try_statement(
-    context: &ActionContext,
-    session: &Session,
-    statement: &str,
-    deadline: Instant,
-) -> ActionResult<Option<String>> {
-    let permit = context.acquire_permit()?;
-    match session.execute(permit, statement, deadline).await {
-        Ok(_) => Ok(None),
-        Err(failure) if matches!(failure.0.kind, FailureKind::Again | FailureKind::Unknown) => Err(failure.into()),
-        Err(failure) => Ok(Some(failure.0.reason)),
-    }
 }
 
 /// The properties of the database that was dumped.

@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
 
-use super::properties::{settings_query, try_statement};
+use super::statements::{settings_query, try_statement};
 use crate::postgres::client::Session;
 use crate::postgres::quote::quote_identifier;
 use crate::sdk::clients::{Failure, FailureKind};

@@ -15,8 +15,9 @@ use super::tools::{PendingFile, Tools, file_stem};
 use super::versions::compare_versions;
 use crate::postgres::client::{Session, connect};
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline, run_blocking, single_output};
+use crate::sdk::clients::verified_backups::VerifiedBackups;
 use crate::sdk::clients::{Clients, Failure};
-use crate::sdk::retention::{Backups, KEPT, VerifiedBackups, keep_backup};
+use crate::sdk::retention::{Backups, KEPT, keep_backup};
 use crate::sdk::traits::{ActionContext, ActionError, ActionResult, ReadyContext, TryAction};
 use kernel::model::{Applied, Aspect, Finding, HumanDuration, Observed, Verified};
 

@@ -8,6 +8,7 @@
 
 pub(crate) mod limited_api;
 mod rate_limiter;
+pub(crate) mod verified_backups;
 
 use std::any::Any;
 use std::collections::{BTreeMap, HashMap};
@@ -130,7 +131,7 @@ pub(crate) struct Shared {
     /// Authenticates with the vantage certificate.
     pub(crate) vantage_client: super::host::watched_files::Watched<reqwest::Client>,
     alert_only: std::sync::Mutex<AlertOnly>,
-    verified_backups: std::sync::Mutex<super::retention::VerifiedBackups>,
+    verified_backups: std::sync::Mutex<verified_backups::VerifiedBackups>,
     changes: std::sync::Mutex<BTreeMap<String, String>>,
 }
 
@@ -194,7 +195,7 @@ impl Clients {
         super::sync::lock(&self.shared.verified_backups).0 = backups;
     }
 
-    pub(crate) fn verified_backups(&self) -> super::retention::VerifiedBackups {
+    pub(crate) fn verified_backups(&self) -> verified_backups::VerifiedBackups {
         super::sync::lock(&self.shared.verified_backups).clone()
     }
 

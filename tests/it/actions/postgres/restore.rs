@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use kernel::model::Verified;
 use providers::sdk::clients::LocalFiles;
 use serde_json::json;
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::actions::postgres::sql::{expect_check_outputs, postgres_action, psql};
 use crate::actions::{ActionUnderTest, clients, expect_not_yet, secret_file};
@@ -17,7 +18,7 @@ use crate::actions::{
 use crate::fleet::child::{Proc, command};
 use crate::fleet::eventually;
 use crate::fleet::merged;
-use crate::fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions, bin_dir};
+use crate::fleet::servers::postgres::{PASSWORD, PgOptions, Postgres, StandbyOptions, bin_dir, query};
 
 const STEP_KEY: &str = "RUN-20261101-001/step";
 
@@ -491,6 +492,35 @@ async fn own_dump_is_swapped_in_after_a_release_has_added_a_table() -> Result<()
         step.run().await?;
         assert_eq!(psql(&live, &format!("SET ROLE reader; {COUNTS_QUERY}"))?, "1000 500");
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn swap_ends_the_sessions_that_read_the_replaced_database_on_a_standby() -> Result<()> {
+    let fixture = Fixture::new().await?;
+    let dump = fixture.own_dump().await?;
+    let standby = fixture.server.standby(StandbyOptions::default()).await?;
+    // As on two machines, the primary has the standby's port at another address.
+    let (listener, primary) = (TcpListener::bind(("127.0.0.2", standby.port())).await?, fixture.server.port());
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
+            let Ok(mut server) = TcpStream::connect(("127.0.0.1", primary)).await else { return };
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
+        }
+    });
+    let on_standby = standby.url().replace("/postgres?", "/shop?");
+    let reader = tokio::spawn(async move { query(&on_standby, "SELECT pg_sleep(600)").await });
+    let readers = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+    eventually(WAIT_TIMEOUT, "the reader", async || {
+        ensure!(standby.value(readers).await? == "1");
+        Ok(())
+    })
+    .await?;
+
+    let live = standby.url().replace("/postgres?", "/shop?").replace("@127.0.0.1:", "@127.0.0.2:");
+    let (_file, step) = fixture.action("restore", &live, restore_params_with(&dump, json!({ "clean": true })))?;
+    step.run().await?;
+    assert!(tokio::time::timeout(WAIT_TIMEOUT, reader).await??.is_err());
     Ok(())
 }
 
