@@ -22,4 +22,5 @@ for file in config/{starter.toml,failoverd.schema.json}; do put "share/failoverd
 for file in config/failoverd.toml config/examples/{first,minimal}.toml systemd/{failoverd-exec.conf,agent.toml}; do
   put "share/doc/failoverd/examples/${file##*/}" <"$file"
 done
+for page in docs/*.md docs/reference/*.md; do put "share/doc/failoverd/${page#docs/}" <"$page"; done
 put share/doc/failoverd/copyright <LICENSE

@@ -15,6 +15,21 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: a}
             exp_annotations:
-              manual: "docs/on-call.md#a-probe-is-unknown-down-or-flapping"
+              manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-probe-is-unknown-down-or-flapping"
               summary: "The journal has grown by 14.4k records in a day: something changes all the time."
               action: "failoverd incidents shows what; often a probe that flaps."
+
+  - name: a backup that no drill has proved for days
+    interval: 10m
+    input_series:
+      - {series: 'failoverd_backup_verified_timestamp_seconds{instance="a", plan="test-backup"}', values: '-86400x200'}
+    alert_rule_test:
+      - {eval_time: 23h, alertname: FailoverdBackupOld}
+      - eval_time: 25h
+        alertname: FailoverdBackupOld
+        exp_alerts:
+          - exp_labels: {severity: ticket, plan: test-backup}
+            exp_annotations:
+              manual: "https://github.com/failoverd/failoverd/blob/main/docs/on-call.md#a-run-has-started-or-failed"
+              summary: "The newest backup that test-backup has proved is 2d 1h 0m 0s old."
+              action: "failoverd drill --list; failoverd runs. For backups that are not daily, change this alert."

@@ -7,6 +7,7 @@ use axum::http::{HeaderMap, header};
 use super::signing::{Claim, Signed, Signer};
 use crate::config::raw;
 use crate::config::raw::Oidc;
+use kernel::model::Importance;
 use kernel::model::Notice;
 
 /// The console's authentication settings.
@@ -14,7 +15,7 @@ pub struct Access {
     pub(super) signer: Signer,
     /// Identifies the signing key in the journal, so that a new key cancels the approvals under the old one.
     pub(crate) key_id: String,
-    pub(super) url: String,
+    pub(crate) url: String,
     /// The path of `url`: empty, or such as `/failoverd`.
     pub(super) base_path: String,
     pub(super) oidc: Option<Oidc>,
@@ -48,14 +49,17 @@ impl Access {
             Some(claim) => {
                 Some(format!("Answer as {}: {}/answer/{}", claim.person, self.url, self.signer.sign(&claim)))
             }
-            None if self.signs_people_in => {
-                let page = match notice.approval.as_ref().and_then(|approval| approval.event.as_ref()) {
-                    Some(event) => format!("events/{event}"),
-                    None => format!("incidents/{}", notice.incident.as_ref()?),
+            None => {
+                let event = notice.approval.as_ref().and_then(|approval| approval.event.as_ref());
+                let page = match (event, &notice.incident) {
+                    (Some(event), _) => format!("events/{event}"),
+                    (None, Some(incident)) => format!("incidents/{incident}"),
+                    (None, None) if notice.importance == Importance::Page => String::new(),
+                    (None, None) => return None,
                 };
-                Some(format!("Console: {}/{page}", self.url))
+                (self.signs_people_in || notice.importance == Importance::Page)
+                    .then(|| format!("Console: {}/{page}", self.url))
             }
-            None => None,
         }
     }
 

@@ -32,13 +32,14 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 
 use self::pages::live::show;
-use self::pages::{forms, records};
+use self::pages::{forms, on_call, records};
 use self::state::{Console, Shared};
 use crate::api::serve::ConnectionLimits;
 use crate::api::{ApiError, routes};
 
 pub use self::access::Access;
 pub use self::connection::CertifiedSource;
+pub(crate) use self::pages::on_call::MANUAL_URL;
 pub use self::state::Parts;
 
 /// Connection limits. The per-caller limit is high because all clients behind a proxy share one address.
@@ -75,6 +76,7 @@ pub fn router(parts: Parts) -> Router {
     let unprefixed: Router = Router::new()
         .route("/healthz", get(health))
         .route("/", get(show).post(forms::submit))
+        .route("/on-call", get(on_call::show))
         .route("/wall", get(show))
         .route("/services", get(show))
         .route("/services/{name}", get(show).post(forms::submit))

@@ -74,7 +74,7 @@ pub(super) fn login(status: StatusCode, oidc: bool, next: &str, said: &str) -> R
 pub(super) fn document(html: &str) -> Response {
     let policy =
         "default-src 'none'; style-src 'unsafe-inline'; form-action 'none'; frame-ancestors 'none'; base-uri 'none'";
-    let back = format!("<nav><a href=\"{}/\">Back to the console</a></nav>\n<h1>", escape::html(&base_path()));
-    let html = html.replacen("<h1>", &back, 1);
+    let back = format!("<nav><a href=\"{}/\">Back to the console</a></nav>\n<h1", escape::html(&base_path()));
+    let html = html.replacen("<h1", &back, 1);
     ([(header::CONTENT_SECURITY_POLICY, policy)], Html(html)).into_response()
 }

@@ -25,6 +25,7 @@ use kernel::journal::state::ledger::Ledger;
 use kernel::model::{
     Alert, AlertCause, AlertKey, CallOutcome, Importance, JournalRecord, Notice, NoticeKind, Now, VantageId,
 };
+use kernel::report::protection::Protection;
 use kernel::report::view::{ConfigView, StatusView};
 use kernel::{Command, Engine, EngineEffect, EngineEvent, Membership, StepDownReason};
 use providers::scheduler::{RunnerEvent, RunnerHandle};
@@ -424,6 +425,11 @@ impl EngineDriver {
     }
 
     /// Builds a current status view without publishing it.
+    /// True if a page has said already why this service is unprotected.
+    pub(crate) fn has_paged(&self, protection: &Protection) -> bool {
+        self.summaries.has_paged(self.engine.settings(), self.engine.ledger(), protection)
+    }
+
     pub(crate) fn status_view(&self) -> StatusView {
         self.adapters.status.build_view(&self.engine, self.now())
     }

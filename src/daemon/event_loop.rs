@@ -13,6 +13,7 @@ use super::delivery::fatal_alert::{FatalAlert, RECOVERED_AFTER};
 use super::driver::EngineDriver;
 use super::executor::CallResult;
 use super::handle::Request;
+use super::readiness::announced::AnnouncedFile;
 use super::readiness::monitor::ReadinessMonitor;
 use super::reload::loader::{Accepted, ConfigLoader};
 use super::reload::reloader::Reloader;
@@ -30,7 +31,7 @@ use crate::daemon::readiness::standby_reminder::StandbyReminder;
 use crate::readiness::ReadinessConfig;
 use crate::store::etcd::ClusterEvent;
 use crate::vantage::poll::PollResult;
-use kernel::model::{AlertCause, Notice};
+use kernel::model::{AlertCause, Importance, Notice};
 use kernel::report::protection::Announcer;
 use kernel::report::view::FileEdit;
 use kernel::{EngineEvent, Refusal};
@@ -66,6 +67,7 @@ pub(crate) struct EventLoop {
     pub(crate) roles: RoleFollower,
     pub(crate) readiness: ReadinessMonitor,
     pub(crate) protection: Announcer,
+    pub(crate) announced: AnnouncedFile,
     pub(crate) standby_reminder: StandbyReminder,
     pub(crate) anchors: AnchorSchedule,
     pub(crate) outside_heartbeat: HeartbeatSender,
@@ -218,10 +220,15 @@ impl EventLoop {
         self.reloader.probes().update_marks(self.driver.engine().settings(), status.mode);
         self.outside_heartbeat.send_if_due(&status.receivers, self.driver.metrics());
         let changes = self.protection.update_each(self.driver.now(), &status.protection, |protection| {
-            self.readiness.importance_of(protection, self.driver.engine().settings(), &status)
+            let usual = if self.driver.has_paged(protection) { Importance::Info } else { self.readiness.importance() };
+            self.readiness.importance_of(protection, self.driver.engine().settings(), &status).unwrap_or(usual)
         });
+        let has_changed = !changes.is_empty();
         let reminder = self.standby_reminder.update(self.driver.now(), &status.placements, self.readiness.importance());
         changes.into_iter().chain(reminder).try_for_each(|notice| self.driver.send_as_leader(notice))?;
+        if has_changed {
+            self.announced.store(&self.protection);
+        }
         self.driver.observe_alerts(AlertCause::Protection, |key| {
             if *key == StandbyReminder::alert_key() {
                 self.standby_reminder.is_alert_open()

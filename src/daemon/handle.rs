@@ -28,6 +28,7 @@ use kernel::report::scorecard::Scorecard;
 use kernel::report::view::{
     ChoiceView, EventView, IncidentView, NoticeView, Page, ReadinessRequested, ReadinessView, RunView, StatusView,
 };
+use kernel::wording::names::PlanNames;
 use kernel::{Answer, Command, Refusal};
 use providers::sdk::traits::JournalError;
 
@@ -146,10 +147,9 @@ fn not_ready(command: &Command, plan: &PlanName, obstacles: &[String], status: &
         _ => format!("`failoverd execute {name} --anyway`"),
     };
     let obstacles = obstacles.join("; ");
-    refuse(
-        "not_ready",
-        format!("nothing was done: plan {plan} would fail at {obstacles}; {override_hint} runs it anyway"),
-    )
+    let plan = (status.readiness.iter().map(|checked| &checked.plan).collect::<PlanNames<'_>>().generated(plan))
+        .map_or_else(|| format!("plan {plan}"), |own| format!("the {} of {}", own.procedure.verb(), own.service));
+    refuse("not_ready", format!("nothing was done: {plan} would fail at {obstacles}; {override_hint} runs it anyway"))
 }
 
 fn no_such_incident(id: &IncidentId) -> Refusal {

@@ -24,6 +24,7 @@ use super::executor::Executor;
 use super::handle::DaemonHandle;
 use super::probes;
 use super::probes::ProbeSet;
+use super::readiness::announced::AnnouncedFile;
 use super::readiness::monitor::ReadinessMonitor;
 use super::reload::loader::ConfigLoader;
 use super::reload::reloader::Reloader;
@@ -52,7 +53,6 @@ use crate::readiness::{ReadinessConfig, baseline_path};
 use crate::store::{LockedStore, Replay, Replayed, SqliteState, history_path, inputs_path};
 use kernel::Engine;
 use kernel::plan::{predict_regions, recovery_budgets};
-use kernel::report::protection::Announcer;
 use providers::registry::record_ttl;
 use providers::sdk::clients::Clients;
 
@@ -243,7 +243,8 @@ async fn set_up(
         reloader,
         roles,
         readiness,
-        protection: Announcer::default(),
+        protection: AnnouncedFile::beside(&state_file).load(),
+        announced: AnnouncedFile::beside(&state_file),
         standby_reminder: StandbyReminder::default(),
         anchors: AnchorSchedule::new(file.audit.clone()),
         heartbeat,

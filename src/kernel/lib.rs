@@ -6,6 +6,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`model`] | domain types: names, times, health, plans, records, settings |
+//! | [`wording`] | the sentences of notices and of the reasons for waiting, and the names that people read |
 //! | [`event`] | the engine's inputs and outputs |
 //! | [`plan`] | values derived from the settings alone: step order, critical path, detection and recovery times |
 //! | [`detect`] | `Monitor`: turns observations into votes, verdicts, conditions and the predicted data loss |
@@ -30,6 +31,8 @@ pub mod notify;
 pub mod plan;
 pub mod report;
 pub mod run;
+#[doc(hidden)]
+pub mod wording;
 
 pub use detect::voting::ballot::{BallotRejection, BallotValidator};
 pub use detect::voting::verdict::ProbeStatus;

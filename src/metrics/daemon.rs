@@ -3,17 +3,13 @@
 use super::declarations::StatusGauges;
 use super::values::{gauge_value, unix_seconds};
 use kernel::model::Mode;
-use kernel::report::view::{StatusView, StepStateView, StepView};
+use kernel::report::view::{RunView, StatusView, StepStateView};
 
 pub(super) fn update(gauges: &StatusGauges, view: &StatusView) {
     for mode in [Mode::Auto, Mode::Approve, Mode::AlertOnly] {
         gauges.mode.with_label_values(&[mode_label(mode)]).set(i64::from(view.mode == mode));
     }
-    // An approval step waits for an operator just as a stopped step does.
-    let is_waiting = |step: &StepView| {
-        step.state == StepStateView::Parked || step.kind == "approval" && step.state == StepStateView::Waiting
-    };
-    let waiting = view.active_runs().iter().filter(|run| run.steps.iter().any(is_waiting)).count();
+    let waiting = view.active_runs().iter().filter(|run| waits_for_operator(run)).count();
     gauges.run_active.set(i64::from(view.run.is_some()));
     gauges.runs_active.set(gauge_value(view.active_runs().len()));
     gauges.run_parked.set(i64::from(waiting > 0));
@@ -30,6 +26,13 @@ pub(super) fn update(gauges: &StatusGauges, view: &StatusView) {
     gauges.has_leader.set(i64::from(members.is_none_or(|members| members.leader.is_some())));
     gauges.members.set(members.map_or(1, |members| gauge_value(members.members.len())));
     gauges.state_store_reached.set(i64::from(members.is_none_or(|members| members.trouble.is_none())));
+}
+
+/// An approval step waits for an operator just as a stopped step does.
+pub(super) fn waits_for_operator(run: &RunView) -> bool {
+    run.steps.iter().any(|step| {
+        step.state == StepStateView::Parked || step.kind == "approval" && step.state == StepStateView::Waiting
+    })
 }
 
 fn mode_label(mode: Mode) -> &'static str {

@@ -73,6 +73,24 @@ declare_metrics! {
             "Share of the error budget that is left, at most 1. Negative if the budget is exceeded.";
         scorecard: IntGaugeVec[scenario, grade] =
             "Alert-only incidents in which the daemon would have acted. grade: right, wrong, unsure or none.";
+        service_down: IntGaugeVec[service, region] =
+            "1 from the start of a service's outage until it is back. region: where it runs; empty if its probes name none.";
+        service_rto_seconds: GaugeVec[service] = "Recovery time objective (RTO) of a service.";
+        service_recovery_seconds: GaugeVec[service] =
+            "Expected recovery time of a service's next failover, from detection to its last step.";
+        service_rpo_seconds: GaugeVec[service] = "Recovery-point objective (RPO) of a service.";
+        service_predicted_loss_seconds: GaugeVec[service] = "Predicted data loss if the service failed over now.";
+        service_deadline_timestamp_seconds: GaugeVec[service, region] =
+            "Unix time at which the RTO of a service that is down ends.";
+        service_decide_by_timestamp_seconds: GaugeVec[service, region] =
+            "Unix time until which an approval still meets the RTO. Only while the service waits for a person's decision.";
+        service_response_overdue: IntGaugeVec[service, region] =
+            "1 while a service is down, and that was not acknowledged in time.";
+        service_two_primaries: IntGaugeVec[service] = "1 if two databases of a service accept writes.";
+        service_run: IntGaugeVec[service, procedure, state] =
+            "1 for each active run of a service. procedure: such as failover, or the name of your plan. state: running or stopped.";
+        scenario_info: IntGaugeVec[scenario, service] = "The service of a scenario, always 1. Join on it to add that label.";
+        plan_info: IntGaugeVec[plan, service] = "The declared service that has generated a plan, always 1.";
         service_protected: IntGaugeVec[service] = "1 if the service could be failed over now.";
         service_unprotected: IntGaugeVec[service, reason] =
             "1 while the service could not be failed over. reason: the most important one, such as backup_down.";

@@ -180,7 +180,10 @@ pub(super) fn is_in_outage(status: &StatusView, scenario: &ScenarioSettings) -> 
 pub(super) fn guard_findings(status: &StatusView, scenario: &ScenarioSettings) -> Vec<Finding> {
     let Some(view) = status.scenario(&scenario.name) else { return Vec::new() };
     let blocked = |name: &str| view.guards.iter().find(|guard| guard.name == name && !guard.passes);
-    let subject = format!("scenario {}", scenario.name);
+    let subject = match scenario.regions.as_ref().filter(|_| view.declared_service().is_some()) {
+        Some(pair) => pair.to.to_string(),
+        None => format!("scenario {}", view.label()),
+    };
     let required = scenario.requires.iter().flat_map(|requirement| requirement.subjects());
     let is_unknown = |name: &ProbeName| status.probe(name).is_some_and(|probe| probe.health == Health::Unknown);
     let is_unknown = required.into_iter().any(|requirement| is_unknown(&requirement.probe));

@@ -1,20 +1,16 @@
-//! Renders the report on a regional event as Markdown: a summary, and then the report on each incident.
+//! Renders the report on a regional event as Markdown: one screen of facts, and then a few lines for each service.
 
 use std::fmt::Write as _;
 
-use super::page::{self, TemplateError};
 use kernel::model::WallTime;
 use kernel::model::time_format::format_span;
 use kernel::report::incident::Report;
-use kernel::report::request_text::count_services;
+use kernel::report::request_text::{count_services, list_names};
 use kernel::report::view::{EventView, MemberState};
 use providers::sdk::sanitize::escape;
 
 /// Renders the report. `reports` is oldest first.
-///
-/// # Errors
-/// Returns a [`TemplateError`] if an incident's report cannot be rendered.
-pub(crate) fn markdown(event: &EventView, reports: &[Report]) -> Result<String, TemplateError> {
+pub(crate) fn markdown(event: &EventView, reports: &[Report]) -> String {
     let region = event.region.as_ref().map(|region| format!(" in {region}")).unwrap_or_default();
     let services = count_services(event.services.len());
     let mut text = format!("# Regional event {}: {services}{}\n\n", event.name, escape::markdown(&region));
@@ -31,6 +27,21 @@ pub(crate) fn markdown(event: &EventView, reports: &[Report]) -> Result<String, 
     let all_back = if is_back { event.all_back } else { None };
     facts.push(("All back", all_back.map_or("not yet".to_owned(), after)));
     facts.push(("Ended", event.ended.map_or("not yet".to_owned(), after)));
+    for (name, unknown) in [("RTO", "not known yet"), ("RPO", "not measured")] {
+        let with_verdict = |verdict: Option<bool>| {
+            let has_it = |report: &&Report| {
+                report.objectives.iter().any(|row| row.name == name && row.target.is_some() && row.met == verdict)
+            };
+            reports.iter().filter(has_it).map(service_of).collect::<Vec<_>>()
+        };
+        let (missed, open, kept) = (with_verdict(Some(false)), with_verdict(None), with_verdict(Some(true)));
+        let parts = [
+            (!missed.is_empty()).then(|| format!("MISSED by {}", list_names(missed))),
+            (!kept.is_empty()).then(|| format!("met by {}", count_services(kept.len()))),
+            (!open.is_empty()).then(|| format!("{unknown} for {}", count_services(open.len()))),
+        ];
+        facts.extend(parts.into_iter().flatten().reduce(|all, next| format!("{all}; {next}")).map(|text| (name, text)));
+    }
     for (label, value) in facts {
         let _ = writeln!(text, "- {label}: {}", escape::markdown(&value));
     }
@@ -51,7 +62,13 @@ pub(crate) fn markdown(event: &EventView, reports: &[Report]) -> Result<String, 
         let _ = writeln!(text, "| {} |", cells.map(|cell| escape::markdown(&cell)).join(" | "));
     }
     for report in reports {
-        let _ = write!(text, "\n---\n\n{}", page::markdown(report)?);
+        let (service, id) = (escape::markdown(service_of(report)), &report.id);
+        let summary: Vec<String> = report.summary.iter().map(|line| escape::markdown(line)).collect();
+        let _ = writeln!(text, "\n## {service}\n\n{}\n\nIn full: `failoverd report {id}`", summary.join("\n"));
     }
-    Ok(text)
+    text
+}
+
+fn service_of(report: &Report) -> &str {
+    report.service.as_ref().map_or(report.scenario.as_str(), |service| service.as_str())
 }

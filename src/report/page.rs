@@ -8,6 +8,7 @@ use super::{chart, event_layout};
 use kernel::model::HumanDuration;
 use kernel::report::incident::Report;
 use kernel::report::view::EventView;
+use kernel::wording::names::{plan_phrase, scenario_title};
 use providers::sdk::sanitize::escape;
 
 const MARKDOWN: &str = include_str!("report.md.j2");
@@ -71,6 +72,12 @@ fn render(name: &str, template: &str, extra: minijinja::Value) -> Result<String,
         _ => state,
     });
     environment.add_filter("sentence", |line: String| sentence(&line).1);
+    environment.add_filter("of_service", |scenario: String, service: Option<String>| {
+        scenario_title(&scenario.as_str().into(), service.as_deref().map(Into::into).as_ref())
+    });
+    environment.add_filter("of_scenario", |plan: String, scenario: String| {
+        plan_phrase(&scenario.as_str().into(), &plan.as_str().into())
+    });
     environment.add_filter("person", |text: String| without_credentials(&text));
     environment.add_filter("day", |time: String| time.get(..10).map_or_else(|| time.clone(), str::to_owned));
     environment.add_filter("short", |hash: String| hash.get(..12).map_or_else(|| hash.clone(), str::to_owned));

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kernel::Engine;
+use kernel::journal::state::run::RunLedger;
 use kernel::model::time_format::format_span;
 use kernel::model::{
     Hold, Importance, IncidentId, JournalEntry, JournalRecord, Notice, PlanName, PolicyDecision, RunId, RunResult,
     ScenarioName, ServiceName, StepEnd, StepName, WallTime,
 };
+use kernel::wording::names::{Procedure, run_titles};
 
 /// The kind of an entry of the trace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -110,6 +112,23 @@ pub(super) fn describe_block(reason: &Hold) -> String {
     format!("is blocked by {code}: {}", text.strip_prefix(&format!("{code}: ")).unwrap_or(&text))
 }
 
+/// Returns `service shop`, or `scenario NAME` for a user's own, as an expectation names them.
+pub(super) fn name_scenario(scenario: &ScenarioName, engine: &Engine) -> String {
+    let declared = service_of(scenario, engine);
+    match declared.filter(|service| Procedure::of_scenario(scenario.as_str(), service.as_str()).is_some()) {
+        Some(service) => format!("service {service}"),
+        None => format!("scenario {scenario}"),
+    }
+}
+
+/// Returns `shop's failover from east to west`, or `plan NAME` for a user's own.
+pub(super) fn name_run(run: &RunLedger) -> String {
+    match run_titles(&run.scenario, &run.plan.name) {
+        (_, plan) if plan == run.plan.name.as_str() => format!("plan {plan}"),
+        (service, procedure) => format!("{service}'s {procedure}"),
+    }
+}
+
 fn service_of(scenario: &ScenarioName, engine: &Engine) -> Option<ServiceName> {
     engine.settings().scenario(scenario).map(|scenario| scenario.service.clone())
 }
@@ -142,7 +161,7 @@ fn describe_incident(entry: &JournalEntry, engine: &Engine) -> Option<TraceEntry
         service: service_of(scenario, engine),
         scenario: Some(scenario.clone()),
         labels,
-        text: format!("scenario {scenario} {text}"),
+        text: format!("{} {text}", name_scenario(scenario, engine)),
         ..TraceEntry::default()
     })
 }
@@ -178,9 +197,12 @@ fn describe_run(entry: &JournalEntry, engine: &Engine) -> Option<TraceEntry> {
     };
     let run = engine.ledger().runs.get(id)?;
     let text = match step {
-        None => format!("plan {} {text}", run.plan.name),
+        None => format!("{} {text}", name_run(run)),
         // With one service, runs do not overlap, and the plan is clear from the lines above.
         Some(step) if engine.settings().services.len() < 2 => format!("step {step} {text}"),
+        Some(step) if Procedure::of_plan(run.plan.name.as_str(), run.service.as_str()).is_some() => {
+            format!("step {step} of {} {text}", run.service)
+        }
         Some(step) => format!("step {step} of {} {text}", run.plan.name),
     };
     Some(TraceEntry {

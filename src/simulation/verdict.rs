@@ -7,7 +7,7 @@ use super::model::Model;
 use super::moves::{check_loss, moves};
 use super::player::Player;
 use super::script::{Claim, Expectation, MovePattern, Pattern, Scope, State};
-use super::trace::{Kind, TraceEntry, describe_block};
+use super::trace::{Kind, TraceEntry, describe_block, name_run, name_scenario};
 use kernel::journal::state::incident::Incident;
 use kernel::journal::state::run::{RunLedger, StepState};
 use kernel::model::time_format::format_span;
@@ -96,7 +96,7 @@ fn check_move(expectation: &Expectation, pattern: &MovePattern, service: &Servic
             }
         };
         let at = at.since(player.trace().origin);
-        actual = format!("at {}, plan {} moves {service}", format_span(at), run.plan.name);
+        actual = format!("at {}, {} moves {service}", format_span(at), name_run(run));
         if expectation.covers(at) {
             return verdict(is_expected, at, actual);
         }
@@ -273,13 +273,16 @@ pub(super) fn recovery(
         (None, Some(recovered)) => return recovered,
         (Some(open), Some(recovered)) if !is_later_outage(open, service, player) => return recovered,
         (None, None) => "no plan runs for it".to_owned(),
-        (Some(Incident { scenario, policy_decision, .. }), _) => match policy_decision {
-            Some(PolicyDecision::Hold(Hold::NoPlan)) => format!("scenario {scenario} only alerts: it has no plan"),
-            Some(PolicyDecision::Hold(reason)) => format!("scenario {scenario} {}", describe_block(reason)),
-            Some(PolicyDecision::Alert) => format!("scenario {scenario} is in mode alert-only"),
-            Some(PolicyDecision::AskApproval { .. }) => format!("scenario {scenario} waits for approval"),
-            _ => format!("scenario {scenario} has not started its plan"),
-        },
+        (Some(Incident { scenario, policy_decision, .. }), _) => {
+            let state = match policy_decision {
+                Some(PolicyDecision::Hold(Hold::NoPlan)) => "only alerts: it has no plan".to_owned(),
+                Some(PolicyDecision::Hold(reason)) => describe_block(reason),
+                Some(PolicyDecision::Alert) => "is in mode alert-only".to_owned(),
+                Some(PolicyDecision::AskApproval { .. }) => "waits for approval".to_owned(),
+                _ => "has not started its plan".to_owned(),
+            };
+            format!("{} {state}", name_scenario(scenario, player.engine()))
+        }
     };
     Recovery::Missing(format!("{service} is not back: {reason}"))
 }
@@ -308,20 +311,20 @@ fn failed_move(run: &RunLedger) -> Option<&StepName> {
 }
 
 fn describe_unfinished(run: &RunLedger) -> String {
-    let (plan, steps) = (&run.plan.name, || run.plan.steps.iter().zip(&run.steps));
+    let (plan, steps) = (name_run(run), || run.plan.steps.iter().zip(&run.steps));
     if run.abort.is_some() {
-        return format!("plan {plan} is aborted");
+        return format!("{plan} is aborted");
     }
     let stopped = steps().find_map(|(step, ledger)| match &ledger.state {
-        StepState::Parked { reason } => Some(format!("plan {plan} stops at step {}: {reason}", step.name)),
+        StepState::Parked { reason } => Some(format!("{plan} stops at step {}: {reason}", step.name)),
         _ => None,
     });
-    let failed = || failed_move(run).map(|step| format!("step {step} of plan {plan} fails"));
+    let failed = || failed_move(run).map(|step| format!("step {step} of {plan} fails"));
     let waiting = || {
         let index = (0..run.steps.len()).find(|index| !run.steps[*index].is_finished() && run.is_ready(*index))?;
-        Some(format!("plan {plan} waits at step {}", run.plan.steps[index].name))
+        Some(format!("{plan} waits at step {}", run.plan.steps[index].name))
     };
-    stopped.or_else(failed).or_else(waiting).unwrap_or_else(|| format!("plan {plan} is still running"))
+    stopped.or_else(failed).or_else(waiting).unwrap_or_else(|| format!("{plan} is still running"))
 }
 
 fn check_state(state: &State, player: &Player<'_>, model: &Model) -> Verdict {

@@ -52,16 +52,20 @@ for incident in daemon.requests():
     if incident["scenario"] != "left":
         assert daemon.command(token, command="approve", incident=incident["id"]).status == 200
 until("the runs", lambda: "runs_waiting 2" in (text := scrape()) and 'recovered{scenario="moved"} 1' in text)
-paged = 'group by (scenario) (ALERTS{{severity="page", {}}})'
-down = {f'{{scenario="{name}"}}': 1 for name in ("left", "stopped-1", "stopped-2")}
+paged = 'group by (alertname, region, service) (ALERTS{severity="page"})'
 check(
     {
-        query("Open incidents"): {"{}": 4},
+        query("Down"): {"{}": 3},
         query("Runs that wait for an operator"): {"{}": 2},
         query("Mode"): {'{mode="approve"}': 1},
-        f"group by (scenario) ({query('Time left to decide')})": {'{scenario="left"}': 1},
+        f"group by (region) ({query('Time left to decide')})": {'{region="us-east-1"}': 1},
         f"group by (job) ({query('Memory')})": {'{job="failoverd"}': 1},
-        paged.format('alertname="FailoverdObjectiveMissed"'): down,
-        paged.format('scenario!=""'): down,
+        f"{paged} unless on (alertname) ALERTS{{alertname='FailoverdStuck'}}": {
+            '{alertname="FailoverdRegionDown", region="us-east-1"}': 1,
+            '{alertname="FailoverdDecisionDue", region="us-east-1"}': 1,
+            '{alertname="FailoverdObjectiveMissed", region="us-east-1"}': 1,
+            '{alertname="FailoverdRunParked", service="stopped-1"}': 1,
+            '{alertname="FailoverdRunParked", service="stopped-2"}': 1,
+        },
     }
 )

@@ -48,6 +48,7 @@ const READERS: [(&str, &[&str]); 7] = [
             "report::protection::is_alert_open",
             "report::readiness::dependency_proof::is_in_regions",
             "run::parameters::is_within",
+            "wording::names",
             "run::steps::delegate::provider",
         ],
     ),
@@ -56,6 +57,7 @@ const READERS: [(&str, &[&str]); 7] = [
         &[
             "decide::regions::source::discards",
             "engine::commands::moves::reprotect::check_reprotect",
+            "engine::views::runs::is_disposed",
             "model::detection::facts::other_daemons",
             "run::placement::outcome::from_run",
         ],

@@ -30,22 +30,22 @@ enum Visualization {
 struct Panel(&'static str, Visualization, &'static str, &'static [(&'static str, &'static str)]);
 
 /// The rows and their panels: title, visualization, unit, and queries with legends. In a query, `OF` expands to the
-/// selected instances, and `IT` to the selected instances and scenarios.
+/// selected instances, and `IT` to the selected instances and services.
 const ROWS: &[(&str, &[Panel])] = &[
     (
-        "The region",
+        "Services",
         &[
             Panel(
-                "Open incidents",
+                "Down",
                 Visualization::Alarm,
                 "none",
-                &[("sum(max by (job, scenario) (failoverd_incident_open{IT}))", "")],
+                &[("sum(max by (job, service) (failoverd_service_down{IT}))", "")],
             ),
             Panel(
-                "Active runs",
-                Visualization::Latest,
+                "Unprotected",
+                Visualization::Alarm,
                 "none",
-                &[("sum(max by (job) (failoverd_runs_active{OF}))", "")],
+                &[("sum(1 - min by (job, service) (failoverd_service_protected{IT}))", "")],
             ),
             Panel(
                 "Runs that wait for an operator",
@@ -53,47 +53,64 @@ const ROWS: &[(&str, &[Panel])] = &[
                 "none",
                 &[("sum(max by (job) (failoverd_runs_waiting{OF}))", "")],
             ),
-            Panel("Mode", Visualization::Names, "none", &[("max by (mode) (failoverd_mode{OF}) == 1", "{{mode}}")]),
             Panel(
                 "Time left to decide",
                 Visualization::Latest,
                 "s",
-                &[(
-                    "min by (scenario) (failoverd_decide_by_timestamp_seconds{IT} - time() and on (job, instance, scenario) \
-                     (failoverd_decision{decision=\"ask_approval\"} or failoverd_decision{reason=~\"lag_above_rpo|lag_unknown\"}))",
-                    "{{scenario}}",
-                )],
+                &[("min by (region) (failoverd_service_decide_by_timestamp_seconds{IT} - time())", "{{region}}")],
             ),
             Panel(
-                "Where moved services run",
-                Visualization::Names,
+                "Services in each region",
+                Visualization::Latest,
                 "none",
-                &[("max by (service, region) (failoverd_service_moved{OF}) == 1", "{{service}}: {{region}}")],
+                &[("count by (region) (max by (job, region, service) (failoverd_service_down{IT}))", "{{region}}")],
             ),
+            Panel("Mode", Visualization::Names, "none", &[("max by (mode) (failoverd_mode{OF}) == 1", "{{mode}}")]),
             Panel(
-                "Conditions that hold",
+                "Outages",
                 Visualization::StateTimeline(true),
                 "none",
-                &[("max by (scenario) (failoverd_scenario_condition{IT, truth=\"true\"})", "{{scenario}}")],
+                &[("max by (service) (failoverd_service_down{IT})", "{{service}}")],
             ),
             Panel(
-                "All services back after the loss of a region",
-                Visualization::TimeSeries,
-                "s",
-                &[("max by (region) (failoverd_region_recovery_seconds{OF})", "{{region}}")],
+                "Protected",
+                Visualization::StateTimeline(false),
+                "none",
+                &[("min by (service) (failoverd_service_protected{IT})", "{{service}}")],
+            ),
+            Panel(
+                "Why a service is not protected",
+                Visualization::StateTimeline(true),
+                "none",
+                &[("max by (service, reason) (failoverd_service_unprotected{IT})", "{{service}}: {{reason}}")],
+            ),
+            Panel(
+                "Where each service runs",
+                Visualization::StateTimeline(false),
+                "none",
+                &[("group by (service, region) (failoverd_service_down{IT})", "{{service}} in {{region}}")],
+            ),
+            Panel(
+                "Runs",
+                Visualization::StateTimeline(false),
+                "none",
+                &[(
+                    "max by (service, procedure, state) (failoverd_service_run{IT})",
+                    "{{service}}: {{procedure}}, {{state}}",
+                )],
             ),
         ],
     ),
     (
-        "Services and plans",
+        "Objectives",
         &[
             Panel(
                 "Expected recovery time, and the RTO",
                 Visualization::TimeSeries,
                 "s",
                 &[
-                    ("max by (scenario) (failoverd_plan_recovery_seconds{IT})", "{{scenario}}"),
-                    ("max by (scenario) (failoverd_plan_rto_seconds{IT})", "{{scenario}} RTO"),
+                    ("max by (service) (failoverd_service_recovery_seconds{IT})", "{{service}}"),
+                    ("max by (service) (failoverd_service_rto_seconds{IT})", "{{service}} RTO"),
                 ],
             ),
             Panel(
@@ -101,22 +118,27 @@ const ROWS: &[(&str, &[Panel])] = &[
                 Visualization::TimeSeries,
                 "s",
                 &[
-                    ("max by (scenario) (failoverd_predicted_loss_seconds{IT})", "{{scenario}}"),
-                    ("max by (scenario) (failoverd_rpo_seconds{IT})", "{{scenario}} RPO"),
+                    ("max by (service) (failoverd_service_predicted_loss_seconds{IT})", "{{service}}"),
+                    ("max by (service) (failoverd_service_rpo_seconds{IT})", "{{service}} RPO"),
                 ],
             ),
             Panel(
-                "Plans that are ready",
-                Visualization::StateTimeline(false),
-                "none",
-                &[("max by (plan) (failoverd_readiness{OF, verdict=\"ready\"})", "{{plan}}")],
+                "Recovery of all services after the loss of a region",
+                Visualization::TimeSeries,
+                "s",
+                &[("max by (region) (failoverd_region_recovery_seconds{OF})", "{{region}}")],
             ),
             Panel(
                 "Error budget that is left",
                 Visualization::TimeSeries,
                 "percentunit",
-                &[("min by (service) (failoverd_slo_budget_left_ratio{OF})", "{{service}}")],
+                &[("min by (service) (failoverd_slo_budget_left_ratio{IT})", "{{service}}")],
             ),
+        ],
+    ),
+    (
+        "Probes",
+        &[
             Panel(
                 "Targets that are down",
                 Visualization::StateTimeline(true),
@@ -191,7 +213,7 @@ fn datasource() -> Value {
 }
 
 fn expand_query(text: &str) -> String {
-    text.replace("IT", "instance=~\"$instance\", scenario=~\"$scenario\"").replace("OF", "instance=~\"$instance\"")
+    text.replace("IT", "instance=~\"$instance\", service=~\"$service\"").replace("OF", "instance=~\"$instance\"")
 }
 
 /// Returns the failoverd metrics that a query refers to.
@@ -293,7 +315,7 @@ fn render_dashboard() -> Value {
         "templating": { "list": [
             { "name": "datasource", "type": "datasource", "query": "prometheus" },
             variable("instance", "failoverd_build_info"),
-            variable("scenario", "failoverd_incident_open"),
+            variable("service", "failoverd_service_protected"),
         ] },
     })
 }

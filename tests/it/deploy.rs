@@ -32,7 +32,7 @@ fn alerted_metrics_are_exported() {
     let metrics = Metrics::new().unwrap();
     let alerts = read("deploy/prometheus/alerts.yml") + &read("deploy/prometheus/recording.yml");
     let exprs = alerts.lines().filter_map(|line| line.trim().strip_prefix("expr: "));
-    let tokens = exprs.flat_map(|expr| expr.split(|c: char| !c.is_ascii_alphanumeric() && c != '_'));
+    let tokens = exprs.flat_map(|expr| expr.split(|c: char| !c.is_ascii_alphanumeric() && c != '_' && c != ':'));
     let mut checked = 0;
     for metric in tokens.filter(|word| word.starts_with("failoverd_")) {
         let full = metric.strip_suffix("_bucket").unwrap_or(metric);

@@ -49,6 +49,11 @@ async fn generated_client_reads_every_route_and_sends_commands() -> Result<()> {
 }
 
 #[tokio::test]
+async fn pages_views_and_panels_speak_of_services_through_a_regions_cycle() -> Result<()> {
+    run_python_test("cycle", 10).await
+}
+
+#[tokio::test]
 async fn dashboard_and_alerts_follow_a_failover() -> Result<()> {
     run_python_test("monitoring", 2).await
 }

@@ -255,7 +255,7 @@ const SIGNALS: [(&str, &str); 4] = [
         "Reload the configuration. An invalid one changes nothing. A running plan is never changed, and a probe whose target \
          is the same keeps its state.",
     ),
-    ("USR1", "Run the plan of `daemon.manual_scenario`, with the same guards as `failover`."),
+    ("USR1", "Fail over `daemon.manual_scenario`, with the same guards as `failover`."),
     ("USR2", "Pause, or resume."),
     ("TERM, INT", "Finish the call that is under way, then exit. The next start continues the run."),
 ];

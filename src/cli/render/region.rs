@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use super::style::{Style, Tone, sanitize};
 use super::time::format_span;
 use kernel::plan::RegionOutlook;
+use kernel::wording::names::Procedure;
 
 /// Maximum number of services listed by name in a wave.
 const MAX_NAMED_SERVICES: usize = 6;
@@ -30,7 +31,10 @@ pub fn render_regions(regions: &[RegionOutlook], style: &Style) -> String {
             false => (Tone::Bad, "MISSES its RTO"),
         };
         let (back, rto) = (format_span(tightest.back.get()), format_span(tightest.rto.get()));
-        let line = format!("  {label}: {}, {back} of {rto}{after}", tightest.scenario);
+        let mut services = waves.iter().flat_map(|wave| &wave.services).map(|service| service.as_str());
+        let scenario = tightest.scenario.as_str();
+        let name = services.rfind(|service| Procedure::of_scenario(scenario, service).is_some()).unwrap_or(scenario);
+        let line = format!("  {label}: {name}, {back} of {rto}{after}");
         let _ = writeln!(text, "{}", style.paint(tone, &sanitize(&line)));
     }
     text

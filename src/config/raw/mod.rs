@@ -237,7 +237,7 @@ pub struct Daemon {
     /// Failure domain of this daemon: what fails together with it (default: its name).
     #[serde(default)]
     pub failure_domain: Option<String>,
-    /// Scenario whose plan runs when the daemon receives SIGUSR1.
+    /// Service or scenario that fails over when the daemon receives SIGUSR1.
     #[serde(default)]
     pub manual_scenario: Option<String>,
     /// How long the daemon waits for a running step before it exits after SIGTERM. The next start continues the run.

@@ -13,6 +13,7 @@ use kernel::model::time_format::{describe_acceptance, format_whole_seconds};
 use kernel::model::{EventName, HumanDuration, IncidentId, RequestVersion, ServiceName, Severity, WallTime};
 use kernel::report::request_text::{describe_impacts, describe_irreversible};
 use kernel::report::view::{RequestView, RequestedLoss, RequestedService};
+use kernel::wording::names::Procedure;
 
 /// Maximum number of services that can be left out on the page of the whole event.
 const MAX_CHOICES: usize = 100;
@@ -238,7 +239,11 @@ fn notes(cx: &Inputs<'_>, request: &RequestView, asked: &[&RequestedService], ot
     if let Some(first) = unready.first() {
         let all: Vec<&str> = unready.iter().map(|unready| unready.service.as_str()).collect();
         let more = if all.len() > 1 { format!("Not ready: {}. ", format_names(&all)) } else { String::new() };
-        notes.push(Line::new(Tone::Bad, format!("{more}Plan {} is not ready: {}.", first.plan, first.reason)));
+        let plan = match Procedure::of_plan(first.plan.as_str(), first.service.as_str()) {
+            Some(procedure) => format!("The {} of {}", procedure.verb(), first.service),
+            None => format!("Plan {}", first.plan),
+        };
+        notes.push(Line::new(Tone::Bad, format!("{more}{plan} is not ready: {}.", first.reason)));
     }
     let blocked: Vec<_> =
         asked.iter().filter_map(|asked| Some((asked.service.as_str(), asked.blocked.as_ref()?))).collect();

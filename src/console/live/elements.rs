@@ -123,18 +123,21 @@ pub(super) fn likeness(text: &str, service: &str) -> u64 {
 
 /// Turns texts about services into lines, with one line for all that are alike.
 pub(super) fn merge_alike(items: Vec<(Tone, &str, String)>) -> Vec<Line> {
-    let mut groups: Vec<(Tone, Vec<&str>, String)> = Vec::new();
+    let mut groups: Vec<(Tone, Vec<&str>, String, bool)> = Vec::new();
     let mut positions = HashMap::new();
     for (tone, service, text) in items {
         let position = *positions.entry(likeness(&text, service)).or_insert(groups.len());
         match groups.get_mut(position) {
-            Some((_, services, _)) => services.push(service),
-            None => groups.push((tone, vec![service], text)),
+            Some((_, services, first, is_same)) => {
+                services.push(service);
+                *is_same &= *first == text;
+            }
+            None => groups.push((tone, vec![service], text, true)),
         }
     }
-    let line = |(tone, services, text): (Tone, Vec<&str>, String)| match services[..] {
-        [service] => Line::new(tone, format!("{service}: {text}.")),
-        _ => Line::new(tone, format!("{}. For {}: {text}.", format_names(&services), services[0])),
+    let line = |(tone, services, text, is_same): (Tone, Vec<&str>, String, bool)| match is_same {
+        true => Line::new(tone, format!("{}: {text}.", format_names(&services))),
+        false => Line::new(tone, format!("{}. For {}: {text}.", format_names(&services), services[0])),
     };
     truncate_lines(groups.into_iter().map(line).collect())
 }

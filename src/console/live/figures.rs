@@ -9,7 +9,7 @@ use super::elements::{Tone, format_services};
 use super::fleet::{Service, State};
 use super::inputs::{Inputs, names};
 use kernel::model::time_format::{format_span, format_whole_seconds};
-use kernel::model::{DrillVerdict, HumanDuration, ScenarioName, WallTime};
+use kernel::model::{Decision, DrillVerdict, HoldReason, HumanDuration, Mode, ScenarioName, WallTime};
 use kernel::report::matrix::Compliance;
 
 #[derive(Serialize)]
@@ -29,6 +29,16 @@ pub(super) fn all_back(down: &[&Service<'_>]) -> Option<WallTime> {
     down.iter().map(|service| service.expected_back).collect::<Option<Vec<_>>>()?.into_iter().max()
 }
 
+/// True if the service waits for something that ends by itself, and then for an approval.
+fn will_ask(service: &Service<'_>) -> bool {
+    use HoldReason::{AfterService, RunActive, TooManyAtOnce};
+    let is_under_way = matches!(
+        service.scenario.decision,
+        Some(Decision::Act | Decision::Hold(AfterService { .. } | RunActive { .. } | TooManyAtOnce { .. }))
+    );
+    service.scenario.mode == Mode::Approve && service.active_run().is_none() && !is_under_way
+}
+
 pub(super) fn in_outage(cx: &Inputs<'_>, down: &[&Service<'_>], is_asking: bool) -> Vec<Figure> {
     let mut severities: Vec<(&str, usize)> = Vec::new();
     for service in down {
@@ -40,7 +50,11 @@ pub(super) fn in_outage(cx: &Inputs<'_>, down: &[&Service<'_>], is_asking: bool)
     let severities: Vec<String> = severities.iter().map(|(name, count)| format!("{count} {name}")).collect();
     let back = match all_back(down) {
         Some(at) => {
-            let condition = if is_asking { ", if approved now" } else { "" };
+            let condition = match down.iter().any(|service| will_ask(service)) {
+                _ if is_asking => ", if approved now",
+                true => ", if approved at once",
+                false => "",
+            };
             let note = format!("in about {}{condition}", format_whole_seconds(at.since(cx.now)));
             figure("All back", Tone::Busy, cx.format_clock(at), note)
         }

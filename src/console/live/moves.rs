@@ -9,6 +9,7 @@ use kernel::Command;
 use kernel::model::{Mode, PlanName, Readiness, RegionName};
 use kernel::report::request_text::describe_write_pause;
 use kernel::report::view::{PlacementView, StandbyState, StandbyView};
+use kernel::wording::names::plan_phrase;
 
 /// Up to this many services each have a line. More are handled by region, or on their own pages.
 const MAX_SINGLE: usize = 3;
@@ -63,7 +64,9 @@ fn obstacle((service, placement): Placed<'_>, standby: &StandbyView, unready: &H
         .or_else(|| placement.conflict.clone())
         .or_else(|| if standby.region == placement.target { blocking_guard(service, &TARGET_GUARDS) } else { None })
         .or_else(|| (standby.state != StandbyState::Ready).then(|| format!("{} is {}", standby.region, standby.state)))
-        .or_else(|| unready.contains(plan).then(|| format!("plan {plan} is not ready")))
+        .or_else(|| {
+            unready.contains(plan).then(|| format!("{} is not ready", plan_phrase(&service.scenario.name, plan)))
+        })
 }
 
 fn switchover(cx: &Inputs<'_>, placed: Placed<'_>, standby: &StandbyView, unready: &HashSet<&PlanName>) -> Line {

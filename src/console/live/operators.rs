@@ -2,14 +2,16 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use super::elements::{Line, Link, MAX_BATCH, Tone, fingerprint, merge_alike, truncate_lines};
+use super::elements::{Line, Link, MAX_BATCH, Tone, common_value, fingerprint, merge_alike, truncate_lines};
 use super::fleet::{Service, State};
 use super::inputs::{Inputs, incident_subject};
 use kernel::Command;
 use kernel::model::access::user_name;
-use kernel::model::time_format::{format_deadline, format_whole_seconds};
+use kernel::model::time_format::format_deadline;
 use kernel::model::{Decision, EventName, HoldReason, IncidentId, Readiness};
-use kernel::report::view::{EscalationView, IncidentView};
+use kernel::report::view::{EscalationView, GuardView, IncidentView};
+use kernel::wording::holds::describe_hold;
+use kernel::wording::names::PlanNames;
 
 /// An open event, which is acknowledged as a whole.
 struct OpenEvent<'a> {
@@ -124,6 +126,12 @@ pub(super) fn to_do(cx: &Inputs<'_>) -> Vec<Line> {
 pub(super) fn blocked(cx: &Inputs<'_>) -> Vec<Line> {
     let shown: HashSet<&str> = cx.services.iter().map(|service| service.name).collect();
     let causes: HashSet<&str> = cx.services.iter().filter_map(|service| service.stuck_behind()).collect();
+    // Services that went down a second apart are confirmed together, as far as a reader cares.
+    let ends = cx.services.iter().filter_map(|service| match service.scenario.decision {
+        Some(Decision::Hold(HoldReason::Confirming { until })) => Some(until),
+        _ => None,
+    });
+    let confirming = HoldReason::Confirming { until: ends.min().unwrap_or(cx.now) };
     let reason = |service: &Service<'_>| {
         let scenario = service.scenario;
         let reason = match scenario.decision.as_ref()? {
@@ -138,16 +146,30 @@ pub(super) fn blocked(cx: &Inputs<'_>) -> Vec<Line> {
             }
             Decision::Hold(reason) => reason,
         };
-        let failing = scenario.guards.iter().filter(|guard| !guard.passes && guard.name != "leads");
-        let details = failing.map(|guard| match guard.until {
-            Some(at) => format!("{} ({} left)", guard.detail, format_whole_seconds(at.since(cx.now))),
-            None => guard.detail.clone(),
-        });
-        let details = details.reduce(|all, next| format!("{all}; {next}")).unwrap_or_else(|| reason.to_string());
-        Some(details + &scenario.remedy().map(|remedy| format!(". {remedy}")).unwrap_or_default())
+        let reason = match reason {
+            HoldReason::Confirming { .. } => &confirming,
+            other => other,
+        };
+        // What will still be in the way afterwards.
+        let own = scenario.decision.as_ref().map(ToString::to_string).unwrap_or_default();
+        let is_other = |guard: &&GuardView| {
+            !guard.passes
+                && guard.until.is_none()
+                && !["leads", "after"].contains(&guard.name.as_str())
+                && !own.ends_with(&guard.detail)
+        };
+        let besides = scenario.guards.iter().find(is_other).map(|guard| format!("Besides: {}", guard.detail));
+        let sentences = [Some(describe_hold(reason, cx.now)), besides, scenario.remedy()];
+        Some(sentences.into_iter().flatten().collect::<Vec<_>>().join(". "))
     };
     let mut down = cx.down_services();
     down.sort_by_key(|service| service.state);
+    if down.iter().all(|service| service.state != State::Blocked)
+        && let Some(text) = common_value(down.iter().map(|service| reason(service)))
+        && let Some(rest) = text.strip_prefix("confirming")
+    {
+        return vec![Line::new(Tone::Plain, format!("Confirming{rest}."))];
+    }
     let mut lines = Vec::new();
     for cause in down.extract_if(.., |service| causes.contains(service.name)) {
         let Some(reason) = reason(cause) else { continue };
@@ -196,7 +218,10 @@ pub(super) fn daemon(cx: &Inputs<'_>) -> Vec<Line> {
         }
     };
     let summary = Line::new(Tone::Plain, format!("{} is in mode {}.{leader}", status.name, status.mode));
-    let unready = status.readiness.iter().filter(|plan| plan.verdict != Readiness::Ready).count();
+    let names: PlanNames<'_> = status.readiness.iter().map(|plan| &plan.plan).collect();
+    let is_explained = |plan| names.generated(plan).is_some_and(|generated| status.is_exposed(generated.service));
+    let unready =
+        status.readiness.iter().filter(|plan| plan.verdict != Readiness::Ready && !is_explained(&plan.plan)).count();
     let unready = (unready > 0).then(|| Line {
         link: cx.link("Readiness", "/readiness"),
         ..Line::new(Tone::Warn, format!("Plans that are not ready or could not be checked: {unready}."))

@@ -2,5 +2,6 @@
 
 pub(super) mod forms;
 pub(super) mod live;
+pub(super) mod on_call;
 mod patch;
 pub(super) mod records;

@@ -22,6 +22,7 @@ use kernel::model::time_format::{format_clock, format_span};
 use kernel::model::{DrillVerdict, EventName, HumanDuration, Readiness, StepCheck, WallTime};
 use kernel::report::matrix::Compliance;
 use kernel::report::view::Page;
+use kernel::wording::names::{Generated, PlanNames, scenario_title};
 
 const INCIDENTS_PER_PAGE: usize = 50;
 const EVENTS_LISTED: usize = 10;
@@ -107,14 +108,14 @@ pub(in crate::console) async fn incidents(
         let (tone, state) = state(entry.outage_start, entry.closed);
         let cells = [
             entry.id.to_string(),
-            format!("{} {}", entry.severity, entry.scenario),
+            format!("{} {}", entry.severity, scenario_title(&entry.scenario, entry.service.as_ref())),
             format_clock(console.now(), entry.outage_start),
             state,
         ];
         Row { link: Some(format!("/incidents/{}", entry.id)), ..row(tone, cells) }
     });
     let mut tables = Vec::from_iter(Some(events).filter(|events| !events.rows.is_empty()));
-    tables.push(table("", &["Incident", "Scenario", "Began", "State"], rows));
+    tables.push(table("", &["Incident", "Of", "Began", "State"], rows));
     let older = incidents.get(INCIDENTS_PER_PAGE - 1).map(|last| format!("/incidents?before={}", last.id));
     render_tables(&visitor, "/incidents", "Incidents", "The page of each incident links to its report.", &tables, older)
 }
@@ -164,6 +165,7 @@ fn readiness_label(verdict: &Readiness) -> (Tone, &'static str) {
 pub(in crate::console) async fn readiness(State(console): Shared, visitor: Visitor) -> Response {
     let mut view = console.parts.handle.readiness().await;
     view.plans.sort_by_key(|plan| readiness_label(&plan.verdict).0);
+    let names: PlanNames<'_> = view.plans.iter().map(|plan| &plan.plan).collect();
     let tables = view.plans.iter().take(MAX_SECTIONS).map(|plan| {
         let findings = plan.findings().map(|(step, finding)| {
             let (tone, label) = readiness_label(&finding.verdict);
@@ -180,8 +182,8 @@ pub(in crate::console) async fn readiness(State(console): Shared, visitor: Visit
             _ => None,
         });
         let title = format!(
-            "Plan {}: {} at {}",
-            plan.plan,
+            "{}: {} at {}",
+            names.generated(&plan.plan).map_or_else(|| format!("Plan {}", plan.plan), |own| own.to_string()),
             readiness_label(&plan.verdict).1,
             format_clock(console.now(), plan.at)
         );
@@ -206,7 +208,9 @@ pub(in crate::console) async fn matrix(State(console): Shared, visitor: Visitor)
         };
         let (p50, p95) = entry.measured.map(|measured| (measured.times.p50, measured.times.p95)).unzip();
         let [rto, p50, p95, rpo, loss] = [Some(entry.rto), p50, p95, entry.rpo, entry.loss].map(format_duration);
-        row(tone, [format!("{} {}", entry.tier, entry.scenario), rto, p50, p95, rpo, loss, entry.verdict.to_string()])
+        let generated = entry.plan.as_ref().and_then(|plan| Generated::of_run(&entry.scenario, plan));
+        let name = generated.map_or_else(|| entry.scenario.to_string(), |generated| generated.to_string());
+        row(tone, [format!("{} {name}", entry.tier), rto, p50, p95, rpo, loss, entry.verdict.to_string()])
     });
     let services = console.parts.handle.watch().borrow().services.clone();
     let budgets = services.iter().map(|level| {
@@ -224,7 +228,7 @@ pub(in crate::console) async fn matrix(State(console): Shared, visitor: Visitor)
         )
     });
     let tables = [
-        table("", &["Scenario", "RTO", "p50", "p95", "RPO", "Loss", "Verdict"], rows),
+        table("", &["Recovery", "RTO", "p50", "p95", "RPO", "Loss", "Verdict"], rows),
         table("Error budgets", &["Service", "Objective", "Down", "Budget", "Left"], budgets),
     ];
     render_tables(
@@ -240,6 +244,7 @@ pub(in crate::console) async fn matrix(State(console): Shared, visitor: Visitor)
 pub(in crate::console) async fn drills(State(console): Shared, visitor: Visitor) -> Response {
     let Some(view) = console.parts.handle.evidence().await else { return shutting_down() };
     let format_time = |at| format_clock(view.at, at);
+    let names: PlanNames<'_> = view.drills.iter().map(|drill| &drill.plan).collect();
     let rows = view.drills.iter().map(|drill| {
         let (tone, last) = drill.last.as_ref().map_or((Tone::Warn, "none yet".into()), |last| {
             let tone = if last.verdict == DrillVerdict::Passed && last.is_clean { Tone::Good } else { Tone::Bad };
@@ -257,7 +262,7 @@ pub(in crate::console) async fn drills(State(console): Shared, visitor: Visitor)
         row(
             tone,
             [
-                drill.plan.to_string(),
+                names.title(&drill.plan),
                 drill.target.to_string(),
                 or_dash(drill.next.map(format_time)),
                 or_dash(missed),

@@ -28,6 +28,7 @@ impl AddressBook {
             audience: receiver.audience(),
             fallback: None,
             destination: String::new(),
+            console: None,
             notifier: Arc::new(Discard),
         });
         Self(routes.collect())

@@ -198,11 +198,11 @@ fn regional_digest(items: &[&OutboxItem], region: &RegionName, kind: NoticeKind,
         .map(|request| format!(" Answer by {}.", format_deadline(first.at, request.until)))
         .unwrap_or_default();
     let headline = match kind {
-        NoticeKind::IncidentOpened => format!("{region} is DOWN for {count} {noun}{severity_suffix}"),
+        NoticeKind::IncidentOpened => format!("{region} is DOWN for {count} {noun} so far{severity_suffix}"),
         NoticeKind::IncidentClosed => format!("{region}: over for {count} {noun}{severity_suffix}"),
         NoticeKind::ApprovalAsked => {
             format!(
-                "Fail over {count} {noun} of {region}{severity_suffix}?{deadline_text} `failoverd approve --region {region}`"
+                "{region}: fail over {count} {noun}{severity_suffix}?{deadline_text} `failoverd approve --region {region}`"
             )
         }
         NoticeKind::IncidentAcknowledged => format!("{region}: {count} incidents are acknowledged{severity_suffix}"),
@@ -255,7 +255,16 @@ mod tests {
 
     fn route(kind: ReceiverKind, audience: Audience) -> Route {
         let (name, destination, notifier) = ("chat".into(), String::new(), std::sync::Arc::new(Discard));
-        Route { name, min_importance: NotifyFrom::Info, kind, audience, fallback: None, destination, notifier }
+        Route {
+            console: None,
+            name,
+            min_importance: NotifyFrom::Info,
+            kind,
+            audience,
+            fallback: None,
+            destination,
+            notifier,
+        }
     }
 
     fn next_batch(pending: &[OutboxItem], is_public: bool) -> Option<DeliveryBatch<'_>> {
@@ -332,7 +341,7 @@ mod tests {
         ];
         let batch = next_batch(&pending, false).unwrap();
         assert_eq!(batch.items.iter().map(|item| item.id).collect::<Vec<_>>(), [1, 2, 4]);
-        let expected = "P0 us-east-1 is DOWN for 3 scenarios, 2 of them P0: auth, pay, shop";
+        let expected = "P0 us-east-1 is DOWN for 3 scenarios so far, 2 of them P0: auth, pay, shop";
         assert_eq!((batch.notice.subject.as_str(), batch.notice.body.lines().count()), (expected, 3));
         let at = pending[0].notice.at;
         assert_eq!(remaining_group_wait(&pending[0].notice, at), Some(GROUP_WAIT));
@@ -350,7 +359,7 @@ mod tests {
     fn digest_has_the_highest_severity() {
         let pending = [regional_item(1, "P1", "shop"), regional_item(2, "P0", "pay")];
         let notice = next_batch(&pending, false).unwrap().notice;
-        assert_eq!(notice.subject, "P0 us-east-1 is DOWN for 2 scenarios, 1 of them P0: pay, shop");
+        assert_eq!(notice.subject, "P0 us-east-1 is DOWN for 2 scenarios so far, 1 of them P0: pay, shop");
         assert_eq!(notice.severity, pending[1].notice.severity);
     }
 

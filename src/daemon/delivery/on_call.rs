@@ -1,12 +1,15 @@
 //! Points the reader of a page to the section of the manual that explains it.
 
+use crate::console::MANUAL_URL;
 use kernel::model::{AlertCause, AlertStatus, Importance, Notice};
 
-pub(super) fn add_manual_section(notice: &mut Notice) {
+/// `console` is the URL of the console, which serves the page of this version.
+pub(super) fn add_manual_section(notice: &mut Notice, console: Option<&str>) {
     let alert = notice.alert();
     if notice.importance == Importance::Page && alert.status == AlertStatus::Firing {
         let separator = if notice.body.is_empty() || notice.body.ends_with('\n') { "" } else { "\n" };
-        notice.body += &format!("{separator}What to do: docs/on-call.md#{}", section(alert.key.cause));
+        let page = console.map_or_else(|| format!("{MANUAL_URL}/on-call.md"), |url| format!("{url}/on-call"));
+        notice.body += &format!("{separator}What to do: {page}#{}", section(alert.key.cause));
     }
 }
 

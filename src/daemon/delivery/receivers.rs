@@ -55,13 +55,14 @@ pub(crate) fn build_routes(
                 min_importance: route.from.unwrap_or(NotifyFrom::Page),
                 notifier: Arc::new(AnnotatingNotifier {
                     inner: notifier,
-                    access: access.clone().filter(|access| {
-                        route.approver.is_some() || (access.signs_people_in && route.audience() == Audience::Internal)
-                    }),
+                    access: access
+                        .clone()
+                        .filter(|_| route.approver.is_some() || route.audience() == Audience::Internal),
                     approver: route.approver.clone(),
                     daemon: Arc::clone(reports),
                 }),
                 audience: route.audience(),
+                console: access.as_ref().map(|access| access.url.clone()),
                 fallback: route.fallback.clone(),
                 destination: format!("{:02x?}", &Sha256::digest(destination.to_string())[..]),
             }),

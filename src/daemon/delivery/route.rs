@@ -32,6 +32,8 @@ pub(crate) struct Route {
     pub(crate) fallback: Option<String>,
     /// A hash of the parameters that determine where a pager's alerts are open.
     pub(crate) destination: String,
+    /// The URL of the console, if there is one.
+    pub(crate) console: Option<String>,
     pub(crate) notifier: Arc<dyn AnyNotifier>,
 }
 
@@ -83,7 +85,7 @@ impl Route {
             }
         }
         if self.audience == Audience::Internal {
-            add_manual_section(&mut notice);
+            add_manual_section(&mut notice, self.console.as_deref());
         }
         // A receiver that does not get the end of every alert is not given their state.
         if !follows_incidents {

@@ -23,6 +23,7 @@ use kernel::model::{
 use kernel::report::protection::{Protection, Reason, Unprotected};
 use kernel::report::readiness::{ReadinessChange, next_due, readiness_change};
 use kernel::report::view::{ReadinessView, ReceiverReadiness, StatusView};
+use kernel::wording::names::PlanNames;
 use providers::notify::NotifyFrom;
 use providers::sdk::clients::Clients;
 
@@ -123,22 +124,22 @@ impl ReadinessMonitor {
         }
     }
 
-    /// Returns the importance of the notice that a service is unprotected. A broken standby that waits for an operator
+    /// Returns the importance of the notice that a service is unprotected, if it is not the usual one. A broken standby that waits for an operator
     /// and the daemon's full disk always page, because no incident has.
     pub(crate) fn importance_of(
         &self,
         protection: &Protection,
         settings: &Settings,
         status: &StatusView,
-    ) -> Importance {
+    ) -> Option<Importance> {
         let scenario = status.placement(&protection.service).and_then(|own| settings.scenario(&own.scenario));
         let pairs = scenario.into_iter().flat_map(|scenario| &scenario.replication);
         let mut standbys = pairs.filter_map(|pair| status.probe(&pair.standby)?.facts.as_ref());
         let is_broken = standbys.any(|facts| facts.has_flag(Facts::REPLICATION_BROKEN));
         match protection.reason() {
-            Some(Reason::NeedsReprotect) if is_broken => Importance::Page,
-            Some(Reason::StateInDoubt) if is_disk_full(&self.0.state_file) => Importance::Page,
-            _ => self.importance(),
+            Some(Reason::NeedsReprotect) if is_broken => Some(Importance::Page),
+            Some(Reason::StateInDoubt) if is_disk_full(&self.0.state_file) => Some(Importance::Page),
+            _ => None,
         }
     }
 
@@ -366,7 +367,18 @@ impl ReadinessTask {
         self.baseline.good.retain(|name, _| names.contains(name));
         let mut notified: BTreeSet<PlanName> =
             self.baseline.told.drain(..).filter(|name| names.contains(name)).collect();
-        let in_maintenance = plans_in_maintenance(&self.status.borrow());
+        let mut status = self.latest_status();
+        let has_failure = |name: &PlanName| {
+            self.monitor.results().summary(name).is_some_and(|last| matches!(last.verdict, Readiness::NotReady { .. }))
+        };
+        if self.unreported.iter().any(has_failure) {
+            // The published status is older than these results.
+            status = Arc::new(self.monitor.results().apply_to(config, StatusView::clone(&status)));
+        }
+        let in_maintenance = plans_in_maintenance(&status);
+        let titles: PlanNames<'_> = names.iter().copied().collect();
+        let service_of = |plan: &PlanName| titles.generated(plan).map(|generated| generated.service.to_owned());
+        let mut told_services: BTreeSet<String> = notified.iter().filter_map(service_of).collect();
         for name in std::mem::take(&mut self.unreported) {
             let Some(plan) = self.monitor.results().plans.get(&name).map(|checked| checked.readiness.clone()) else {
                 continue;
@@ -375,9 +387,16 @@ impl ReadinessTask {
             let (transition, is_notified) = match readiness_change(was_notified, &plan.verdict) {
                 // It is reported after the window, if it is still not ready.
                 (Some(ReadinessChange::NotReady), _) if in_maintenance.contains(&plan.plan) => (None, false),
+                // The notice about its service's protection, or about another of its plans, says it all.
+                (Some(ReadinessChange::NotReady), _)
+                    if service_of(&name)
+                        .is_some_and(|service| status.is_exposed(&service) || !told_services.insert(service)) =>
+                {
+                    (None, false)
+                }
                 change => change,
             };
-            notices.extend(transition.map(|transition| build_notice(transition, &plan, self.monitor.importance())));
+            notices.extend(transition.map(|change| build_notice(change, &plan, &titles, self.monitor.importance())));
             if is_notified {
                 notified.insert(name);
             }
@@ -419,8 +438,15 @@ fn timer(period: Duration) -> tokio::time::Interval {
     timer
 }
 
-fn build_notice(transition: ReadinessChange, plan: &PlanReadiness, not_ready_importance: Importance) -> Notice {
+fn build_notice(
+    transition: ReadinessChange,
+    plan: &PlanReadiness,
+    titles: &PlanNames<'_>,
+    not_ready_importance: Importance,
+) -> Notice {
     let name = &plan.plan;
+    let title = (titles.generated(name))
+        .map_or_else(|| format!("plan {name}"), |own| format!("{}: the {}", own.service, own.procedure));
     let (subject, body) = match transition {
         ReadinessChange::NotReady => {
             let mut body: Vec<String> = plan
@@ -432,10 +458,11 @@ fn build_notice(transition: ReadinessChange, plan: &PlanReadiness, not_ready_imp
                 })
                 .take(20)
                 .collect();
-            body.push(format!("`failoverd readiness {name}` shows everything"));
-            (format!("plan {name} is not ready: {}", plan.verdict.reason()), body.join("\n"))
+            let argument = if titles.generated(name).is_some() { String::new() } else { format!(" {name}") };
+            body.push(format!("`failoverd readiness{argument}` shows everything"));
+            (format!("{title} is not ready: {}", plan.verdict.reason()), body.join("\n"))
         }
-        ReadinessChange::ReadyAgain => (format!("plan {name} is ready again"), String::new()),
+        ReadinessChange::ReadyAgain => (format!("{title} is ready again"), String::new()),
     };
     let key = AlertKey::new(AlertCause::Readiness, name);
     let (importance, alert) = match transition {

@@ -7,6 +7,7 @@ use crate::readiness::ReadinessConfig;
 use kernel::model::{Aspect, Finding, Plan, PlanName, PlanReadiness, Readiness, WallTime};
 use kernel::report::readiness::{combine, has_unchecked_move};
 use kernel::report::view::{PlanReadinessView, ScenarioView, StandbyState, StatusView};
+use kernel::wording::names::PlanNames;
 use providers::sdk::readiness::database::Question;
 use providers::sdk::readiness::spares_service;
 
@@ -134,7 +135,11 @@ impl Results {
         }
         let is_obstacle = |finding: &Finding| finding.aspect == Aspect::Permitted && !spares_service(finding);
         match combine(reprotect.findings().filter(|(_, finding)| is_obstacle(finding))) {
-            Readiness::NotReady { reason } => Some(format!("there would be no way back: {}: {reason}", reprotect.plan)),
+            Readiness::NotReady { reason } => {
+                let plan = (PlanNames::from_iter([]).generated(&reprotect.plan))
+                    .map_or_else(|| reprotect.plan.to_string(), |generated| generated.procedure.to_string());
+                Some(format!("there would be no way back: {plan}: {reason}"))
+            }
             Readiness::Ready | Readiness::Unknown { .. } => None,
         }
     }

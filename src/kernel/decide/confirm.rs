@@ -7,9 +7,9 @@ use crate::decide::downtime::DowntimeLimits;
 use crate::decide::maintenance::apply_maintenance;
 use crate::detect::voting::quorum_loss::Outage;
 use crate::model::indexes::ScenarioIndex;
-use crate::model::time_format::{format_dated, format_span};
 use crate::model::{Alert, AlertCause, AlertKey, Importance, NoticeKind, Now, ScenarioSettings, Truth};
 use crate::notify::context::Emitter;
+use crate::wording::OutageFact;
 
 /// Minimum time for which a condition must be unknown before an operator is notified, regardless of `confirm_for`.
 pub(crate) const MIN_UNKNOWN_DURATION: Duration = Duration::from_secs(10);
@@ -60,7 +60,7 @@ fn notify_unknown(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, sc
     if state.truth != Truth::Unknown {
         state.unknown_since = None;
         if std::mem::take(&mut cx.notifier.scenario_mut(index).is_unevaluable) && !state.is_silenced {
-            let subject = format!("the condition of {} can be evaluated again", scenario.label());
+            let subject = OutageFact::NoLongerBlind.of(scenario);
             cx.notify_alert(now, NoticeKind::Blind, Importance::Info, Alert::resolved(key()), subject);
         }
         return;
@@ -78,7 +78,7 @@ fn notify_unknown(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, sc
     }
     cx.notifier.scenario_mut(index).is_unevaluable = true;
     let reason = cx.monitor.describe_unknown(&scenario.when, now.mono);
-    let subject = format!("cannot evaluate the condition of {}: {reason}; doing nothing", scenario.label());
+    let subject = OutageFact::Blind { reason: &reason }.of(scenario);
     cx.notify_alert(now, NoticeKind::Blind, Importance::Page, Alert::firing(key()), subject);
 }
 
@@ -92,15 +92,8 @@ fn notify_flapping(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, s
     match (flapping, notices.is_flapping) {
         (Some((probe, until)), false) if is_met => {
             notices.is_flapping = true;
-            let until = now.wall_of(until);
-            let subject = format!(
-                "{} {}: {probe} is flapping; nothing moves by itself until it is steady ({until} at the earliest) or has \
-                 been down for {threshold} in all",
-                scenario.severity,
-                scenario.label(),
-                until = format_dated(until),
-                threshold = format_span(DowntimeLimits::for_scenario(scenario).threshold)
-            );
+            let (until, threshold) = (now.wall_of(until), DowntimeLimits::for_scenario(scenario).threshold);
+            let subject = OutageFact::Flapping { probe: &probe, until, threshold }.of(scenario);
             let alert = Alert::firing(AlertKey::new(AlertCause::Flapping, &scenario.name));
             cx.notify_alert(now, NoticeKind::Flapping, Importance::Page, alert, subject);
         }
@@ -113,15 +106,16 @@ fn notify_flapping(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, s
             if !is_met {
                 return;
             }
-            let change = match state.met_since {
+            let condition = &scenario.when;
+            let fact = match state.met_since {
                 Some(since) if state.downtime.is_confirmed() => {
                     let limits = DowntimeLimits::for_scenario(scenario);
-                    let total = format_span(state.downtime.total(now.mono, since, limits));
-                    format!("down for {total} of the last {}, so this is an outage", format_span(limits.window))
+                    let down = state.downtime.total(now.mono, since, limits);
+                    OutageFact::FlappingIsOutage { down, window: limits.window, condition }
                 }
-                _ => "it has stopped flapping, and the condition is met".to_owned(),
+                _ => OutageFact::FlappingEnded { condition },
             };
-            let subject = format!("{} {}: {change}: {}", scenario.severity, scenario.label(), scenario.when);
+            let subject = fact.of(scenario);
             cx.notify(now, NoticeKind::IncidentOpened, Importance::Page, Some(&incident), subject);
         }
         _ => {}

@@ -25,12 +25,13 @@ use crate::journal::queries::has_approval_request;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::response::hold::accept_loss;
-use crate::model::time_format::{format_clock, format_span};
+use crate::model::time_format::format_span;
 use crate::model::{
     Condition, Hold, HumanDuration, Importance, IncidentId, JournalEntry, Mode, MonoTime, NoticeKind, Now, OnNoAnswer,
     PolicyDecision, Purpose, ScenarioSettings, ServiceName,
 };
 use crate::notify::context::Emitter;
+use crate::wording::{Headline, OutageFact};
 
 /// A decision about an incident that is recorded in the journal.
 pub(crate) struct RecordedDecision {
@@ -180,14 +181,9 @@ fn warn_of_rpo(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, id: &
     let remaining = time_within_rpo(inputs, now, scenario, &inputs.ledger.incidents[id]);
     let Some(limit) = remaining.map(|remaining| now.wall + remaining).filter(|limit| limit < until) else { return };
     if scenario.regions.is_some() && !cx.notifier.scenario(index).reasons.contains(reason.name()) {
-        let subject = format!(
-            "{} {}: the failover waits, because {reason}. From {} it would lose more than the RPO, and need you{}",
-            scenario.severity,
-            scenario.label(),
-            format_clock(now.wall, limit),
-            describe_choices(inputs, now, &scenario.service)
-        );
-        notify_once(cx, now, index, id, reason.name(), NoticeKind::Holding, || subject);
+        let advice = &describe_choices(inputs, now, &scenario.service);
+        let subject = OutageFact::HeldPastRpo { reason, now: now.wall, from: limit, advice }.of(scenario);
+        notify_once(cx, now, index, id, reason.name(), NoticeKind::Holding, subject);
     }
 }
 
@@ -274,19 +270,12 @@ pub(crate) fn announce(
                 let acts = effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::AlertOnly;
                 let guard_cx = GuardContext { inputs: cx.inputs(), now, scenario, incident: None };
                 let remedy = if acts { ways_out(guard_cx, id, reason) } else { String::new() };
-                let subject = || {
-                    format!(
-                        "{} {}: the failover is {}: {reason}{remedy}",
-                        scenario.severity,
-                        scenario.label(),
-                        reason.label(),
-                    )
-                };
+                let subject = OutageFact::Held { reason, advice: &remedy }.of(scenario);
                 notify_once(cx, now, index, id, reason.name(), NoticeKind::Holding, subject);
             }
         }
         PolicyDecision::Alert => {
-            let subject = || format!("{} {}: alert-only, it would act now", scenario.severity, scenario.label());
+            let subject = OutageFact::WouldAct.of(scenario);
             notify_once(cx, now, index, id, "alert", NoticeKind::WouldAct, subject);
         }
         PolicyDecision::AskApproval { until } => request_approval(cx, now, index, scenario, id, *until),
@@ -371,12 +360,12 @@ fn notify_once(
     incident: &IncidentId,
     name: &'static str,
     kind: NoticeKind,
-    subject: impl FnOnce() -> String,
+    subject: Headline,
 ) {
     if cx.notifier.scenario_mut(index).reasons.insert(Cow::Borrowed(name)) {
         let incident = cx.journal.ledger().incidents.get(incident).cloned();
         let importance = cx.notifier.unless_flapping(index, Importance::Page);
-        cx.notify(now, kind, importance, incident.as_ref(), subject());
+        cx.notify(now, kind, importance, incident.as_ref(), subject);
     }
 }
 

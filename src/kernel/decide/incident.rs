@@ -23,6 +23,7 @@ use crate::model::{
 use crate::notify::context::Emitter;
 use crate::notify::duties::assign_duties;
 use crate::notify::public_status::close_public;
+use crate::wording::{DaemonFact, Headline, OutageFact};
 
 /// Opens an incident if the condition is met. Returns the scenario's open incident unless it is ready to be closed.
 pub(crate) fn track_incident(
@@ -93,7 +94,6 @@ fn open_incident(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, sce
     let mut objectives = incident_objectives(cx.inputs(), scenario);
     let id = cx.journal.ledger().next_incident(now.wall);
     join_event(cx.decider, cx.journal.ledger(), now, &id, &scenario.severity, &mut objectives);
-    let extent_note = extent.as_ref().map(|extent| format!("; {extent}")).unwrap_or_default();
     let entry = JournalEntry::IncidentOpened {
         incident: id.clone(),
         scenario: scenario.name.clone(),
@@ -101,7 +101,7 @@ fn open_incident(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, sce
         outage_start: now.wall_of(outage_start),
         votes: cx.monitor.evidence(&scenario.when, now),
         replication: cx.monitor.replication_evidence(scenario, now),
-        extent,
+        extent: extent.clone(),
         objectives: Some(objectives),
         declared: None,
     };
@@ -109,23 +109,20 @@ fn open_incident(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, sce
         let incident = cx.journal.ledger().open_incident(&scenario.name).cloned();
         let left_by = incident.as_ref().and_then(|incident| incident.left_by.as_ref());
         let moved_by = if is_reopened(cx.inputs(), scenario) { None } else { left_by };
-        let moved_note = moved_by.map(|run| {
-            let service = &scenario.service;
-            format!("; {service} was failed over by {run} and not brought back, so this is not an outage of it")
-        });
-        let serving_note = serving_since(cx.journal.ledger(), scenario).map(|run| {
-            let failback = cx.decider.scenario(&run.scenario).and_then(|home| home.failback.as_ref());
-            let failback = failback.map(|_| format!("; to move it back: `failoverd failback {}`", run.scenario));
-            format!("; {} runs there since {}{}", scenario.service, run.id, failback.unwrap_or_default())
-        });
-        let moved_note = moved_note.or(serving_note).unwrap_or_default();
-        let problem = match scenario.declared_direction() {
-            Some(pair) => format!("{} is down in {}", scenario.service, pair.from),
-            None => format!("{}: {}", scenario.name, scenario.when),
+        let (condition, extent, service) = (&scenario.when, extent.as_ref(), &scenario.service);
+        let fact = match (scenario.declared_direction(), moved_by, serving_since(cx.journal.ledger(), scenario)) {
+            (Some(pair), ..) => OutageFact::Down { region: &pair.from, extent },
+            (None, Some(run), _) => OutageFact::DownBehind { condition, extent, service, run },
+            (None, None, Some(run)) => {
+                let has_failback = cx.decider.scenario(&run.scenario).is_some_and(|home| home.failback.is_some());
+                let failback = has_failback.then_some(&run.scenario);
+                OutageFact::DownAfterMove { condition, extent, service, run: &run.id, failback }
+            }
+            (None, None, None) => OutageFact::ConditionMet { condition, extent },
         };
-        let subject = format!("{} {problem}{extent_note}{moved_note}", scenario.severity);
+        let subject = fact.of(scenario);
         if let Some(incident) = &incident {
-            stop_drill(cx, now, &format!("incident {} of {} opened", incident.id, scenario.name));
+            stop_drill(cx, now, &format!("incident {} of {} opened", incident.id, scenario.label()));
         }
         let is_covered =
             incident.as_ref().is_some_and(|incident| better_scenario(cx.inputs(), now, index, incident).is_some());
@@ -178,7 +175,13 @@ pub(crate) fn close_orphans(cx: &mut DecideContext<'_>, now: Now) {
         let reason = "its scenario is no longer in the configuration".to_owned();
         if cx.commit(now, JournalEntry::IncidentClosed { incident: id.clone(), why: reason.clone() }) {
             let incident = cx.journal.ledger().incidents.get(&id).cloned();
-            cx.notify(now, NoticeKind::IncidentClosed, Importance::Info, incident.as_ref(), format!("{id}: {reason}"));
+            cx.notify(
+                now,
+                NoticeKind::IncidentClosed,
+                Importance::Info,
+                incident.as_ref(),
+                DaemonFact::IncidentOrphaned { incident: &id, reason: &reason }.subject(),
+            );
             close_public(&mut cx.notify_context(), now, &id);
         }
     }
@@ -216,8 +219,8 @@ fn close_with_reason(
     reason: String,
 ) {
     let subject = match scenario.declared_direction() {
-        Some(_) => format!("{} {}: the outage is over", scenario.severity, scenario.service),
-        None => format!("{} {} is over", scenario.severity, scenario.name),
+        Some(_) => OutageFact::Over.of(scenario),
+        None => OutageFact::ConditionOver.of(scenario),
     };
     close(cx, now, index, scenario, reason, subject);
 }
@@ -230,8 +233,7 @@ pub(crate) fn close_as_replaced(
     scenario: &ScenarioSettings,
     reason: String,
 ) -> bool {
-    let subject =
-        format!("{} {}: a new incident takes the place of this one: {reason}", scenario.severity, scenario.label());
+    let subject = OutageFact::Replaced { reason: &reason }.of(scenario);
     close(cx, now, index, scenario, reason, subject)
 }
 
@@ -241,7 +243,7 @@ fn close(
     index: ScenarioIndex,
     scenario: &ScenarioSettings,
     reason: String,
-    subject: String,
+    subject: Headline,
 ) -> bool {
     let Some(incident) = cx.journal.ledger().open_incident(&scenario.name).cloned() else { return false };
     let is_closed = !has_active_run(cx.journal.ledger(), &incident)

@@ -9,6 +9,7 @@ use crate::decide::regions::stored::{Direction, open_incident};
 use crate::model::detection::extent::format_names;
 use crate::model::{Alert, AlertCause, AlertKey, Importance, NoticeKind, Now, PolicyDecision};
 use crate::notify::context::Emitter;
+use crate::wording::OutageFact;
 
 /// Pages with the new fault and the ways out. `directions` are the service's active directions.
 pub(crate) fn page_new_faults(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<'_>]) {
@@ -19,8 +20,7 @@ pub(crate) fn page_new_faults(cx: &mut DecideContext<'_>, now: Now, directions: 
     // The start of a run pages.
     if decision != PolicyDecision::Act {
         let next = describe_next_step(inputs, now, scenario, &incident.id, &decision);
-        let faults = format_names(&faults);
-        let subject = format!("{} {} has got worse: {faults} down. {next}", scenario.severity, scenario.label());
+        let subject = OutageFact::Worse { faults: &faults, next: &next }.of(scenario);
         let notice = cx.notice(now, NoticeKind::Holding, Importance::Page, Some(&incident), subject);
         // Adding to an acknowledged alert would page nobody.
         let key = AlertKey::new(AlertCause::Event, format_args!("{}/worse/{}", incident.event_id(), now.wall.0));

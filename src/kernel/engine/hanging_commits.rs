@@ -10,6 +10,7 @@ use crate::decide::new_side::is_dormant;
 use crate::model::{Alert, AlertKey, Facts, Importance, NoticeKind, Now, ProbeName, ScenarioSettings};
 use crate::notify::context::Emitter;
 use crate::notify::notifier::HangingCommits;
+use crate::wording::{About, DaemonFact, OutageFact};
 
 /// A commit that has waited longer than this hangs.
 const MAX_COMMIT_WAIT: Duration = Duration::from_secs(3);
@@ -39,7 +40,7 @@ pub(super) fn track_hanging_commits(cx: &mut DecideContext<'_>, now: Now, index:
             cx.notifier.hanging_commits.remove(probe);
         }
         if is_over && hanging.is_reported && !cx.status.is_follower() {
-            let subject = format!("commits no longer hang on {probe}");
+            let subject = DaemonFact::CommitsFlow { probe }.subject();
             let notice = cx.notice(now, NoticeKind::ProbeDown, Importance::Info, None, subject);
             cx.effects.notify(notice.with_alert(Alert::resolved(AlertKey::of_hanging_commits(probe))));
         }
@@ -76,12 +77,9 @@ fn page(cx: &mut DecideContext<'_>, now: Now, probe: &ProbeName) -> bool {
     let Some(ScenarioSettings { name, severity, service, .. }) = affected_scenario(cx.inputs(), probe).cloned() else {
         return false;
     };
-    let remedy = if lacks_storage(cx.inputs(), probe) {
-        "Make room there, or fail over"
-    } else {
-        "Bring the standby back, or turn synchronous replication off on the primary"
-    };
-    let subject = format!("{severity} {service} cannot write: {}. {remedy}", describe_hang(cx.inputs(), probe));
+    let (reason, lacks_storage) = (&describe_hang(cx.inputs(), probe), lacks_storage(cx.inputs(), probe));
+    let subject =
+        OutageFact::CannotWrite { reason, lacks_storage }.of(About { severity: &severity, name: service.as_str() });
     let notice = cx.notice(now, NoticeKind::ProbeDown, Importance::Page, None, subject);
     let alert = Alert::firing(AlertKey::of_hanging_commits(probe));
     cx.effects.notify(notice.with_alert(alert).about_scenario(&name, &severity));

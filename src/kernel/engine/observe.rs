@@ -14,6 +14,7 @@ use crate::model::{
 use crate::notify::context::Emitter;
 use crate::run::guards::precheck::record_precheck_result;
 use crate::run::pace::set_pace;
+use crate::wording::DaemonFact;
 
 /// Maximum time between the end of a stall and its report.
 const STALL_DETECTION_DELAY: std::time::Duration = std::time::Duration::from_secs(2);
@@ -103,13 +104,7 @@ impl Engine {
         }
         self.monitor.tilt(now.mono);
         let jump = HumanDuration(jump);
-        self.notify(
-            now,
-            NoticeKind::Daemon,
-            Importance::Info,
-            None,
-            format!("tilt: the loop or the clock jumped by {jump}; votes were dropped"),
-        );
+        self.notify(now, NoticeKind::Daemon, Importance::Info, None, DaemonFact::Tilt { jump }.subject());
     }
 
     /// Drains the effect queue.

@@ -15,6 +15,7 @@ use crate::model::{
 };
 use crate::notify::context::Emitter;
 use crate::notify::notifier::ProbeDown;
+use crate::wording::{Headline, OutageFact};
 
 /// Returns the probes of the condition that are down, other than for maintenance.
 fn down_probes(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> BTreeSet<ProbeName> {
@@ -53,7 +54,7 @@ pub(crate) fn track_down_probes(
     }
     let was_reported = cx.notifier.scenario_mut(index).probe_down.take().is_some_and(|down| down.reported.is_some());
     if was_reported && truth == Truth::False {
-        let subject = format!("{} {}: all probes are up again", scenario.severity, scenario.label());
+        let subject = OutageFact::ProbesUp.of(scenario);
         let alert = Alert::resolved(AlertKey::new(AlertCause::ProbeDown, &scenario.name));
         notify(cx, now, scenario, Importance::Info, alert, subject);
     }
@@ -123,20 +124,10 @@ fn failed_requirements<'a>(
     scenario.requires.iter().filter(move |required| inputs.monitor.truth(required, now.mono) == Truth::False)
 }
 
-fn describe(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, probes: &BTreeSet<ProbeName>) -> String {
-    let names = probes.iter().map(ProbeName::as_str).collect::<Vec<_>>().join(", ");
-    let verb = if probes.len() == 1 { "is" } else { "are" };
-    let failed: Vec<String> = failed_requirements(inputs, now, scenario).map(ToString::to_string).collect();
-    let backup = match failed.is_empty() {
-        true => String::new(),
-        false => format!(", and so is the backup (not met: {})", failed.join("; ")),
-    };
-    format!(
-        "{} {}: {names} {verb} down{backup}. Nothing fails over, because the condition is not met: {}",
-        scenario.severity,
-        scenario.label(),
-        scenario.when
-    )
+fn describe(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, probes: &BTreeSet<ProbeName>) -> Headline {
+    let probes: Vec<ProbeName> = probes.iter().cloned().collect();
+    let unmet: Vec<&Condition> = failed_requirements(inputs, now, scenario).collect();
+    OutageFact::ProbesDown { probes: &probes, unmet: &unmet, condition: &scenario.when }.of(scenario)
 }
 
 fn notify(
@@ -145,7 +136,7 @@ fn notify(
     scenario: &ScenarioSettings,
     importance: Importance,
     alert: Alert,
-    subject: String,
+    subject: Headline,
 ) {
     let notice = cx.notice(now, NoticeKind::ProbeDown, importance, None, subject).with_alert(alert);
     cx.effects.notify(notice.about_scenario(&scenario.name, &scenario.severity));

@@ -7,7 +7,6 @@ use crate::journal::queries::{has_active_run, has_approval_request, name_to_answ
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
-use crate::model::time_format::format_deadline;
 use crate::model::{
     Alert, AlertCause, AlertKey, ApprovalScope, Importance, IncidentId, Notice, NoticeKind, Now, PolicyDecision,
     RouteName, RunResult, Settings, Work,
@@ -15,10 +14,12 @@ use crate::model::{
 use crate::notify::duties::open_duties;
 use crate::notify::escalation::is_escalating;
 use crate::notify::inputs::NotifyInputs;
+use crate::notify::notices::about;
 use crate::notify::notices::build_notice;
 use crate::notify::public_status::{open_outages, outage_notices};
 use crate::notify::receivers::{incident_receivers, initial_receivers, severity_settings};
 use crate::notify::situation::{shared_event, summarize};
+use crate::wording::{OutageFact, ServiceFact};
 
 /// Time for which a page stays open if its cause has no end to observe, such as a failed run.
 pub const EVENT_ALERT_TTL: Duration = Duration::from_secs(24 * 3600);
@@ -111,36 +112,40 @@ pub(crate) fn restate_incidents(
     let mut notices = outage_notices(inputs, now);
     for mut incidents in events.into_values() {
         incidents.sort_unstable_by_key(|incident| (is_quiet(incident), &incident.id));
-        let notice = |kind, importance, incident: &Incident, text: String| {
-            let subject = format!("{} {}: {text}", incident.severity, settings.label(&incident.scenario));
-            build_notice(inputs, now, kind, importance, Some(incident), subject)
+        let notice = |kind, importance, incident: &Incident, fact: OutageFact<'_>| {
+            build_notice(inputs, now, kind, importance, Some(incident), fact.of(about(settings, incident)))
         };
         let first = incidents[0];
         let importance = if is_quiet(first) { Importance::Info } else { Importance::Page };
-        let opened = notice(NoticeKind::IncidentOpened, importance, first, summarize(inputs, now, first).known);
+        let opened = notice(
+            NoticeKind::IncidentOpened,
+            importance,
+            first,
+            OutageFact::StillOpen { known: &summarize(inputs, now, first).known },
+        );
         notices.push(Notice { routes: initial_receivers(settings, first), ..opened });
         notices.extend(incidents.iter().find_map(|incident| {
-            let text = format!("acknowledged by {}", incident.acknowledged_by.as_ref()?);
-            Some(notice(NoticeKind::IncidentAcknowledged, Importance::Info, incident, text))
+            let fact = OutageFact::Acknowledged { id: None, by: incident.acknowledged_by.as_ref()? };
+            Some(notice(NoticeKind::IncidentAcknowledged, Importance::Info, incident, fact))
         }));
         notices.extend(incidents.iter().find_map(|incident| {
             let request = incident.asked.as_ref().filter(|request| now.wall < request.until)?;
             needs_approval(settings, ledger, incident).then(|| {
-                let (id, until) = (name_to_answer(ledger, incident), format_deadline(now.wall, request.until));
-                let text = format!("Fail over? Answer by {until}: failoverd approve {id}, or failoverd deny {id}");
+                let id = &name_to_answer(ledger, incident);
+                let fact = OutageFact::StillAsking { id, now: now.wall, until: request.until };
                 let scope = ApprovalScope {
                     plan_hash: request.plan_hash.clone(),
                     epoch: request.epoch,
                     until: request.until,
                     event: shared_event(inputs.notifier, incident),
                 };
-                Notice { approval: Some(scope), ..notice(NoticeKind::ApprovalAsked, Importance::Page, incident, text) }
+                Notice { approval: Some(scope), ..notice(NoticeKind::ApprovalAsked, Importance::Page, incident, fact) }
             })
         }));
         if let Some(incident) = incidents.iter().find(|incident| is_escalated(settings, ledger, incident)) {
-            let text = format!("the incident is escalated: failoverd ack {}", name_to_answer(ledger, incident));
+            let fact = OutageFact::StillEscalated { id: &name_to_answer(ledger, incident) };
             let routes = escalation_receivers(settings, incident);
-            notices.push(Notice { routes, ..notice(NoticeKind::Escalated, Importance::Page, incident, text) });
+            notices.push(Notice { routes, ..notice(NoticeKind::Escalated, Importance::Page, incident, fact) });
         }
     }
     notices
@@ -152,7 +157,7 @@ pub(crate) fn restate_budgets(inputs: NotifyInputs<'_>, now: Now) -> impl Iterat
         let scenario = inputs.settings.scenario(name)?;
         let plan = scenario.plan.as_ref()?;
         let subject =
-            format!("{name}: plan {plan} does not fit into the RTO of {}: failoverd plan {plan}", scenario.rto);
+            ServiceFact::TooSlow { scenario: name, plan, rto: scenario.rto, measured: None }.of(scenario.label());
         let notice = build_notice(inputs, now, NoticeKind::Budget, Importance::Page, None, subject);
         let notice = Notice { scenario: Some(name.clone()), severity: Some(scenario.severity.clone()), ..notice };
         Some(notice.with_alert(Alert::firing(AlertKey::new(AlertCause::Budget, name))))

@@ -11,6 +11,7 @@ use crate::model::{
 use crate::notify::inputs::NotifyInputs;
 use crate::notify::notices::{build_notice, build_run_notice};
 use crate::notify::notifier::Notifier;
+use crate::wording::Headline;
 
 /// The parts that sending notifications may change.
 pub(crate) struct NotifyContext<'a> {
@@ -56,14 +57,14 @@ pub(crate) trait Emitter {
         kind: NoticeKind,
         importance: Importance,
         about: Option<&Incident>,
-        subject: String,
+        subject: Headline,
     ) -> Notice {
         build_notice(self.notify_context().inputs(), now, kind, importance, about, subject)
     }
 
     /// Queues a notice that opens or ends an alert without an incident. `open_alerts` must list its key while the cause
     /// lasts.
-    fn notify_alert(&mut self, now: Now, kind: NoticeKind, importance: Importance, alert: Alert, subject: String) {
+    fn notify_alert(&mut self, now: Now, kind: NoticeKind, importance: Importance, alert: Alert, subject: Headline) {
         let notice = self.notice(now, kind, importance, None, subject);
         self.notify_context().effects.notify(notice.with_alert(alert));
     }
@@ -75,7 +76,7 @@ pub(crate) trait Emitter {
         kind: NoticeKind,
         importance: Importance,
         about: Option<&Incident>,
-        subject: String,
+        subject: Headline,
     ) {
         let notice = self.notice(now, kind, importance, about, subject);
         self.notify_context().effects.notify(notice);
@@ -88,7 +89,7 @@ pub(crate) trait Emitter {
         kind: NoticeKind,
         importance: Importance,
         scenario: Option<(ScenarioName, Severity)>,
-        subject: String,
+        subject: Headline,
     ) {
         let cx = self.notify_context();
         let (scenario, severity) = scenario.unzip();
@@ -104,14 +105,14 @@ pub(crate) trait Emitter {
     }
 
     /// Queues a notice about a run and its incident.
-    fn notify_run(&mut self, now: Now, kind: NoticeKind, importance: Importance, run: &RunId, subject: String) {
+    fn notify_run(&mut self, now: Now, kind: NoticeKind, importance: Importance, run: &RunId, subject: Headline) {
         let cx = self.notify_context();
         let notice = build_run_notice(cx.inputs(), now, kind, importance, run, subject);
         cx.effects.notify(notice);
     }
 
     /// Queues a page about a step that waits for an operator, with an alert of its own.
-    fn page_for_step(&mut self, now: Now, kind: NoticeKind, run: &RunId, alert: Alert, subject: String) {
+    fn page_for_step(&mut self, now: Now, kind: NoticeKind, run: &RunId, alert: Alert, subject: Headline) {
         let cx = self.notify_context();
         let notice = build_run_notice(cx.inputs(), now, kind, Importance::Page, run, subject);
         cx.effects.notify(notice.with_alert(alert));

@@ -9,12 +9,13 @@ use crate::journal::notifications::DutyLedger;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::writer::nothing_depends_on;
-use crate::model::time_format::format_dated;
 use crate::model::{
     Alert, AlertKey, DutyFrom, Importance, IncidentId, JournalEntry, MonoTime, NoticeKind, Now, Severity, WallTime,
 };
 use crate::notify::context::{Emitter, NotifyContext};
+use crate::notify::notices::about;
 use crate::report::view::DutyView;
+use crate::wording::{Due, OutageFact};
 
 /// Interval between reminders of an overdue duty.
 const OVERDUE_REMINDER_INTERVAL: Duration = Duration::from_secs(24 * 3600);
@@ -67,19 +68,9 @@ pub(crate) fn remind_of_duties(cx: &mut NotifyContext<'_>, now: Now) {
             return;
         }
         let overdue = at <= now.wall;
-        let due_text = if overdue {
-            format!("OVERDUE since {at}", at = format_dated(at))
-        } else {
-            format!("due {at}", at = format_dated(at))
-        };
-        let subject = format!(
-            "{} {}: follow-up {} is open, {due_text}: {} (failoverd follow-up done {id} {})",
-            incident.severity,
-            cx.settings.label(&incident.scenario),
-            duty.name,
-            duty.message,
-            duty.name
-        );
+        let (name, due) = (duty.name.as_str(), Due { now: now.wall, at: Some(at) });
+        let subject = OutageFact::FollowUpOpen { incident: &id, name, due, message: &duty.message }
+            .of(about(cx.settings, &incident));
         // A reminder is informational while there is time left, and pages once the duty is nearly due.
         let importance = if overdue || is_nearly_due(at, now.wall, duty.remind_before.get()) {
             Importance::Page

@@ -11,17 +11,19 @@ use std::time::Duration;
 use crate::journal::queries::{has_approval_request, incident_age, is_explained, name_to_answer};
 use crate::journal::state::incident::{ApprovalRequest, Incident};
 use crate::journal::state::ledger::Ledger;
-use crate::model::time_format::{format_clock, format_deadline, format_span};
+use crate::model::time_format::{format_clock, format_deadline};
 use crate::model::{
     ApprovalScope, EscalateUntil, EscalationLevel, HumanDuration, Importance, IncidentId, JournalEntry, MonoTime,
     Notice, NoticeKind, Now, RouteName, ScenarioName, Settings, Stage,
 };
 use crate::notify::context::{Emitter, NotifyContext};
 use crate::notify::inputs::NotifyInputs;
+use crate::notify::notices::about;
 use crate::notify::notices::build_notice;
 use crate::notify::public_status::update_public;
 use crate::notify::receivers::{incident_receivers, severity_settings};
 use crate::notify::situation::{incident_stage, next_update, shared_event, summarize};
+use crate::wording::{Headline, OutageFact};
 
 /// Maximum interval between checks of wall-clock deadlines, because the wall clock may be adjusted.
 pub(crate) const RECHECK_INTERVAL: Duration = Duration::from_secs(600);
@@ -41,7 +43,7 @@ pub(crate) fn escalate(cx: &mut NotifyContext<'_>, now: Now, id: &IncidentId, fl
     }
     let incident = incident.clone();
     let name = name_to_answer(cx.journal.ledger(), &incident);
-    let status_text = if awaits_response { "not acknowledged for" } else { "not resolved after" };
+    let (id_to_answer, about) = (name.as_str(), about(cx.settings, &incident));
     for level in severity.escalate.iter().filter(|level| escalates && level.after.get() <= age) {
         if incident.told.rungs.contains(&level.after) {
             continue;
@@ -54,23 +56,15 @@ pub(crate) fn escalate(cx: &mut NotifyContext<'_>, now: Now, id: &IncidentId, fl
         if level.after.get().is_zero() && incident.opened == now.wall {
             continue;
         }
-        let subject = format!(
-            "{} {}: {status_text} {}, escalated to {to}: failoverd ack {name}",
-            incident.severity,
-            cx.settings.label(&incident.scenario),
-            whole_seconds(age)
-        );
+        let (is_answered, after) = (!awaits_response, whole_seconds(age));
+        let subject = OutageFact::Escalated { id: id_to_answer, is_answered, after, to: &to }.of(about);
         notify_receivers(cx, now, NoticeKind::Escalated, Importance::Page, id, Some(level.routes.clone()), subject);
     }
     if let Some(within) = unanswered {
         if !cx.commit(now, JournalEntry::Unanswered { incident: id.clone(), within }) {
             return;
         }
-        let subject = format!(
-            "{} {}: NOT ACKNOWLEDGED within {within}: failoverd ack {name}",
-            incident.severity,
-            cx.settings.label(&incident.scenario)
-        );
+        let subject = OutageFact::Unanswered { id: id_to_answer, within }.of(about);
         let routes = incident_receivers(cx.settings, &cx.journal.ledger().incidents[id]);
         notify_receivers(cx, now, NoticeKind::Unanswered, Importance::Page, id, routes, subject);
     }
@@ -111,14 +105,9 @@ pub(crate) fn send_status_update(cx: &mut NotifyContext<'_>, now: Now, id: &Inci
     }
     let incident = cx.journal.ledger().incidents[id].clone();
     let situation = summarize(cx.inputs(), now, &incident);
-    let subject = format!(
-        "{} {}: {} for {}, {}",
-        incident.severity,
-        cx.settings.label(&incident.scenario),
-        situation.stage.name(),
-        format_span(whole_seconds(now.wall.since(incident.outage_start)).get()),
-        situation.doing
-    );
+    let age = whole_seconds(now.wall.since(incident.outage_start)).get();
+    let fact = OutageFact::StatusUpdate { stage: situation.stage, age, doing: &situation.doing };
+    let subject = fact.of(about(cx.settings, &incident));
     let routes = incident_receivers(cx.settings, &incident);
     let next =
         situation.next_update.map(|at| format!("\nNext update: {}", format_clock(now.wall, at))).unwrap_or_default();
@@ -136,7 +125,7 @@ fn notify_receivers(
     importance: Importance,
     id: &IncidentId,
     routes: Option<Vec<RouteName>>,
-    subject: String,
+    subject: Headline,
 ) {
     let incident = cx.journal.ledger().incidents.get(id);
     let mut notice = Notice { routes, ..build_notice(cx.inputs(), now, kind, importance, incident, subject) };

@@ -4,10 +4,12 @@ use crate::journal::state::incident::Incident;
 use crate::journal::state::run::RunLedger;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::time_format::format_clock_seconds;
-use crate::model::{Importance, Notice, NoticeKind, Now, RunId, Situation, text};
+use crate::model::{Importance, Notice, NoticeKind, Now, RunId, Settings, Situation, text};
 use crate::notify::inputs::NotifyInputs;
 use crate::notify::receivers::{default_receivers, incident_receivers, is_customer_facing};
 use crate::notify::situation::summarize;
+use crate::wording::names::timeline_line;
+use crate::wording::{About, Headline};
 
 /// Builds a notice, optionally about an incident.
 pub(crate) fn build_notice(
@@ -16,7 +18,7 @@ pub(crate) fn build_notice(
     kind: NoticeKind,
     importance: Importance,
     about: Option<&Incident>,
-    subject: String,
+    subject: Headline,
 ) -> Notice {
     // Use the incident's current state, because the notice may announce its end.
     let current = about.and_then(|incident| inputs.ledger.incidents.get(&incident.id));
@@ -29,7 +31,7 @@ pub(crate) fn build_notice(
         None => default_receivers(inputs.settings),
     };
     let repeated = about.is_some_and(|incident| is_repeated(inputs, kind, incident));
-    let subject = text::escape_line(&subject).into_owned();
+    let subject = subject.into_line();
     let is_silenced = about.is_some_and(|incident| inputs.notifier.maintenance.silences(kind, &incident.scenario));
     let importance = if repeated || is_silenced { Importance::Info } else { importance };
     Notice {
@@ -51,11 +53,15 @@ pub(crate) fn build_run_notice(
     kind: NoticeKind,
     importance: Importance,
     id: &RunId,
-    subject: String,
+    subject: Headline,
 ) -> Notice {
     let run = inputs.ledger.runs.get(id);
     let is_drill = run.is_some_and(RunLedger::is_drill);
-    let subject = if is_drill && !subject.starts_with("drill") { format!("drill: {subject}") } else { subject };
+    let subject = match run.map(|run| (run, inputs.settings.scenario(&run.scenario))) {
+        Some((_, Some(scenario))) => subject.of_owner(About::from(scenario), is_drill),
+        Some((run, None)) => subject.of_owner(&run.service, is_drill),
+        None => subject,
+    };
     let incident = run.and_then(|run| inputs.ledger.incidents.get(run.incident.as_ref()?));
     Notice {
         run: Some(id.clone()),
@@ -82,7 +88,13 @@ fn format_timeline(now: Now, incident: &Incident) -> String {
     let from = incident.timeline.len().saturating_sub(12);
     let lines: Vec<String> = incident.timeline[from..]
         .iter()
-        .map(|(at, line)| format!("{} {}", format_clock_seconds(now.wall, *at), text::escape_line(line)))
+        .map(|(at, line)| (format_clock_seconds(now.wall, *at), timeline_line(line, incident.service(None))))
+        .map(|(at, line)| format!("{at} {}", text::escape_line(&line)))
         .collect();
     lines.join("\n")
+}
+
+/// Returns what the notices of an incident begin with. Its scenario may no longer be configured.
+pub(crate) fn about<'a>(settings: &'a Settings, incident: &'a Incident) -> About<'a> {
+    About { severity: &incident.severity, name: settings.label(&incident.scenario) }
 }

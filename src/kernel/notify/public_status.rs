@@ -14,9 +14,11 @@ use crate::model::{
 };
 use crate::notify::context::{Emitter, NotifyContext};
 use crate::notify::inputs::NotifyInputs;
+use crate::notify::notices::about;
 use crate::notify::notices::build_notice;
 use crate::notify::receivers::severity_settings;
 use crate::notify::situation::incident_stage;
+use crate::wording::OutageFact;
 
 /// Time after recovery until an outage is resolved, unless its severity sets an update interval, which is then used.
 const SETTLED_AFTER: Duration = Duration::from_secs(30 * 60);
@@ -270,7 +272,7 @@ fn build_update(
     kind: NoticeKind,
     stage: Stage,
 ) -> Notice {
-    let subject = format!("{} {}: customers notified: {}", current.severity, current.scenario, stage.name());
+    let subject = OutageFact::CustomersNotified { stage }.of(about(inputs.settings, current));
     // An outage that is still ongoing pages according to its severity.
     let importance = if stage < Stage::Monitoring { Importance::Page } else { Importance::Info };
     let mut notice = build_notice(inputs, now, kind, importance, Some(current), subject);

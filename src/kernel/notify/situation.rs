@@ -13,6 +13,7 @@ use crate::model::{EventName, Now, PolicyDecision, RegionName, RunResult, Settin
 use crate::notify::inputs::NotifyInputs;
 use crate::notify::notifier::Notifier;
 use crate::notify::receivers::severity_settings;
+use crate::wording::names::plan_phrase;
 
 /// Returns the current summary of an incident.
 pub(crate) fn summarize(inputs: NotifyInputs<'_>, now: Now, incident: &Incident) -> Situation {
@@ -80,7 +81,7 @@ pub(crate) fn incident_stage(incident: &Incident, run: Option<&RunLedger>) -> St
 
 fn describe_response(now: Now, incident: &Incident, run: Option<&RunLedger>) -> String {
     if let Some(run) = run {
-        let plan = &run.plan.name;
+        let plan = plan_phrase(&run.scenario, &run.plan.name);
         let stopped = run.steps.iter().zip(&run.plan.steps).find_map(|(step, definition)| match &step.state {
             StepState::Parked { reason } => {
                 Some(format!("step {} is stopped and needs you: {}", definition.name, without_output(reason)))
@@ -89,12 +90,12 @@ fn describe_response(now: Now, incident: &Incident, run: Option<&RunLedger>) -> 
         });
         return match (run.ended, stopped) {
             (Some((result, at)), _) => {
-                format!("plan {plan} ({}) was {result} at {}", run.id, format_clock(now.wall, at))
+                format!("{plan} ({}) was {result} at {}", run.id, format_clock(now.wall, at))
             }
-            (None, Some(stopped)) => format!("plan {plan} ({}) is stopped: {stopped}", run.id),
+            (None, Some(stopped)) => format!("{plan} ({}) is stopped: {stopped}", run.id),
             (None, None) => {
                 let finished = run.steps.iter().filter(|step| step.is_finished()).count();
-                format!("plan {plan} ({}) is running, {finished} of {} steps have ended", run.id, run.steps.len())
+                format!("{plan} ({}) is running, {finished} of {} steps have ended", run.id, run.steps.len())
             }
         };
     }

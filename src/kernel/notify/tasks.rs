@@ -9,9 +9,10 @@ use std::time::Duration;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::RunLedger;
 use crate::model::indexes::StepIndex;
-use crate::model::{Alert, AlertCause, AlertKey, MonoTime, NoticeKind, Now, Work, time_format};
+use crate::model::{Alert, AlertCause, AlertKey, MonoTime, NoticeKind, Now, Work};
 use crate::notify::context::{Emitter, NotifyContext};
 use crate::report::view::TaskView;
+use crate::wording::{Due, RunFact};
 
 /// Reminder interval of a task that does not set its own.
 const DEFAULT_REMINDER_INTERVAL: Duration = Duration::from_secs(24 * 3600);
@@ -55,14 +56,8 @@ pub(crate) fn remind_of_tasks(cx: &mut NotifyContext<'_>, now: Now) {
             None if !overdue => next_task_reminder(now, &task, interval),
             Some(at) if now.mono < *at => continue,
             _ => {
-                let due_text = match task.due {
-                    Some(due) if overdue => format!("OVERDUE since {}", time_format::format_clock(now.wall, due)),
-                    Some(due) => format!("due {}", time_format::format_deadline(now.wall, due)),
-                    None => "open".to_owned(),
-                };
-                let (run, step) = (&task.run, &task.step);
-                let subject =
-                    format!("task of run {run}: {}, {due_text} (failoverd step done {step} --run {run})", task.message);
+                let (run, step, due) = (&task.run, &task.step, Due { now: now.wall, at: task.due });
+                let subject = RunFact::TaskOpen { step, message: &task.message, due }.of(run);
                 let alert = Alert::firing(AlertKey::of_step(AlertCause::Task, run, step));
                 cx.page_for_step(now, NoticeKind::TaskOpen, run, alert, subject);
                 next_task_reminder(now, &task, interval)

@@ -19,6 +19,7 @@ use crate::report::chart::build_chart;
 use crate::report::incident_context::{IncidentContext, is_daemon_entry};
 use crate::report::retrospective::retrospective;
 use crate::report::view::SplitView;
+use crate::wording::names::{Procedure, plan_phrase, timeline_line};
 
 pub use crate::report::chained_record::ChainLink;
 pub use crate::report::chart::{Chart, Lane, LaneKind, Mark, Span, Tone};
@@ -247,7 +248,9 @@ impl Report {
             decisions: records.iter().filter_map(|chained| decision_report(&chained.record)).collect(),
             approvals: approvals(&records),
             runs: runs.iter().map(|run| run_report(run, &records)).collect(),
-            timeline: incident.timeline.clone(),
+            timeline: (incident.timeline.iter())
+                .map(|(at, line)| (*at, timeline_line(line, incident.service(None))))
+                .collect(),
             chart: build_chart(incident, &runs, &records, until),
             audit: audit_lines(&records),
         };
@@ -488,11 +491,20 @@ fn audit_lines(records: &[&ChainLink]) -> Vec<AuditLine> {
 
 /// Summarizes the incident in a few sentences.
 fn summary(report: &Report) -> Vec<String> {
-    let service = report.service.as_ref().map(|service| format!(" of the service {service}")).unwrap_or_default();
-    let mut sentences = vec![format!(
-        "The condition of scenario {} ({}){service} was met at {}; the first failed check was at {}.",
-        report.scenario, report.severity, report.opened, report.outage_start
-    )];
+    let (severity, opened, began) = (&report.severity, report.opened, report.outage_start);
+    let service = report.service.as_ref();
+    let found = match service
+        .and_then(|service| Some((service, Procedure::of_scenario(report.scenario.as_str(), service.as_str())?)))
+    {
+        Some((service, Procedure::Failover { from: region, .. } | Procedure::Drain { region })) => {
+            format!("{service} ({severity}) was found down in {region}")
+        }
+        _ => {
+            let service = service.map(|service| format!(" of the service {service}")).unwrap_or_default();
+            format!("The condition of scenario {} ({severity}){service} was met", report.scenario)
+        }
+    };
+    let mut sentences = vec![format!("{found} at {opened}; the first failed check was at {began}.")];
     sentences.extend(report.extent.as_ref().map(|extent| format!("At its widest: {extent}.")));
     if report.runs.is_empty() {
         let last = report.decisions.last().map_or("no decision was made", |decided| decided.decision.as_str());
@@ -505,9 +517,9 @@ fn summary(report: &Report) -> Vec<String> {
         };
         let done = run.steps.iter().filter(|step| step.state.starts_with("done")).count();
         sentences.push(format!(
-            "Run {} of plan {} ({}, epoch {}) began at {}: {end}, {done} of {} steps done.",
+            "Run {} of {} ({}, epoch {}) began at {}: {end}, {done} of {} steps done.",
             run.id,
-            run.plan,
+            plan_phrase(&report.scenario, &run.plan),
             run.trigger,
             run.epoch,
             run.started,

@@ -8,6 +8,8 @@ use crate::model::{
     text,
 };
 use crate::report::view::{PlanReadinessView, ScenarioView, StatusView, UnreadyPlan};
+use crate::wording::list_names;
+use crate::wording::names::plan_phrase;
 
 pub use crate::report::view::protection::{Protection, Reason, Unprotected};
 
@@ -47,8 +49,9 @@ impl StatusView {
             }
             let index = self.protection.binary_search_by(|entry| Some(&entry.service).cmp(&scenario.service.as_ref()));
             if let Ok(index) = index {
-                self.protection[index]
-                    .mark_unprotected(*reason, || format!("plan {} {problem}: {}", plan.plan, plan.verdict.reason()));
+                self.protection[index].mark_unprotected(*reason, || {
+                    format!("{} {problem}: {}", plan_phrase(&scenario.name, &plan.plan), plan.verdict.reason())
+                });
             }
         }
         mark_dependents(&mut self.protection, &self.scenarios);
@@ -124,6 +127,19 @@ struct AnnouncedState {
 }
 
 impl Announcer {
+    /// Continues from what an earlier process has announced, so that a restart repeats nothing.
+    #[doc(hidden)]
+    pub fn resume(unprotected: BTreeMap<ServiceName, Reason>) -> Self {
+        let state = |(service, reason)| (service, AnnouncedState { reason: Some(reason), differs_since: None });
+        Self { services: unprotected.into_iter().map(state).collect() }
+    }
+
+    /// Returns the services that are announced as unprotected.
+    #[doc(hidden)]
+    pub fn announced(&self) -> BTreeMap<ServiceName, Reason> {
+        self.services.iter().filter_map(|(service, state)| Some((service.clone(), state.reason?))).collect()
+    }
+
     /// Takes the current state, sorted by service. Returns one notice for the services that have become unprotected,
     /// with `importance`, and one for those that are protected again.
     pub fn update(&mut self, now: Now, protections: &[Protection], importance: Importance) -> Vec<Notice> {
@@ -231,7 +247,8 @@ fn notice(
         many => {
             let mut lines: Vec<String> = many.iter().take(MAX_LISTED_SERVICES).map(line).collect();
             lines.push("`failoverd status --all` shows all services".to_owned());
-            (format!("{} services are {state}", many.len()), lines.join("\n"))
+            let names = list_names(many.iter().map(|protection| protection.service.as_str()));
+            (format!("{names}: {} services are {state}", many.len()), lines.join("\n"))
         }
     };
     let names: Vec<&str> = services.iter().map(|protection| protection.service.as_str()).collect();

@@ -3,30 +3,17 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use crate::model::WallTime;
 use crate::model::text::escape_line;
-use crate::model::time_format::{describe_acceptance, format_deadline, format_span};
-use crate::model::{Severity, WallTime};
+use crate::model::time_format::{describe_acceptance, format_span};
 use crate::report::view::{Impact, RequestView, RequestedLoss, RequestedService, StandbyView, UnreadyPlan};
+use crate::wording::names::Procedure;
+pub use crate::wording::{count_services, list_names};
 
-/// Maximum number of services named in a list.
+/// Maximum number of services that get a line each.
 const MAX_NAMES: usize = 8;
 /// Maximum number of waves listed.
 const MAX_WAVES: usize = 10;
-
-/// Formats names as `auth, pay and 12 more`.
-pub fn list_names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
-    let names: Vec<&str> = names.into_iter().collect();
-    let listed = names[..names.len().min(MAX_NAMES)].join(", ");
-    match names.len().saturating_sub(MAX_NAMES) {
-        0 => listed,
-        more => format!("{listed} and {more} more"),
-    }
-}
-
-/// Formats a number as `1 service` or `14 services`.
-pub fn count_services(count: usize) -> String {
-    if count == 1 { "1 service".to_owned() } else { format!("{count} services") }
-}
 
 /// Returns the names of the services that match, or `None` if none does.
 fn names_where(request: &RequestView, is_match: impl Fn(&RequestedService) -> bool) -> Option<String> {
@@ -85,19 +72,9 @@ pub fn describe_write_pause<'a>(standbys: impl IntoIterator<Item = &'a StandbyVi
     }
 }
 
-/// Formats the request in one line: the problem, the proposed action, the deadline, and the result of not responding.
-pub(crate) fn format_request(request: &RequestView, severity: &Severity, now: WallTime) -> String {
-    let region = request.region.as_ref().map_or("a region", |region| region.as_str());
-    let to = request.to.as_ref().map(|region| format!(" to {region}")).unwrap_or_default();
-    let by = request.until.map(|until| format!(" by {}", format_deadline(now, until))).unwrap_or_default();
-    let loss = describe_loss(request.services.iter().map(|entry| &entry.impact));
-    let otherwise = names_where(request, |entry| entry.acts_unanswered)
-        .map_or("nothing is done".to_owned(), |names| format!("{names} will fail over"));
-    format!(
-        "{severity} {region} is down. Fail over {}{to}?{loss} Answer{by}: failoverd approve {}. No answer: {otherwise}.",
-        count_services(request.service_count()),
-        request.event
-    )
+/// Returns the services that fail over if nobody answers.
+pub(crate) fn acting_unanswered(request: &RequestView) -> Option<String> {
+    names_where(request, |entry| entry.acts_unanswered)
 }
 
 /// Returns the lines that an approver needs before responding: the recovery time, the waves, and the exceptions.
@@ -126,7 +103,9 @@ pub fn describe_request(request: &RequestView, now: WallTime) -> Vec<String> {
 /// Returns a line for each plan that is not ready.
 pub fn describe_unready(plans: &[UnreadyPlan]) -> Vec<String> {
     let listed = plans.iter().take(MAX_NAMES).map(|UnreadyPlan { service, plan, reason }| {
-        escape_line(&format!("NOT READY: plan {plan} of {service}: {reason}")).into_owned()
+        let plan = Procedure::of_plan(plan.as_str(), service.as_str())
+            .map_or_else(|| format!("plan {plan}"), |procedure| format!("the {}", procedure.verb()));
+        escape_line(&format!("NOT READY: {plan} of {service}: {reason}")).into_owned()
     });
     let others = list_names(plans.iter().skip(MAX_NAMES).map(|unready| unready.service.as_str()));
     listed.chain((!others.is_empty()).then(|| format!("NOT READY: the plans of {others}"))).collect()

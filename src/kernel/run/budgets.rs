@@ -6,6 +6,7 @@ use crate::journal::evidence::{Budget, budgets};
 use crate::model::{Importance, JournalEntry, NoticeKind, Now, ScenarioSettings};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
+use crate::wording::ServiceFact;
 
 /// The margin, in percent of the RTO, that a plan needs to fit again. This hysteresis keeps a plan near its RTO from
 /// being reported after every run.
@@ -55,18 +56,13 @@ pub(crate) fn check_budgets(cx: &mut RunContext<'_>, now: Now) {
 
 fn notify_budget(cx: &mut RunContext<'_>, now: Now, updated: &Budget, fits: bool) {
     let scenario = cx.settings.scenario(&updated.scenario);
-    let (total, rto) = (updated.total, updated.rto);
-    let name = cx.settings.label(&updated.scenario);
-    let argument = if name == updated.scenario.as_str() { updated.plan.as_str() } else { name };
-    let subject = if fits {
-        format!("{}: plan {} fits into the RTO of {rto} again: it takes {total}", name, updated.plan)
-    } else {
-        format!(
-            "{}: plan {} no longer fits into the RTO of {rto}: by what was measured it takes {total} ({} before it \
-             begins, p95 {}): failoverd plan {}",
-            name, updated.plan, updated.before, updated.p95, argument
-        )
+    let Budget { plan, total, rto, before, p95, .. } = updated;
+    let (name, rto) = (&updated.scenario, *rto);
+    let fact = match fits {
+        true => ServiceFact::FastEnough { scenario: name, plan, rto, total: *total },
+        false => ServiceFact::TooSlow { scenario: name, plan, rto, measured: Some([*total, *before, *p95]) },
     };
+    let subject = fact.of(cx.settings.label(name));
     let importance = if fits { Importance::Info } else { Importance::Page };
     let about = scenario.map(|scenario| (updated.scenario.clone(), scenario.severity.clone()));
     cx.notify_of_scenario(now, NoticeKind::Budget, importance, about, subject);

@@ -2,6 +2,7 @@
 
 use crate::decide::new_side::new_side_incident;
 use crate::decide::placement::advice::describe_alternatives;
+use crate::decide::regions::stored::only_lost_standby;
 use crate::decide::sizes::pending::resize_after_run;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::{Applied, EffectKind, Importance, JournalEntry, NoticeKind, Now, RunResult};
@@ -10,7 +11,8 @@ use crate::run::context::RunContext;
 use crate::run::placement::outcome::{describe_end, record_results};
 use crate::run::resize::outcome::record_resize;
 use crate::run::state::driver::Driver;
-use crate::run::steps::end::describe_time;
+use crate::run::steps::end::run_time;
+use crate::wording::RunFact;
 
 pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result: RunResult) {
     let is_resize = cx.journal.run(&driver.run).is_resize();
@@ -25,23 +27,23 @@ pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result
     resize_after_run(&mut cx.decide_context(), now, &driver.run, result);
     let Some(run) = cx.journal.ledger().runs.get(&driver.run) else { return };
     let recovered = run.recovered_at().unwrap_or(now.wall);
+    let (cause, remaining) = (run.abort_cause(), not_undone(run));
     let subject = match result {
-        _ if run.is_scheduled() => {
-            let ending = run.abort_cause().map_or_else(|| "done".to_owned(), |cause| format!("aborted: {cause}"));
-            format!("scheduled run {} of {} {ending}", run.id, run.plan.name)
-        }
+        _ if run.is_scheduled() => RunFact::ScheduledEnded { cause }.of(&run.id),
         RunResult::Done => {
-            let is_down = !run.is_failback() && new_side_incident(cx.inputs(), &run.scenario).is_some();
-            let caveat = if is_down { ", but the side that it moved to is down" } else { "" };
             let roles = if run.has_moved_roles { cx.journal.ledger().roles.get(&run.service) } else { None };
-            let place =
-                roles.map(|roles| format!("; {} runs in {} now", run.service, roles.active)).unwrap_or_default();
-            format!("run {} done{}{place}{caveat}", run.id, describe_time(run, recovered))
+            let (time, moved) = (run_time(run, recovered), roles.map(|roles| (&run.service, &roles.active)));
+            match !run.is_failback() && new_side_incident(cx.inputs(), &run.scenario).is_some() {
+                true => RunFact::DoneButDown { time, moved }.of(&run.id),
+                false => {
+                    let lost = roles.and_then(|_| only_lost_standby(cx.settings, cx.journal.ledger(), &run.service));
+                    RunFact::Done { time, moved, lost }.of(&run.id)
+                }
+            }
         }
         RunResult::Aborted => {
-            let cause = run.abort_cause().map(ToString::to_string).unwrap_or_default();
-            let alternatives = describe_alternatives(cx.inputs(), now, run);
-            format!("run {} aborted: {cause}{}{alternatives}", run.id, format_not_undone(run))
+            let advice = &describe_alternatives(cx.inputs(), now, run);
+            RunFact::Aborted { cause, remaining: &remaining, advice }.of(&run.id)
         }
     };
     let is_routine = result == RunResult::Done && (run.purpose.is_automatic_failback() || run.is_scheduled());
@@ -52,14 +54,12 @@ pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result
     cx.notify_run(now, NoticeKind::RunEnded, importance, &id, subject);
 }
 
-/// Formats the steps whose changes remain although the run was aborted.
-fn format_not_undone(run: &RunLedger) -> String {
-    let names: Vec<&str> = run
-        .intended
+/// Returns the steps whose changes remain if the run was aborted.
+fn not_undone(run: &RunLedger) -> Vec<&str> {
+    run.intended
         .iter()
         .filter(|index| !matches!(run.steps[**index].state, StepState::Undone(Applied::Accepted { .. })))
         .filter(|index| run.plan.steps[**index].work.action().is_none_or(|spec| spec.effect != EffectKind::Verify))
         .map(|index| run.plan.steps[*index].name.as_str())
-        .collect();
-    if names.is_empty() { String::new() } else { format!("; NOT undone: {}", names.join(", ")) }
+        .collect()
 }

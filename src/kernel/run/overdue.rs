@@ -6,13 +6,13 @@ use crate::decide::placement::advice::describe_alternatives;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
-use crate::model::time_format::format_span;
 use crate::model::{Importance, MonoTime, NoticeKind, Now, Purpose, Work};
 use crate::notify::context::Emitter;
 use crate::plan::critical_path;
 use crate::run::context::RunContext;
 use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
+use crate::wording::{Lateness, RunFact, SlowStep};
 
 /// A step overruns at twice its estimate, but no sooner than this long after its estimate.
 const MIN_OVERRUN: Duration = Duration::from_secs(10);
@@ -50,27 +50,25 @@ pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driv
         _ => at,
     });
     driver.overdue.wake = due.into_iter().chain(warn_at.filter(|at| now.mono < *at)).min();
-    let (id, rto) = (run.id.clone(), format_span(run.rto.get()));
-    let subject = match slowest {
+    let (id, rto) = (run.id.clone(), run.rto.get());
+    let (lateness, step) = match slowest {
         _ if has_passed => {
             let open = run.step_indexes().find(|index| !run.steps[*index].is_finished() && run.is_step_ready(*index));
-            let step = slowest.map(|(_, index)| index).or(open).map(|index| describe_step(now, run, driver, index));
-            format!("run {id} has not recovered within the RTO of {rto}{}", step.unwrap_or_default())
+            (Lateness::HasMissed { rto }, slowest.map(|(_, index)| index).or(open))
         }
         Some((_, index)) if warn_at.is_some_and(|at| at <= now.mono) => {
-            let risk = match (time_left, due) {
-                (None, _) if !run.is_planned() => "makes no progress".to_owned(),
-                (None, _) => "has started a planned move and makes no progress".to_owned(),
-                (Some(time_left), Some(_)) => {
-                    format!("may miss the RTO of {rto}, which ends in {}", format_span(time_left))
-                }
-                (Some(_), None) => format!("is past the RTO of {rto} and makes no progress"),
+            let lateness = match (time_left, due) {
+                (None, _) if !run.is_planned() => Lateness::Stalls,
+                (None, _) => Lateness::StallsInPlannedMove,
+                (Some(left), Some(_)) => Lateness::MayMiss { rto, left },
+                (Some(_), None) => Lateness::StallsPast { rto },
             };
-            format!("run {id} {risk}{}", describe_step(now, run, driver, index))
+            (lateness, Some(index))
         }
         _ => return,
     };
-    let subject = subject + &describe_alternatives(cx.inputs(), now, run);
+    let step = step.map(|index| slow_step(now, run, driver, index));
+    let subject = RunFact::Late { lateness, step, advice: &describe_alternatives(cx.inputs(), now, run) }.of(&id);
     driver.overdue.has_warned |= warn_at.is_some_and(|at| at <= now.mono);
     cx.notify_run(now, NoticeKind::RunOverdue, Importance::Page, &id, subject);
 }
@@ -94,9 +92,8 @@ fn check_progress(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) {
         driver.overdue.wake = Some(due);
         return;
     }
-    let (id, step) = (run.id.clone(), describe_step(now, run, driver, index));
-    let subject =
-        format!("the reprotect of {} makes no progress{step}. To stop it: `failoverd abort {id}`", run.service);
+    let id = run.id.clone();
+    let subject = RunFact::ReprotectStalls { step: slow_step(now, run, driver, index) }.of(&id);
     driver.overdue.has_warned = true;
     cx.notify_run(now, NoticeKind::RunOverdue, Importance::Page, &id, subject);
 }
@@ -126,21 +123,16 @@ fn remaining_estimate(run: &RunLedger) -> Duration {
     critical_path(&run.plan, |step| if open.contains(&step.name) { step.estimate.get() } else { Duration::ZERO }).total
 }
 
-fn describe_step(now: Now, run: &RunLedger, driver: &Driver, index: StepIndex) -> String {
+fn slow_step<'a>(now: Now, run: &'a RunLedger, driver: &'a Driver, index: StepIndex) -> SlowStep<'a> {
     let (step, activity) = (&run.plan.steps[index], &driver.steps[index]);
-    let (name, id) = (&step.name, &run.id);
-    let state = match (&run.steps[index].state, activity.started) {
-        (StepState::Parked { .. }, _) => "is stopped".to_owned(),
-        (_, Some(started)) => {
-            let last =
-                activity.last_error.as_ref().map(|error| format!(": {}", without_output(error))).unwrap_or_default();
-            format!(
-                "has taken {} where {} were expected{last}",
-                format_span(now.mono.since(started)),
-                format_span(step.estimate.get())
-            )
-        }
-        (_, None) => "has not started".to_owned(),
-    };
-    format!(": step {name} {state} (failoverd runs {id})")
+    match (&run.steps[index].state, activity.started) {
+        (StepState::Parked { .. }, _) => SlowStep::Stopped(&step.name),
+        (_, Some(started)) => SlowStep::Running {
+            name: &step.name,
+            taken: now.mono.since(started),
+            expected: step.estimate.get(),
+            last_error: activity.last_error.as_deref().map(without_output),
+        },
+        (_, None) => SlowStep::NotStarted(&step.name),
+    }
 }

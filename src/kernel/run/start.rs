@@ -34,6 +34,7 @@ use crate::run::state::precheck::Precheck;
 use crate::run::steps::call::abandon_calls;
 use crate::run::steps::delegate::delegated_steps;
 use crate::run::steps::end::describe_stop;
+use crate::wording::RunFact;
 
 /// A run to be started, with its parameters filled in.
 pub(crate) struct NewRun<'a> {
@@ -98,7 +99,7 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
     let needs_precheck = !purpose.is_manual();
     let is_drill = matches!(purpose, Purpose::Drill { .. });
     if !is_drill {
-        preempt_drill(cx, now, &format!("a run of {} starts", scenario.name));
+        preempt_drill(cx, now, &format!("a run of {} starts", scenario.label()));
     }
     let entry = JournalEntry::RunStarted {
         run: run.clone(),
@@ -127,7 +128,7 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
         enlist_services(cx, now, direction, &run);
     }
     if is_drill {
-        let subject = format!("run {run} started, {purpose}");
+        let subject = RunFact::Started { purpose: &purpose, is_lossless: false }.of(&run);
         cx.notify_run(now, NoticeKind::Drill, Importance::Info, &run, subject);
         return Some(run);
     }
@@ -135,9 +136,7 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
         return Some(run);
     }
     let started = cx.journal.run(&run);
-    let note =
-        if started.is_outage_switchover() { "; the database works, so it is switched over without loss" } else { "" };
-    let subject = format!("{} {}: run {run} started, {purpose}{note}", scenario.severity, scenario.label());
+    let subject = RunFact::Started { purpose: &purpose, is_lossless: started.is_outage_switchover() }.of(&run);
     let is_routine = started.is_planned_switchover()
         || purpose.is_automatic_failback()
         || started.is_own_reinstatement()
@@ -213,12 +212,12 @@ fn recover_run(cx: &mut RunContext<'_>, now: Now, run: &RunId) {
     let stopped = run.step_indexes().find_map(|index| {
         let StepState::Parked { reason } = &run.steps[index].state else { return None };
         let stop = describe_stop(cx.inputs(), now, run, cx.runs.drivers.last()?, index, without_output(reason));
-        Some(format!("it is stopped at step {}: {stop}", run.plan.steps[index].name))
+        Some(RunFact::StoppedAfterRestart { step: &run.plan.steps[index].name, reason: &stop }.of(&id))
     });
     // A run that continues needs no operator, and a daemon in a restart loop must not page each time.
     let (kind, importance, subject) = match stopped {
-        Some(stopped) => (NoticeKind::RunParked, Importance::Page, format!("run {id} after a restart: {stopped}")),
-        None => (NoticeKind::RunStarted, Importance::Info, format!("run {id} continues after a restart")),
+        Some(stopped) => (NoticeKind::RunParked, Importance::Page, stopped),
+        None => (NoticeKind::RunStarted, Importance::Info, RunFact::ContinuesAfterRestart.of(&id)),
     };
     // A `wait` continues from where the former leader was.
     let activities = cx.runs.drivers.last_mut().into_iter().flat_map(|driver| &mut driver.steps);

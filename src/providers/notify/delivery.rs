@@ -44,9 +44,9 @@ impl<'a> Delivery<'a> {
         Self { provider, clients, redactor: Redactor::default(), deadline: Instant::now() + DELIVERY_TIMEOUT }
     }
 
-    /// Reads a secret and redacts it from all later errors.
+    /// Reads a secret and redacts it from all later errors. Spaces around it come from pasting: no key has any.
     pub(crate) fn read_secret(&mut self, text: &SecretText) -> Result<String, DeliveryError> {
-        let value = text.read()?;
+        let value = text.read()?.trim().to_owned();
         if matches!(text, SecretText::Reference(_)) {
             self.redactor.hide(&value);
         }
@@ -55,7 +55,7 @@ impl<'a> Delivery<'a> {
 
     /// Reads a URL that may hold a secret, and redacts it from all later errors.
     pub(crate) fn read_url(&mut self, text: &SecretText) -> Result<String, DeliveryError> {
-        let value = text.read()?;
+        let value = text.read()?.trim().to_owned();
         if matches!(text, SecretText::Reference(_)) {
             self.redactor.hide_url(&value);
         }

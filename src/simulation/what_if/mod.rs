@@ -14,7 +14,7 @@ use self::slice::{Slicer, probes_of};
 use super::model::{Model, is_initial};
 use super::player::Player;
 use super::script::{Action, Claim, Expectation, TargetState};
-use super::trace::Kind;
+use super::trace::{Kind, name_run};
 use super::verdict::{Recovery, recovery, unhandled_incidents};
 use kernel::journal::state::run::RunLedger;
 use kernel::model::time_format::format_span;
@@ -354,7 +354,7 @@ impl<'a> Analysis<'a> {
             finding.text = format!("{}; needed by {waiting}", finding.text);
         }
         for run in moving_runs(&player).into_iter().filter(|run| run.service != *service) {
-            let text = format!("{} moves (plan {}), although only {service} has failed", run.service, run.plan.name);
+            let text = format!("{} moves ({}), although only {service} has failed", run.service, name_run(run));
             findings.push(finding(Judgement::Needless, text));
         }
         findings
@@ -400,7 +400,7 @@ impl<'a> Analysis<'a> {
                 _ if promotes && !primaries.is_empty() => format!("its database {} is up", primaries[0]),
                 _ => format!("{} is up", watched.iter().find(|probe| !failed.contains(*probe))?),
             };
-            let text = format!("{} moves (plan {}), although {reason}", run.service, run.plan.name);
+            let text = format!("{} moves ({}), although {reason}", run.service, name_run(run));
             Some(finding(Judgement::Needless, text))
         };
         moving_runs(player).into_iter().filter_map(judge).collect()
@@ -415,12 +415,12 @@ fn moving_runs<'p>(player: &'p Player<'_>) -> Vec<&'p RunLedger> {
 /// Names the plans that start, or else the scenarios that alert.
 fn describe_reaction(player: &Player<'_>, otherwise: &str) -> Vec<Finding> {
     let entries = |kind: Kind| player.trace().entries.iter().filter(move |entry| entry.kind == kind);
-    let plans: BTreeSet<&str> =
-        entries(Kind::RunStarted).filter_map(|entry| Some(entry.plan.as_ref()?.as_str())).collect();
+    let runs = entries(Kind::RunStarted).filter_map(|entry| player.engine().ledger().runs.get(entry.run.as_ref()?));
+    let plans: BTreeSet<String> = runs.map(name_run).collect();
     let scenarios: BTreeSet<&str> =
         entries(Kind::Triggered).filter_map(|entry| Some(entry.scenario.as_ref()?.as_str())).collect();
     vec![match (plans.is_empty(), scenarios.is_empty()) {
-        (false, _) => finding(Judgement::Covered, format!("plan {} runs", list_names(plans))),
+        (false, _) => finding(Judgement::Covered, format!("{} runs", list_names(plans.iter().map(String::as_str)))),
         (true, false) => finding(Judgement::Covered, format!("scenario {} alerts", list_names(scenarios))),
         (true, true) => finding(Judgement::NotCovered, otherwise),
     }]

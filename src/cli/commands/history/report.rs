@@ -91,7 +91,7 @@ async fn report_event(global: &Global, args: &ReportArgs) -> Result<(), Failure>
     } else if global.json {
         to_json(&reports)?
     } else {
-        crate::report::event::markdown(&event, &reports)?
+        crate::report::event::markdown(&event, &reports)
     };
     write_output(args, &text)
 }

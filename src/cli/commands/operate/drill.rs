@@ -9,6 +9,7 @@ use crate::cli::options::RegionArgs;
 use crate::cli::render::operate::drill::{render_confirmation, render_drills};
 use crate::cli::service_names::failover_scenario;
 use kernel::Command;
+use kernel::wording::names::PlanNames;
 
 /// `failoverd drill`.
 #[derive(Clone, Debug, Args)]
@@ -52,7 +53,11 @@ pub(crate) async fn drill(context: &Context, args: &DrillArgs) -> Result<(), Fai
     let plan = &plan;
     let plan_drills: Vec<_> = view.drills.iter().filter(|drill| drill.plan.as_str() == plan).collect();
     if plan_drills.is_empty() {
-        return Err(not_found("plan with a drill", plan, view.drills.iter().map(|drill| drill.plan.as_str())));
+        return Err(not_found(
+            "plan with a drill",
+            plan,
+            view.drills.iter().map(|drill| &drill.plan).collect::<PlanNames<'_>>().arguments(),
+        ));
     }
     if !args.yes {
         confirm(&render_confirmation(plan, args.target.as_deref(), &plan_drills))?;

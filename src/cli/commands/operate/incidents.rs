@@ -8,6 +8,7 @@ use crate::cli::render::style::truncation_note;
 use kernel::Command;
 use kernel::model::{EventName, IncidentId};
 use kernel::report::view::IncidentView;
+use kernel::wording::names::scenario_title;
 
 /// Runs `failoverd incidents [ID]`.
 ///
@@ -98,8 +99,12 @@ pub(super) fn select_incident<'a>(
         [candidate] => Ok(candidate),
         [] => Err(Failure::new(Exit::Failed, "not_found", format!("no incident {description} now"))),
         several => {
-            let ids: Vec<String> =
-                several.iter().map(|candidate| format!("{} ({})", candidate.id, candidate.scenario)).collect();
+            let ids: Vec<String> = several
+                .iter()
+                .map(|candidate| {
+                    format!("{} ({})", candidate.id, scenario_title(&candidate.scenario, candidate.service.as_ref()))
+                })
+                .collect();
             Err(Failure::usage(format!("more than one incident {description}; name one of: {}", ids.join(", "))))
         }
     }

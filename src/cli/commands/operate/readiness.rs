@@ -15,6 +15,7 @@ use crate::cli::service_names::{failover_plan, plan_named};
 use crate::readiness::{Baseline, Evaluator, PeerCertificates, ReadinessConfig, baseline_path};
 use kernel::model::{HumanDuration, PlanReadiness};
 use kernel::report::view::ReadinessView;
+use kernel::wording::names::PlanNames;
 
 /// The interval at which the daemon is polled for the result of a check.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -46,7 +47,7 @@ pub async fn readiness(global: &Global, args: &ReadinessArgs) -> Result<(), Fail
         let context = Context::new(global)?;
         if args.now { check_now(&context, args.within.get()).await? } else { context.client.readiness().await? }
     };
-    let plan_names = view.plans.iter().map(|plan| plan.plan.as_str());
+    let names: PlanNames<'_> = view.plans.iter().map(|plan| &plan.plan).collect();
     let plans: Vec<&PlanReadiness> = match &args.plan {
         None => view.plans.iter().collect(),
         Some(_) if args.local => view.plans.iter().collect(),
@@ -57,7 +58,7 @@ pub async fn readiness(global: &Global, args: &ReadinessArgs) -> Result<(), Fail
                 None => failover_plan(global, name).await.and_then(|plan| find(plan.as_str())),
                 found => found,
             };
-            vec![matching.ok_or_else(|| not_found("plan", name, plan_names))?]
+            vec![matching.ok_or_else(|| not_found("plan", name, names.arguments()))?]
         }
     };
     if global.json {
@@ -112,7 +113,11 @@ async fn check_locally(global: &Global, args: &ReadinessArgs) -> Result<Readines
         }
     }
     if let (Some(name), true) = (&args.plan, view.plans.is_empty()) {
-        return Err(not_found("plan", name, subject.plans.iter().map(|plan| plan.name.as_str())));
+        return Err(not_found(
+            "plan",
+            name,
+            subject.plans.iter().map(|plan| &plan.name).collect::<PlanNames<'_>>().arguments(),
+        ));
     }
     Ok(view)
 }

@@ -18,12 +18,14 @@ use crate::cli::commands::setup::dry_run::DryRunner;
 use crate::cli::context::{Context, confirm, load_with_roles, now};
 use crate::cli::exit::{Exit, Failure, not_found, print, print_json, print_stderr};
 use crate::cli::options::{Global, RegionArgs};
+use crate::cli::render::operate::impact::format_subject;
 use crate::cli::render::style::{Tone, sanitize};
 use crate::cli::render::time::{format_span, table_time};
 use kernel::model::{RunId, RunKind, RunResult, ServiceName};
 use kernel::plan::home_region;
 use kernel::report::request_text::count_services;
 use kernel::report::view::{IncidentView, ScenarioView, StatusView, StepStateView};
+use kernel::wording::names::run_titles;
 use kernel::{Answer, Command, Refusal};
 
 /// The interval at which runs are polled while other services wait for them.
@@ -134,7 +136,7 @@ pub(crate) async fn failback_region(context: &Context, args: &FailbackArgs) -> R
         return Err(Failure::new(Exit::Failed, "not_found", message));
     }
     if !args.yes {
-        let names: Vec<String> = selected.iter().map(|scenario| sanitize(scenario.name.as_str())).collect();
+        let names: Vec<String> = selected.iter().map(|scenario| sanitize(&format_subject(scenario))).collect();
         let discard = if args.discard { ", and discard the data that only the old primaries have" } else { "" };
         confirm(&format!("Fail back {}{discard}?", names.join(", ")))?;
     }
@@ -261,7 +263,8 @@ async fn wait_for_run(context: &Context, id: &RunId) -> Result<(), Failure> {
 
 /// Formats the services that would fail over, one per line.
 fn format_impact_table(context: &Context, scenarios: &[&ScenarioView]) -> String {
-    let mut table = context.style.table(&["SCENARIO", "SEV", "DOWN SINCE", "PLAN", "TAKES", "RTO ENDS", "LOSS / RPO"]);
+    let subject = if scenarios.iter().all(|own| own.declared_service().is_some()) { "SERVICE" } else { "SCENARIO" };
+    let mut table = context.style.table(&[subject, "SEV", "DOWN SINCE", "PLAN", "TAKES", "RTO ENDS", "LOSS / RPO"]);
     for scenario in scenarios {
         let time =
             |at: Option<kernel::model::WallTime>| at.map_or("-".to_owned(), |at| table_time(&context.style, now(), at));
@@ -270,7 +273,7 @@ fn format_impact_table(context: &Context, scenarios: &[&ScenarioView]) -> String
             (None, Some(rpo)) => format!("UNKNOWN / {}", format_span(rpo.get())),
             (Some(loss), Some(rpo)) => format!("{} / {}", format_span(loss.get()), format_span(rpo.get())),
         };
-        let plan = scenario.plan.as_ref().map_or("none", |plan| plan.as_str());
+        let plan = scenario.plan.as_ref().map_or_else(|| "none".to_owned(), |plan| run_titles(&scenario.name, plan).1);
         table.add_row([
             context.style.cell(Tone::Head, scenario.label()),
             context.style.cell(Tone::Plain, scenario.severity.to_string()),

@@ -9,6 +9,7 @@ use crate::cli::render::style::sanitize;
 use kernel::Command;
 use kernel::model::{RunId, StepName};
 use kernel::report::view::{RunView, StepView};
+use kernel::wording::names::run_titles;
 
 /// `failoverd step`.
 #[derive(Clone, Debug, Subcommand)]
@@ -122,7 +123,7 @@ pub(super) async fn approve_step(
                 "{} of {} ({}) asks:\n  {}\n",
                 sanitize(step.as_str()),
                 run.id,
-                run.plan,
+                run_titles(&run.scenario, &run.plan).1,
                 sanitize(if step_view.stopped_by.is_some() { &step_view.detail } else { &step_view.target })
             ));
             confirm("Approve it?")?;

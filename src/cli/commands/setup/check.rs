@@ -21,6 +21,7 @@ use kernel::plan::layout::Shortfall;
 use kernel::plan::{
     Units, cache_time_of, delayed_recoveries, left_region, pause_of_switchover, predict_regions, recovery_budgets,
 };
+use kernel::wording::names::PlanNames;
 use providers::loader;
 use providers::registry::{record_ttl, touches};
 use providers::sdk::config::diagnostics::diagnostic::{Diagnostics, Level};
@@ -101,8 +102,17 @@ fn reject_empty(global: &Global, loaded: &Loaded) -> Result<(), Failure> {
 fn format_summary(loaded: &Loaded, style: &Style) -> String {
     let count = |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
     let sources: Vec<String> = loaded.sources.iter().map(|path| path.display().to_string()).collect();
+    let Settings { scenarios, plans, .. } = &loaded.settings;
+    let names: PlanNames<'_> = plans.iter().map(|plan| &plan.name).collect();
+    let services: BTreeSet<&str> = plans.iter().filter_map(|plan| Some(names.generated(&plan.name)?.service)).collect();
+    let own_scenarios =
+        scenarios.iter().filter(|own| own.plan.as_ref().is_none_or(|plan| names.generated(plan).is_none()));
+    let own_plans = plans.iter().filter(|plan| names.generated(&plan.name).is_none());
+    // What a declared service generates is not counted, nor what the user of one has not written.
+    let written = [(services.len(), "service"), (own_scenarios.count(), "scenario"), (own_plans.count(), "plan")];
+    let written = written.iter().filter(|(number, noun)| *number > 0 || (services.is_empty() && *noun != "service"));
     format!(
-        "{}  {} in mode {}: {}, {}, {}, {}\n  from {}\n\n",
+        "{}  {} in mode {}: {}, {}, {}\n  from {}\n\n",
         if loaded.settings.probes.len() == loaded.settings.anchors.len() {
             style.paint(Tone::Warn, "! The configuration is valid, but nothing is watched: it has no probe.")
         } else {
@@ -111,8 +121,7 @@ fn format_summary(loaded: &Loaded, style: &Style) -> String {
         loaded.settings.name,
         loaded.settings.mode,
         count(loaded.settings.probes.len(), "probe"),
-        count(loaded.settings.scenarios.len(), "scenario"),
-        count(loaded.settings.plans.len(), "plan"),
+        written.map(|(number, noun)| count(*number, noun)).collect::<Vec<_>>().join(", "),
         count(loaded.file.notify.len(), "receiver"),
         sources.join(", "),
     )

@@ -8,6 +8,7 @@ use crate::cli::render::time::{absolute, format_span};
 use crate::report::page::STYLE;
 use kernel::journal::evidence::Source;
 use kernel::report::matrix::{Compliance, EvidenceView, MatrixRow};
+use kernel::wording::names::{heading, titles_of};
 use providers::sdk::sanitize::escape::html as escape;
 pub(crate) use providers::sdk::sanitize::escape::markdown as plain;
 
@@ -30,9 +31,10 @@ fn cells(row: &MatrixRow) -> [String; 11] {
         let clean = if last.is_clean { "" } else { " (not cleaned up)" };
         format!("{} on {}: {}{clean}", last.at.day(), last.target, last.verdict.name())
     });
+    let (subject, plan) = titles_of(&row.scenario, row.plan.as_ref());
     [
-        row.scenario.to_string(),
-        row.plan.as_ref().map_or_else(none, ToString::to_string),
+        subject,
+        plan,
         row.tier.to_string(),
         format_span(row.rto.get()),
         row.measured.map_or_else(none, |measured| format_span(measured.times.p50.get())),
@@ -56,7 +58,9 @@ fn tone(verdict: &Compliance) -> Tone {
 
 /// Renders the matrix for a terminal.
 pub fn render_matrix(view: &EvidenceView, style: &Style) -> String {
-    let mut table = style.table(&HEADINGS);
+    let mut headings = HEADINGS;
+    headings[0] = heading(view.rows.iter().map(|row| (&row.scenario, row.plan.as_ref())));
+    let mut table = style.table(&headings);
     for row in &view.rows {
         let last = HEADINGS.len() - 1;
         table.add_row(cells(row).into_iter().enumerate().map(|(index, text)| {

@@ -8,6 +8,7 @@ use crate::cli::render::time::{absolute, format_span, table_time};
 use kernel::model::{Grade, HumanDuration, WallTime};
 use kernel::report::scorecard::{Scorecard, ScorecardRow};
 use kernel::report::slo::{ServiceLevel, format_percent, format_window};
+use kernel::wording::names::titles_of;
 
 const HEADINGS: [&str; 7] = ["INCIDENT", "SCENARIO", "PLAN", "WOULD ACT", "TOTAL / RTO", "LOSS / RPO", "GRADE"];
 
@@ -27,10 +28,11 @@ fn cells(row: &ScorecardRow, format_time: impl Fn(WallTime) -> String) -> [Strin
             format!("{} by {}{note}", entry.grade, entry.by)
         },
     );
+    let (subject, plan) = titles_of(&row.scenario, row.plan.as_ref());
     [
         row.incident.to_string(),
-        row.scenario.to_string(),
-        row.plan.as_ref().map_or_else(|| "-".to_owned(), ToString::to_string),
+        subject,
+        plan,
         format_time(row.would_act),
         versus(row.total, row.rto),
         versus(row.loss, row.rpo),

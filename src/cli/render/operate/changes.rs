@@ -4,10 +4,12 @@ use std::collections::{HashMap, HashSet};
 
 use super::run::state_label;
 use super::status::{format_cause, format_decision, truth_label};
+use crate::cli::render::operate::impact::format_subject;
 use crate::cli::render::style::sanitize;
 use crate::cli::render::time::{absolute, format_span};
 use kernel::model::{Decision, WallTime};
 use kernel::report::view::{RunView, ScenarioView, StatusView};
+use kernel::wording::names::{plan_phrase, run_titles};
 
 /// Returns one line for each difference in `new`. Without `old`, describes the whole initial state.
 pub fn render_changes(old: Option<&StatusView>, new: &StatusView) -> Vec<String> {
@@ -80,11 +82,12 @@ fn diff_daemon(old: Option<&StatusView>, new: &StatusView, lines: &mut Vec<Strin
 
 fn diff_scenario(before: Option<&ScenarioView>, now: &ScenarioView, view: &StatusView, lines: &mut Vec<String>) {
     if before.is_none_or(|before| before.truth != now.truth) {
-        lines.push(format!("scenario {}: {}", now.name, truth_label(now.truth).1));
+        let noun = if now.declared_service().is_some() { "outage of" } else { "scenario" };
+        lines.push(format!("{noun} {}: {}", format_subject(now), truth_label(now.truth).1));
     }
     match (before.and_then(|before| before.incident.as_ref()), &now.incident) {
         (previous, Some(current)) if previous != Some(current) => {
-            lines.push(format!("incident {current} opened ({}, {})", now.name, now.severity))
+            lines.push(format!("incident {current} opened ({}, {})", now.label(), now.severity))
         }
         (Some(previous), None) => lines.push(format!("incident {previous} closed")),
         _ => {}
@@ -92,7 +95,7 @@ fn diff_scenario(before: Option<&ScenarioView>, now: &ScenarioView, view: &Statu
     if decision_kind(before.and_then(|before| before.decision.as_ref())) != decision_kind(now.decision.as_ref()) {
         // A cleared decision needs no line, because the incident's closing is reported.
         if now.decision.is_some() {
-            lines.push(format!("decision on {}: {}", now.name, format_decision(now.decision.as_ref(), view.at)));
+            lines.push(format!("decision on {}: {}", now.label(), format_decision(now.decision.as_ref(), view.at)));
         }
     }
 }
@@ -116,7 +119,7 @@ fn diff_run(before: Option<&RunView>, now: &RunView, is_only_run: bool, lines: &
             left if left.is_zero() => ", past the RTO".to_owned(),
             left => format!(", {} left of the RTO", format_span(left)),
         };
-        lines.push(format!("run {} of plan {} began ({}){rto}", now.id, now.plan, now.trigger));
+        lines.push(format!("run {} of {} began ({}){rto}", now.id, plan_phrase(&now.scenario, &now.plan), now.trigger));
     }
     if let Some(by) = now.aborting_by.as_ref()
         && before.is_none_or(|before| before.aborting_by.is_none())
@@ -136,7 +139,7 @@ fn diff_run(before: Option<&RunView>, now: &RunView, is_only_run: bool, lines: &
             _ => String::new(),
         };
         let detail = if step.detail.is_empty() { String::new() } else { format!(": {}", step.detail) };
-        let prefix = if is_only_run { String::new() } else { format!("{}: ", now.scenario) };
+        let prefix = if is_only_run { String::new() } else { format!("{}: ", run_titles(&now.scenario, &now.plan).0) };
         lines.push(format!("{prefix}step {} {}{elapsed}{detail}", step.name, state_label(step.state)));
     }
     if now.past_no_return && !before.is_some_and(|before| before.past_no_return) {

@@ -4,6 +4,7 @@ use crate::cli::render::style::{Style, Tone, sanitize};
 use crate::cli::render::time::{relative, table_time};
 use kernel::model::{DrillVerdict, WallTime};
 use kernel::report::matrix::{DrillView, EvidenceView};
+use kernel::wording::names::PlanNames;
 
 /// Renders the drills with their next date and latest result.
 pub fn render_drills(view: &EvidenceView, now: WallTime, style: &Style) -> String {
@@ -11,6 +12,7 @@ pub fn render_drills(view: &EvidenceView, now: WallTime, style: &Style) -> Strin
         return "No plan has a drill: add [plans.PLAN.drills.TARGET] to the configuration.\n".into();
     }
     let mut table = style.table(&["PLAN", "TARGET", "NEXT", "SCHEDULE", "LAST", "MISSED"]);
+    let names: PlanNames<'_> = view.drills.iter().map(|drill| &drill.plan).collect();
     for drill in &view.drills {
         let next = match (drill.next, &drill.schedule) {
             (Some(at), _) => (Tone::Plain, table_time(style, now, at)),
@@ -30,7 +32,7 @@ pub fn render_drills(view: &EvidenceView, now: WallTime, style: &Style) -> Strin
             (Tone::Warn, format!("{}: {reason}", relative(now, *at)))
         });
         table.add_row([
-            style.cell(Tone::Head, drill.plan.as_str()),
+            style.cell(Tone::Head, names.title(&drill.plan)),
             style.cell(Tone::Head, drill.target.as_str()),
             style.cell(next.0, next.1),
             style.cell(Tone::Dim, schedule),
@@ -48,5 +50,8 @@ pub fn render_confirmation(plan: &str, target: Option<&str>, plan_drills: &[&Dri
         _ => None,
     };
     let on = target.or(only).map(|target| format!(" on {target}")).unwrap_or_default();
-    sanitize(&format!("Rehearse plan {plan}{on} now? Its stand-ins are changed; a real incident stops it."))
+    let name = plan.into();
+    let plan = (PlanNames::from_iter([]).generated(&name))
+        .map_or_else(|| format!("plan {plan}"), |own| format!("the {} of {}", own.procedure.verb(), own.service));
+    sanitize(&format!("Rehearse {plan}{on} now? Its stand-ins are changed; a real incident stops it."))
 }

@@ -8,6 +8,7 @@ use crate::cli::render::style::{Style, Tone, render_table, sanitize};
 use crate::cli::render::time::{format_span, relative, timestamp};
 use kernel::model::{Decision, HoldReason, Mode, Truth, WallTime};
 use kernel::report::view::{GuardView, ScenarioView};
+use kernel::wording::names::run_titles;
 
 /// On a terminal, more scenarios than this are shown as a table.
 const MAX_SCENARIOS_IN_FULL: usize = 3;
@@ -94,6 +95,7 @@ fn render_scenario(scenario: &ScenarioView, all_guards: bool, now: WallTime, sty
         }
     }
     if let Some(plan) = &scenario.plan {
+        let (_, plan) = run_titles(&scenario.name, plan);
         let _ = writeln!(text, "  plan       {plan}, takes {}", format_span(scenario.budget.get()));
     }
     if let Some(at) = scenario.decide_by {

@@ -6,6 +6,7 @@ use crate::cli::render::style::{Style, Tone, sanitize};
 use crate::cli::render::time::{format_span, timestamp};
 use kernel::model::{HumanDuration, Truth, WallTime};
 use kernel::report::view::{ChoiceView, ScenarioView, VantageView};
+use kernel::wording::names::scenario_title;
 
 /// Formats the expected cost and risks of failing over.
 pub(crate) fn format_impact(
@@ -63,10 +64,7 @@ pub(crate) fn choices_of(scenario: &ScenarioView) -> impl Iterator<Item = String
 
 /// Formats a direction of a declared service as `shop (east → west)`, and any other scenario by its name.
 pub(crate) fn format_subject(scenario: &ScenarioView) -> String {
-    match (scenario.declared_service(), &scenario.region, &scenario.fails_over_to) {
-        (Some(service), Some(from), Some(to)) => format!("{service} ({from} → {to})"),
-        _ => scenario.name.to_string(),
-    }
+    scenario_title(&scenario.name, scenario.service.as_ref())
 }
 
 /// Formats the question that follows the impact.

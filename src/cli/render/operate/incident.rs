@@ -7,14 +7,17 @@ use crate::cli::render::style::{Style, Tone, sanitize};
 use crate::cli::render::time::{format_span, relative, table_time, time_of_day, timestamp};
 use kernel::model::{Decision, Extent, WallTime};
 use kernel::report::view::IncidentView;
+use kernel::wording::names::scenario_title;
 
 /// Renders a list of incidents, newest first.
 pub fn render_incidents(incidents: &[IncidentView], now: WallTime, style: &Style) -> String {
     if incidents.is_empty() {
         return "There are no incidents yet.\n".into();
     }
+    let is_declared = incidents.iter().all(|incident| title(incident) != incident.scenario.as_str());
+    let subject = if is_declared { "SERVICE" } else { "SCENARIO" };
     let mut table =
-        style.table(&["INCIDENT", "SEV", "SCENARIO", "EXTENT", "OUTAGE SINCE", "STATE", "ACKNOWLEDGED", "RUN"]);
+        style.table(&["INCIDENT", "SEV", subject, "EXTENT", "OUTAGE SINCE", "STATE", "ACKNOWLEDGED", "RUN"]);
     for incident in incidents {
         let (tone, state) = match incident.closed {
             Some(closed) => (Tone::Good, format!("closed after {}", format_span(closed.since(incident.outage_start)))),
@@ -24,7 +27,7 @@ pub fn render_incidents(incidents: &[IncidentView], now: WallTime, style: &Style
         table.add_row([
             style.cell(Tone::Head, incident.id.as_str()),
             style.cell(Tone::Plain, incident.severity.to_string()),
-            style.cell(Tone::Plain, incident.scenario.as_str()),
+            style.cell(Tone::Plain, title(incident)),
             style.cell(Tone::Plain, incident.extent.as_ref().map_or("-".into(), Extent::brief)),
             style.cell(Tone::Plain, table_time(style, now, incident.outage_start)),
             style.cell(tone, state),
@@ -33,6 +36,10 @@ pub fn render_incidents(incidents: &[IncidentView], now: WallTime, style: &Style
         ]);
     }
     style.fit(table, &[6, 3, 7, 4, 1])
+}
+
+fn title(incident: &IncidentView) -> String {
+    scenario_title(&incident.scenario, incident.service.as_ref())
 }
 
 fn brief_decision(decision: Option<&Decision>) -> String {
@@ -57,7 +64,7 @@ pub fn render_incident(incident: &IncidentView, now: WallTime, style: &Style) ->
         "{}  {}  {}  {state}",
         style.paint(Tone::Head, incident.id.as_str()),
         sanitize(&incident.severity.to_string()),
-        incident.scenario
+        title(incident)
     );
     let _ = writeln!(text, "  outage       since {}", timestamp(now, incident.outage_start));
     if let Some(extent) = &incident.extent {
@@ -69,7 +76,9 @@ pub fn render_incident(incident: &IncidentView, now: WallTime, style: &Style) ->
         let _ = writeln!(text, "  closed       {}, after {length}", timestamp(now, closed));
     }
     let _ = writeln!(text, "  acknowledged {}", sanitize(incident.acknowledged_by.as_deref().unwrap_or("not yet")));
-    let _ = writeln!(text, "  decision     {}", sanitize(&format_decision(incident.decision.as_ref(), now)));
+    if incident.closed.is_none() || incident.run.is_none() {
+        let _ = writeln!(text, "  decision     {}", sanitize(&format_decision(incident.decision.as_ref(), now)));
+    }
     if let Some(run) = &incident.run {
         let _ = writeln!(text, "  run          {run}: `failoverd runs {run}`");
     }

@@ -6,6 +6,7 @@ use crate::cli::render::style::{Style, Tone, sanitize};
 use crate::cli::render::time::timestamp;
 use kernel::model::WallTime;
 use kernel::report::view::StatusView;
+use kernel::wording::names::Procedure;
 
 /// Renders where the services run that have moved, and the servers that have taken over roles.
 pub(super) fn render_moves(view: &StatusView, now: WallTime, style: &Style) -> String {
@@ -18,6 +19,9 @@ pub(super) fn render_moves(view: &StatusView, now: WallTime, style: &Style) -> S
     for moved in &view.moved {
         let region = moved.region.as_ref().map_or("its backup", |region| region.as_str());
         let failback_hint = match moved.failback {
+            true if Procedure::of_scenario(moved.scenario.as_str(), moved.service.as_str()).is_some() => {
+                format!("; back: `failoverd failback {}`", moved.service)
+            }
             true => format!("; back: `failoverd failback {}`", moved.scenario),
             false => String::new(),
         };

@@ -5,13 +5,15 @@ use std::fmt::Write as _;
 use crate::cli::render::style::{Style, Tone, render_table, sanitize};
 use crate::cli::render::time::{format_span, timestamp};
 use kernel::model::{Drift, Finding, PlanReadiness, Readiness, RegionName, StepCheck, StepReadiness, WallTime};
+use kernel::wording::names::PlanNames;
 
 /// Renders each plan's verdict, steps, dependency proof and drift.
 pub fn render_readiness(plans: &[&PlanReadiness], now: WallTime, style: &Style) -> String {
     if plans.is_empty() {
         return "the configuration has no plan\n".into();
     }
-    plans.iter().map(|plan| render_plan(plan, now, style)).collect::<Vec<_>>().join("\n")
+    let names: PlanNames<'_> = plans.iter().map(|plan| &plan.plan).collect();
+    plans.iter().map(|plan| render_plan(plan, &names.title(&plan.plan), now, style)).collect::<Vec<_>>().join("\n")
 }
 
 fn tone(verdict: &Readiness) -> Tone {
@@ -22,7 +24,7 @@ fn tone(verdict: &Readiness) -> Tone {
     }
 }
 
-fn render_plan(plan: &PlanReadiness, now: WallTime, style: &Style) -> String {
+fn render_plan(plan: &PlanReadiness, title: &str, now: WallTime, style: &Style) -> String {
     let mut text = String::new();
     let unchecked_note = match plan.deferred_count() {
         0 => String::new(),
@@ -32,7 +34,7 @@ fn render_plan(plan: &PlanReadiness, now: WallTime, style: &Style) -> String {
     let _ = writeln!(
         text,
         "{}  {}{unchecked_note}  checked {}, in {}",
-        style.paint(Tone::Head, &sanitize(plan.plan.as_str())),
+        style.paint(Tone::Head, &sanitize(title)),
         style.paint(tone(&plan.verdict), verdict_label(&plan.verdict)),
         timestamp(now, plan.at),
         format_span(plan.took.get()),

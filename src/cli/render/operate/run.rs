@@ -6,6 +6,7 @@ use crate::cli::render::style::{Style, Tone, render_table, sanitize};
 use crate::cli::render::time::{format_span, format_whole_seconds, relative, table_time, timestamp};
 use kernel::model::{DrillVerdict, RunResult, WallTime};
 use kernel::report::view::{RunView, StepStateView, StepView};
+use kernel::wording::names::{heading, run_title, run_titles};
 
 /// Maximum number of runs summarized in one line each.
 const MAX_SUMMARY_LINES: usize = 20;
@@ -32,10 +33,9 @@ pub(super) fn render_active_within(runs: &[RunView], now: WallTime, style: &Styl
         let rto = rto_result(run, now).map(|(_, result)| format!(", RTO {result}")).unwrap_or_default();
         let _ = writeln!(
             text,
-            "{}  {} → plan {}  {}  {finished} of {} steps{rto}",
+            "{}  {}  {}  {finished} of {} steps{rto}",
             style.paint(Tone::Head, run.id.as_str()),
-            run.scenario,
-            run.plan,
+            run_title(&run.scenario, &run.plan),
             style.paint(tone, &sanitize(&state)),
             run.steps.len(),
         );
@@ -67,10 +67,9 @@ fn render(run: &RunView, is_one_of_several: bool, now: WallTime, style: &Style) 
     let (tone, state) = run_state(run);
     let _ = writeln!(
         text,
-        "{}  {} → plan {} ({})  epoch {}  {}",
+        "{}  {} ({})  epoch {}  {}",
         style.paint(Tone::Head, run.id.as_str()),
-        run.scenario,
-        run.plan,
+        run_title(&run.scenario, &run.plan),
         run.plan_hash.short(),
         run.epoch,
         style.paint(tone, &sanitize(&state)),
@@ -342,15 +341,17 @@ pub fn render_runs(runs: &[RunView], now: WallTime, style: &Style) -> String {
     if runs.is_empty() {
         return "There are no runs yet.\n".into();
     }
-    let mut table = style.table(&["RUN", "SCENARIO", "PLAN", "STATE", "STARTED", "TOOK", "RTO"]);
+    let subject = heading(runs.iter().map(|run| (&run.scenario, Some(&run.plan))));
+    let mut table = style.table(&["RUN", subject, "PLAN", "STATE", "STARTED", "TOOK", "RTO"]);
     for run in runs {
         let (tone, state) = run_state(run);
         let end = run.ended.unwrap_or(now);
         let (objective_tone, objective) = rto_result(run, now).unwrap_or((Tone::Dim, "-".into()));
+        let (subject, plan) = run_titles(&run.scenario, &run.plan);
         table.add_row([
             style.cell(Tone::Head, run.id.as_str()),
-            style.cell(Tone::Plain, run.scenario.as_str()),
-            style.cell(Tone::Plain, run.plan.as_str()),
+            style.cell(Tone::Plain, subject),
+            style.cell(Tone::Plain, plan),
             style.cell(tone, state),
             style.cell(Tone::Plain, table_time(style, now, run.started)),
             style.cell(Tone::Plain, format_whole_seconds(end.since(run.started))),

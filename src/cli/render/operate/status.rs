@@ -13,6 +13,8 @@ use crate::cli::render::time::{format_span, format_whole_seconds, relative, time
 use kernel::model::{Decision, Facts, Health, HoldReason, Readiness, Role, Truth, WallTime, time_format};
 use kernel::report::request_text::list_names;
 use kernel::report::view::{ProbeView, ScenarioView, StatusView};
+use kernel::wording::holds::describe_hold;
+use kernel::wording::names::PlanNames;
 
 /// Maximum number of rows in a table. Longer tables show only unhealthy rows.
 const MAX_ROWS: usize = 25;
@@ -125,14 +127,21 @@ fn limit_lines(text: &str, max_lines: usize) -> String {
 /// Renders the plans that are not ready, and the open tasks of runs.
 fn render_plans_and_tasks(view: &StatusView, now: WallTime, style: &Style) -> String {
     let mut text = String::new();
+    let names: PlanNames<'_> = view.readiness.iter().map(|plan| &plan.plan).collect();
     for plan in &view.readiness {
         let (tone, label) = match &plan.verdict {
             Readiness::Ready => continue,
             Readiness::NotReady { .. } => (Tone::Bad, "NOT READY"),
             Readiness::Unknown { .. } => (Tone::Warn, "readiness unknown"),
         };
-        let line =
-            format!("! plan {}: {label}: {} (`failoverd readiness {}`)", plan.plan, plan.verdict.reason(), plan.plan);
+        let title = match names.generated(&plan.plan) {
+            // The first lines give the cause.
+            Some(generated) if view.is_exposed(generated.service) => continue,
+            Some(generated) => generated.to_string(),
+            None => format!("plan {}", plan.plan),
+        };
+        let (reason, argument) = (plan.verdict.reason(), names.argument(&plan.plan));
+        let line = format!("! {title}: {label}: {reason} (`failoverd readiness {argument}`)");
         let _ = writeln!(text, "{}", style.paint(tone, &sanitize(&line)));
     }
     for task in &view.tasks {
@@ -223,7 +232,7 @@ fn warnings(view: &StatusView, now: WallTime) -> Vec<String> {
         let Some((first, second)) = &scenario.two_primaries else { continue };
         warnings.push(format!(
             "TWO PRIMARIES: {first} and {second} both accept writes ({}). Fence one of them now.",
-            scenario.name
+            scenario.label()
         ));
     }
     warnings
@@ -234,7 +243,8 @@ fn render_scenarios(view: &StatusView, now: WallTime, style: &Style, max_rows: u
     let subject = if is_declared { "SERVICE" } else { "SCENARIO" };
     let mut table = style.table(&[subject, "SEV", "MODE", "CONDITION", "DECISION", "PLAN / RTO", "LOSS / RPO"]);
     let is_quiet = |scenario: &ScenarioView| scenario.truth == Truth::False && scenario.incident.is_none();
-    let (shown, more) = limit_rows("scenarios", &view.scenarios, max_rows, is_quiet);
+    let (shown, more) =
+        limit_rows(if is_declared { "services" } else { "scenarios" }, &view.scenarios, max_rows, is_quiet);
     if shown.is_empty() {
         return more;
     }
@@ -303,13 +313,9 @@ pub fn format_decision(decision: Option<&Decision>, now: WallTime) -> String {
         None => "-".into(),
         Some(Decision::AskApproval { until }) => format!("WAITING for approval, deadline {}", relative(now, *until)),
         Some(Decision::Hold(reason)) => {
-            let (label, code) = (reason.label(), reason.code().replace('_', " "));
+            let label = reason.label();
             let label = if matches!(label, "waiting" | "blocked") { label.to_uppercase() } else { label.to_owned() };
-            match hold_until(reason) {
-                Some(until) if until > now => format!("{label}: {code}, ends {}", relative(now, until)),
-                Some(_) => format!("{label}: {code}, about to end"),
-                None => format!("{label}: {reason}"),
-            }
+            format!("{label}: {}", describe_hold(reason, now))
         }
         Some(other @ (Decision::Alert | Decision::Act)) => other.to_string(),
     }
@@ -320,41 +326,6 @@ fn decision_tone(decision: Option<&Decision>) -> Tone {
         None => Tone::Dim,
         Some(Decision::Hold(_) | Decision::Alert) => Tone::Warn,
         Some(Decision::AskApproval { .. } | Decision::Act) => Tone::Bad,
-    }
-}
-
-/// Returns the time at which a hold expires by itself, if it does.
-fn hold_until(reason: &HoldReason) -> Option<WallTime> {
-    match reason {
-        HoldReason::Confirming { until }
-        | HoldReason::Flapping { until, .. }
-        | HoldReason::StartupGrace { until }
-        | HoldReason::CoolDown { until }
-        | HoldReason::LooksInVain { until, .. }
-        | HoldReason::FailoverLimit { until }
-        | HoldReason::LowerLayersFirst { until, .. }
-        | HoldReason::Correlating { until, .. }
-        | HoldReason::Tilt { until } => Some(*until),
-        HoldReason::Inconclusive { .. }
-        | HoldReason::ReplicaStreams { .. }
-        | HoldReason::NoQuorum { .. }
-        | HoldReason::Vetoed { .. }
-        | HoldReason::StandbyUnhealthy { .. }
-        | HoldReason::LagUnknown { .. }
-        | HoldReason::OtherCluster { .. }
-        | HoldReason::LagAboveRpo { .. }
-        | HoldReason::Paused { .. }
-        | HoldReason::Quiet { .. }
-        | HoldReason::RunActive { .. }
-        | HoldReason::TooManyAtOnce { .. }
-        | HoldReason::AfterService { .. }
-        | HoldReason::ServiceStuck { .. }
-        | HoldReason::AlreadyRun { .. }
-        | HoldReason::NoAnswer
-        | HoldReason::Denied { .. }
-        | HoldReason::NoPlan
-        | HoldReason::ExplainedBy { .. }
-        | HoldReason::StateInDoubt { .. } => None,
     }
 }
 

@@ -11,6 +11,7 @@ use crate::cli::render::time::format_span;
 use kernel::model::{HumanDuration, LocalFailover, Mode, PlanName, ScenarioName, Settings, Severity, StepName};
 use kernel::plan::correlation_budgets;
 use kernel::plan::{RecoveryBudget, cache_time_of, detection_budget, precheck_budget};
+use kernel::wording::names::{Generated, scenario_title};
 use providers::registry::record_ttl;
 
 /// A scenario's worst-case recovery time, compared with its objective.
@@ -89,18 +90,23 @@ pub(crate) fn merge_directions(settings: &Settings, objectives: &[Objective]) ->
     let rows = || settings.scenarios.iter().zip(objectives);
     for (scenario, objective) in rows().filter(|(scenario, _)| scenario.regions.is_some()) {
         let mut figures = Objective { scenario: "".into(), ..objective.clone() };
-        figures.plan.iter_mut().for_each(|plan| plan.name = "".into());
+        // Some steps have the region in their name.
+        figures.plan.iter_mut().for_each(|plan| (plan.name, plan.critical_path) = ("".into(), Vec::new()));
         by_service.entry(&scenario.service).or_default().push(figures);
     }
     by_service.retain(|_, directions| directions.windows(2).all(|pair| pair[0] == pair[1]));
     let mut shown = HashSet::new();
     let merged = rows().filter_map(|(scenario, objective)| {
+        let named = |name: String| Objective { scenario: name.as_str().into(), ..objective.clone() };
         let directions = match by_service.get(&scenario.service) {
             Some(directions) if scenario.regions.is_some() => directions,
-            _ => return Some(objective.clone()),
+            _ => return Some(named(scenario_title(&scenario.name, Some(&scenario.service)))),
         };
-        let name = format!("{}, {} directions", scenario.service, directions.len());
-        shown.insert(&scenario.service).then(|| Objective { scenario: name.as_str().into(), ..objective.clone() })
+        let name = match settings.label(&scenario.name) {
+            label if label == scenario.service.as_str() => label.to_owned(),
+            _ => format!("{}, {} directions", scenario.service, directions.len()),
+        };
+        shown.insert(&scenario.service).then(|| named(name))
     });
     merged.collect()
 }
@@ -115,7 +121,12 @@ pub fn render_objectives(objectives: &[Objective], style: &Style) -> String {
         true => (&["DECIDE", "PLAN", "SAFETY", "SLACK", "RTO"], &[8, 2, 1, 5, 3]),
         false => (&["DETECT", "+ CONFIRM", "+ PRECHECK", "+ PLAN", "+ SAFETY", "+ SLACK", "= RTO"], &[10, 2, 1]),
     };
-    let headings = [&["SCENARIO", "SEV", "MODE"][..], terms, &["CRITICAL PATH"]].concat();
+    let is_declared = |objective: &Objective| {
+        let generated = objective.plan.as_ref().and_then(|plan| Generated::of_plan(&plan.name, |_| true));
+        generated.is_some_and(|generated| objective.scenario.as_str().split(' ').next() == Some(generated.service))
+    };
+    let subject = if objectives.iter().all(is_declared) { "SERVICE" } else { "SCENARIO" };
+    let headings = [&[subject, "SEV", "MODE"][..], terms, &["CRITICAL PATH"]].concat();
     let mut table = style.table(&headings);
     for objective in objectives {
         let plan = objective.plan.as_ref();

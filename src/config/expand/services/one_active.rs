@@ -11,6 +11,7 @@ use super::service::Service;
 use crate::config::raw::FenceNeed;
 use crate::config::raw::declaration::{StandbyHealthy, UserStage};
 use kernel::model::AdjustmentKind;
+use kernel::wording::names::{Procedure, direction_name};
 use providers::sdk::config::diagnostics::report::Report;
 use providers::sdk::part::{Purpose, Stage, Tier};
 
@@ -34,7 +35,7 @@ pub(super) fn generate(service: &Service<'_>, output: &mut Output, report: &mut 
             }
         }
         let (from, to) = direction.names();
-        let name = format!("{}-{from}-to-{to}", service.name);
+        let name = direction_name(service.name, from, to);
         output.add("scenarios", &name, scenario, service.written.origin(from), report);
     }
 }
@@ -104,20 +105,20 @@ impl<'a> Direction<'a> {
         conditions.iter().any(Value::is_object).then(|| json!({ "all": conditions }))
     }
 
-    fn plan(&self, purpose: Purpose, name: &str, description: &str) -> Plan<'a> {
+    fn plan(&self, purpose: Purpose, procedure: Procedure<'_>, description: &str) -> Plan<'a> {
         // A fence and a reprotect leave `from` active, and act on the other region.
         let (from, to) = match purpose {
             Purpose::Fence | Purpose::Reprotect => (self.to, self.from),
             _ => (self.from, self.to),
         };
-        Plan::new(self.service, format!("{}-{name}", self.service.name), description, Move { purpose, from, to })
+        Plan::new(self.service, procedure.plan_name(self.service.name), description, Move { purpose, from, to })
     }
 
     /// Compute grows while the databases are fenced and promoted. Traffic moves only to a verified region.
     fn failover(&self) -> Plan<'a> {
         let (from, to) = self.names();
         let description = format!("Fails {} over to {to} when {from} is lost.", self.service.name);
-        let mut plan = self.plan(Purpose::Failover, &format!("failover-{from}-to-{to}"), &description);
+        let mut plan = self.plan(Purpose::Failover, Procedure::Failover { from, to }, &description);
         let prepared = plan.user_stage(UserStage::BeforePromotion, &[]);
         let fenced = self.fence_lost_region(&mut plan, &prepared);
         let writable = self.promote(&mut plan, &fenced);
@@ -154,7 +155,7 @@ impl<'a> Direction<'a> {
     fn switchover(&self) -> Plan<'a> {
         let (from, to) = self.names();
         let description = format!("Moves {} from {from} to {to} without losing a write.", self.service.name);
-        let mut plan = self.plan(Purpose::Switchover, &format!("switchover-{from}-to-{to}"), &description);
+        let mut plan = self.plan(Purpose::Switchover, Procedure::Switchover { from, to }, &description);
         let workloads = Workloads::of(self.service, plan.change);
         // Until the fence, the name of a database still leads to a primary that works.
         let needs_promotion = self.service.declaration.standby_healthy == Some(StandbyHealthy::AfterPromotion);
@@ -194,12 +195,10 @@ impl<'a> Direction<'a> {
 
     fn fence(&self) -> Plan<'a> {
         let (active, returned) = self.names();
-        let name = match self.service.regions().len() {
-            2 => format!("fence-{returned}"),
-            _ => format!("fence-{returned}-for-{active}"),
-        };
+        let procedure =
+            Procedure::Fence { region: returned, active: (self.service.regions().len() > 2).then_some(active) };
         let description = format!("Stops writes in {returned} while {} is active in {active}.", self.service.name);
-        let mut plan = self.plan(Purpose::Fence, &name, &description);
+        let mut plan = self.plan(Purpose::Fence, procedure, &description);
         plan.stage(Tier::Database, Stage::Fence, &[]);
         plan
     }
@@ -207,7 +206,7 @@ impl<'a> Direction<'a> {
     fn reprotect(&self) -> Plan<'a> {
         let (active, returned) = self.names();
         let description = format!("Makes {returned} a standby of {} in {active}.", self.service.name);
-        let mut plan = self.plan(Purpose::Reprotect, &format!("reprotect-{returned}-from-{active}"), &description);
+        let mut plan = self.plan(Purpose::Reprotect, Procedure::Reprotect { region: returned, active }, &description);
         let fenced = plan.stage(Tier::Database, Stage::Fence, &[]);
         if !self.service.declaration.database.is_empty() {
             plan.allow_discard();

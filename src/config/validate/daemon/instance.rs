@@ -58,6 +58,7 @@ pub(super) fn validate(file: &File, names: &Names, report: &mut Report<'_>) {
         let at = base.key("manual_scenario");
         match file.scenarios.get(scenario) {
             None if names.scenarios.contains(scenario) => {}
+            None if file.services.get(scenario).is_some_and(|service| !service.regions.is_empty()) => {}
             None => report_unknown_name(report, &at, "scenario", scenario, &names.scenarios),
             Some(table) if table.plan.is_none() => report.error(
                 "nothing_to_do",

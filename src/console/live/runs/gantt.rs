@@ -18,6 +18,7 @@ use crate::report::sentences::without_credentials;
 use kernel::model::time_format::{format_clock_seconds, format_span, format_whole_seconds};
 use kernel::model::{RunId, RunResult, WallTime};
 use kernel::report::view::{RunView, StepStateView};
+use kernel::wording::names::plan_phrase;
 
 /// Up to this many services each have a row.
 const MAX_ROWS: usize = 20;
@@ -295,7 +296,10 @@ pub(in crate::console::live) fn gantt(cx: &Inputs<'_>, has_stopped_lines: bool) 
     let back = if down.is_empty() { finished.map(|(_, at)| at) } else { all_back(&down) };
     let is_forecast = entries.iter().all(|entry| entry.actual.is_none());
     let all = if deadline.is_some() { "All back" } else { "Ended" };
-    let ending = back.map(|at| format!(" {all} at {} UTC.", format_clock_seconds(cx.now, at))).unwrap_or_default();
+    // While services are down, the figures above give that time, with what it depends on.
+    let ending =
+        back.filter(|_| down.is_empty()).map(|at| format!(" {all} at {} UTC.", format_clock_seconds(cx.now, at)));
+    let ending = ending.unwrap_or_default();
     Some(Gantt {
         title: match Episode::of(cx) {
             _ if is_forecast => "Forecast",
@@ -395,10 +399,10 @@ fn row(cx: &Inputs<'_>, axis: &Axis, entry: &Entry<'_>, is_open: bool) -> Row {
         time: format!("{elapsed} of {}", format_whole_seconds(predicted_end.since(run.started))),
         is_open,
         about: format!(
-            "{}{}, plan {}, {}.",
+            "{}{}, {}, {}.",
             objective(cx, run, entry),
             run.id,
-            run.plan,
+            plan_phrase(&run.scenario, &run.plan),
             without_credentials(&run.trigger)
         ),
         steps: steps.iter().map(|step| step_row(cx, axis, run, step)).collect(),

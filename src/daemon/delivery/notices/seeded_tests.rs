@@ -117,6 +117,7 @@ impl Receiver {
             audience: Audience::Internal,
             fallback: None,
             destination: String::new(),
+            console: None,
             notifier: Arc::new(self.clone()) as Arc<dyn AnyNotifier>,
         }
     }

@@ -56,6 +56,7 @@ fn route(name: &str, notifier: &Arc<FakeNotifier>) -> Route {
         audience,
         fallback: None,
         destination: String::new(),
+        console: None,
         kind: ReceiverKind::Channel,
         notifier,
     }

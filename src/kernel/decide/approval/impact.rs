@@ -23,7 +23,10 @@ pub(crate) fn impact(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) 
     let mut changes: Vec<String> = plan.steps.iter().filter_map(describe_change).collect();
     if changes.len() > MAX_CHANGES {
         let more = changes.split_off(MAX_CHANGES).len();
-        changes.push(format!("{more} more, which `failoverd plan {}` lists", plan.name));
+        changes.push(format!(
+            "{more} more, which `failoverd plan {}` lists",
+            scenario.declared_direction().map_or(plan.name.as_str(), |_| scenario.label())
+        ));
     }
     let point = plan.point_of_no_return.as_ref().and_then(|step| plan.step(step));
     Impact {

@@ -2,6 +2,7 @@
 
 use crate::event::Command;
 use crate::model::{Epoch, IncidentId, MonoTime, PlanHash, WallTime};
+pub(crate) use crate::wording::RequestOccasion as Occasion;
 
 /// A manual command that waits for further approvers to repeat it.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
@@ -13,15 +14,6 @@ pub(crate) struct PendingCommand {
     pub(crate) epoch: Epoch,
     /// The approvers so far, each with the time of the command.
     pub(crate) by: Vec<(String, MonoTime)>,
-}
-
-/// The reason for sending an approval request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Occasion {
-    New,
-    Reminder,
-    /// A service has some of its approvals, and needs another.
-    FurtherApproval,
 }
 
 /// A request that is sent at the end of the evaluation, together with those of the other services of its event.

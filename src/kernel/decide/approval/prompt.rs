@@ -10,12 +10,13 @@ use crate::decide::policy::plan_duration;
 use crate::detect::monitor::Monitor;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
-use crate::model::{EffectKind, HumanDuration, Now, OnNoAnswer, PlanName, ScenarioSettings, WallTime, time_format};
+use crate::model::{EffectKind, HumanDuration, Now, OnNoAnswer, PlanName, ScenarioSettings, WallTime};
 use crate::plan::cache_time;
 use crate::plan::moves::effect;
 use crate::plan::{home_region, target_region};
 use crate::report::request_text::describe_loss;
 use crate::report::slo::error_budget;
+use crate::wording::{Caution, Headline, Request, RequestOccasion};
 
 /// Returns one line on the cost of waiting and one on the cost of acting, and then the changes.
 pub(crate) fn describe_stakes(
@@ -71,49 +72,31 @@ pub(crate) fn format_approval_request(
     index: ScenarioIndex,
     incident: &Incident,
     until: WallTime,
-) -> String {
+    occasion: RequestOccasion,
+) -> Headline {
     let Inputs { settings, decider, .. } = inputs;
     let scenario = &settings.scenarios[index];
-    let (severity, name) = (&scenario.severity, scenario.label());
-    let down = match (scenario.declared_direction(), &incident.extent) {
-        (Some(pair), _) => format!(" is down in {}", pair.from),
-        (None, Some(extent)) => format!(": {} down", extent.brief()),
-        (None, None) => String::new(),
-    };
-    let loss = describe_loss([&impact(inputs, now, scenario)]);
-    let since = time_format::format_clock(now.wall, incident.outage_start);
-    let no_quorum = no_quorum_reason(inputs.monitor, decider, now, index, scenario);
-    let doubt = unproven_benefit(inputs, now, index);
-    let notes = [
-        no_quorum.map(|reason| format!(" No quorum: {reason}.")),
-        doubt.map(|reason| format!(" A move may not help: {reason}.")),
-        describe_restraint(inputs, now, index),
+    let cautions = [
+        no_quorum_reason(inputs.monitor, decider, now, index, scenario).map(Caution::NoQuorum),
+        unproven_benefit(inputs, now, index).map(Caution::MayNotHelp),
+        restraint(inputs, now, index).map(Caution::Overrules),
     ];
-    let notes: String = notes.into_iter().flatten().collect();
+    let cautions: Vec<Caution> = cautions.into_iter().flatten().collect();
     let target =
         target_region(settings, scenario).filter(|target| home_region(settings, scenario).as_ref() != Some(target));
-    let action = match target {
-        Some(region) => format!("Fail over to {region}"),
-        None => format!("Run plan {}", plan_name(scenario)),
+    let request = Request::Single {
+        about: scenario.into(),
+        region: scenario.declared_direction().map(|pair| &pair.from),
+        extent: incident.extent.as_ref(),
+        since: incident.outage_start,
+        action: target.as_ref().ok_or(plan_name(scenario)),
+        loss: &describe_loss([&impact(inputs, now, scenario)]),
+        approvers: decider.required_approvals(scenario),
+        until,
+        incident: &incident.id,
+        acts_unanswered: scenario.on_no_answer == OnNoAnswer::Failover && cautions.is_empty(),
     };
-    let answer = match decider.required_approvals(scenario) {
-        0 | 1 => "Answer".to_owned(),
-        count => format!("{count} approvers have to answer"),
-    };
-    let otherwise = match scenario.on_no_answer {
-        OnNoAnswer::Failover if notes.is_empty() => "the plan runs",
-        OnNoAnswer::Failover | OnNoAnswer::Hold => "nothing is done",
-    };
-    let deadline = time_format::format_deadline(now.wall, until);
-    format!(
-        "{severity} {name}{down} since {since}.{notes} {action}?{loss} {answer} by {deadline}: failoverd approve {}. No answer: {otherwise}.",
-        incident.id
-    )
-}
-
-/// Returns the sentence that names the limit which an approval would overrule.
-pub(crate) fn describe_restraint(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Option<String> {
-    restraint(inputs, now, index).map(|reason| format!(" An approval overrules: {reason}."))
+    request.subject(now.wall, &cautions, occasion)
 }
 
 fn cost_of_waiting(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, outage_start: WallTime) -> String {

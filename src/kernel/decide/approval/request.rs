@@ -6,9 +6,7 @@ use std::time::Duration;
 use crate::decide::approval::authorization::{APPROVAL_TTL, valid_approvals};
 use crate::decide::approval::event::{Candidate, event_requests};
 use crate::decide::approval::pending::{DueRequest, Occasion};
-use crate::decide::approval::prompt::{
-    describe_restraint, describe_stakes, format_approval_request, no_quorum_reason, plan_name,
-};
+use crate::decide::approval::prompt::{describe_stakes, format_approval_request, no_quorum_reason, plan_name};
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::deadline::time_to_answer;
 use crate::decide::guards::limits::restraint;
@@ -26,8 +24,9 @@ use crate::model::{
 use crate::notify::context::Emitter;
 use crate::notify::notices::build_notice;
 use crate::notify::situation::shared_event;
-use crate::report::request_text::{describe_request, format_request, lacks_further_approval};
+use crate::report::request_text::{acting_unanswered, describe_loss, describe_request, lacks_further_approval};
 use crate::report::view::RequestView;
+use crate::wording::{Caution, Headline, Request};
 
 /// The times before the response deadline at which reminders are sent.
 const REMINDERS: [(&str, Duration); 4] = [
@@ -192,15 +191,26 @@ fn send_event_request(cx: &mut DecideContext<'_>, now: Now, due: &DueRequest, re
         let index = cx.decider.scenario_index(&entry.scenario)?;
         no_quorum_reason(cx.monitor, cx.decider, now, index, &cx.settings.scenarios[index])
     });
-    let no_quorum = no_quorum.map(|reason| format!(" No quorum: {reason}.")).unwrap_or_default();
     let mut indexes = request.services.iter().filter_map(|entry| cx.decider.scenario_index(&entry.scenario));
-    let restraint = indexes.find_map(|index| describe_restraint(cx.inputs(), now, index)).unwrap_or_default();
-    let subject = format_request(request, severity, now.wall) + &no_quorum + &restraint;
+    let overruled = indexes.find_map(|index| restraint(cx.inputs(), now, index)).map(Caution::Overrules);
+    let cautions: Vec<Caution> = no_quorum.map(Caution::NoQuorum).into_iter().chain(overruled).collect();
+    let (event, unanswered) = (request.event.as_str(), acting_unanswered(request));
+    let facts = Request::Regional {
+        severity,
+        region: request.region.as_ref(),
+        services: request.service_count(),
+        to: request.to.as_ref(),
+        loss: &describe_loss(request.services.iter().map(|entry| &entry.impact)),
+        until: request.until,
+        event,
+        unanswered: unanswered.as_deref(),
+    };
+    let subject = facts.subject(now.wall, &cautions, due.occasion);
     let change = EventChange::Asked { incident: incident.id.clone(), severity: incident.severity.clone() };
     let entry =
         JournalEntry::EventChanged { by: cx.settings.name.to_string(), event: incident.event_id().clone(), change };
     if cx.commit(now, entry) {
-        send_request(cx, now, due, &subject, &describe_request(request, now.wall));
+        send_request(cx, now, due, subject, &describe_request(request, now.wall));
     }
 }
 
@@ -210,7 +220,7 @@ fn send_single_request(cx: &mut DecideContext<'_>, now: Now, due: &DueRequest) {
         return;
     };
     let scenario = &cx.settings.scenarios[index];
-    let subject = format_approval_request(cx.inputs(), now, index, incident, due.deadline);
+    let subject = format_approval_request(cx.inputs(), now, index, incident, due.deadline, due.occasion);
     let mut lines = describe_stakes(cx.inputs(), now, scenario, incident.outage_start);
     if let Some(direction) = Direction::at(cx.settings, index) {
         lines.extend(other_choices(cx.inputs(), now, direction).iter().map(|choice| format!("or else: {choice}")));
@@ -218,20 +228,15 @@ fn send_single_request(cx: &mut DecideContext<'_>, now: Now, due: &DueRequest) {
     if scenario.declared_direction().is_none() {
         lines.push(format!("plan {} ({})", plan_name(scenario), request.plan_hash.short()));
     }
-    send_request(cx, now, due, &subject, &lines);
+    send_request(cx, now, due, subject, &lines);
 }
 
-fn send_request(cx: &mut DecideContext<'_>, now: Now, due: &DueRequest, subject: &str, lines: &[String]) {
+fn send_request(cx: &mut DecideContext<'_>, now: Now, due: &DueRequest, subject: Headline, lines: &[String]) {
     let inputs = cx.inputs();
     let incident = &inputs.ledger.incidents[&due.incident];
     let scenario = inputs.decider.scenario(&incident.scenario);
     let Some(plan_hash) = scenario.and_then(|scenario| inputs.decider.plan_hash(scenario)).cloned() else { return };
-    let prefix = match due.occasion {
-        Occasion::New => "",
-        Occasion::Reminder => "Reminder: ",
-        Occasion::FurtherApproval => "Another approval is needed: ",
-    };
-    let (kind, subject) = (NoticeKind::ApprovalAsked, format!("{prefix}{subject}"));
+    let kind = NoticeKind::ApprovalAsked;
     let mut notice = build_notice(inputs.for_notices(), now, kind, Importance::Page, Some(incident), subject);
     // Executives are notified of the request only once.
     notice.situation.iter_mut().for_each(|situation| situation.is_internal |= due.occasion != Occasion::New);

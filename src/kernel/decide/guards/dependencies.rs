@@ -93,8 +93,8 @@ fn scenario_recovery_state(inputs: Inputs<'_>, scenario: &ScenarioSettings, now:
         Some(PolicyDecision::Alert) => {
             DependencyState::Stuck("it does not fail over automatically (alert-only)".to_owned())
         }
-        Some(decision) => DependencyState::Recovering(decision.to_string()),
-        None => DependencyState::Recovering("it is down".to_owned()),
+        Some(PolicyDecision::AskApproval { .. }) => DependencyState::Recovering("it waits for an approval".to_owned()),
+        _ => DependencyState::Recovering("it is down".to_owned()),
     }
 }
 

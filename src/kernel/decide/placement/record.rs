@@ -16,6 +16,7 @@ use crate::event::EngineEffect;
 use crate::model::response::service_roles::Consent;
 use crate::model::{Alert, AlertCause, AlertKey, Importance, Notice, NoticeKind, Now, ServiceRoles};
 use crate::notify::context::Emitter;
+use crate::wording::ServiceFact;
 
 /// The time that a difference must last before it counts, so that all probes have seen the change. An operator may
 /// also be in the middle of a move.
@@ -94,16 +95,16 @@ fn record(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, fin
     let earlier = cx.decider.scenarios[first.index].reported_conflict.take();
     let (importance, alert, subject, roles) = match finding {
         Finding::Moved(region) => {
-            let (to, how) = (assessment.name(region), if was_old { "after this state was saved" } else { "by hand" });
-            let (roles, caveat) = adopt(cx, now, assessment, region);
+            let (roles, keeps_writes) = adopt(cx, now, assessment, region);
+            let to = assessment.name(region);
             let subject =
-                format!("{service} was moved from {from} to {to} {how}; {to} is now its active region{caveat}");
+                ServiceFact::MovedByOthers { from, to, is_state_old: was_old, keeps_writes }.of(service.as_str());
             (Importance::Page, None, subject, roles)
         }
         Finding::Confirmed => (
             Importance::Info,
             has_paged.then(|| Alert::resolved(key)),
-            format!("{service}: the state was older than the servers, which confirm that it runs in {from}"),
+            ServiceFact::Confirmed { region: from }.of(service.as_str()),
             ServiceRoles { conflict: None, ..before },
         ),
         Finding::Conflict(reported) => {
@@ -122,14 +123,14 @@ fn record(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, fin
             (
                 importance,
                 Some(Alert::firing(key)),
-                format!("{service}: {text}"),
+                ServiceFact::Conflict { text: &text }.of(service.as_str()),
                 ServiceRoles { conflict: Some(text), ..before },
             )
         }
         Finding::Resolved => (
             Importance::Info,
             Some(Alert::resolved(key)),
-            format!("{service} runs only in {from} again"),
+            ServiceFact::ConflictOver { region: from }.of(service.as_str()),
             ServiceRoles { conflict: None, ..before },
         ),
     };
@@ -146,25 +147,16 @@ fn record(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, fin
 }
 
 /// Returns the roles after a move by hand, and the end of its page. The old side keeps what may be more than the RPO.
-fn adopt(
-    cx: &mut DecideContext<'_>,
-    now: Now,
-    assessment: &Assessment<'_>,
-    region: RegionId,
-) -> (ServiceRoles, String) {
-    let (direction, service, from) = (assessment.direction(region), assessment.service(), assessment.name(ACTIVE));
+fn adopt(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, region: RegionId) -> (ServiceRoles, bool) {
+    let (direction, from) = (assessment.direction(region), assessment.name(ACTIVE));
     // The old region may be healthy and still have clients, as in a switchover.
     resize_after_move(cx, now, direction, direction.pair.switchover.as_ref().or(direction.scenario.plan.as_ref()));
     let mut roles = roles_after_move(cx.inputs(), now, direction, None, &[]);
     match roles.pending.get_mut(from) {
         Some(pending) if assessment.situation[region].lacks > Writes::WithinRpo => {
             pending.consent = Consent::Refused;
-            let caveat = format!(
-                ". {from} may have more writes of its own than the RPO allows to lose, so it is made a standby only by \
-                 `failoverd reprotect {service}`"
-            );
-            (roles, caveat)
+            (roles, true)
         }
-        _ => (roles, String::new()),
+        _ => (roles, false),
     }
 }

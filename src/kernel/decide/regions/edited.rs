@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::decide::context::DecideContext;
 use crate::model::{Importance, JournalEntry, NoticeKind, Now, TargetRole};
 use crate::notify::context::Emitter;
+use crate::wording::DaemonFact;
 
 /// Drops each stored role whose line was edited, so that it does not return if the edit is reverted later.
 pub(crate) fn reset_edited_roles(cx: &mut DecideContext<'_>, now: Now) {
@@ -21,9 +22,7 @@ pub(crate) fn reset_edited_roles(cx: &mut DecideContext<'_>, now: Now) {
     });
     for (role, stored, address) in edited.collect::<Vec<_>>() {
         let (former, run) = (&stored.server.address, &stored.run);
-        let subject = format!(
-            "{role} is now {address}, because its line in the configuration was edited. Run {run} had made it {former}"
-        );
+        let subject = DaemonFact::RoleEdited { role: &role, address, former, run }.subject();
         let is_expected = address == former || *former == stored.server.configured;
         let importance = if is_expected { Importance::Info } else { Importance::Page };
         if cx.commit(now, JournalEntry::TargetReset { role }) {

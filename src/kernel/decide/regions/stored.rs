@@ -13,6 +13,7 @@ use crate::model::{
     ScenarioName, ScenarioSettings, ServiceName, ServiceRoles, Settings,
 };
 use crate::notify::context::Emitter;
+use crate::wording::{Headline, ServiceFact};
 
 /// A scenario that moves its service from one region to another.
 #[derive(Clone, Copy)]
@@ -129,7 +130,7 @@ impl<'a> Direction<'a> {
     }
 
     /// Queues a notice about the service.
-    pub(crate) fn notify(self, cx: &mut impl Emitter, now: Now, importance: Importance, subject: String) {
+    pub(crate) fn notify(self, cx: &mut impl Emitter, now: Now, importance: Importance, subject: Headline) {
         let about = Some((self.scenario.name.clone(), self.scenario.severity.clone()));
         cx.notify_of_scenario(now, NoticeKind::Protection, importance, about, subject);
     }
@@ -309,12 +310,21 @@ pub(crate) fn reset_removed_regions(cx: &mut DecideContext<'_>, now: Now) {
         Some((service.clone(), roles.active.clone(), first.clone()))
     });
     for (service, removed, first) in removed.collect::<Vec<_>>() {
-        let subject = format!(
-            "{service} ran in {removed}, which is no longer one of its regions. It now counts as running in {first}; \
-             check that with `failoverd services`"
-        );
+        let subject = ServiceFact::RegionRemoved { removed: &removed, first: &first }.of(service.as_str());
         if store_roles(cx, now, &service, ServiceRoles::new(first)) {
             cx.notify(now, NoticeKind::Protection, Importance::Page, None, subject);
         }
     }
+}
+
+/// Returns the region that a failover has left, if the service has no other that could be its standby.
+pub(crate) fn only_lost_standby<'a>(
+    settings: &'a Settings,
+    ledger: &Ledger,
+    service: &ServiceName,
+) -> Option<&'a RegionName> {
+    let roles = ledger.roles.get(service)?;
+    let is_left = |region: &RegionName| roles.pending.get(region).is_some_and(|pending| pending.failover.is_some());
+    let mut others = placement(settings, service)?.regions.iter().filter(|region| **region != roles.active);
+    others.next().filter(|first| is_left(first) && others.all(is_left))
 }

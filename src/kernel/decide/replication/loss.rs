@@ -13,6 +13,7 @@ use crate::model::{
     RunId, ScenarioSettings, Writes,
 };
 use crate::notify::context::Emitter;
+use crate::wording::OutageFact;
 
 /// An old primary that keeps writing is recorded again once it has diverged by this many more bytes.
 const DIVERGENCE_REPORT_BYTES: u64 = 1_000_000;
@@ -113,13 +114,10 @@ pub(crate) fn record_loss_of(cx: &mut DecideContext<'_>, now: Now, scenario: &Sc
         }
         // Writes made after it came back could not have been predicted.
         let underpredicted = previous.is_none() && exceeds_prediction(&divergence, &predicted);
-        let text = divergence.to_string();
+        let subject =
+            OutageFact::LossUnderpredicted { predicted: &predicted.to_string(), measured: &divergence }.of(scenario);
         let entry = JournalEntry::LossMeasured { run: id.clone(), divergence, underpredicted };
         if cx.commit(now, entry) && underpredicted {
-            let subject = format!(
-                "{} {}: more was lost than predicted ({predicted}): {text}; keep the old primary until you have inspected it",
-                scenario.severity, scenario.name,
-            );
             cx.notify_run(now, NoticeKind::LossUnderpredicted, Importance::Page, id, subject);
         }
     }

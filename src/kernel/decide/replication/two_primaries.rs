@@ -13,6 +13,7 @@ use crate::detect::replication::lineage::same_cluster;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{EffectKind, Importance, Mode, MonoTime, NoticeKind, Now, ProbeName, Role, ScenarioSettings};
 use crate::notify::context::Emitter;
+use crate::wording::OutageFact;
 
 /// The time after which an inconclusive result is evaluated again. An unchanged observation wakes nothing.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -144,24 +145,15 @@ pub(crate) fn notify_two_primaries(
         let may_act = effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::AlertOnly;
         may_act && direction.pair.fence.is_some() && is_to_be_fenced(cx.inputs(), now, direction)
     });
-    let (importance, message) = match &reported {
-        Some((active, returned)) if is_fenced_by_itself => (
-            Importance::Page,
-            format!(
-                "two primaries: {returned} has returned and accepts writes beside {active}; its `fence` plan stops that"
-            ),
-        ),
-        Some((old, new)) => (
-            Importance::Page,
-            format!(
-                "two primaries: {old} and {new} both accept writes, and what goes to one is missing on the other; \
-                 fence one of them now"
-            ),
-        ),
-        None => (Importance::Info, "one primary again".to_owned()),
+    let (importance, fact) = match &reported {
+        Some((active, returned)) if is_fenced_by_itself => {
+            (Importance::Page, OutageFact::OldPrimaryReturned { active, returned })
+        }
+        Some((first, second)) => (Importance::Page, OutageFact::TwoPrimaries { first, second }),
+        None => (Importance::Info, OutageFact::OnePrimary),
     };
     let about = Some((scenario.name.clone(), scenario.severity.clone()));
-    let subject = format!("{} {}: {message}", scenario.severity, scenario.label());
+    let subject = fact.of(scenario);
     cx.notify_of_scenario(now, NoticeKind::TwoPrimaries, importance, about, subject);
     if is_fence_started { None } else { reported.map(|(old, _)| old) }
 }

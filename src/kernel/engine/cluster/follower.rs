@@ -7,6 +7,7 @@ use crate::journal::cluster::status::DaemonStatus;
 use crate::model::{Alert, AlertCause, Importance, JournalEntry, JournalRecord, Membership, NoticeKind, Now, Settings};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
+use crate::wording::DaemonFact;
 
 /// Records that the store has become unreachable or reachable again. A follower reports each change once, because
 /// it cannot take over without the store.
@@ -20,9 +21,11 @@ pub(crate) fn on_store_status(cx: &mut RunContext<'_>, now: Now, error: Option<S
         Some(reason) => (
             Importance::Page,
             Alert::firing(AlertCause::Store),
-            format!("{name} cannot use the state store: {reason}; it keeps probing and cannot take over"),
+            DaemonFact::StoreLost { member: name, reason }.subject(),
         ),
-        None => (Importance::Info, Alert::resolved(AlertCause::Store), format!("{name} can use the state store again")),
+        None => {
+            (Importance::Info, Alert::resolved(AlertCause::Store), DaemonFact::StoreBack { member: name }.subject())
+        }
     };
     cx.notify_alert(now, NoticeKind::Daemon, importance, alert, subject);
 }

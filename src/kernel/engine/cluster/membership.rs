@@ -26,6 +26,7 @@ use crate::notify::context::Emitter;
 use crate::run::drills::schedule::report_missed_drills;
 use crate::run::pace::set_paces;
 use crate::run::start::recover_runs;
+use crate::wording::DaemonFact;
 
 impl Engine {
     /// Makes the engine a cluster member. It follows until it receives leadership.
@@ -67,8 +68,7 @@ impl Engine {
         // Page only during an incident, when operators need to know which member is in charge.
         if let Some(former) = former.filter(|former| *former != member) {
             let importance = if open > 0 { Importance::Page } else { Importance::Info };
-            let incidents_note = if open > 0 { format!(", with {open} open incidents") } else { String::new() };
-            let subject = format!("{member} leads now in place of {former} (term {term}){incidents_note}");
+            let subject = DaemonFact::Leads { member: &member, former: &former, term, open_incidents: open }.subject();
             self.notify_alert(now, NoticeKind::Daemon, importance, Alert::firing(AlertCause::Takeover), subject);
         }
     }
@@ -108,10 +108,7 @@ impl Engine {
             StepDownReason::ByHand | StepDownReason::Rejoins => Importance::Info,
             StepDownReason::Blind | StepDownReason::Lost { .. } => Importance::Page,
         };
-        let name = &self.settings.name;
-        let subject = format!(
-            "{name} is no longer the leader: {reason}; it keeps probing and starts nothing until a member leads"
-        );
+        let subject = DaemonFact::NoLongerLeads { member: &self.settings.name, reason }.subject();
         self.notify_alert(now, NoticeKind::Daemon, importance, Alert::firing(AlertCause::NoLeader), subject);
         self.evaluate_as_follower(now);
         self.effects.take()
@@ -144,8 +141,7 @@ impl Engine {
         self.become_leader(now, next_term(self.ledger()));
         self.status.set_membership(Membership::Apart);
         let result = format!("{} leads without the cluster", self.settings.name);
-        let subject =
-            format!("{result}, for {by}: send commands there. Nothing fails over automatically until etcd is back");
+        let subject = DaemonFact::LeadsAlone { member: &self.settings.name, by: &by }.subject();
         let command = serde_json::to_string(&Command::LeadWithoutCluster).unwrap_or_default();
         nothing_depends_on(self.commit(now, JournalEntry::Command { by, command, result }));
         self.notify_alert(now, NoticeKind::Daemon, Importance::Page, Alert::firing(AlertCause::Standalone), subject);

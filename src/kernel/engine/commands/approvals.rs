@@ -86,7 +86,7 @@ pub(crate) fn validate_response(
         return Err(refuse(RefusalCode::NotNow, format!("run {} was started for {id}{hint}", run.id)));
     }
     if response.approved {
-        by.require_person(cx.decider.required_approvals(&scenario), scenario.name.as_str())?;
+        by.require_person(cx.decider.required_approvals(&scenario), scenario.label())?;
     }
     Ok((scenario, plan_hash))
 }

@@ -1,16 +1,20 @@
 //! Formats a command as a command line for a second approver to repeat.
 
 use crate::event::Command;
+use crate::model::Settings;
 use crate::model::{HumanDuration, Mode, RunKind};
 
 /// Returns the full command line if the command can need several approvers, and otherwise only its name.
-pub(crate) fn to_command_line(command: &Command) -> String {
+pub(crate) fn to_command_line(settings: &Settings, command: &Command) -> String {
     let loss = |loss: &Option<HumanDuration>| {
         loss.map(|loss| format!(" --allow-data-loss {}", loss.literal().replace(' ', ""))).unwrap_or_default()
     };
     match command {
         Command::Failover { scenario, allow_data_loss } => {
-            format!("failoverd failover {scenario}{}", loss(allow_data_loss))
+            let declared = settings.scenario(scenario).and_then(|own| Some((&own.service, own.declared_direction()?)));
+            let name =
+                declared.map_or_else(|| scenario.to_string(), |(service, pair)| format!("{service}@{}", pair.to));
+            format!("failoverd failover {name}{}", loss(allow_data_loss))
         }
         Command::Failback { scenario, discard } => {
             format!("failoverd failback {scenario}{}", if *discard { " --discard" } else { "" })

@@ -8,8 +8,10 @@ use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
 use crate::model::{Declaration, Importance, IncidentId, JournalEntry, NoticeKind, Now, Settings, Severity, text};
 use crate::notify::context::Emitter;
 use crate::notify::duties::assign_duties;
+use crate::notify::notices::about;
 use crate::notify::public_status::close_public;
 use crate::run::context::RunContext;
+use crate::wording::{About, OutageFact};
 
 /// Maximum length of a description, which takes one line in every message.
 const MAX_DESCRIPTION_CHARS: usize = 120;
@@ -59,7 +61,7 @@ pub(crate) fn declare(
     stop_drill(&mut cx.decide_context(), now, &format!("incident {id} was declared"));
     assign_duties(&mut cx.notify_context(), now, severity, &id);
     let incident = cx.journal.ledger().incidents.get(&id).cloned();
-    let subject = format!("{severity} {name}: declared by {by}");
+    let subject = OutageFact::Declared { by: &by.to_string() }.of(About { severity, name: &name });
     cx.notify(now, NoticeKind::IncidentOpened, Importance::Page, incident.as_ref(), subject);
     let text = format!("{id} is open; `failoverd execute PLAN --incident {id}`, and `failoverd close {id}` at the end");
     Ok(Answer::new(text))
@@ -83,7 +85,10 @@ pub(crate) fn close_declared(
 ) -> Result<Answer, Refusal> {
     let incident = require_open(cx.journal.ledger(), id)?;
     if incident.declared.is_none() {
-        let message = format!("{id} closes automatically when the condition of {} is no longer met", incident.scenario);
+        let message = format!(
+            "{id} closes automatically when the condition of {} is no longer met",
+            cx.settings.label(&incident.scenario)
+        );
         return Err(refuse(RefusalCode::NotNow, message));
     }
     if let Some(run) = incident.run.as_ref().filter(|run| cx.journal.ledger().is_active(run)) {
@@ -93,7 +98,7 @@ pub(crate) fn close_declared(
     let note = note.map(|note| format!(": {}", text::escape_line(note))).unwrap_or_default();
     let reason = format!("by {by}{note}");
     cx.commit_or_refuse(now, JournalEntry::IncidentClosed { incident: id.clone(), why: reason })?;
-    let subject = format!("{} {} is over", incident.severity, incident.scenario);
+    let subject = OutageFact::ConditionOver.of(about(cx.settings, &incident));
     cx.notify(now, NoticeKind::IncidentClosed, Importance::Info, Some(&incident), subject);
     close_public(&mut cx.notify_context(), now, id);
     Ok(Answer::new(format!("{id} is closed")))

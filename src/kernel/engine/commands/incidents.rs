@@ -7,7 +7,9 @@ use crate::event::permissions::Authorized;
 use crate::event::{Answer, Refusal, RefusalCode, refuse};
 use crate::model::{DutyName, Grade, Importance, IncidentId, JournalEntry, NoticeKind, Now};
 use crate::notify::context::Emitter;
+use crate::notify::notices::about;
 use crate::run::context::RunContext;
+use crate::wording::OutageFact;
 
 pub(crate) fn ack(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, id: IncidentId) -> Result<Answer, Refusal> {
     let incident = require_open(cx.journal.ledger(), &id)?;
@@ -37,7 +39,11 @@ pub(crate) fn acknowledge(
         let incident = &cx.journal.ledger().incidents[id];
         // Each severity has its own receivers.
         if alerts.insert((incident.alert_id().clone(), incident.severity.clone())) {
-            let (incident, subject) = (incident.clone(), format!("{subject} acknowledged by {by}"));
+            let region = incident.objectives.as_ref().and_then(|objectives| objectives.region.as_ref());
+            let mut about = about(cx.settings, incident);
+            about.name = region.filter(|_| ids.len() > 1).map_or(about.name, |region| region.as_str());
+            let subject = OutageFact::Acknowledged { id: Some(subject), by: &by.to_string() }.of(about);
+            let incident = incident.clone();
             cx.notify(now, NoticeKind::IncidentAcknowledged, Importance::Info, Some(&incident), subject);
         }
     }

@@ -1,11 +1,15 @@
 //! Looks up what a command names, or refuses the command.
 
+use std::collections::BTreeSet;
+
 use crate::event::{Refusal, RefusalCode, refuse};
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
 use crate::model::indexes::StepIndex;
 use crate::model::{IncidentId, Plan, PlanName, RunId, ScenarioName, ScenarioSettings, Settings, StepName};
 use crate::notify::tasks::open_tasks;
+use crate::wording::list_names;
+use crate::wording::names::{PlanNames, run_titles};
 
 pub(crate) fn require_active_run(ledger: &Ledger, run: Option<RunId>) -> Result<RunId, Refusal> {
     let Some(run) = run else {
@@ -15,7 +19,10 @@ pub(crate) fn require_active_run(ledger: &Ledger, run: Option<RunId>) -> Result<
         if active.next().is_none() {
             return Ok(first.id.clone());
         }
-        let labels: Vec<String> = ledger.active_runs().map(|run| format!("{} ({})", run.id, run.scenario)).collect();
+        let labels: Vec<String> = ledger
+            .active_runs()
+            .map(|run| format!("{} ({})", run.id, run_titles(&run.scenario, &run.plan.name).0))
+            .collect();
         let message = format!("{} runs are active: name one, or add --all: {}", labels.len(), labels.join(", "));
         return Err(refuse(RefusalCode::SeveralRuns, message));
     };
@@ -96,8 +103,8 @@ pub(crate) fn require_incident<'a>(ledger: &'a Ledger, id: &IncidentId) -> Resul
 
 pub(crate) fn require_plan<'a>(settings: &'a Settings, name: &PlanName) -> Result<&'a Plan, Refusal> {
     settings.plan(name).ok_or_else(|| {
-        let names: Vec<&str> = settings.plans.iter().map(|plan| plan.name.as_str()).collect();
-        refuse(RefusalCode::NotFound, format!("there is no plan {name}; there are: {}", names.join(", ")))
+        let plans: PlanNames<'_> = settings.plans.iter().map(|plan| &plan.name).collect();
+        refuse(RefusalCode::NotFound, format!("there is no plan {name}; there are: {}", list_names(plans.arguments())))
     })
 }
 
@@ -106,6 +113,15 @@ pub(crate) fn require_scenario(settings: &Settings, name: &ScenarioName) -> Resu
 }
 
 pub(crate) fn no_such_scenario(settings: &Settings, name: &ScenarioName) -> Refusal {
-    let scenario_names: Vec<&str> = settings.scenarios.iter().map(|scenario| scenario.name.as_str()).collect();
-    refuse(RefusalCode::NotFound, format!("there is no scenario {name}; there are: {}", scenario_names.join(", ")))
+    let mut pairs = settings.scenarios.iter().filter_map(|scenario| scenario.regions.as_ref());
+    if pairs.any(|pair| pair.from.as_str() == name.as_str()) {
+        return refuse(
+            RefusalCode::NotFound,
+            format!("{name} is a region; for all its services, write `--region {name}`"),
+        );
+    }
+    let names: BTreeSet<&str> = settings.scenarios.iter().map(ScenarioSettings::label).collect();
+    let is_declared = settings.scenarios.iter().any(|scenario| scenario.declared_direction().is_some());
+    let noun = if is_declared { "service" } else { "scenario" };
+    refuse(RefusalCode::NotFound, format!("there is no {noun} {name}; there are: {}", list_names(names)))
 }

@@ -25,6 +25,7 @@ use crate::run::drills::start::{start_drill, synthetic_scenario};
 use crate::run::parameters::bind_parameters;
 use crate::run::runs::Runs;
 use crate::run::start::{NewRun, start_plan};
+use crate::wording::names::run_titles;
 
 /// Starts a manual failover. It bypasses the condition, its confirmation, the startup grace, the cool-down and the
 /// limit, but not the guards that protect data.
@@ -179,7 +180,11 @@ pub(crate) fn start_manual_drill(
 ) -> Result<Answer, Refusal> {
     let drill = choose_drill(cx.settings, plan, target)?;
     let run = start_drill(cx, now, Requester::Operator { by: by.name().to_owned() }, drill)?;
-    let text = format!("run {run} started: a drill of {plan} on {}", drill.terms.target);
+    let text = format!(
+        "run {run} started: a drill of {} on {}",
+        run_titles(&cx.journal.run(&run).scenario, &drill.plan.name).1,
+        drill.terms.target
+    );
     Ok(Answer::for_run(text, run))
 }
 

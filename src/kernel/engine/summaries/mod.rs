@@ -15,8 +15,10 @@ use self::notices::{Inputs, muted};
 use self::outage::Outages;
 use self::planned::PlannedRuns;
 use self::returned::Returns;
+use crate::decide::regions::stored::only_lost_standby;
 use crate::journal::state::ledger::Ledger;
 use crate::model::{Notice, NoticeKind, Now, Settings};
+use crate::report::protection::{Protection, Reason};
 
 /// The summaries that are being collected.
 #[derive(Debug, Default)]
@@ -53,6 +55,17 @@ impl Summaries {
             None => false,
         };
         vec![if is_covered { muted(notice) } else { notice }]
+    }
+
+    /// True if a page has said already why this service is unprotected: the one that called it back after a failover, or
+    /// the one about the return of its region.
+    pub fn has_paged(&self, settings: &Settings, ledger: &Ledger, protection: &Protection) -> bool {
+        let Some(lost) = only_lost_standby(settings, ledger, &protection.service) else { return false };
+        match protection.reason() {
+            Some(Reason::NoStandby | Reason::BackupDown) => true,
+            Some(Reason::NeedsReprotect) => self.returns.has_page(lost),
+            _ => false,
+        }
     }
 
     /// Returns the summaries that are due. Call it about once a second.

@@ -37,8 +37,8 @@ pub(super) fn body(lines: &[String]) -> String {
 }
 
 /// Builds an informational summary. In a chat, it joins the thread of the incident `thread`.
-pub(super) fn summary(inputs: Inputs<'_>, kind: NoticeKind, thread: Option<&IncidentId>, subject: &str) -> Notice {
-    let notice = Notice::for_daemon(inputs.now.wall, kind, Importance::Info, escape_line(subject).into_owned());
+pub(super) fn summary(inputs: Inputs<'_>, kind: NoticeKind, thread: Option<&IncidentId>, subject: String) -> Notice {
+    let notice = Notice::for_daemon(inputs.now.wall, kind, Importance::Info, subject);
     // The alert of that incident has ended, and must not open again.
     let alert = notice.alert();
     Notice { incident: thread.cloned(), routes: default_receivers(inputs.settings), ..notice }.with_alert(alert)

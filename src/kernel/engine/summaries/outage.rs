@@ -4,17 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::notices::{Inputs, body, demoted, muted};
+use crate::decide::regions::stored::only_lost_standby;
 use crate::journal::lookup::Group;
 use crate::journal::queries::{event_incidents, is_explained};
 use crate::journal::state::incident::Incident;
 use crate::journal::state::run::RunLedger;
 use crate::model::time_format::format_span;
 use crate::model::{
-    AlertCause, Hold, Importance, IncidentId, MonoTime, Notice, NoticeKind, PolicyDecision, Purpose, RouteName,
-    RunResult, ServiceName,
+    AlertCause, Hold, Importance, IncidentId, MonoTime, Notice, NoticeKind, PolicyDecision, Purpose, RegionName,
+    RouteName, RunResult, ServiceName,
 };
 use crate::notify::receivers::incident_receivers;
-use crate::report::request_text::{count_services, list_names};
+use crate::wording::{Addition, Headline, RegionFact};
 
 /// Services that go down this soon after the first are delivered in one message with it.
 const SAME_MESSAGE: Duration = Duration::from_millis(1500);
@@ -73,7 +74,7 @@ impl Outages {
             NoticeKind::RunStarted if outage.sent.contains_key(&topic) => muted(notice),
             NoticeKind::RunStarted => {
                 outage.sent.insert(topic, now);
-                let subject = format!("{}. The other services are reported together", notice.subject);
+                let subject = Addition::OthersFollow.after(&notice.subject);
                 demoted(Notice { subject, ..notice })
             }
             NoticeKind::Holding if is_worse && is_page => match outage.sent.get(&topic) {
@@ -99,7 +100,7 @@ impl Outages {
             }
             // The summary must come before the end of its alert.
             NoticeKind::IncidentClosed => {
-                let subject = format!("{}. It was the last that this alert waited for", notice.subject);
+                let subject = Addition::WasTheLast.after(&notice.subject);
                 return outage.take_due(inputs, event).into_iter().chain([Notice { subject, ..notice }]).collect();
             }
             _ => notice,
@@ -171,7 +172,7 @@ impl Outage {
         let notice = Notice {
             at: inputs.now.wall,
             importance: Importance::Page,
-            subject: recovery.subject(),
+            subject: recovery.subject(inputs).into_line(),
             body: body(&recovery.lines),
             routes: recovery.routes.map(Vec::from_iter),
             ..newest.clone()
@@ -189,6 +190,8 @@ impl Outage {
 struct Recovery<'a> {
     back: BTreeSet<&'a ServiceName>,
     down: BTreeSet<&'a ServiceName>,
+    /// The region that is lost.
+    lost: Option<RegionName>,
     regions: BTreeSet<&'a str>,
     longest: Duration,
     lines: Vec<String>,
@@ -201,6 +204,7 @@ impl<'a> Recovery<'a> {
         let mut recovery = Self { routes: Some(BTreeSet::new()), ..Self::default() };
         for incident in event_incidents(inputs.ledger, event, None).iter().filter(|incident| !is_explained(incident)) {
             let Some(service) = service_of(inputs, incident) else { continue };
+            recovery.lost = recovery.lost.or_else(|| incident.objectives.as_ref()?.region.clone());
             match (&mut recovery.routes, incident_receivers(inputs.settings, incident)) {
                 (Some(all), Some(own)) => all.extend(own),
                 (all, _) => *all = None,
@@ -225,13 +229,15 @@ impl<'a> Recovery<'a> {
         recovery
     }
 
-    fn subject(&self) -> String {
-        let all = count_services(self.back.len() + self.down.len());
-        let moved = format!("after {}, by failover to {}", format_span(self.longest), list_names(self.regions.clone()));
-        if self.down.is_empty() {
-            return format!("All back: {all} are up again {moved}");
-        }
-        let down = list_names(self.down.iter().map(|service| service.as_str()));
-        format!("{} of {all} are back {moved}. Still down: {down}", self.back.len())
+    fn subject(&self, inputs: Inputs<'_>) -> Headline {
+        let (after, to) = (self.longest, &Vec::from_iter(self.regions.iter().copied()));
+        let down: Vec<&str> = self.down.iter().map(|service| service.as_str()).collect();
+        let is_unprotected =
+            self.back.iter().any(|service| only_lost_standby(inputs.settings, inputs.ledger, service).is_some());
+        let fact = match down.is_empty() {
+            true => RegionFact::AllBack { services: self.back.len(), after, to, is_unprotected },
+            false => RegionFact::SomeBack { back: self.back.len(), down: &down, after, to },
+        };
+        fact.of(self.lost.as_ref())
     }
 }

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::notices::{Inputs, as_page, body, muted, summary};
+use super::notices::{Inputs, body, muted, summary};
 use super::returned::{Returns, awaiting, thread_of};
 use crate::journal::state::run::RunLedger;
 use crate::model::{
     Alert, Importance, IncidentId, MonoTime, Notice, NoticeKind, RegionName, RegionPair, RunResult, ServiceName,
 };
-use crate::report::request_text::{count_services, list_names};
+use crate::wording::{Addition, RegionFact};
 
 /// A summary waits this long for the next run.
 const QUIET: Duration = Duration::from_secs(5);
@@ -77,7 +77,7 @@ impl PlannedRuns {
                 batch.leftovers.push(notice.subject.clone());
                 // The first is not held back, so that a crash cannot hide that there are any.
                 if batch.leftovers.len() == 1 {
-                    let subject = format!("{}. Other services may have some too: `failoverd services`", notice.subject);
+                    let subject = Addition::OthersMayHaveSome.after(&notice.subject);
                     return Notice { subject, incident: batch.thread.clone(), ..notice };
                 }
             }
@@ -99,8 +99,8 @@ impl PlannedRuns {
         }
         let of_switchover = || self.0.get(&Goal::Active(pair.from.clone()))?.thread.clone();
         let (now, thread) = (inputs.now.mono, thread_of(inputs, &run.service).or_else(of_switchover));
-        let subject = format!("{}. The other services are reported together", notice.subject);
-        let first = summary(inputs, notice.kind, thread.as_ref(), &subject);
+        let subject = Addition::OthersFollow.after(&notice.subject);
+        let first = summary(inputs, notice.kind, thread.as_ref(), subject);
         let batch = Batch {
             thread,
             began: now,
@@ -131,9 +131,9 @@ impl PlannedRuns {
         for (goal, batch) in due.into_iter().filter(|(_, batch)| !batch.done.is_empty()) {
             let notice = batch.summary(inputs, &goal);
             let alert = if let Goal::Standby(region) = &goal { ended.remove(region) } else { None };
-            // It ends the alert of the region's return, and so wakes nobody.
+            // It ends the alert of the region's return, wherever that is open.
             notices.push(match alert {
-                Some(key) => as_page(notice, Alert::resolved(key)),
+                Some(key) => notice.with_alert(Alert::resolved(key)),
                 None => notice,
             });
         }
@@ -143,18 +143,15 @@ impl PlannedRuns {
 
 impl Batch {
     fn summary(&self, inputs: Inputs<'_>, goal: &Goal) -> Notice {
-        let (count, names) = (count_services(self.done.len()), list_names(self.done.iter().map(ServiceName::as_str)));
+        let services = &Vec::from_iter(self.done.iter().map(ServiceName::as_str));
         let subject = match goal {
-            Goal::Active(region) => format!("{count} switched over to {region}: {names}"),
-            Goal::Standby(region) if awaiting(inputs, region).next().is_none() => {
-                format!("Protected again: {region} is a standby for {count}: {names}")
-            }
+            Goal::Active(region) => RegionFact::SwitchedTo { services }.of(Some(region)),
             Goal::Standby(region) => {
-                let others = list_names(awaiting(inputs, region).map(ServiceName::as_str));
-                format!("{region} is a standby again for {count}: {names}. Not yet for {others}")
+                let others = &Vec::from_iter(awaiting(inputs, region).map(ServiceName::as_str));
+                RegionFact::Reprotected { services, others }.of(Some(region))
             }
         };
         let body = body(&[self.leftovers.as_slice(), &self.results].concat());
-        Notice { body, ..summary(inputs, NoticeKind::RunEnded, self.thread.as_ref(), &subject) }
+        Notice { body, ..summary(inputs, NoticeKind::RunEnded, self.thread.as_ref(), subject.into_line()) }
     }
 }

@@ -10,7 +10,7 @@ use crate::model::{
     Alert, AlertCause, AlertKey, AlertStatus, Importance, IncidentId, Mode, MonoTime, Notice, NoticeKind, Purpose,
     RegionName, RunResult, ScenarioSettings, ServiceName,
 };
-use crate::report::request_text::{count_services, list_names};
+use crate::wording::RegionFact;
 
 /// The summary waits this long for the next database, and at most [`MAX_WAIT`] in all.
 const QUIET: Duration = Duration::from_secs(3);
@@ -117,6 +117,11 @@ impl Returns {
         due
     }
 
+    /// True if a page about the return of this region is sent or about to be.
+    pub(super) fn has_page(&self, region: &RegionName) -> bool {
+        self.is_collecting(region) || self.0.get(region).is_some_and(|own| own.alert.is_some())
+    }
+
     /// True while the return of this region has yet to be reported.
     pub(super) fn is_collecting(&self, region: &RegionName) -> bool {
         self.0.get(region).is_some_and(|own| own.period.is_some() || !own.held.is_empty())
@@ -145,13 +150,9 @@ impl Return {
             self.unreported.extract_if(.., |service| !self.held.contains_key(service)).collect();
         self.period = if self.unreported.is_empty() { None } else { Some((now, now)) };
         let key = AlertKey::new(AlertCause::Protection, fenced.first()?);
-        let next = match self.needs_command {
-            true => format!("To make them standbys: `failoverd reprotect --region {region}`"),
-            false => "They become standbys by themselves".to_owned(),
-        };
-        let (count, names) = (count_services(fenced.len()), list_names(fenced.iter().map(ServiceName::as_str)));
-        let subject = format!("{region} has returned, and the databases of {count} there are fenced: {names}. {next}");
-        let notice = summary(inputs, NoticeKind::Protection, self.thread.as_ref(), &subject);
+        let fenced: Vec<&str> = fenced.iter().map(ServiceName::as_str).collect();
+        let subject = RegionFact::Returned { fenced: &fenced, needs_command: self.needs_command }.of(Some(region));
+        let notice = summary(inputs, NoticeKind::Protection, self.thread.as_ref(), subject.into_line());
         if self.alert.is_some() {
             return Some(notice);
         }

@@ -11,6 +11,7 @@ use crate::notify::inputs::NotifyInputs;
 use crate::notify::receivers::severity_settings;
 use crate::notify::situation::summarize;
 use crate::report::view::{ApprovalView, DeclaredView, EscalationView, IncidentView, TimelineView};
+use crate::wording::names::timeline_line;
 
 /// Returns the escalation state of the open incidents whose severity is configured, oldest first.
 pub(crate) fn escalation_views(inputs: NotifyInputs<'_>, now: Now) -> Vec<EscalationView> {
@@ -95,6 +96,10 @@ pub(crate) fn incident_view(settings: &Settings, ledger: &Ledger, incident: &Inc
             _ => None,
         },
         run: incident.run.clone(),
-        timeline: incident.timeline.iter().map(|(at, text)| TimelineView { at: *at, text: text.clone() }).collect(),
+        timeline: incident
+            .timeline
+            .iter()
+            .map(|(at, text)| TimelineView { at: *at, text: timeline_line(text, incident.service(None)) })
+            .collect(),
     }
 }

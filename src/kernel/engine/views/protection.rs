@@ -224,7 +224,8 @@ fn weaken(
         }
     }
     if view.truth == Truth::Unknown {
-        protection.mark_unprotected(Reason::Blind, || format!("the condition of {} cannot be evaluated", view.name));
+        protection
+            .mark_unprotected(Reason::Blind, || format!("the condition of {} cannot be evaluated", scenario.label()));
     }
     if view.mode == Mode::AlertOnly {
         protection.mark_unprotected(Reason::AlertOnly, || "the mode is alert-only".to_owned());

@@ -47,6 +47,11 @@ pub(crate) fn run_view(ledger: &Ledger, runs: &Runs, now: Now, run: &RunLedger) 
     }
 }
 
+/// True if the step was undone only to throw away what it had made for a drill that passed.
+fn is_disposed(run: &RunLedger, index: StepIndex) -> bool {
+    run.steps[index].before == DISPOSABLE && run.has_passed()
+}
+
 fn step_view(ledger: &Ledger, driver: Option<&Driver>, now: Now, run: &RunLedger, index: StepIndex) -> StepView {
     let (step, recorded) = (&run.plan.steps[index], &run.steps[index]);
     let activity = driver.map(|driver| &driver.steps[index]);
@@ -59,7 +64,7 @@ fn step_view(ledger: &Ledger, driver: Option<&Driver>, now: Now, run: &RunLedger
         StepState::Ended(StepEnd::Skipped { by }) => (StepStateView::Skipped, format!("by {by}")),
         StepState::Parked { reason } => (StepStateView::Parked, reason.clone()),
         StepState::Undoing => (StepStateView::Applying, "undoing".to_owned()),
-        StepState::Undone(Applied::Accepted { evidence }) if recorded.before == DISPOSABLE && run.has_passed() => {
+        StepState::Undone(Applied::Accepted { evidence }) if is_disposed(run, index) => {
             (StepStateView::Done, evidence.clone())
         }
         StepState::Undone(Applied::Accepted { evidence }) => (StepStateView::Compensated, evidence.clone()),

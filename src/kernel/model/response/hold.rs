@@ -1,14 +1,12 @@
 //! The decisions of the policy, and the named reasons for not acting.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
-use crate::model::detection::extent::{Preference, format_names};
+use crate::model::detection::extent::Preference;
 use crate::model::ids::{IncidentId, ProbeName, RunId, ScenarioName, ServiceName};
 use crate::model::response::maintenance::MaintenanceWindow;
 use crate::model::time::{HumanDuration, WallTime};
-use crate::model::time_format::{describe_acceptance, format_dated};
+use crate::model::time_format::describe_acceptance;
 
 /// The reason that the daemon does not act. Each has a stable name ([`Hold::name`]) for metrics.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -322,87 +320,6 @@ pub(crate) fn accept_loss(incident: &IncidentId, loss: HumanDuration, is_growing
     format!("{sentence}: `failoverd approve {incident} --allow-data-loss {allowance}`")
 }
 
-impl fmt::Display for Hold {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::ReplicaStreams { standby, primary, heard } => write!(
-                f,
-                "{primary} is down from here, but its replica {standby} received data from it at {heard}: the fault \
-                 is in the network between, or in its listener",
-                heard = format_dated(*heard)
-            ),
-            Self::Flapping { probe, until } => {
-                write!(f, "{probe} is flapping; if it stays steady, until {until}", until = format_dated(*until))
-            }
-            Self::NoQuorum { why: reason } => {
-                write!(f, "no quorum: {reason}; only an approver can decide to act without one")
-            }
-            Self::Confirming { until } => write!(f, "confirming until {until}", until = format_dated(*until)),
-            Self::Inconclusive { why: reason } => write!(f, "inconclusive: {reason}"),
-            Self::Quiet { condition } => write!(f, "the condition is not met: {condition}"),
-            Self::Vetoed { condition } => write!(f, "vetoed: {condition}"),
-            Self::StandbyUnhealthy { condition } => write!(f, "nothing healthy to fail over to: {condition}"),
-            Self::LagUnknown { probe, why: reason } if reason.is_empty() => {
-                write!(f, "replication lag unknown (probe {probe})")
-            }
-            Self::LagUnknown { probe, why: reason } => write!(f, "replication lag unknown (probe {probe}): {reason}"),
-            Self::OtherCluster { standby, primary } => write!(
-                f,
-                "{standby} is not a copy of {primary}: they are of different clusters; correct the address of one"
-            ),
-            Self::LagAboveRpo { probe, predicted, rpo } => {
-                write!(f, "would lose {predicted} of data, above the RPO of {rpo} (probe {probe})")
-            }
-            Self::StartupGrace { until } => write!(f, "start-up grace until {until}", until = format_dated(*until)),
-            Self::Paused { by } => write!(f, "paused by {by}"),
-            Self::Maintenance { window } => write!(f, "paused by {}", window.describe_pause()),
-            Self::CoolDown { until } => write!(f, "cool-down until {until}", until = format_dated(*until)),
-            Self::LooksInVain { times, until } => {
-                write!(
-                    f,
-                    "{times} prechecks in a row did not find the primary down; the next one is not before {until}",
-                    until = format_dated(*until)
-                )
-            }
-            Self::FailoverLimit { until } => {
-                write!(f, "failover limit reached until {until}", until = format_dated(*until))
-            }
-            Self::TooManyAtOnce { most } => {
-                write!(f, "{most} services are moving, which is the limit of policy.failovers_at_once")
-            }
-            Self::AfterService { service, what } => write!(f, "it waits for {service}: {what}"),
-            Self::ServiceStuck { service, what } => {
-                write!(f, "it waits for {service}, which cannot recover without an operator: {what}")
-            }
-            Self::RunActive { run } => write!(f, "run {run} is active"),
-            Self::AlreadyRun { run, left: false } => write!(f, "run {run} has already run for this incident"),
-            Self::AlreadyRun { run, left: true } => {
-                write!(f, "run {run} failed the service over, and it has not been moved back since")
-            }
-            Self::NoAnswer => f.write_str("the approval request expired, and on_no_answer is \"hold\""),
-            Self::Denied { by } => write!(f, "denied by {by}"),
-            Self::Tilt { until } => {
-                write!(f, "tilt until {until}: the clock jumped or the loop stalled", until = format_dated(*until))
-            }
-            Self::LowerLayersFirst { layer, until } => {
-                write!(f, "{layer} may recover by itself until {until}", until = format_dated(*until))
-            }
-            Self::ExplainedBy { scenario, why: reason, down } => {
-                write!(f, "explained by {scenario}, which {reason} ({})", format_names(down))
-            }
-            Self::Correlating { probe, until } => {
-                write!(
-                    f,
-                    "correlating until {until}: {probe} is in doubt, and a broader scenario depends on it",
-                    until = format_dated(*until)
-                )
-            }
-            Self::NoPlan => f.write_str("the scenario names no plan"),
-            Self::StateInDoubt { what } => write!(f, "state in doubt: {what}"),
-        }
-    }
-}
-
 /// The current decision of the policy.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -422,19 +339,6 @@ pub enum PolicyDecision {
     Act,
 }
 
-impl fmt::Display for PolicyDecision {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Hold(reason) => write!(f, "{}: {reason}", reason.label()),
-            Self::Alert => f.write_str("alert only: it would act now"),
-            Self::AskApproval { until } => {
-                write!(f, "waiting for approval until {until}", until = format_dated(*until))
-            }
-            Self::Act => f.write_str("act"),
-        }
-    }
-}
-
 /// The reason for an approval request that the mode alone would not cause. The request ends with it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -446,13 +350,4 @@ pub enum RequestReason {
     /// The cool-down, the failover limit or flap damping holds the move, as described.
     #[serde(rename = "to_overrule")]
     Restraint(String),
-}
-
-impl fmt::Display for RequestReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoQuorum(reason) => write!(f, "without a quorum: {reason}"),
-            Self::Restraint(restraint) => write!(f, "to overrule: {restraint}"),
-        }
-    }
 }

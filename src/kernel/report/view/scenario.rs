@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 use super::decision_code;
 use crate::model::HoldReason;
 use crate::model::response::hold::accept_loss;
-use crate::model::settings::is_generated;
 use crate::model::{
     Choice, Decision, Extent, HumanDuration, IncidentId, Mode, PlanHash, PlanName, ProbeName, RegionName, RunId,
     ScenarioName, ServiceName, Severity, Truth, WallTime, Writes,
 };
+use crate::wording::names::Procedure;
 
 /// One scenario.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -94,8 +94,8 @@ impl ScenarioView {
     /// Returns the declared service that has generated this scenario.
     #[doc(hidden)]
     pub fn declared_service(&self) -> Option<&ServiceName> {
-        let (from, to) = (self.region.as_ref()?, self.fails_over_to.as_ref()?);
-        self.service.as_ref().filter(|service| is_generated(&self.name, service, from, to))
+        let procedure = |service: &ServiceName| Procedure::of_scenario(self.name.as_str(), service.as_str());
+        self.service.as_ref().filter(|service| matches!(procedure(service), Some(Procedure::Failover { .. })))
     }
 
     /// Returns the name that its user wrote: that of a declared service, or else its own.

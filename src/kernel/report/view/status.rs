@@ -10,7 +10,7 @@ use super::event::{EventView, RequestView};
 use super::notification::{DeclaredView, DutyView, EscalationView};
 use super::placement::{PlacementView, TargetRoleView};
 use super::probe::{ProbeView, VantageView};
-use super::protection::Protection;
+use super::protection::{Protection, Reason};
 use super::readiness::{PlanReadinessView, ReceiverReadiness};
 use super::run::{RunView, TaskView};
 use super::scenario::{MovedView, ScenarioView};
@@ -176,6 +176,13 @@ impl StatusView {
             scenario.declared_service()
         });
         owner.map_or(plan.as_str(), |service| service.as_str())
+    }
+
+    /// True if the service is unprotected by a fault, and not only by its mode or a limit that an approval overrules.
+    #[doc(hidden)]
+    pub fn is_exposed(&self, service: &str) -> bool {
+        let found = self.protection.binary_search_by(|entry| entry.service.as_str().cmp(service));
+        found.is_ok_and(|index| self.protection[index].reason().is_some_and(|reason| reason < Reason::LimitReached))
     }
 
     /// Returns the active runs, most urgent first. Also works for older daemons that report only one run.

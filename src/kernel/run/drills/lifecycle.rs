@@ -22,6 +22,7 @@ use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
 use crate::run::steps::end::stop_step;
 use crate::run::steps::outcome::drain_calls;
+use crate::wording::{DrillFact, RunFact};
 
 /// Time allowed at the end of a drill for its outcome conditions to be met.
 const OUTCOME_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
@@ -95,14 +96,9 @@ fn end_drill(cx: &mut RunContext<'_>, now: Now, driver: &Driver) {
     }
     let run = cx.journal.run(&driver.run);
     let (Some(terms), Some(result_record)) = (run.drill(), &run.judged) else { return };
-    let took = result_record.took.map(|took| format!(", recovered in {took} (RTO {})", run.rto)).unwrap_or_default();
-    let remaining = run.remaining_changes();
-    let remaining_note =
-        if remaining.is_empty() { String::new() } else { format!("; NOT undone: {}", remaining.join(", ")) };
-    let subject = format!(
-        "drill of {} on {} {}{took}{remaining_note} ({})",
-        run.plan.name, terms.target, result_record.verdict, run.id
-    );
+    let (verdict, took, remaining) = (&result_record.verdict, result_record.took, run.remaining_changes());
+    let fact = DrillFact::Ended { run: &run.id, verdict, took, rto: run.rto, remaining: &remaining };
+    let subject = fact.of(Some(&run.scenario), &run.plan.name, &terms.target);
     // Page only if something needs attention.
     let needs_attention = !remaining.is_empty() || matches!(result_record.verdict, DrillVerdict::Failed { .. });
     let importance = if needs_attention { Importance::Page } else { Importance::Info };
@@ -126,7 +122,7 @@ pub(crate) fn preempt_drill(cx: &mut RunContext<'_>, now: Now, reason: &str) {
         cx.effects.extend(reads.map(EngineEffect::Cancel));
     }
     if cx.commit(now, JournalEntry::RunSetAside { run: id.clone(), by: reason.to_owned() }) {
-        let subject = format!("run {id} is suspended: {reason}; it cleans up afterwards");
+        let subject = RunFact::Suspended { reason }.of(&id);
         cx.notify_run(now, NoticeKind::Drill, Importance::Info, &id, subject);
     }
 }

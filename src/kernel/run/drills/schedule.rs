@@ -4,12 +4,12 @@
 use std::time::Duration;
 
 use crate::decide::new_side::is_dormant;
-use crate::model::time_format::format_dated;
 use crate::model::{DrillSettings, HumanDuration, Importance, JournalEntry, NoticeKind, Now, Requester, WallTime};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::drills::start::{expected_duration, start_drill};
 use crate::run::state::drill_schedule::NextDrill;
+use crate::wording::DrillFact;
 
 /// A drill that would start later than this is missed: the clock was adjusted, or the machine was suspended.
 const MAX_START_DELAY: Duration = Duration::from_secs(60);
@@ -51,13 +51,7 @@ pub(crate) fn run_scheduled_drills(cx: &mut RunContext<'_>, now: Now) {
                 continue;
             }
             let duration = HumanDuration(expected_duration(drill));
-            let subject = format!(
-                "a drill of {} on {} begins at {at}, and is expected to take {duration}",
-                drill.plan.name,
-                drill.terms.target,
-                at = format_dated(at)
-            );
-            notify_of_drill(cx, now, drill, Importance::Info, subject);
+            notify_of_drill(cx, now, drill, &DrillFact::Planned { at, duration });
         }
     }
     let wakeups = drills.iter().zip(&cx.runs.drill_schedule.next).filter_map(|(drill, due)| {
@@ -106,17 +100,14 @@ pub(crate) fn report_missed_drills(cx: &mut RunContext<'_>, now: Now) {
 
 fn record_missed_drill(cx: &mut RunContext<'_>, now: Now, drill: &DrillSettings, due: WallTime, reason: String) {
     let (plan, target) = (drill.plan.name.clone(), drill.terms.target.clone());
-    let subject = format!(
-        "the drill of {plan} on {target} that was due at {due} did not start: {reason}",
-        due = format_dated(due)
-    );
-    if cx.commit(now, JournalEntry::DrillMissed { plan, target, due, why: reason }) {
-        notify_of_drill(cx, now, drill, Importance::Info, subject);
+    if cx.commit(now, JournalEntry::DrillMissed { plan, target, due, why: reason.clone() }) {
+        notify_of_drill(cx, now, drill, &DrillFact::Missed { due, reason: &reason });
     }
 }
 
-fn notify_of_drill(cx: &mut RunContext<'_>, now: Now, drill: &DrillSettings, importance: Importance, subject: String) {
+fn notify_of_drill(cx: &mut RunContext<'_>, now: Now, drill: &DrillSettings, fact: &DrillFact<'_>) {
     let scenario = cx.settings.scenario_of_plan(&drill.plan.name);
     let about = scenario.map(|scenario| (scenario.name.clone(), scenario.severity.clone()));
-    cx.notify_of_scenario(now, NoticeKind::Drill, importance, about, subject);
+    let subject = fact.of(scenario.map(|scenario| &scenario.name), &drill.plan.name, &drill.terms.target);
+    cx.notify_of_scenario(now, NoticeKind::Drill, Importance::Info, about, subject);
 }

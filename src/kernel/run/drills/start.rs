@@ -40,7 +40,7 @@ fn drill_blocker(inputs: Inputs<'_>, now: Now, drill: &DrillSettings) -> Option<
         return Some("this member leads without the cluster".into());
     }
     if let Some(open) = inputs.ledger.open_incidents().next() {
-        return Some(format!("incident {} of {} is open", open.id, open.scenario));
+        return Some(format!("incident {} of {} is open", open.id, inputs.settings.label(&open.scenario)));
     }
     if let Some(run) = inputs.ledger.active_runs().next() {
         return Some(format!("run {} is active", run.id));

@@ -16,6 +16,7 @@ use crate::run::guards::evaluate::{CheckContext, Objection, RunGuards};
 use crate::run::state::activity::{ActivityState, GateWait};
 use crate::run::state::driver::{Driver, PendingChange};
 use crate::run::steps::end::{cancel_instead_of_stop, resume_step};
+use crate::wording::RunFact;
 
 /// Maximum age of an observation that a gate accepts without requesting a new one.
 const MAX_OBSERVATION_AGE: Duration = Duration::from_secs(1);
@@ -162,7 +163,7 @@ fn stop_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepI
     );
     driver.steps[index].state = ActivityState::Idle;
     let choices = with_alternatives(cx.inputs(), now, cx.journal.run(&run), &reason);
-    let subject = format!("run {run} is stopped at step {step} and needs you: {choices}");
+    let subject = RunFact::Stopped { step: &step, reason: &choices }.of(&run);
     if cx.commit(
         now,
         JournalEntry::StepParked {

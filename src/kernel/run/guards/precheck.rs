@@ -24,6 +24,7 @@ use crate::run::context::RunContext;
 use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
 use crate::run::state::precheck::{Precheck, PrecheckAttempt};
+use crate::wording::RunFact;
 
 /// A precheck older than this when the first change is due is repeated. The primary may have recovered during a pause,
 /// an approval or a wait.
@@ -62,7 +63,7 @@ fn notify_precheck_passed(cx: &mut RunContext<'_>, now: Now, run: &RunId) {
     let index = cx.settings.scenario_index(scenario).map(ScenarioIndex);
     let Some(notices) = index.map(|index| cx.notifier.scenario_mut(index)) else { return };
     if std::mem::take(&mut notices.failed_prechecks) > 0 {
-        let subject = format!("run {run} continues: the precheck found the primary down");
+        let subject = RunFact::PrecheckPassed.of(run);
         cx.notify_run(now, NoticeKind::RunStarted, Importance::Page, run, subject);
     }
 }

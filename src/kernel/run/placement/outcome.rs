@@ -23,6 +23,7 @@ use crate::model::{
 };
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
+use crate::wording::{Headline, ServiceFact};
 
 /// The step output that says how many writes only the former primary had.
 const STRANDED_OUTPUT: &str = "stranded";
@@ -93,20 +94,14 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
         list_copies(cx, now, direction, copies);
         let summary = format!("{summary} (run {id})");
         if has_writes {
-            page_about_leftovers(cx, now, direction, id, format!("{}: {summary}", direction.service()));
+            page_about_leftovers(cx, now, direction, id, &ServiceFact::WritesSaved { summary: &summary });
         }
         if let Some(incident) = incident {
             nothing_depends_on(cx.commit(now, JournalEntry::StrandedWritesChecked { incident, summary }));
         }
     }
     for follow_up in follow_ups {
-        page_about_leftovers(
-            cx,
-            now,
-            direction,
-            id,
-            format!("{}: follow-up of run {id}: {follow_up}", direction.service()),
-        );
+        page_about_leftovers(cx, now, direction, id, &ServiceFact::FollowUp { run: id, text: &follow_up });
     }
     if result == RunResult::Done {
         nothing_depends_on(store_pending(
@@ -119,7 +114,14 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
 }
 
 /// Pages about what a reprotect has left for an operator.
-fn page_about_leftovers(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, run: &RunId, subject: String) {
+fn page_about_leftovers(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    direction: Direction<'_>,
+    run: &RunId,
+    fact: &ServiceFact<'_>,
+) {
+    let subject = fact.of(direction.service().as_str());
     let (kind, scenario) = (NoticeKind::Protection, direction.scenario);
     let is_silenced = cx.notifier.maintenance.silences(kind, &scenario.name);
     let importance = if is_silenced { Importance::Info } else { Importance::Page };
@@ -205,6 +207,7 @@ impl SavedWrites {
     fn from_run(direction: Direction<'_>, run: &RunLedger) -> Option<Self> {
         let to = &direction.pair.to;
         let (mut sentences, mut has_writes, mut copies) = (Vec::new(), false, Vec::<SavedCopy>::new());
+        let nothing = format!("Writes that only {to} had: none");
         for step in &run.steps {
             let StepState::Ended(StepEnd::Done { outputs, .. }) = &step.state else { continue };
             let output = |name: &str| outputs.get(name).filter(|value| !value.is_empty());
@@ -227,7 +230,7 @@ impl SavedWrites {
                 (Some(count), Some(place)) => format!("Writes that only {to} had: {count}, saved to {place}"),
                 (Some(count), None) => format!("Writes that only {to} had: {count}, not saved"),
                 (None, Some(place)) => format!("The former data of {to} is saved to {place}"),
-                (None, None) if output(STRANDED_OUTPUT).is_some() => format!("Writes that only {to} had: none"),
+                (None, None) if output(STRANDED_OUTPUT).is_some() => nothing.clone(),
                 (None, None) if outputs.contains_key(STRANDED_OUTPUT) && output(NOTE_OUTPUT).is_some() => {
                     format!("{to} may have data of its own")
                 }
@@ -240,54 +243,49 @@ impl SavedWrites {
         }
         // A step that gathers others repeats their outputs.
         sentences.dedup();
+        // Beside what another database had, it would read as a contradiction.
+        if sentences.len() > 1 {
+            sentences.retain(|sentence| *sentence != nothing);
+        }
         (!sentences.is_empty()).then(|| Self { summary: sentences.join(". "), has_writes, copies })
     }
 }
 
 /// Returns the notice for the end of a fence, a reprotect, a reinstatement or a switchover; `None` for any other run.
-pub(crate) fn describe_end(inputs: Inputs<'_>, run: &RunLedger, result: RunResult) -> Option<(Importance, String)> {
-    if run.is_reinstatement() && result == RunResult::Done {
-        let region = &direction_of(inputs.settings, inputs, run)?.pair.to;
-        let state = if run.purpose == Purpose::RestoreTraffic { "has its clients" } else { "takes writes" };
-        return Some((Importance::Info, format!("{} {state} in {region} again (run {})", run.service, run.id)));
-    }
+pub(crate) fn describe_end(inputs: Inputs<'_>, run: &RunLedger, result: RunResult) -> Option<(Importance, Headline)> {
     let direction = direction_of(inputs.settings, inputs, run)?;
+    let (service, from, region) = (direction.service(), &direction.pair.from, &direction.pair.to);
+    if run.is_reinstatement() && result == RunResult::Done {
+        let fact = match run.purpose {
+            Purpose::RestoreTraffic => ServiceFact::HasClientsAgain { region },
+            _ => ServiceFact::TakesWritesAgain { region },
+        };
+        return Some((Importance::Info, fact.after_run(service, &run.id, None)));
+    }
     if !run.is_planned_switchover() && !is_standby_run(inputs, run) {
         return None;
     }
-    let (id, service, from, to) = (&run.id, direction.service(), &direction.pair.from, &direction.pair.to);
-    let reason = run.abort_cause().map(ToString::to_string).unwrap_or_default();
-    let is_exhausted = direction.pending(inputs.ledger).is_some_and(|pending| pending.attempts >= MAX_ATTEMPTS);
-    let (importance, subject) = match (result, run.is_switchover(), run.is_reprotect()) {
-        (RunResult::Done, true, _) => (Importance::Info, format!("{service} was switched over from {from} to {to}")),
+    let (cause, pending) = (run.abort_cause(), direction.pending(inputs.ledger));
+    let is_exhausted = pending.is_some_and(|pending| pending.attempts >= MAX_ATTEMPTS);
+    let fact = match (result, run.is_switchover(), run.is_reprotect()) {
+        (RunResult::Done, true, _) => ServiceFact::SwitchedOver { from, to: region },
         // The usual notice lists what was not undone.
         (RunResult::Aborted, true, _) => return None,
-        (RunResult::Done, _, true) => (Importance::Info, format!("{service}: {to} is a standby of {from} again")),
-        (RunResult::Aborted, _, true) if is_exhausted => (
-            Importance::Page,
-            format!(
-                "{service}: {to} could not be made a standby in {MAX_ATTEMPTS} attempts: {reason}. Remove the cause, \
-                 then run `failoverd reprotect {service}`"
-            ),
-        ),
-        (RunResult::Aborted, _, true) => (Importance::Info, format!("{service}: {to} is not a standby yet: {reason}")),
-        (RunResult::Done, ..)
-            if direction.pending(inputs.ledger).is_some_and(|pending| !may_reprotect(inputs, direction, pending))
-                && inputs.decider.state(direction.index).truth == Truth::False =>
-        {
-            (
-                Importance::Info,
-                format!(
-                    "{service}: the database in {to} has returned and is fenced; `failoverd reprotect {service}` makes it a standby"
-                ),
-            )
+        (RunResult::Done, _, true) => ServiceFact::Reprotected { region, active: from },
+        (RunResult::Aborted, _, true) if is_exhausted => {
+            ServiceFact::ReprotectGivenUp { region, attempts: MAX_ATTEMPTS, cause }
         }
-        (RunResult::Done, ..) => (Importance::Info, format!("{service}: the database in {to} is fenced")),
+        (RunResult::Aborted, _, true) => ServiceFact::NotReprotected { region, cause },
+        (RunResult::Done, ..) => {
+            let needs_command = pending.is_some_and(|pending| !may_reprotect(inputs, direction, pending))
+                && inputs.decider.state(direction.index).truth == Truth::False;
+            ServiceFact::Fenced { region, needs_command }
+        }
         // Two primaries, or the loss of the active region, have already paged.
-        (RunResult::Aborted, ..) => {
-            (Importance::Info, format!("{service}: the database in {to} is not fenced: {reason}"))
-        }
+        (RunResult::Aborted, ..) => ServiceFact::NotFenced { region, cause },
     };
-    let saved = SavedWrites::from_run(direction, run).map(|saved| format!(". {}", saved.summary)).unwrap_or_default();
-    Some((importance, format!("{subject}{saved} (run {id})")))
+    let importance =
+        if matches!(fact, ServiceFact::ReprotectGivenUp { .. }) { Importance::Page } else { Importance::Info };
+    let saved = SavedWrites::from_run(direction, run).map(|saved| saved.summary);
+    Some((importance, fact.after_run(service, &run.id, saved.as_deref())))
 }

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use crate::decide::regions::stored::{Direction, active_directions, store_roles};
 use crate::journal::writer::nothing_depends_on;
-use crate::model::time_format::format_dated;
 use crate::model::{Importance, Now, Placement, Requester, ServiceName, ServiceRoles, SwitchoverSchedule, WallTime};
 use crate::run::context::RunContext;
 use crate::run::placement::switchover::request_switchovers;
 use crate::run::runs::NextSwitchover;
+use crate::wording::ServiceFact;
 
 /// A switchover that would start later than this is missed.
 const MAX_START_DELAY: Duration = Duration::from_secs(60);
@@ -74,12 +74,12 @@ fn advance(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, schedule
     }
     let (service, to) = (direction.service(), &direction.pair.to);
     if let Some(start) = missed {
-        let subject = format!("the switchover of {service} that was due at {} was missed", format_dated(start));
+        let subject = ServiceFact::SwitchoverMissed { due: start }.of(service.as_str());
         direction.notify(cx, now, Importance::Info, subject);
     }
     let Some((_, start)) = event else { return false };
     if now.wall < start {
-        let subject = format!("{service} will be switched over to {to} at {}", format_dated(start));
+        let subject = ServiceFact::SwitchoverPlanned { to, at: start }.of(service.as_str());
         direction.notify(cx, now, Importance::Info, subject);
     }
     start <= now.wall

@@ -21,6 +21,7 @@ use crate::plan::moves::effect;
 use crate::report::view::StandbyState;
 use crate::run::context::RunContext;
 use crate::run::start::{NewRun, bind_plan, start_plan};
+use crate::wording::ServiceFact;
 
 /// A request that has not started within this time is cancelled, because nobody expects it any more.
 const REQUEST_TTL: Duration = Duration::from_secs(2 * 3600);
@@ -182,8 +183,8 @@ pub(crate) fn start_requested(cx: &mut RunContext<'_>, now: Now, directions: &[D
         Ok(switchover) => drop(start_switchover(cx, now, switchover, request.by)),
         Err(obstacle) => {
             let importance = if is_scheduled { Importance::Info } else { Importance::Page };
-            let subject =
-                format!("the switchover of {} to {} is cancelled: {obstacle}", direction.service(), request.to);
+            let fact = ServiceFact::SwitchoverCancelled { to: &request.to, reason: &obstacle.to_string() };
+            let subject = fact.of(direction.service().as_str());
             direction.notify(cx, now, importance, subject);
         }
     }

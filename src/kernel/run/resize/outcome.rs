@@ -9,6 +9,7 @@ use crate::model::{
 };
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
+use crate::wording::{Headline, ServiceFact};
 
 /// The number of failed attempts after which a change pages: one that the service needs, and one that only saves money.
 const URGENT_FAILURES: u32 = 2;
@@ -39,7 +40,7 @@ pub(crate) fn record_resize(cx: &mut RunContext<'_>, now: Now, id: &RunId) {
         None => {
             let is_news = run.has_changes() && sizing.change != AdjustmentKind::Disconnect;
             if is_news || resize.failed_at.is_some() {
-                let subject = format!("{}: {} (run {id})", scenario.service, describe_success(&sizing));
+                let subject = ServiceFact::Adjusted { adjustment: &sizing, run: id }.of(scenario.service.as_str());
                 let alert = resize.has_paged.then(|| Alert::resolved(alert_key(scenario, &sizing)));
                 notify(cx, now, scenario, Importance::Info, alert, subject);
             }
@@ -68,18 +69,14 @@ fn record_failure(
         change if change.is_deferred() => TOLERATED_FAILURES,
         _ => URGENT_FAILURES,
     };
-    let subject = if have_come_back {
-        format!(
-            "{service}: clients still try to write to the former primary in {}, which refuses that. They were \
-             disconnected and have come back, as behind a pooler or with a fixed address (run {id})",
-            sizing.region
-        )
-    } else {
-        format!("{service}: {}: {cause}. It is tried again (run {id})", describe_failure(sizing))
-    };
     resize.failures += 1;
-    if is_region_up && resize.failures >= limit && !resize.has_paged {
-        let subject = format!("{subject}. Remove the cause, or leave it as it is with `failoverd abort {id}`");
+    let needs_person = is_region_up && resize.failures >= limit && !resize.has_paged;
+    let fact = match have_come_back {
+        true => ServiceFact::ClientsReturned { region: &sizing.region, run: id, needs_person },
+        false => ServiceFact::NotAdjusted { adjustment: sizing, cause, run: id, needs_person },
+    };
+    let subject = fact.of(service.as_str());
+    if needs_person {
         notify(cx, now, scenario, Importance::Page, Some(Alert::firing(alert_key(scenario, sizing))), subject);
         resize.has_paged = true;
     } else if resize.failed_at.is_none() {
@@ -87,32 +84,6 @@ fn record_failure(
     }
     resize.failed_at = Some(now.wall);
     store_resizes(&mut cx.decide_context(), now, service, [resize]);
-}
-
-fn describe_success(Adjustment { change, region }: &Adjustment) -> String {
-    match change {
-        AdjustmentKind::Grow => format!("{region} has grown to its full size"),
-        AdjustmentKind::Start => format!("the active-only workloads run in {region}"),
-        AdjustmentKind::Stop => format!("the active-only workloads are stopped in {region}"),
-        AdjustmentKind::Shrink => format!("{region} has shrunk"),
-        AdjustmentKind::Release => format!("the autoscalers in {region} may scale in again"),
-        AdjustmentKind::Disconnect => format!("no client is seen to write to the former primary in {region} any more"),
-        AdjustmentKind::Promote => format!("the optional databases take writes in {region}"),
-        AdjustmentKind::Rejoin => format!("the optional databases in {region} are standbys again"),
-    }
-}
-
-fn describe_failure(Adjustment { change, region }: &Adjustment) -> String {
-    match change {
-        AdjustmentKind::Grow => format!("{region} is smaller than its load needs"),
-        AdjustmentKind::Start => format!("the active-only workloads have not started in {region}"),
-        AdjustmentKind::Stop => format!("the active-only workloads may still run in {region}"),
-        AdjustmentKind::Shrink => format!("{region} has not shrunk"),
-        AdjustmentKind::Release => format!("the autoscalers in {region} may still have a raised minimum"),
-        AdjustmentKind::Disconnect => format!("clients may be left on the former primary in {region}"),
-        AdjustmentKind::Promote => format!("an optional database takes no writes in {region}"),
-        AdjustmentKind::Rejoin => format!("an optional database in {region} is not a standby"),
-    }
 }
 
 fn alert_key(scenario: &ScenarioSettings, sizing: &Adjustment) -> AlertKey {
@@ -125,7 +96,7 @@ fn notify(
     scenario: &ScenarioSettings,
     importance: Importance,
     alert: Option<Alert>,
-    subject: String,
+    subject: Headline,
 ) {
     let notice = cx.notice(now, NoticeKind::Protection, importance, None, subject);
     let notice = notice.about_scenario(&scenario.name, &scenario.severity);

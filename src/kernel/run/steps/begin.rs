@@ -7,7 +7,7 @@ use crate::decide::regions::following::wrong_region;
 use crate::journal::state::run::RunLedger;
 use crate::model::indexes::StepIndex;
 use crate::model::{
-    Alert, AlertCause, AlertKey, Health, HumanDuration, MonoTime, NoticeKind, Now, Phase, StepEnd, Work, time_format,
+    Alert, AlertCause, AlertKey, Health, HumanDuration, MonoTime, NoticeKind, Now, Phase, StepEnd, Work,
 };
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -17,6 +17,7 @@ use crate::run::steps::call::dispatch_call;
 use crate::run::steps::conditions::{StepDisposition, step_disposition};
 use crate::run::steps::end::{done, end_step, fail_step, stop_step};
 use crate::run::steps::retry::time_limit;
+use crate::wording::{Due, Prompt, RunFact};
 
 /// Starts a ready step, or re-evaluates whether it has to run.
 pub(crate) fn begin_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex) -> bool {
@@ -125,29 +126,18 @@ pub(crate) fn prompt_operator(cx: &mut RunContext<'_>, now: Now, driver: &mut Dr
     let run = cx.journal.run(&driver.run);
     let step = &run.plan.steps[index];
     let is_reminder = matches!(driver.steps[index].state, ActivityState::Asking { .. });
-    let (message, subcommand, remind) = match &step.work {
-        Work::Approval { message } => (message, "approve", None),
-        Work::Task { message, remind } => (message, "done", *remind),
+    let (message, prompt, remind) = match &step.work {
+        Work::Approval { message } => (message, Prompt::Approval, None),
+        Work::Task { message, remind } => {
+            (message, if is_reminder { Prompt::TaskReminder } else { Prompt::Task }, *remind)
+        }
         _ => return false,
     };
-    let is_task = matches!(step.work, Work::Task { .. });
     // The request is sent even if one of its values is missing.
     let message = run.render_message(index, message).unwrap_or_else(|reason| format!("{message} ({reason})"));
-    let due = driver.steps[index].deadline.map(|at| now.wall_of(at));
-    let due = match due {
-        Some(at) if is_task => format!(", due {}", time_format::format_deadline(now.wall, at)),
-        _ => String::new(),
-    };
-    let prompt = match (is_task, is_reminder) {
-        (true, false) => "has a task for you",
-        (true, true) => "still has a task for you",
-        _ => "asks",
-    };
-    let subject = format!(
-        "run {id} {prompt}: {message}{due} (failoverd step {subcommand} {} --run {id})",
-        step.name,
-        id = run.id
-    );
+    let deadline = driver.steps[index].deadline.filter(|_| matches!(step.work, Work::Task { .. }));
+    let due = deadline.map(|at| Due { now: now.wall, at: Some(now.wall_of(at)) });
+    let subject = RunFact::Asks { prompt, step: &step.name, message: &message, due }.of(&run.id);
     let alert = Alert::firing(AlertKey::of_step(AlertCause::Question, &run.id, &step.name));
     let remind = remind.filter(|interval| !interval.get().is_zero()).map(|interval| now.mono + interval.get());
     driver.steps[index].state = ActivityState::Asking { remind };

@@ -11,7 +11,6 @@ use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
 use crate::model::response::purpose::DAEMON_ACTOR;
 use crate::model::text::without_output;
-use crate::model::time_format::format_span;
 use crate::model::{
     Applied, DrillVerdict, Importance, JournalEntry, NoticeKind, Now, OnError, Outputs, Phase, RunId, StepEnd, WallTime,
 };
@@ -23,6 +22,7 @@ use crate::run::state::activity::{Activity, ActivityState};
 use crate::run::state::driver::Driver;
 use crate::run::steps::growth::{can_serve_short, page_short_capacity};
 use crate::run::steps::retry::{is_optional, may_resume};
+use crate::wording::{RunFact, RunTime};
 
 /// Records the end of a step, so that its successors may start.
 pub(crate) fn end_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, end: StepEnd) {
@@ -46,23 +46,17 @@ pub(crate) fn notify_recovery(cx: &mut RunContext<'_>, now: Now, run: &RunId, wa
     {
         return;
     }
-    let (state, time) =
-        (if run.has_outage() { "has recovered" } else { "has made its changes" }, describe_time(run, now.wall));
-    let follow_up = if remaining == 1 { "1 step follows".to_owned() } else { format!("{remaining} steps follow") };
-    let subject = format!("run {} {state}{time}; {follow_up}", run.id);
+    let subject = RunFact::Recovered { time: run_time(run, now.wall), remaining_steps: remaining }.of(&run.id);
     let importance = if run.purpose.is_automatic_failback() { Importance::Info } else { Importance::Page };
     let id = run.id.clone();
     cx.notify_run(now, NoticeKind::RunRecovered, importance, &id, subject);
 }
 
 /// Formats the time until `end` as the rest of a sentence.
-pub(crate) fn describe_time(run: &RunLedger, end: WallTime) -> String {
-    let rto = if run.is_timed() { format!(" (RTO {})", run.rto) } else { String::new() };
-    if run.has_outage() {
-        format!(", {} after the outage began{rto}", format_span(end.since(run.outage_start)))
-    } else {
-        format!(" in {}{rto}", format_span(end.since(run.started)))
-    }
+pub(crate) fn run_time(run: &RunLedger, end: WallTime) -> RunTime {
+    let has_outage = run.has_outage();
+    let took = end.since(if has_outage { run.outage_start } else { run.started });
+    RunTime { took, has_outage, rto: run.is_timed().then_some(run.rto) }
 }
 
 pub(crate) fn done(evidence: String, already: bool) -> StepEnd {
@@ -173,7 +167,7 @@ fn stop_and_page(
         let reason = without_output(&reason);
         let resume_hint = if recheck.is_some() { "; it continues automatically if that clears" } else { "" };
         let stop = describe_stop(cx.inputs(), now, run, driver, index, &format!("{reason}{resume_hint}"));
-        let subject = format!("run {id} is stopped at step {step} and needs you: {stop}");
+        let subject = RunFact::Stopped { step: &step, reason: &stop }.of(&id);
         // An API that serves reads but throttles changes would otherwise page at every timeout.
         let is_repeat = recheck.is_some() && driver.steps[index].has_resumed;
         let importance = if is_repeat { Importance::Info } else { Importance::Page };
@@ -283,7 +277,7 @@ pub(crate) fn resume_step(
 ) -> bool {
     let run = driver.run.clone();
     let step = cx.journal.run(&run).plan.steps[index].name.clone();
-    let subject = format!("run {run} continues at step {step}: {reason}");
+    let subject = RunFact::Continues { step: &step, reason }.of(&run);
     if !cx.commit(
         now,
         JournalEntry::StepUnparked { run: run.clone(), step, by: DAEMON_ACTOR.to_owned(), accepted: false },

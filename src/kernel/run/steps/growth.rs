@@ -14,6 +14,7 @@ use crate::run::context::RunContext;
 use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
 use crate::run::steps::retry::share_of_rto;
+use crate::wording::ServiceFact;
 
 /// The time that a drain waits for a scheduler to place new instances.
 const DRAIN_PATIENCE: Duration = Duration::from_secs(15);
@@ -68,13 +69,8 @@ pub(crate) fn can_serve_short(cx: &RunContext<'_>, now: Now, driver: &Driver, in
 /// Pages with the provider's reason. The page has an alert of its own, because that of the run ends with it.
 pub(crate) fn page_short_capacity(cx: &mut RunContext<'_>, now: Now, driver: &Driver, index: StepIndex, reason: &str) {
     let run = cx.journal.run(&driver.run);
-    let subject = format!(
-        "{} gets its traffic with less capacity than planned: {}. Check its size (step {} of run {})",
-        run.service,
-        without_output(reason),
-        run.plan.steps[index].name,
-        run.id
-    );
+    let (reason, step) = (without_output(reason), &run.plan.steps[index].name);
+    let subject = ServiceFact::ShortOfCapacity { reason, step, run: &run.id }.of(run.service.as_str());
     let about = cx.decider.scenario(&run.scenario).map(|scenario| (scenario.name.clone(), scenario.severity.clone()));
     cx.notify_of_scenario(now, NoticeKind::Protection, Importance::Page, about, subject);
 }

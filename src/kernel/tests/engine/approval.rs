@@ -276,7 +276,7 @@ fn reminders_continue_after_acknowledgement() {
     let requests = harness.notices_of(NoticeKind::ApprovalAsked);
     assert_eq!(requests.len(), 3, "the question, and 10 and 5 minutes before its deadline");
     assert!(
-        requests[2].subject.starts_with("Reminder: ") && requests[2].approval == requests[0].approval,
+        requests[2].subject.contains(". Reminder: ") && requests[2].approval == requests[0].approval,
         "{requests:?}"
     );
     harness.command(Command::Deny { incident: harness.incident() }).unwrap();

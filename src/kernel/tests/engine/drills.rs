@@ -424,7 +424,7 @@ fn scheduled_drill_is_announced_and_started() {
     assert!(drill_subjects(&harness).is_empty());
     harness.run_for(100);
     assert_eq!(drill_subjects(&harness).len(), 1);
-    assert!(drill_subjects(&harness)[0].starts_with("a drill of regional on staging begins at 5 Jan 00:05:00 UTC"));
+    assert!(drill_subjects(&harness)[0].contains("drill of regional on staging begins at 5 Jan 00:05:00 UTC"));
     harness.run_for(40);
     assert_eq!(verdict(&harness), Some(DrillVerdict::Passed));
     assert_eq!(drill_run(&harness).purpose.to_string(), "drill on staging by schedule");

@@ -291,7 +291,7 @@ fn loss_is_accepted_only_where_it_is_above_the_rpo_and_up_to_the_allowance() {
 fn second_approver_is_asked_at_once_and_the_first_approval_is_kept() {
     let mut harness = asking(|s| s.scenarios[2].approvals = 2);
     assert!(approve_request(&mut harness, "ann").contains("Another approver has to approve ship"));
-    assert!(pages(&harness)[1].starts_with("Another approval is needed"), "{:?}", pages(&harness));
+    assert!(pages(&harness)[1].starts_with("P0 east is down. Another approval is needed"), "{:?}", pages(&harness));
     harness.run_for(20);
     let open = request(&harness);
     assert_eq!((started(&harness), open.awaits("ann"), open.awaits("bob")), (vec!["auth", "orders"], false, true));

@@ -29,6 +29,13 @@ pub(crate) async fn failback(context: &Context, args: &FailbackArgs) -> Result<(
             Some(placement @ PlacementView { home: Some(home), .. }) => {
                 bring_home(context, args, &view, vec![placement], home).await
             }
+            _ if view.placements.iter().any(|placement| placement.home == Some(name.into()))
+                && scenarios_of(&view, name).is_empty() =>
+            {
+                Err(Failure::usage(format!(
+                    "{name} is a region; to bring its services back: `failoverd failback --region {name}`"
+                )))
+            }
             _ => run_failback_plan(context, args, &view, name).await,
         };
     };
@@ -71,7 +78,7 @@ async fn run_failback_plan(
     let scenario = moved.map_or_else(|| ScenarioName::from(name), |moved| moved.scenario.clone());
     if !args.yes {
         let discard = if args.discard { ", and discard the data that only the old primary has" } else { "" };
-        confirm(&format!("Fail back {scenario} now{discard}?"))?;
+        confirm(&format!("Fail back {name} now{discard}?"))?;
     }
     start_run(context, Command::Failback { scenario, discard: args.discard }, args.watch).await
 }

@@ -15,6 +15,7 @@ use crate::model::{
     Epoch, Importance, JournalEntry, NoticeKind, Now, RegionName, Role, ScenarioSettings, ServiceName, ServiceRoles,
 };
 use crate::notify::context::Emitter;
+use crate::wording::ServiceFact;
 
 /// The number of epochs that are skipped beyond the highest one read. Later runs of the lost journal may have left
 /// theirs in targets that no probe reads, such as compute.
@@ -192,11 +193,7 @@ pub(crate) fn adopt_scenario_epoch(cx: &mut DecideContext<'_>, now: Now, scenari
     });
     let is_idle = cx.journal.ledger().active_run_of(&scenario.service).is_none();
     if is_as_configured && is_idle && scenario.watches_after.is_none() && continue_above(cx, now, epoch) {
-        let subject = format!(
-            "a database of {} holds epoch {epoch}, so the state was older than the servers. They have their configured \
-             roles, and later runs continue above that epoch",
-            scenario.name
-        );
+        let subject = ServiceFact::EpochAdopted { epoch: epoch.0 }.of(scenario.label());
         cx.notify(now, NoticeKind::Daemon, Importance::Info, None, subject);
     }
 }

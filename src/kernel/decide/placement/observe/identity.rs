@@ -11,6 +11,7 @@ use crate::detect::replication::lineage::{UnknownLoss, has_lost_log_of, same_clu
 use crate::model::response::service_roles::PendingReason;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Importance, Now, Role};
+use crate::wording::ServiceFact;
 
 pub(super) fn data(inputs: Inputs<'_>, observed: Observed<'_>, direction: Direction<'_>) -> Data {
     let is_foreign = |(source, target): (&Detector, &Detector)| {
@@ -111,11 +112,7 @@ pub(crate) fn report_replaced_database(cx: &mut DecideContext<'_>, now: Now, dir
         if cx.monitor.take_unreported_replacement(probe)
             && Observed::new(cx.inputs(), now, direction).source() == Database::Writable
         {
-            let (service, region) = (direction.service(), &direction.pair.from);
-            let subject = format!(
-                "{service}: the database in {region} has returned without its data, and accepts writes. Check at once \
-                 whether a standby still has that data"
-            );
+            let subject = ServiceFact::ReturnedEmpty { region: &direction.pair.from }.of(direction.service().as_str());
             direction.notify(cx, now, Importance::Page, subject);
         }
     }

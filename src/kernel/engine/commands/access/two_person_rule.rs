@@ -13,6 +13,8 @@ use crate::model::{Alert, AlertKey, Importance, NoticeKind, Now, Plan, PlanHash,
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::runs::Runs;
+use crate::wording::names::plan_phrase;
+use crate::wording::{DaemonFact, OutageFact};
 
 /// A requested change and the number of approvers that it requires.
 pub(crate) struct ChangeRequest<'a> {
@@ -33,7 +35,7 @@ pub(crate) fn plan_change<'a>(
     let required = decider.required_approvals(scenario).max(runs.required_approvers(plan));
     ChangeRequest {
         required_approvers: required,
-        description: format!("plan {}", plan.name),
+        description: plan_phrase(&scenario.name, &plan.name),
         plan: Some((scenario, plan.hash())),
     }
 }
@@ -57,7 +59,7 @@ pub(crate) fn collect_approval(
         let message = format!(
             "{} needs {required} approvers, and a signal is not an approval: each of them types `{}`",
             change.description,
-            to_command_line(command)
+            to_command_line(cx.settings, command)
         );
         return Err(refuse(RefusalCode::Guard, message));
     }
@@ -95,12 +97,14 @@ pub(crate) fn collect_approval(
         "not done yet: {} of {required} approvers have confirmed ({approver_list}): {} to type `{}` within 10 minutes",
         names.len(),
         format_missing_approvers(missing),
-        to_command_line(command)
+        to_command_line(cx.settings, command)
     );
     waiting.push(pending);
     let incident = scenario.and_then(|scenario| cx.journal.ledger().open_incident(&scenario.name)).cloned();
-    let prefix = scenario.map_or_else(String::new, |scenario| format!("{} {}: ", scenario.severity, scenario.label()));
-    let subject = format!("{prefix}{}, by hand: {text}", change.description);
+    let subject = match scenario {
+        Some(scenario) => OutageFact::NeedsFurtherApprover { change: &change.description, state: &text }.of(scenario),
+        None => DaemonFact::NeedsFurtherApprover { change: &change.description, state: &text }.subject(),
+    };
     let notice = cx.notice(now, NoticeKind::ApprovalAsked, Importance::Page, incident.as_ref(), subject);
     cx.effects.notify(notice.with_alert(Alert::firing(AlertKey::of_pending_command())));
     Ok(Err(Answer::new(text)))

@@ -1,0 +1,241 @@
+//! The names that a declared service gives its scenarios and plans, and what people read in their place.
+//!
+//! Records and views keep only the names, also of services that are no longer declared, so they are read back from there.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use crate::model::{PlanName, ScenarioName, ServiceName};
+
+/// What a generated plan does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Procedure<'a> {
+    Failover {
+        from: &'a str,
+        to: &'a str,
+    },
+    Switchover {
+        from: &'a str,
+        to: &'a str,
+    },
+    /// With two regions, the name leaves out the active one.
+    Fence {
+        region: &'a str,
+        active: Option<&'a str>,
+    },
+    Reprotect {
+        region: &'a str,
+        active: &'a str,
+    },
+    Drain {
+        region: &'a str,
+    },
+    Restore {
+        region: &'a str,
+    },
+}
+
+const VERBS: [&str; 6] = ["failover", "switchover", "reprotect", "fence", "drain", "restore"];
+
+impl<'a> Procedure<'a> {
+    pub fn verb(self) -> &'static str {
+        match self {
+            Self::Failover { .. } => "failover",
+            Self::Switchover { .. } => "switchover",
+            Self::Fence { .. } => "fence",
+            Self::Reprotect { .. } => "reprotect",
+            Self::Drain { .. } => "drain",
+            Self::Restore { .. } => "restore",
+        }
+    }
+
+    pub fn plan_name(self, service: &str) -> String {
+        let regions = match self {
+            Self::Failover { from, to } | Self::Switchover { from, to } => format!("{from}-to-{to}"),
+            Self::Fence { region, active: Some(active) } => format!("{region}-for-{active}"),
+            Self::Reprotect { region, active } => format!("{region}-from-{active}"),
+            Self::Fence { region, active: None } | Self::Drain { region } | Self::Restore { region } => region.into(),
+        };
+        format!("{service}-{}-{regions}", self.verb())
+    }
+
+    /// Reads the name of a plan of this service. A run may add `@…` to it.
+    pub fn of_plan(plan: &'a str, service: &str) -> Option<Self> {
+        let plan = plan.split_once('@').map_or(plan, |(plan, _)| plan);
+        let (verb, regions) = plan.strip_prefix(service)?.strip_prefix('-')?.split_once('-')?;
+        match verb {
+            "failover" => regions.split_once("-to-").map(|(from, to)| Self::Failover { from, to }),
+            "switchover" => regions.split_once("-to-").map(|(from, to)| Self::Switchover { from, to }),
+            "reprotect" => regions.split_once("-from-").map(|(region, active)| Self::Reprotect { region, active }),
+            "fence" => Some(match regions.split_once("-for-") {
+                Some((region, active)) => Self::Fence { region, active: Some(active) },
+                None => Self::Fence { region: regions, active: None },
+            }),
+            "drain" => Some(Self::Drain { region: regions }),
+            "restore" => Some(Self::Restore { region: regions }),
+            _ => None,
+        }
+    }
+
+    /// Reads the name of a scenario of this service, and returns what it does in an outage.
+    pub fn of_scenario(scenario: &'a str, service: &str) -> Option<Self> {
+        let regions = scenario.strip_prefix(service)?.strip_prefix('-')?;
+        let drain = regions.strip_prefix("drain-").map(|region| Self::Drain { region });
+        drain.or_else(|| regions.split_once("-to-").map(|(from, to)| Self::Failover { from, to }))
+    }
+}
+
+impl fmt::Display for Procedure<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Failover { from, to } | Self::Switchover { from, to } => {
+                write!(f, "{} from {from} to {to}", self.verb())
+            }
+            Self::Fence { region, .. }
+            | Self::Reprotect { region, .. }
+            | Self::Drain { region }
+            | Self::Restore { region } => write!(f, "{} of {region}", self.verb()),
+        }
+    }
+}
+
+/// A plan that a declared service has generated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Generated<'a> {
+    pub service: &'a str,
+    pub procedure: Procedure<'a>,
+}
+
+impl<'a> Generated<'a> {
+    /// Returns each way to read the name. A service may have a verb in its own.
+    fn readings(plan: &'a PlanName) -> impl Iterator<Item = Self> {
+        let plan = plan.as_str();
+        let ends = plan.match_indices('-').map(|(end, _)| end);
+        ends.filter(|end| VERBS.iter().any(|verb| plan[end + 1..].starts_with(verb)))
+            .filter_map(|end| Some(Self { service: &plan[..end], procedure: Procedure::of_plan(plan, &plan[..end])? }))
+    }
+
+    /// Reads the plan of a scenario, whose own name confirms the service.
+    pub fn of_run(scenario: &ScenarioName, plan: &'a PlanName) -> Option<Self> {
+        Self::readings(plan).find(|own| Procedure::of_scenario(scenario.as_str(), own.service).is_some())
+    }
+
+    /// A user's plan may be named `db-restore-test` too, so a fence, a drain and a restore count only beside the
+    /// service's other plans. `has_plan` says whether the name of one begins with its argument.
+    pub fn of_plan(plan: &'a PlanName, has_plan: impl Fn(&str) -> bool) -> Option<Self> {
+        Self::readings(plan).find(|&Self { service, procedure }| {
+            let sibling = match procedure {
+                Procedure::Fence { region, .. } => format!("{service}-failover-{region}-to-"),
+                Procedure::Drain { region } => Procedure::Restore { region }.plan_name(service),
+                Procedure::Restore { region } => Procedure::Drain { region }.plan_name(service),
+                _ => return true,
+            };
+            has_plan(&sibling)
+        })
+    }
+}
+
+impl fmt::Display for Generated<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.service, self.procedure)
+    }
+}
+
+/// The plans of a configuration or a view, to tell the generated ones from a user's.
+pub struct PlanNames<'a>(BTreeMap<&'a str, &'a PlanName>);
+
+impl<'a> FromIterator<&'a PlanName> for PlanNames<'a> {
+    fn from_iter<I: IntoIterator<Item = &'a PlanName>>(plans: I) -> Self {
+        Self(plans.into_iter().map(|plan| (plan.as_str(), plan)).collect())
+    }
+}
+
+impl<'a> PlanNames<'a> {
+    /// Returns the names that commands take, each once.
+    pub fn arguments(&self) -> impl Iterator<Item = &'a str> + use<'a> {
+        self.0.values().map(|plan| self.argument(plan)).collect::<BTreeSet<_>>().into_iter()
+    }
+
+    pub fn generated<'p>(&self, plan: &'p PlanName) -> Option<Generated<'p>> {
+        Generated::of_plan(plan, |start| self.0.range(start..).next().is_some_and(|(name, _)| name.starts_with(start)))
+    }
+
+    /// Returns `shop: failover from east to west`, or the name of a user's plan.
+    pub fn title(&self, plan: &PlanName) -> String {
+        self.generated(plan).map_or_else(|| plan.to_string(), |generated| generated.to_string())
+    }
+
+    /// Returns the name that commands take: that of the service, or of a user's plan.
+    pub fn argument<'p>(&self, plan: &'p PlanName) -> &'p str {
+        self.generated(plan).map_or(plan.as_str(), |generated| generated.service)
+    }
+}
+
+pub fn direction_name(service: &str, from: &str, to: &str) -> String {
+    format!("{service}-{from}-to-{to}")
+}
+
+/// Returns `shop (east → west)`, or the name of a user's scenario.
+pub fn scenario_title(scenario: &ScenarioName, service: Option<&ServiceName>) -> String {
+    match service.and_then(|service| Some((service, Procedure::of_scenario(scenario.as_str(), service.as_str())?))) {
+        Some((service, Procedure::Failover { from, to })) => format!("{service} ({from} → {to})"),
+        Some((service, Procedure::Drain { region })) => format!("{service} (without {region})"),
+        _ => scenario.to_string(),
+    }
+}
+
+/// Returns the service and the procedure of a run, or else the names of its scenario and its plan.
+pub fn run_titles(scenario: &ScenarioName, plan: &PlanName) -> (String, String) {
+    if let Some(Generated { service, procedure }) = Generated::of_run(scenario, plan) {
+        let title = match (plan.as_str().contains('@'), procedure) {
+            (true, Procedure::Failover { to, .. } | Procedure::Switchover { to, .. }) => format!("return to {to}"),
+            _ => procedure.to_string(),
+        };
+        return (service.to_owned(), title);
+    }
+    // A resize runs as `shop@grow-west`.
+    match plan.as_str().split_once('@').filter(|(service, _)| scenario.as_str().starts_with(service)) {
+        Some((service, change)) => (service.to_owned(), change.replacen('-', " in ", 1)),
+        None => (scenario.to_string(), plan.to_string()),
+    }
+}
+
+/// The same for a scenario that may have no plan.
+pub fn titles_of(scenario: &ScenarioName, plan: Option<&PlanName>) -> (String, String) {
+    plan.map_or_else(|| (scenario.to_string(), "-".to_owned()), |plan| run_titles(scenario, plan))
+}
+
+/// Returns the heading for the first of these titles in a table.
+pub fn heading<'a>(mut rows: impl Iterator<Item = (&'a ScenarioName, Option<&'a PlanName>)>) -> &'static str {
+    let is_declared = rows.all(|(scenario, plan)| titles_of(scenario, plan).0 != scenario.as_str());
+    if is_declared { "SERVICE" } else { "SCENARIO" }
+}
+
+/// Returns `shop: failover from east to west`, or `outage → plan failover` for a user's own.
+pub fn run_title(scenario: &ScenarioName, plan: &PlanName) -> String {
+    match run_titles(scenario, plan) {
+        (owner, procedure) if procedure == plan.as_str() => format!("{owner} → plan {procedure}"),
+        (service, procedure) => format!("{service}: {procedure}"),
+    }
+}
+
+/// Returns `the failover from east to west`, or `plan NAME` for a user's own.
+pub fn plan_phrase(scenario: &ScenarioName, plan: &PlanName) -> String {
+    match run_titles(scenario, plan).1 {
+        name if name == plan.as_str() => format!("plan {name}"),
+        procedure => format!("the {procedure}"),
+    }
+}
+
+/// Rewords the lines of a timeline that name a scenario. They are stored, so they cannot change where they are made.
+pub(crate) fn timeline_line(line: &str, service: Option<&ServiceName>) -> String {
+    let reworded = ["incident opened: ", "another target was chosen: scenario "].iter().find_map(|start| {
+        let rest = line.strip_prefix(start)?;
+        let (name, rest) = rest.split_at(rest.find(',').unwrap_or(rest.len()));
+        let title = Some(scenario_title(&name.into(), service)).filter(|title| title != name)?;
+        Some(format!("{}{title}{rest}", start.trim_end_matches("scenario ")))
+    });
+    reworded.unwrap_or_else(|| line.to_owned())
+}

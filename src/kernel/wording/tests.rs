@@ -1,0 +1,273 @@
+//! One example of each fact. Read the snapshot as somebody who has just been woken.
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+use std::time::Duration;
+
+use super::holds::describe_hold;
+use super::names::{PlanNames, Procedure, run_title, scenario_title, timeline_line};
+use super::*;
+use crate::model::{
+    AbortCause, Adjustment, AdjustmentKind, Condition, Divergence, DrillVerdict, ExpectedState, Hold, HoldReason,
+    HumanDuration, PlanName, ProbeName, Purpose, Severity, Stage, StepDownReason, Subject, Term, WallTime, Writes,
+};
+
+const NOW: WallTime = WallTime(1_798_600_000_000);
+const SOON: WallTime = WallTime(NOW.0 + 19_000);
+const MINUTES: Duration = Duration::from_mins(15);
+const RTO: HumanDuration = HumanDuration(MINUTES);
+const ADVICE: &str = ". To run in west: `failoverd failover shop@west`";
+
+/// Renders the examples of an enum, and fails if `source` declares a variant that has none.
+fn render<T: Debug>(source: &str, name: &str, examples: &[T], word: impl Fn(&T) -> String) -> String {
+    let first_word = |text: &str| text.chars().take_while(char::is_ascii_alphanumeric).collect::<String>();
+    let body = source.split_once(&format!("enum {name}")).unwrap().1.split_once("\n}").unwrap().0;
+    let declared = body.lines().filter_map(|line| line.strip_prefix("    ")).map(first_word);
+    let shown: BTreeSet<String> = examples.iter().map(|example| first_word(&format!("{example:?}"))).collect();
+    let missing: Vec<String> = declared.filter(|variant| !variant.is_empty() && !shown.contains(variant)).collect();
+    assert!(missing.is_empty(), "{name} has no example of {missing:?}");
+    examples.iter().map(word).fold(format!("# {name}\n"), |all, line| format!("{all}{line}\n"))
+}
+
+fn about_outages(about: About<'_>) -> String {
+    use OutageFact::*;
+    let (region, service, run) = (&"east".into(), &"shop".into(), &"RUN-20261230-001".into());
+    let [probe, standby] = &["shop-db-east", "shop-db-west"].map(ProbeName::from);
+    let incident = &"INC-20261230-001".into();
+    let condition = &Condition::Probe(Subject { probe: "shop-db-east".into(), is: ExpectedState::Down });
+    let writes = Writes { transactions: Some(40), ..Writes::default() };
+    let measured =
+        &Divergence { old: "shop-db-east".into(), new: "shop-db-west".into(), writes, time: Some(RTO), seen: NOW };
+    let (id, probes, extent, now) = ("INC-20261230-001", std::slice::from_ref(probe), None, NOW);
+    let lag = Hold::LagAboveRpo { probe: standby.clone(), predicted: RTO, rpo: HumanDuration::secs(60) };
+    let patroni = Hold::LowerLayersFirst { layer: "Patroni".into(), until: SOON };
+    let facts = [
+        Down { region, extent },
+        ConditionMet { condition, extent },
+        DownBehind { condition, extent, service, run },
+        DownAfterMove { condition, extent, service, run, failback: Some(&"outage".into()) },
+        Declared { by: "root" },
+        StillOpen { known: "since 03:06 UTC: shop-db-east is down" },
+        Worse { faults: probes, next: "The failover is waiting for approval" },
+        Replaced { reason: "its failover was refused for another fault" },
+        Over,
+        ConditionOver,
+        Held { reason: &lag, advice: ADVICE },
+        HeldPastRpo { reason: &patroni, now, from: SOON, advice: ADVICE },
+        WouldAct,
+        StillAsking { id, now, until: SOON },
+        NeedsFurtherApprover { change: "the switchover from east to west", state: "not done yet" },
+        Acknowledged { id: Some(id), by: "root" },
+        Escalated { id, is_answered: false, after: RTO, to: "leads" },
+        StillEscalated { id },
+        Unanswered { id, within: RTO },
+        StatusUpdate { stage: Stage::Identified, age: MINUTES, doing: "failing over" },
+        CustomersNotified { stage: Stage::Identified },
+        FollowUpOpen { incident, name: "postmortem", due: Due { now, at: Some(SOON) }, message: "Write it" },
+        Blind { reason: "shop-db-east is unknown" },
+        NoLongerBlind,
+        Flapping { probe, until: SOON, threshold: MINUTES },
+        FlappingIsOutage { down: MINUTES, window: 2 * MINUTES, condition },
+        FlappingEnded { condition },
+        ProbesDown { probes: std::slice::from_ref(standby), unmet: &[], condition },
+        ProbesUp,
+        TwoPrimaries { first: probe, second: standby },
+        OldPrimaryReturned { active: standby, returned: probe },
+        OnePrimary,
+        LossUnderpredicted { predicted: "2 s", measured },
+        CannotWrite { reason: "its disk is full", lacks_storage: true },
+    ];
+    let (west, loss, severity) = (&"west".into(), " This loses up to 2 s of writes.", about.severity);
+    let (region, to) = (Some(region), Some(west));
+    let requests = [
+        Request::Single {
+            about,
+            region,
+            extent,
+            since: now,
+            action: Ok(west),
+            loss,
+            approvers: 1,
+            until: SOON,
+            incident,
+            acts_unanswered: false,
+        },
+        Request::Regional {
+            severity,
+            region,
+            services: 12,
+            to,
+            loss,
+            until: Some(SOON),
+            event: "EVT-1",
+            unanswered: None,
+        },
+    ];
+    let cautions = [Caution::Overrules(Hold::CoolDown { until: SOON })];
+    let source = include_str!("outage.rs");
+    render(source, "OutageFact", &facts, |fact| fact.of(about).into_line())
+        + &render(source, "Request<", &requests, |request| {
+            let [first, second] = [(&[][..], RequestOccasion::New), (&cautions, RequestOccasion::Reminder)]
+                .map(|(cautions, occasion)| request.subject(now, cautions, occasion).into_line());
+            format!("{first}\n{second}")
+        })
+}
+
+fn about_runs(about: About<'_>, cause: &AbortCause) -> String {
+    use RunFact::*;
+    let (step, west, reason) = (&"promote".into(), &"west".into(), "status 403. Run `failoverd step retry promote`");
+    let (time, due) =
+        (RunTime { took: MINUTES / 10, has_outage: true, rto: Some(RTO) }, Due { now: NOW, at: Some(SOON) });
+    let slow = SlowStep::Running { name: step, taken: MINUTES / 3, expected: MINUTES / 15, last_error: None };
+    let (service, east, run) = ("shop".into(), "east".into(), "RUN-20261230-001".into());
+    let facts = [
+        Started { purpose: &Purpose::RestoreTraffic, is_lossless: false },
+        PrecheckPassed,
+        ContinuesAfterRestart,
+        StoppedAfterRestart { step, reason },
+        Asks { prompt: Prompt::Approval, step, message: "Promote it?", due: None },
+        Asks { prompt: Prompt::Task, step, message: "Call the bank", due: Some(due) },
+        Stopped { step, reason },
+        Continues { step, reason: "its API answers again" },
+        Late { lateness: Lateness::MayMiss { rto: MINUTES, left: MINUTES / 3 }, step: Some(slow), advice: "" },
+        Late { lateness: Lateness::HasMissed { rto: MINUTES }, step: Some(SlowStep::Stopped(step)), advice: ADVICE },
+        ReprotectStalls { step: slow },
+        Suspended { reason: "a run of cart starts" },
+        Recovered { time, remaining_steps: 2 },
+        Done { time, moved: Some((&service, west)), lost: Some(&east) },
+        DoneButDown { time, moved: None },
+        Aborted { cause: Some(cause), remaining: &["fence"], advice: ADVICE },
+        ScheduledEnded { cause: None },
+        TaskOpen { step, message: "Call the bank", due },
+    ];
+    render(include_str!("run.rs"), "RunFact", &facts, |fact| fact.of(&run).of_owner(about, false).into_line())
+}
+
+fn about_services(cause: &AbortCause) -> String {
+    use ServiceFact::*;
+    let (from, to, run) = (&"east".into(), &"west".into(), &"RUN-20261230-001".into());
+    let (scenario, plan) = (&"shop-east-to-west".into(), &"shop-failover-east-to-west".into());
+    let adjustment = &Adjustment { change: AdjustmentKind::Grow, region: "west".into() };
+    let facts = [
+        MovedByOthers { from, to, is_state_old: false, keeps_writes: true },
+        Confirmed { region: to },
+        Conflict { text: "the database in east accepts writes, but the active region is west" },
+        ConflictOver { region: to },
+        RegionRemoved { removed: to, first: from },
+        ReturnedEmpty { region: from },
+        EpochAdopted { epoch: 7 },
+        SwitchoverPlanned { to, at: SOON },
+        SwitchoverMissed { due: NOW },
+        SwitchoverCancelled { to, reason: "west is down" },
+        SwitchedOver { from, to },
+        TakesWritesAgain { region: from },
+        HasClientsAgain { region: from },
+        Fenced { region: from, needs_command: true },
+        NotFenced { region: from, cause: Some(cause) },
+        Reprotected { region: from, active: to },
+        NotReprotected { region: from, cause: Some(cause) },
+        ReprotectGivenUp { region: from, attempts: 3, cause: Some(cause) },
+        WritesSaved { summary: "Writes that only east had: 4 transactions, saved to shop.sql" },
+        FollowUp { run, text: "delete the former instance" },
+        ShortOfCapacity { reason: "2 of 6 pods are ready", step: &"grow".into(), run },
+        Adjusted { adjustment, run },
+        NotAdjusted { adjustment, cause, run, needs_person: true },
+        ClientsReturned { region: from, run, needs_person: true },
+        TooSlow { scenario, plan, rto: RTO, measured: Some([960, 60, 900].map(HumanDuration::secs)) },
+        FastEnough { scenario, plan, rto: RTO, total: HumanDuration::secs(600) },
+    ];
+    let drills = [
+        DrillFact::Planned { at: SOON, duration: RTO },
+        DrillFact::Missed { due: NOW, reason: "an incident is open" },
+        DrillFact::Ended { run, verdict: &DrillVerdict::Passed, took: Some(RTO), rto: RTO, remaining: &[] },
+    ];
+    let source = include_str!("service.rs");
+    render(source, "ServiceFact", &facts, |fact| fact.of("shop").into_line())
+        + &render(source, "DrillFact", &drills, |fact| fact.of(Some(scenario), plan, &"staging".into()).into_line())
+}
+
+fn about_regions() -> String {
+    use RegionFact::*;
+    let (services, to) = (&["auth", "shop"][..], &["west"][..]);
+    let facts = [
+        AllBack { services: 12, after: MINUTES / 10, to, is_unprotected: true },
+        SomeBack { back: 10, down: services, after: MINUTES / 10, to },
+        Returned { fenced: services, needs_command: true },
+        Reprotected { services, others: &["cart"] },
+        SwitchedTo { services },
+    ];
+    render(include_str!("region.rs"), "RegionFact", &facts, |fact| fact.of(Some(&"east".into())).into_line())
+}
+
+fn about_the_daemon() -> String {
+    use DaemonFact::*;
+    let member = &"north".into();
+    let role = &"db.primary".into();
+    let facts = [
+        Tilt { jump: RTO },
+        Leads { member, former: &"south".into(), term: Term(4), open_incidents: 2 },
+        NoLongerLeads { member, reason: &StepDownReason::Blind },
+        LeadsAlone { member, by: "root" },
+        StoreLost { member, reason: "no answer" },
+        StoreBack { member },
+        RoleEdited { role, address: "db-1", former: "db-2", run: &"RUN-20261230-001".into() },
+        IncidentOrphaned { incident: &"INC-20261230-001".into(), reason: "its scenario is no longer configured" },
+        CommitsFlow { probe: &"shop-db-east".into() },
+        NeedsFurtherApprover { change: "mode auto", state: "not done yet" },
+    ];
+    render(include_str!("daemon.rs"), "DaemonFact", &facts, |fact| fact.subject().into_line())
+}
+
+#[test]
+fn every_headline() {
+    let severity = Severity("P1".into());
+    let (about, cause) =
+        (About { severity: &severity, name: "shop" }, AbortCause::GaveWay { reason: "west is down".into() });
+    let of_services = about_outages(about) + &about_runs(about, &cause) + &about_services(&cause) + &about_regions();
+    for line in of_services.lines().filter(|line| !line.starts_with('#')) {
+        let line = line.trim_start_matches("P1 ");
+        assert!(line.starts_with("shop") || line.starts_with("east"), "{line}");
+        assert!(!line.contains("-to-"), "{line}");
+    }
+    insta::assert_snapshot!(of_services + &about_the_daemon());
+}
+
+#[test]
+fn reason_that_ends_by_itself_has_one_time() {
+    let confirming = HoldReason::Confirming { until: SOON };
+    assert_eq!(describe_hold(&confirming, NOW), "confirming the outage: 19 s left");
+    assert_eq!(describe_hold(&confirming, SOON), "confirming the outage: about to end");
+}
+
+#[test]
+fn generated_names_are_read_back_whatever_the_service_is_called() {
+    let (from, to) = ("us-east-1", "us-west-2");
+    for service in ["shop", "db-restore", "failover-api"] {
+        let procedures = [
+            Procedure::Failover { from, to },
+            Procedure::Switchover { from, to },
+            Procedure::Fence { region: from, active: None },
+            Procedure::Fence { region: from, active: Some(to) },
+            Procedure::Reprotect { region: from, active: to },
+            Procedure::Drain { region: from },
+            Procedure::Restore { region: from },
+        ];
+        let plans = procedures.map(|procedure| PlanName::new(procedure.plan_name(service)));
+        let names: PlanNames<'_> = plans.iter().collect();
+        for (plan, procedure) in plans.iter().zip(procedures) {
+            assert_eq!(names.generated(plan).map(|own| (own.service, own.procedure)), Some((service, procedure)));
+        }
+    }
+}
+
+#[test]
+fn names_that_a_user_wrote_stay() {
+    let own = ["db-restore-test", "api-fence-old", "failover"].map(PlanName::from);
+    let names: PlanNames<'_> = own.iter().collect();
+    assert_eq!(own.each_ref().map(|plan| names.title(plan)), own.each_ref().map(ToString::to_string));
+    assert_eq!(run_title(&"outage".into(), &own[0]), "outage → plan db-restore-test");
+    assert_eq!(scenario_title(&"shop-down".into(), Some(&"shop".into())), "shop-down");
+    let stored = "incident opened: shop-east-to-west, severity P1";
+    assert_eq!(timeline_line(stored, Some(&"shop".into())), "incident opened: shop (east → west), severity P1");
+    assert_eq!(timeline_line(stored, Some(&"cart".into())), stored);
+}
