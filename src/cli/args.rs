@@ -408,7 +408,7 @@ mod tests {
     fn help_lists_each_subcommand_once_within_80_columns() {
         let [short, mut listed]: [Vec<&str>; 2] = [help::TEMPLATE, help::FULL_TEMPLATE]
             .map(|text| text.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).collect());
-        assert_eq!(short.iter().filter(|name| listed.contains(name)).count(), 10);
+        assert_eq!(short.iter().filter(|name| listed.contains(name)).count(), 14);
         let cli = Cli::command();
         let visible = cli.get_subcommands().filter(|command| !command.is_hide_set());
         let mut defined: Vec<&str> = visible.map(clap::Command::get_name).collect();

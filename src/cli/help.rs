@@ -10,11 +10,15 @@ Start here:
   check        Check the configuration, and show the timing of each service
   run          Run the daemon
   status       Show what has failed, what is being done, and what you can do
+  services     Show where each service runs, and whether it is protected
 
 In an outage:
+  explain      Show why no failover happens now, and what would change that
+  ack          Say that you have the page, so that it is not escalated
   approve      Approve a failover, after you have seen what it costs
   deny         Deny a failover
   failover     Fail a service over now, or retry its failover
+  step         Retry or skip the step at which a run has stopped
 
 Afterwards:
   reprotect    Make a region that has returned a standby again
@@ -33,7 +37,7 @@ pub(super) const FULL_TEMPLATE: &str = "\
 
 Set up:
   init         Write a first configuration
-  check        Check the configuration, and show the timing of each scenario
+  check        Check the configuration, and show the timing of each service
   run          Run the daemon
   test         Run the tests of a configuration in virtual time
   diff         Describe what a change of the configuration does

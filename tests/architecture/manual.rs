@@ -22,6 +22,7 @@ fn readme_is_short_and_manual_has_no_dead_links() {
     assert!(pages.len() > 10, "the manual was not found");
     let readme = std::fs::read_to_string(&pages[0]).unwrap();
     assert!(readme.lines().count() <= 120, "README.md is one screen: what is more belongs on a page of docs/");
+    let index = std::fs::read_to_string(root.join("docs/README.md")).unwrap();
     let link = Regex::new(r"\]\(([^)\s#]*)#?([^)\s]*)\)").unwrap();
     let mut dead = Vec::new();
     for page in &pages {
@@ -38,8 +39,10 @@ fn readme_is_short_and_manual_has_no_dead_links() {
                 dead.push(format!("{}: {}", page.display(), &captures[0]));
             }
         }
-        let name = page.strip_prefix(root).unwrap().display().to_string();
-        assert!(page == &pages[0] || readme.contains(&name), "README.md does not name {name}");
+        if let Ok(name) = page.strip_prefix(root.join("docs")) {
+            let name = name.display().to_string();
+            assert!(name == "README.md" || index.contains(&format!("({name})")), "docs/README.md does not name {name}");
+        }
     }
     assert!(dead.is_empty(), "{dead:#?}");
 }
@@ -66,7 +69,7 @@ fn pages_and_alert_rules_name_sections_of_the_on_call_page() {
     assert_eq!(BTreeSet::from_iter(of_pages), sections);
 
     let rules = crate::read("deploy/prometheus/alerts.yml");
-    let of_rules = find(r#"manual: "docs/on-call.md#(.*)""#, &rules);
+    let of_rules = find(r#"manual: "https://.*/docs/on-call.md#(.*)""#, &rules);
     assert_eq!(of_rules.len(), rules.matches("- alert:").count(), "a rule names no section");
     assert!(of_rules.iter().all(|section| sections.contains(section)), "{of_rules:?}");
 }

@@ -85,7 +85,11 @@ http.server.ThreadingHTTPServer(("127.0.0.1", 8002), Handler).serve_forever()
 
 
 def blocks(page: str, *languages: str) -> list[str]:
+    """Returns the code blocks of a page, or of one of its sections: `testing#In CI`."""
+    page, _, heading = page.partition("#")
     text = (PROJECT / "docs" / f"{page}.md").read_text()
+    if heading:
+        [text] = [section for section in text.split("\n## ") if section.startswith(f"{heading}\n")]
     found = re.findall(r"(?ms)^ *```([^\n]+)\n(.*?)^ *```$", text)
     return [textwrap.dedent(body) for language, body in found if language in languages]
 
@@ -208,7 +212,8 @@ def examples(terminal: Terminal) -> None:
     """Checks the examples of the pages that explain a subject: at rest, in an outage, and after it."""
     files(terminal)
     terminal.start_tutorial_service()
-    in_outage, *at_rest = blocks("decisions", "console")
+    [in_outage] = blocks("decisions#When it acts", "console")
+    at_rest = blocks("decisions#Time budget", "console") + blocks("decisions#Maintenance windows", "console")
     for page in ["concepts", "services", "data-loss", "readiness", "notifications", "operations", "production"]:
         at_rest += blocks(page, "console")
     for block in at_rest:
@@ -229,15 +234,15 @@ def files(terminal: Terminal) -> None:
     for page in [*databases, "compute", "regional-outages", "scenarios", "plans", "actions", "permissions"]:
         terminal.write("failoverd.toml", blocks("rds" if page == "permissions" else page, "toml")[0])
         terminal.follow(*blocks(page, "console"))
-    terminal.follow(*blocks("high-availability", "console"))
+    terminal.follow(*blocks("high-availability#Set up three members", "console"))
 
     # The plan cannot reach its targets here, which only the column that the page leaves out shows.
     terminal.write("failoverd.toml", blocks("targets", "toml")[0])
     terminal.follow(*blocks("targets", "console"), fails=True)
 
     terminal.write("failoverd.toml", blocks("rds", "toml")[0])
-    terminal.write("failoverd.test.toml", *blocks("testing", "toml test"))
-    terminal.follow(*blocks("testing", "console"), fails=True)
+    terminal.write("failoverd.test.toml", *blocks("testing#Test files", "toml test"))
+    terminal.follow(*blocks("testing#Test files", "console"), fails=True)
     terminal.run("chmod 646 failoverd.toml")
     terminal.follow(*blocks("SECURITY", "console"), fails=True)
     terminal.run("rm failoverd.toml")
@@ -250,7 +255,7 @@ def on_call(terminal: Terminal) -> None:
     down, question, returned, conflict = blocks("on-call", "text page")
     explain, approve, reprotect, stay = blocks("on-call", "console")
     terminal.run("redis-cli -p 7001 shutdown")
-    terminal.expect("cat pages", f"{down} … docs/on-call.md#a-service-is-down")
+    terminal.expect("cat pages", f"{down} … /on-call.md#a-service-is-down")
     terminal.follow(explain)
     terminal.expect("cat pages", question)
     terminal.follow(approve)
@@ -314,8 +319,8 @@ def placement(terminal: Terminal) -> None:
     terminal.write("conf.d/traffic.toml", traffic)
     terminal.start_tutorial_service()
     terminal.run("redis-cli -p 7002 replicaof no one")
-    terminal.expect("cat pages", *blocks("placement", "text page"))
-    terminal.follow(*blocks("placement", "console"))
+    terminal.expect("cat pages", *blocks("decisions#Where a service can serve", "text page"))
+    terminal.follow(*blocks("decisions#Where a service can serve", "console"))
     terminal.expect("failoverd services", "shop east yes west (ready)")
 
 
@@ -369,9 +374,9 @@ def ci(terminal: Terminal) -> None:
     terminal.run("git init -q repository; cd repository; cp ../old.toml failoverd.toml; git add .")
     terminal.run("git -c user.name=a -c user.email=a@shop.example commit -qm a; git tag origin/main")
     terminal.write("repository/failoverd.toml", blocks("rds", "toml")[0])
-    terminal.write("repository/failoverd.test.toml", *blocks("ci", "toml test"))
+    terminal.write("repository/failoverd.test.toml", *blocks("testing#In CI", "toml test"))
     terminal.run("unset FAILOVERD_CONFIG")
-    for block in blocks("ci", "sh", "console"):
+    for block in blocks("testing#In CI", "sh", "console"):
         terminal.follow(block)
     terminal.run("cat comment.md results.xml", "RPO … <testsuite")
 
@@ -413,15 +418,15 @@ def quorum(terminal: Terminal) -> None:
     terminal.start_service()
     hosts = {"witness-east.shop.example": "127.0.0.2", "witness-eu.shop.example": "127.0.0.3"}
     # Each vantage runs in a folder of its own, and listens on its own address.
-    terminal.write("conf.d/page.toml", fill(*blocks("quorum", "toml"), {**hosts, "/etc/failoverd/tls/": ""}))
+    terminal.write("conf.d/page.toml", fill(*blocks("high-availability#Add witnesses", "toml"), {**hosts, "/etc/failoverd/tls/": ""}))
     listen = 'witnesses = { east.listen = "127.0.0.2:7946", eu.listen = "127.0.0.3:7946" }\nmetrics.listen = ""\n'
     terminal.write("conf.d/test.toml", listen)
-    terminal.follow(fill(*blocks("quorum", "sh"), hosts))
+    terminal.follow(fill(*blocks("high-availability#Add witnesses", "sh"), hosts))
     for name, command in [("east", "witness east"), ("eu", "witness eu"), ("dr", "run")]:
         terminal.run(f"mkdir -m 700 {name}; cp ca.pem {name}; cp {name}.pem {name}/own.pem; cp {name}.key {name}/own.key")
         terminal.run(f"env -C {name} failoverd {command} 2>{name}.log & {name}=$!")
     terminal.expect("failoverd services", "shop us-east-1 yes us-west-2 (ready)")
-    terminal.follow(*blocks("quorum", "console"))
+    terminal.follow(*blocks("high-availability#Add witnesses", "console"))
     terminal.run("kill -9 $east; rm east-app/health")
     terminal.expect("failoverd services", "shop us-west-2")
 

@@ -48,7 +48,7 @@ fn help_lists_subcommands_and_exit_codes() {
         assert!(help.contains(word), "{word} is not in\n{help}");
     }
     let (_, all, _) = run(&["--help-all"]);
-    for word in ["explain", "completions"] {
+    for word in ["backtest", "completions"] {
         assert!(all.contains(word) && !help.contains(word), "{word}");
     }
     assert_eq!(run(&["explode"]).0, 2, "an unknown verb");
