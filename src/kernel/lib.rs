@@ -24,11 +24,15 @@
 pub mod decide;
 pub mod detect;
 pub mod engine;
+#[allow(missing_docs, reason = "a field whose name says what it holds has no comment")]
 pub mod event;
+#[allow(missing_docs, reason = "a field whose name says what it holds has no comment")]
 pub mod journal;
+#[allow(missing_docs, reason = "a field whose name says what it holds has no comment")]
 pub mod model;
 pub mod notify;
 pub mod plan;
+#[allow(missing_docs, reason = "a field whose name says what it holds has no comment")]
 pub mod report;
 pub mod run;
 #[doc(hidden)]

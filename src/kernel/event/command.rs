@@ -19,15 +19,9 @@ pub enum Command {
     /// End the pause.
     Resume,
     /// Start no more steps of one run.
-    PauseRun {
-        /// The run.
-        run: RunId,
-    },
+    PauseRun { run: RunId },
     /// End the pause of one run.
-    ResumeRun {
-        /// The run.
-        run: RunId,
-    },
+    ResumeRun { run: RunId },
     /// Start a maintenance window, or replace the one with the same scope.
     StartMaintenance {
         /// The services and probes; none means everything.
@@ -46,18 +40,11 @@ pub enum Command {
         scope: MaintenanceScope,
     },
     /// Set the mode at run time; `None` restores the configured mode.
-    Mode {
-        /// The mode.
-        mode: Option<Mode>,
-    },
+    Mode { mode: Option<Mode> },
     /// Acknowledge an incident.
-    Ack {
-        /// The incident.
-        incident: IncidentId,
-    },
+    Ack { incident: IncidentId },
     /// Approve the failover.
     Approve {
-        /// The incident.
         incident: IncidentId,
         /// The hash of the plan that the approver was shown. The command is rejected if the plan has changed.
         #[serde(default)]
@@ -77,13 +64,9 @@ pub enum Command {
         questions: Vec<(IncidentId, PlanHash, Epoch)>,
     },
     /// Acknowledge all incidents of a regional event.
-    AckEvent {
-        /// The event.
-        event: EventName,
-    },
+    AckEvent { event: EventName },
     /// Approve the failover of every service of a regional event that needs an approval, in all waves.
     ApproveEvent {
-        /// The event.
         event: EventName,
         /// The version of the request that the approver was shown. Services that went down later are left out, and the
         /// command is rejected if a plan has changed.
@@ -104,7 +87,6 @@ pub enum Command {
     },
     /// Deny the failover of every service of a regional event that needs an approval and has not started.
     DenyEvent {
-        /// The event.
         event: EventName,
         /// The services to leave out.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -126,10 +108,7 @@ pub enum Command {
         steps: Vec<StepRef>,
     },
     /// End the pause of several runs.
-    ResumeRuns {
-        /// The runs.
-        runs: Vec<RunId>,
-    },
+    ResumeRuns { runs: Vec<RunId> },
     /// Declare an incident that no probe can detect.
     Declare {
         /// The incident's severity.
@@ -145,20 +124,15 @@ pub enum Command {
     },
     /// Close a declared incident.
     Close {
-        /// The incident.
         incident: IncidentId,
         /// An optional note.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         note: Option<String>,
     },
     /// Deny the failover.
-    Deny {
-        /// The incident.
-        incident: IncidentId,
-    },
+    Deny { incident: IncidentId },
     /// Execute a scenario's plan now.
     Failover {
-        /// The scenario.
         scenario: ScenarioName,
         /// The accepted data loss.
         #[serde(default)]
@@ -189,7 +163,6 @@ pub enum Command {
     },
     /// Make a region that has returned a standby of the active region.
     Reprotect {
-        /// The service.
         service: ServiceName,
         /// The region; `None` means each one that needs it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -200,7 +173,6 @@ pub enum Command {
     },
     /// Execute a plan now, with its parameters.
     Execute {
-        /// The plan.
         plan: PlanName,
         /// The values of its parameters.
         #[serde(default)]
@@ -220,7 +192,6 @@ pub enum Command {
     },
     /// Start a drill of a plan now.
     Drill {
-        /// The plan.
         plan: PlanName,
         /// The drill target; may be `None` if the plan has only one.
         #[serde(default)]
@@ -243,7 +214,6 @@ pub enum Command {
         /// True to retry the step in every run in which it is stopped.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         all: bool,
-        /// The step.
         step: StepName,
     },
     /// Skip a stopped step.
@@ -251,7 +221,6 @@ pub enum Command {
         /// The run; `None` is the active one.
         #[serde(default)]
         run: Option<RunId>,
-        /// The step.
         step: StepName,
     },
     /// Mark a `task` step as done, including one that a finished run left open.
@@ -259,7 +228,6 @@ pub enum Command {
         /// The run; `None` is the active one, or the one that left the task open.
         #[serde(default)]
         run: Option<RunId>,
-        /// The step.
         step: StepName,
         /// An optional note.
         #[serde(default)]
@@ -267,9 +235,7 @@ pub enum Command {
     },
     /// Mark a duty of an incident as done.
     DutyDone {
-        /// The incident.
         incident: IncidentId,
-        /// The duty.
         duty: DutyName,
         /// An optional note.
         #[serde(default)]
@@ -285,9 +251,7 @@ pub enum Command {
     LeadWithoutCluster,
     /// Grade what alert-only mode would have done in a closed incident.
     Grade {
-        /// The incident.
         incident: IncidentId,
-        /// The grade.
         grade: Grade,
         /// An optional explanation.
         #[serde(default)]
@@ -311,10 +275,7 @@ pub enum Command {
         program: bool,
     },
     /// Revoke an API token.
-    TokenRevoke {
-        /// Its name.
-        name: String,
-    },
+    TokenRevoke { name: String },
     /// Record a sign-in. Only the console sends it.
     #[schemars(skip)]
     SignIn,
@@ -331,7 +292,6 @@ pub enum Command {
         /// The run; `None` is the active one.
         #[serde(default)]
         run: Option<RunId>,
-        /// The step.
         step: StepName,
     },
 }

@@ -23,7 +23,6 @@ pub enum EngineEffect {
     Notify(Notice),
     /// Switch a probe between its fast and normal interval.
     Pace {
-        /// The probe.
         probe: ProbeName,
         /// True for the fast interval.
         fast: bool,

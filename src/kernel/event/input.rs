@@ -19,7 +19,6 @@ use crate::model::{
 pub enum EngineEvent {
     /// A local probe finished an attempt.
     Observed {
-        /// The probe.
         probe: ProbeName,
         /// The start time of the attempt.
         started: MonoTime,
@@ -32,7 +31,6 @@ pub enum EngineEvent {
         vantage: VantageId,
         /// The voter's failure domain.
         domain: FailureDomain,
-        /// The probe.
         probe: ProbeName,
         /// The health that it votes for.
         health: Health,
@@ -74,7 +72,6 @@ pub enum EngineEvent {
         /// The operator's role. The engine checks it, because the required role depends on the current state.
         #[serde(default, skip_serializing_if = "Role::is_highest")]
         role: Role,
-        /// The command.
         command: Command,
     },
     /// One of a series of commands, such as one for each service of a region. It is recorded and answered like
@@ -84,7 +81,6 @@ pub enum EngineEvent {
         by: String,
         /// The operator's role.
         role: Role,
-        /// The command.
         command: Command,
     },
     /// The event loop stalled, or the wall clock jumped relative to the monotonic clock.
@@ -106,10 +102,7 @@ pub enum EngineEvent {
     /// there.
     Ending,
     /// Cluster only: this member now holds the lease and has the complete journal.
-    Leads {
-        /// Its term.
-        term: Term,
-    },
+    Leads { term: Term },
     /// Cluster only: another member leads, or no leader is known. A leader ignores this event; leadership ends with
     /// [`crate::Engine::resign`].
     Follows {
@@ -149,7 +142,6 @@ pub enum EngineEvent {
 /// One vote from another vantage's ballot, with times converted to the local clock.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ReceivedVote {
-    /// The probe.
     pub probe: ProbeName,
     /// The health that the vantage votes for.
     pub health: Health,

@@ -22,15 +22,11 @@ use crate::model::{
 #[doc(hidden)]
 pub enum JournalEntry {
     /// The daemon started.
-    DaemonStarted {
-        /// Its version.
-        version: String,
-    },
+    DaemonStarted { version: String },
     /// A cluster member became the leader.
     LeaderChanged {
         /// The new leader.
         member: VantageId,
-        /// Its term.
         term: Term,
         /// The epoch granted to the first active run, so that targets reject calls from the former leader. `None` if no
         /// run is active.
@@ -42,7 +38,6 @@ pub enum JournalEntry {
     },
     /// The mode was set manually, or reset to the configured one (`None`).
     ModeSet {
-        /// The mode.
         mode: Option<Mode>,
         /// The operator who set it.
         by: String,
@@ -65,11 +60,8 @@ pub enum JournalEntry {
     },
     /// A scenario's condition became true.
     IncidentOpened {
-        /// The incident.
         incident: IncidentId,
-        /// The scenario.
         scenario: ScenarioName,
-        /// Its severity.
         severity: Severity,
         /// The time of the first failed observation.
         outage_start: WallTime,
@@ -90,7 +82,6 @@ pub enum JournalEntry {
     },
     /// The outage has spread beyond its recorded extent.
     ExtentSeen {
-        /// The incident.
         incident: IncidentId,
         /// The new extent.
         extent: Extent,
@@ -98,21 +89,18 @@ pub enum JournalEntry {
     /// The primary failed or recovered while the incident was open. Replaces the recorded replication state of the
     /// standbys.
     ReplicationSeen {
-        /// The incident.
         incident: IncidentId,
         /// The current replication state.
         replication: Vec<ReplicationEvidence>,
     },
     /// An operator acknowledged the incident.
     IncidentAcknowledged {
-        /// The incident.
         incident: IncidentId,
         /// The operator who acknowledged it.
         by: String,
     },
     /// The decision changed.
     Decided {
-        /// The incident.
         incident: IncidentId,
         /// The new decision.
         decision: PolicyDecision,
@@ -125,7 +113,6 @@ pub enum JournalEntry {
     },
     /// An approval was requested.
     ApprovalAsked {
-        /// The incident.
         incident: IncidentId,
         /// The hash of the plan that would run.
         plan_hash: PlanHash,
@@ -139,7 +126,6 @@ pub enum JournalEntry {
     },
     /// An operator responded to an approval request.
     ApprovalAnswered {
-        /// The incident.
         incident: IncidentId,
         /// The operator who responded.
         by: String,
@@ -160,7 +146,6 @@ pub enum JournalEntry {
     },
     /// An escalation level was notified because nobody had responded.
     Escalated {
-        /// The incident.
         incident: IncidentId,
         /// The level's delay, which identifies it.
         after: HumanDuration,
@@ -169,14 +154,12 @@ pub enum JournalEntry {
     },
     /// Nobody responded within the time that the severity allows.
     Unanswered {
-        /// The incident.
         incident: IncidentId,
         /// The allowed response time.
         within: HumanDuration,
     },
     /// A status update was sent.
     StatusUpdated {
-        /// The incident.
         incident: IncidentId,
         /// The time since the incident opened, by the monotonic clock.
         after: HumanDuration,
@@ -187,30 +170,21 @@ pub enum JournalEntry {
     },
     /// The service's users were told of a new stage of the outage.
     CustomersNotified {
-        /// The incident.
         incident: IncidentId,
-        /// The stage.
         stage: Stage,
         /// The incident's age at the last status update to operators.
         last_update: HumanDuration,
     },
     /// The incident's duties, as configured when it opened.
-    DutiesTaken {
-        /// The incident.
-        incident: IncidentId,
-        /// The duties.
-        duties: Vec<Duty>,
-    },
+    DutiesTaken { incident: IncidentId, duties: Vec<Duty> },
     /// A reminder was sent for an open duty.
     DutyReminded {
-        /// The incident.
         incident: IncidentId,
         /// The open duty.
         duty: DutyName,
     },
     /// A duty was completed.
     DutyDone {
-        /// The incident.
         incident: IncidentId,
         /// The completed duty.
         duty: DutyName,
@@ -222,9 +196,7 @@ pub enum JournalEntry {
     },
     /// An operator graded what alert-only mode would have done.
     IncidentGraded {
-        /// The incident.
         incident: IncidentId,
-        /// The grade.
         grade: Grade,
         /// The operator who graded it.
         by: String,
@@ -234,18 +206,15 @@ pub enum JournalEntry {
     },
     /// The condition is no longer met.
     IncidentClosed {
-        /// The incident.
         incident: IncidentId,
         /// A one-line reason.
         why: String,
     },
     /// A run started. This record pins its plan.
     RunStarted {
-        /// The run.
         run: RunId,
         /// The incident, if any.
         incident: Option<IncidentId>,
-        /// The scenario.
         scenario: ScenarioName,
         /// The service that the run moves; cool-down is per service.
         service: ServiceName,
@@ -270,7 +239,6 @@ pub enum JournalEntry {
         replication: Vec<ReplicationEvidence>,
         /// The hash of the plan.
         plan_hash: PlanHash,
-        /// The plan.
         plan: Box<Plan>,
         /// The kind of run.
         #[serde(default)]
@@ -278,7 +246,6 @@ pub enum JournalEntry {
     },
     /// The run starts no further step. Past its point of no return, it ends where it stands.
     RunAborting {
-        /// The run.
         run: RunId,
         /// The reason that it ends early.
         #[serde(flatten, serialize_with = "with_text_in_by")]
@@ -288,9 +255,7 @@ pub enum JournalEntry {
     },
     /// The intent to apply a step. From this record on, external state may have changed.
     StepIntent {
-        /// The run.
         run: RunId,
-        /// The step.
         step: StepName,
         /// The attempt number, starting at 1.
         attempt: u32,
@@ -303,20 +268,15 @@ pub enum JournalEntry {
     },
     /// The outcome of an apply.
     StepApplied {
-        /// The run.
         run: RunId,
-        /// The step.
         step: StepName,
         /// The attempt number, starting at 1.
         attempt: u32,
-        /// The outcome.
         outcome: Applied,
     },
     /// The step stopped and waits for an operator.
     StepParked {
-        /// The run.
         run: RunId,
-        /// The step.
         step: StepName,
         /// The reason for the stop.
         reason: String,
@@ -332,9 +292,7 @@ pub enum JournalEntry {
     },
     /// An operator resumed a stopped step.
     StepUnparked {
-        /// The run.
         run: RunId,
-        /// The step.
         step: StepName,
         /// The operator who resumed it.
         by: String,
@@ -344,9 +302,7 @@ pub enum JournalEntry {
     },
     /// The step finished.
     StepEnded {
-        /// The run.
         run: RunId,
-        /// The step.
         step: StepName,
         /// The step's result.
         end: StepEnd,
@@ -355,32 +311,21 @@ pub enum JournalEntry {
     },
     /// The intent to undo a step.
     CompensationIntent {
-        /// The run.
         run: RunId,
-        /// The step.
         step: StepName,
         /// The epoch of the call.
         epoch: Epoch,
     },
     /// The outcome of undoing a step.
-    CompensationEnded {
-        /// The run.
-        run: RunId,
-        /// The step.
-        step: StepName,
-        /// The outcome.
-        outcome: Applied,
-    },
+    CompensationEnded { run: RunId, step: StepName, outcome: Applied },
     /// The run finished. Cool-down starts at this record.
     RunEnded {
-        /// The run.
         run: RunId,
         /// The run's result.
         result: RunResult,
     },
     /// The old primary was observed again and compared with the primary that the run promoted.
     LossMeasured {
-        /// The run.
         run: RunId,
         /// The writes that only the old primary has.
         divergence: Divergence,
@@ -390,7 +335,6 @@ pub enum JournalEntry {
     },
     /// The rehearsed part of a drill finished; the remaining steps clean up.
     DrillJudged {
-        /// The run.
         run: RunId,
         /// The drill's result.
         verdict: DrillVerdict,
@@ -400,28 +344,24 @@ pub enum JournalEntry {
     },
     /// No further step of this run starts until `RunResumed`.
     RunPaused {
-        /// The run.
         run: RunId,
         /// The operator who paused the run.
         by: String,
     },
     /// A paused run continues.
     RunResumed {
-        /// The run.
         run: RunId,
         /// The operator who resumed the run.
         by: String,
     },
     /// A drill yields to another run, and is suspended until `RunTakenUp`.
     RunSetAside {
-        /// The run.
         run: RunId,
         /// The run that it yields to.
         by: String,
     },
     /// A suspended drill continues with its cleanup.
     RunTakenUp {
-        /// The run.
         run: RunId,
         /// The new epoch, which this record grants.
         epoch: Epoch,
@@ -439,7 +379,6 @@ pub enum JournalEntry {
     },
     /// According to measurements, a plan no longer fits its recovery-time objective, or fits it again.
     BudgetChanged {
-        /// The scenario.
         scenario: ScenarioName,
         /// True if the plan fits the objective.
         fits: bool,
@@ -452,28 +391,24 @@ pub enum JournalEntry {
     Command {
         /// The operator who issued the command.
         by: String,
-        /// The command.
         command: String,
         /// The command's result.
         result: String,
     },
     /// Replaces the roles of a service's regions.
     RolesChanged {
-        /// The service.
         service: ServiceName,
         /// Its roles from now on.
         roles: Box<ServiceRoles>,
     },
     /// Replaces the changes of size that a service still needs.
     ResizesChanged {
-        /// The service.
         service: ServiceName,
         /// The changes that have yet to be made.
         pending: Vec<PendingResize>,
     },
     /// An open incident passes to the scenario of another target region.
     IncidentRetargeted {
-        /// The incident.
         incident: IncidentId,
         /// Its new scenario.
         scenario: ScenarioName,
@@ -482,16 +417,12 @@ pub enum JournalEntry {
     },
     /// A reprotect has examined the region that the incident's failover left.
     StrandedWritesChecked {
-        /// The incident.
         incident: IncidentId,
         /// What it found and saved there.
         summary: String,
     },
     /// A role of a target goes back to the server that the configuration names.
-    TargetReset {
-        /// The role.
-        role: TargetRole,
-    },
+    TargetReset { role: TargetRole },
     /// The newest epoch is raised to one that a target holds and this journal never granted. Check
     /// `DaemonStatus::can_skip_epochs` first.
     EpochsSkipped {
@@ -502,14 +433,12 @@ pub enum JournalEntry {
     MaintenanceStarted {
         /// The operator.
         by: String,
-        /// The window.
         window: MaintenanceWindow,
     },
     /// An operator ended the maintenance windows within a scope.
     MaintenanceEnded {
         /// The operator.
         by: String,
-        /// The scope.
         scope: MaintenanceScope,
     },
     /// A regional event changed.
@@ -518,7 +447,6 @@ pub enum JournalEntry {
         by: String,
         /// The event's first incident.
         event: IncidentId,
-        /// The change.
         change: EventChange,
     },
     /// An API token was created.
@@ -539,7 +467,6 @@ pub enum JournalEntry {
     SignedOut {
         /// The user.
         by: String,
-        /// The session.
         session: String,
         /// The time at which it would have expired.
         until: WallTime,

@@ -194,9 +194,7 @@ impl EventName {
 /// One step of one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StepRef {
-    /// The run.
     pub run: RunId,
-    /// The step.
     pub step: StepName,
 }
 

@@ -58,7 +58,6 @@ pub struct Settings {
     pub tilt_for: HumanDuration,
     /// `decide_by = deadline − budget × safety`, in percent; at least 100.
     pub safety_percent: u32,
-    /// The probes.
     pub probes: Vec<ProbeSettings>,
     /// Probes that are Up unless this daemon is isolated.
     pub anchors: Vec<ProbeName>,
@@ -72,7 +71,6 @@ pub struct Settings {
     pub services: Vec<ServiceSettings>,
     /// The scenarios, the most severe first.
     pub scenarios: Vec<ScenarioSettings>,
-    /// The plans.
     pub plans: Vec<Plan>,
     /// The scenario that SIGUSR1 executes.
     pub manual_scenario: Option<ScenarioName>,

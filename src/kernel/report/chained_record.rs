@@ -9,7 +9,6 @@ use crate::model::JournalRecord;
 #[non_exhaustive]
 #[doc(hidden)]
 pub struct ChainLink {
-    /// The record.
     pub record: JournalRecord,
     /// The checksum of this record and all before it, in hexadecimal.
     pub checksum: String,

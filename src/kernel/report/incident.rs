@@ -33,7 +33,6 @@ pub use crate::compat::report::incident::*;
 pub struct Report {
     /// The incident.
     pub id: IncidentId,
-    /// Its scenario.
     pub scenario: ScenarioName,
     /// The user-defined severity.
     pub severity: Severity,
@@ -133,13 +132,10 @@ pub struct Approval {
 /// A run of the incident.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RunReport {
-    /// Its id.
     pub id: RunId,
-    /// Its plan.
     pub plan: PlanName,
     /// The hash of its plan.
     pub plan_hash: PlanHash,
-    /// Its epoch.
     pub epoch: Epoch,
     /// The cause of the run.
     pub trigger: String,
@@ -147,7 +143,6 @@ pub struct RunReport {
     pub started: WallTime,
     /// The end time.
     pub ended: Option<WallTime>,
-    /// The result.
     pub result: Option<RunResult>,
     /// The operator or event that aborted the run.
     pub aborted_by: Option<String>,
@@ -158,7 +153,6 @@ pub struct RunReport {
 /// A step of a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StepReport {
-    /// Its name.
     pub name: StepName,
     /// The kind of step.
     pub kind: String,
@@ -190,7 +184,6 @@ pub struct AuditLine {
     pub seq: u64,
     /// The time at which it was written.
     pub at: WallTime,
-    /// Its kind.
     pub kind: String,
     /// The other fields, as JSON.
     pub text: String,

@@ -12,7 +12,6 @@ use crate::report::slo;
 /// The ledger state needed to report on one incident.
 #[derive(Clone, Debug, PartialEq)]
 pub struct IncidentContext {
-    /// The incident.
     pub incident: Incident,
     /// Its runs, oldest first.
     pub runs: Vec<RunLedger>,

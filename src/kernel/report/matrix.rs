@@ -32,7 +32,6 @@ pub struct EvidenceView {
     pub rows: Vec<MatrixRow>,
     /// The expected durations of the plans.
     pub budgets: Vec<Budget>,
-    /// The drills.
     pub drills: Vec<DrillView>,
     /// The predicted recovery of each region with several monitored services.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -42,11 +41,9 @@ pub struct EvidenceView {
 /// One scenario in the matrix.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct MatrixRow {
-    /// The scenario.
     pub scenario: ScenarioName,
     /// Its tier: the severity.
     pub tier: Severity,
-    /// Its plan.
     pub plan: Option<PlanName>,
     /// The recovery-time objective.
     pub rto: HumanDuration,
@@ -82,7 +79,6 @@ pub struct RecoveryTimes {
 /// A drill that has a verdict.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct LastDrill {
-    /// Its run.
     pub run: RunId,
     /// The drill target.
     pub target: DrillTarget,
@@ -147,7 +143,6 @@ impl fmt::Display for Compliance {
 /// A configured drill.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct DrillView {
-    /// The plan.
     pub plan: PlanName,
     /// The drill target.
     pub target: DrillTarget,

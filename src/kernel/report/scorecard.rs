@@ -35,11 +35,8 @@ pub struct Scorecard {
 /// An incident in which the daemon would have acted.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ScorecardRow {
-    /// The incident.
     pub incident: IncidentId,
-    /// Its scenario.
     pub scenario: ScenarioName,
-    /// Its severity.
     pub severity: Severity,
     /// The plan that would have run; `None` if the journal does not record it.
     pub plan: Option<PlanName>,
@@ -64,7 +61,6 @@ pub struct ScorecardRow {
 /// The number of a scenario's incidents with one grade, for metrics.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GradeCount {
-    /// The scenario.
     pub scenario: ScenarioName,
     /// The grade; `None` for ungraded incidents.
     pub grade: Option<Grade>,

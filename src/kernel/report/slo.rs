@@ -30,7 +30,6 @@ pub struct BudgetUsage {
 /// A service's availability compared with its objective.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ServiceLevel {
-    /// The service.
     pub service: ServiceName,
     /// The required availability.
     pub target: SloTarget,

@@ -113,7 +113,6 @@ impl HttpApp {
 pub struct MockResponse {
     /// The status code.
     pub status: u16,
-    /// The body.
     pub body: String,
     /// The delay before responding.
     pub delay: Duration,
@@ -122,11 +121,8 @@ pub struct MockResponse {
 /// A request received by the in-process application.
 #[derive(Clone, Debug)]
 pub struct RecordedRequest {
-    /// The path.
     pub path: String,
-    /// The headers.
     pub headers: axum::http::HeaderMap,
-    /// The body.
     pub body: String,
 }
 

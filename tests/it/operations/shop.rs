@@ -41,7 +41,6 @@ estimate = "100ms"
 /// The variable parts of a shop's configuration.
 #[derive(Clone, Copy)]
 pub struct ShopOptions<'a> {
-    /// The mode.
     pub mode: &'a str,
     /// Extra lines for `[daemon]`.
     pub daemon: &'a str,

@@ -76,7 +76,6 @@ impl Drop for TcpSink {
 
 /// A successful run, and the steps at which it prompted an operator.
 pub struct FinishedRun {
-    /// The run.
     pub run: RunView,
     /// The steps that waited for an operator.
     pub prompted: BTreeSet<String>,

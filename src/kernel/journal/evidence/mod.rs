@@ -104,9 +104,7 @@ pub struct StepEvidence {
 /// The duration of a plan, compared with the RTO of one scenario.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Budget {
-    /// The scenario.
     pub scenario: ScenarioName,
-    /// The plan.
     pub plan: PlanName,
     /// The recovery-time objective.
     pub rto: HumanDuration,

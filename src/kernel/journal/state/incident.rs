@@ -36,7 +36,6 @@ pub struct Incident {
     pub id: IncidentId,
     /// The scenario that opened it.
     pub scenario: ScenarioName,
-    /// Its severity.
     pub severity: Severity,
     /// The time of the first failed observation.
     pub outage_start: WallTime,

@@ -19,18 +19,14 @@ use crate::model::{
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct RunLedger {
-    /// Its id.
     pub id: RunId,
-    /// Its incident.
     pub incident: Option<IncidentId>,
     /// The time at which its incident opened.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub opened: Option<WallTime>,
-    /// Its scenario.
     pub scenario: ScenarioName,
     /// The service that it moves.
     pub service: ServiceName,
-    /// Its epoch.
     pub epoch: Epoch,
     /// What it is for, and who asked for it.
     #[serde(default)]
@@ -115,7 +111,6 @@ pub struct RunLedger {
 /// The result of a drill.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DrillResult {
-    /// The verdict.
     pub verdict: DrillVerdict,
     /// The time of the verdict.
     pub at: WallTime,

@@ -49,7 +49,6 @@ pub struct Ballot {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BallotVote {
-    /// The probe.
     pub probe: ProbeName,
     /// Hash of the probe's target and request. Probes with the same name but different hashes are different probes.
     pub target: TargetHash,

@@ -34,7 +34,6 @@ impl Truth {
 /// A leaf of a condition: a probe and its expected state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subject {
-    /// The probe.
     pub probe: ProbeName,
     /// The state that makes the leaf true.
     pub is: ExpectedState,
@@ -80,7 +79,6 @@ impl fmt::Display for ExpectedState {
 pub struct Weighted {
     /// The weight; at least 1.
     pub weight: u32,
-    /// The condition.
     pub condition: Condition,
 }
 

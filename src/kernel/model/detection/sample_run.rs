@@ -11,7 +11,6 @@ pub struct SampleRun {
     /// The run's number within one incarnation of the daemon, from 1. A run that grows is stored again under the same
     /// number.
     pub number: u64,
-    /// The probe.
     pub probe: ProbeName,
     /// The start time of the first observation.
     pub from: WallTime,

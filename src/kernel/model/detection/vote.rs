@@ -30,7 +30,6 @@ pub struct Vote {
 /// A vote as journaled with the decision that it supported (S4).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct VoteEvidence {
-    /// The probe.
     pub probe: ProbeName,
     /// The voting vantage.
     pub vantage: VantageId,

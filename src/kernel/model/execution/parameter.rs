@@ -156,7 +156,6 @@ pub enum BindError {
     /// The parameters of a step's action cannot be resolved.
     #[error("step {step}: {error}")]
     InStep {
-        /// The step.
         step: StepName,
         /// The cause.
         error: Box<BindError>,

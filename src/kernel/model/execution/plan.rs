@@ -169,7 +169,6 @@ pub enum Work {
     },
     /// Waits until a probe has been Up for a period, counting only observations started during the step.
     VerifyProbe {
-        /// The probe.
         probe: ProbeName,
         /// The time for which the probe must be continuously Up.
         hold: HumanDuration,

@@ -32,9 +32,7 @@ pub enum Phase {
 pub struct StepCall {
     /// The call's ID.
     pub call: CallId,
-    /// The run.
     pub run: RunId,
-    /// The step.
     pub step: StepName,
     /// The attempt number, starting at 1.
     pub attempt: u32,

@@ -36,7 +36,6 @@ pub type Assignments = BTreeMap<TargetRole, Assignment>;
 /// A role and a server, in a plan.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RoleServer {
-    /// The role.
     pub role: TargetRole,
     /// See [`Assignment::configured`].
     pub configured: String,

@@ -18,13 +18,9 @@ pub enum AbortCause {
         by: String,
     },
     /// An operator started its plan again.
-    Restarted {
-        /// The operator.
-        operator: String,
-    },
+    Restarted { operator: String },
     /// A step failed.
     StepFailed {
-        /// The step.
         step: StepName,
         /// Its error.
         reason: String,

@@ -231,7 +231,6 @@ impl Alert {
 pub struct AlertLabels {
     /// The name that stands in for the daemon's in an alert that the members of a cluster share.
     pub cluster: Option<String>,
-    /// The scenario.
     pub scenario: Option<ScenarioName>,
     /// The scenario's severity.
     pub severity: Option<Severity>,

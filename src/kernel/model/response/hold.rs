@@ -26,7 +26,6 @@ pub enum Hold {
     },
     /// A probe that the condition requires to be down is flapping.
     Flapping {
-        /// The probe.
         probe: ProbeName,
         /// The time at which it counts as stable, if it does not change again.
         until: WallTime,
@@ -47,20 +46,11 @@ pub enum Hold {
         why: String,
     },
     /// The condition is not met.
-    Quiet {
-        /// The condition.
-        condition: String,
-    },
+    Quiet { condition: String },
     /// An `unless` condition is met, or cannot be evaluated.
-    Vetoed {
-        /// The condition.
-        condition: String,
-    },
+    Vetoed { condition: String },
     /// A `requires` condition is not met, or cannot be evaluated: there is no healthy failover target.
-    StandbyUnhealthy {
-        /// The condition.
-        condition: String,
-    },
+    StandbyUnhealthy { condition: String },
     /// The standby's lag was never measured before the outage.
     LagUnknown {
         /// The probe that measures the lag.
@@ -96,10 +86,7 @@ pub enum Hold {
         by: String,
     },
     /// A maintenance window covers the service.
-    Maintenance {
-        /// The window.
-        window: Box<MaintenanceWindow>,
-    },
+    Maintenance { window: Box<MaintenanceWindow> },
     /// The last run of this service ended too recently.
     CoolDown {
         /// The end of the cool-down.

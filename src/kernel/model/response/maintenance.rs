@@ -17,10 +17,8 @@ pub const MAX_MAINTENANCE: HumanDuration = HumanDuration::secs(30 * 86_400);
 /// The services and probes that a window applies to. Without any, it applies to everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MaintenanceScope {
-    /// The services.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub services: BTreeSet<ServiceName>,
-    /// The probes.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub probes: BTreeSet<ProbeName>,
 }

@@ -12,7 +12,6 @@ use crate::model::{RegionName, RunId, ServiceName, WallTime};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct SavedCopy {
-    /// The service.
     pub service: ServiceName,
     /// The region whose data it is.
     pub region: RegionName,

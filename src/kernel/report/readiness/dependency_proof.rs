@@ -27,7 +27,6 @@ pub fn lost_regions(plan: &Plan, primaries: &[RegionName], regional: impl Fn(&Ac
 pub struct PlanDependency {
     /// The step that needs it; `None` for the daemon itself.
     pub step: Option<StepName>,
-    /// The dependency.
     pub dependency: Dependency,
     /// True if the run can continue without it.
     pub dispensable: bool,

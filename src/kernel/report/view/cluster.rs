@@ -30,11 +30,9 @@ pub struct MembershipView {
 /// One member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MemberView {
-    /// Its name.
     pub name: VantageId,
     /// The member's failure domain.
     pub domain: FailureDomain,
-    /// Its version.
     pub version: String,
     /// The newest journal format that it can read.
     pub schema: u32,

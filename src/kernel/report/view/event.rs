@@ -25,7 +25,6 @@ pub struct EventView {
     pub since: WallTime,
     /// The affected services. The status lists only those with an open incident.
     pub services: Vec<ServiceName>,
-    /// Their incidents.
     pub incidents: Vec<IncidentId>,
     /// The event's name.
     #[serde(default)]
@@ -54,7 +53,6 @@ pub struct EventView {
 /// One service of a regional event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EventMember {
-    /// The service.
     pub service: ServiceName,
     /// The scenario that handles its outage.
     pub scenario: ScenarioName,
@@ -139,7 +137,6 @@ pub struct RequestView {
 /// One service of an approval request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RequestedService {
-    /// The service.
     pub service: ServiceName,
     /// The scenario whose plan would run.
     pub scenario: ScenarioName,
@@ -147,7 +144,6 @@ pub struct RequestedService {
     pub incident: IncidentId,
     /// The incident's severity.
     pub severity: Severity,
-    /// The plan.
     pub plan: PlanName,
     /// The plan's hash.
     pub plan_hash: PlanHash,
@@ -204,9 +200,7 @@ pub enum RequestedLoss {
 /// A plan of an approval request that failed its readiness check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UnreadyPlan {
-    /// The service.
     pub service: ServiceName,
-    /// Its plan.
     pub plan: PlanName,
     /// The check's finding.
     pub reason: String,

@@ -11,17 +11,13 @@ use crate::model::{
 /// One incident.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct IncidentView {
-    /// Its id.
     pub id: IncidentId,
-    /// Its scenario.
     pub scenario: ScenarioName,
-    /// Its service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<ServiceName>,
     /// The first incident of its regional event; `None` for the first incident itself and for an independent one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub event: Option<IncidentId>,
-    /// Its severity.
     pub severity: Severity,
     /// The time of the first failed observation.
     pub outage_start: WallTime,
@@ -39,7 +35,6 @@ pub struct IncidentView {
     pub decision: Option<Decision>,
     /// The pending approval request.
     pub approval: Option<ApprovalView>,
-    /// Its run.
     pub run: Option<RunId>,
     /// The events, in order.
     pub timeline: Vec<TimelineView>,

@@ -10,11 +10,8 @@ use crate::model::{
 /// The escalation state of an open incident that has a declared severity.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct EscalationView {
-    /// The incident.
     pub incident: IncidentId,
-    /// Its scenario.
     pub scenario: ScenarioName,
-    /// Its severity.
     pub severity: Severity,
     /// The incident's stage.
     pub stage: Stage,
@@ -37,9 +34,7 @@ pub struct EscalationView {
 /// An open incident that an operator declared.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct DeclaredView {
-    /// The incident.
     pub incident: IncidentId,
-    /// Its severity.
     pub severity: Severity,
     /// The incident's summary.
     pub what: String,
@@ -54,7 +49,6 @@ pub struct DeclaredView {
 /// A duty that is open.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct DutyView {
-    /// Its incident.
     pub incident: IncidentId,
     /// Its name.
     pub duty: DutyName,

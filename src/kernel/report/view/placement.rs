@@ -29,7 +29,6 @@ impl ChoiceView {
 /// A role of a target that a run has given to another server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TargetRoleView {
-    /// The role.
     pub role: TargetRole,
     /// The server that has it.
     pub server: Assignment,
@@ -40,7 +39,6 @@ pub struct TargetRoleView {
 /// The roles of the regions of a service that has several.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlacementView {
-    /// The service.
     pub service: ServiceName,
     /// The region in which it runs.
     pub active: RegionName,

@@ -8,7 +8,6 @@ use crate::model::{Facts, FailureDomain, Health, ProbeName, RegionName, VantageI
 /// A vantage and a summary of its votes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct VantageView {
-    /// Its name.
     pub name: VantageId,
     /// The vantage's failure domain.
     pub domain: FailureDomain,
@@ -29,7 +28,6 @@ pub struct VantageView {
 /// One probe.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ProbeView {
-    /// Its name.
     pub name: ProbeName,
     /// Its target's region.
     pub region: Option<RegionName>,

@@ -10,7 +10,6 @@ use crate::model::ServiceName;
 /// The protection status of a service: whether it could be failed over now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Protection {
-    /// The service.
     pub service: ServiceName,
     /// The reason that the service is unprotected; `None` if it is protected.
     pub unprotected: Option<Unprotected>,

@@ -11,17 +11,12 @@ use crate::model::{
 /// One run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RunView {
-    /// Its id.
     pub id: RunId,
-    /// Its scenario.
     pub scenario: ScenarioName,
-    /// Its incident.
     pub incident: Option<IncidentId>,
-    /// Its plan.
     pub plan: PlanName,
     /// The hash of its plan.
     pub plan_hash: PlanHash,
-    /// Its epoch.
     pub epoch: Epoch,
     /// The cause of the run, formatted for display.
     pub trigger: String,
@@ -51,7 +46,6 @@ pub struct RunView {
     pub started: WallTime,
     /// The end time.
     pub ended: Option<WallTime>,
-    /// The result.
     pub result: Option<RunResult>,
     /// The operator or event that is aborting the run.
     pub aborting_by: Option<String>,
@@ -96,7 +90,6 @@ pub struct SplitView {
 /// One step of a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StepView {
-    /// Its name.
     pub name: StepName,
     /// The kind of step, `family.verb`.
     pub kind: String,
@@ -164,9 +157,7 @@ impl StepStateView {
 /// A task that is open although its run has ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct TaskView {
-    /// Its run.
     pub run: RunId,
-    /// Its step.
     pub step: StepName,
     /// The description of the task.
     pub message: String,

@@ -15,7 +15,6 @@ use crate::wording::names::Procedure;
 /// One scenario.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ScenarioView {
-    /// Its name.
     pub name: ScenarioName,
     /// The service that it moves.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -35,7 +34,6 @@ pub struct ScenarioView {
     /// The services that must recover before it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub after: Vec<ServiceName>,
-    /// Its severity.
     pub severity: Severity,
     /// The scenario's effective mode.
     pub mode: Mode,
@@ -56,7 +54,6 @@ pub struct ScenarioView {
     pub decision: Option<Decision>,
     /// The state of each guard: why it blocks, what would change that, and when.
     pub guards: Vec<GuardView>,
-    /// The plan.
     pub plan: Option<PlanName>,
     /// The hash of the current plan. An approval that names it is bound to it.
     #[serde(default)]
@@ -139,7 +136,6 @@ pub struct GuardView {
 /// The location of a service after a failover.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MovedView {
-    /// The service.
     pub service: ServiceName,
     /// The scenario that failed it over.
     pub scenario: ScenarioName,
