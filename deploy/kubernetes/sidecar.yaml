@@ -100,7 +100,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: failoverd
-          image: ghcr.io/failoverd/failoverd:0.2.0
+          image: ghcr.io/failoverd/failoverd:0.3.0
           args: [run, --config, /etc/failoverd/failoverd.toml]
           env:
             - name: AWS_REGION
