@@ -57,7 +57,7 @@ const READERS: [(&str, &[&str]); 7] = [
         &[
             "decide::regions::source::discards",
             "engine::commands::moves::reprotect::check_reprotect",
-            "engine::views::runs::is_disposed",
+            "journal::state::values::is_disposable",
             "model::detection::facts::other_daemons",
             "run::placement::outcome::from_run",
         ],

@@ -2,7 +2,6 @@
 
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
-use crate::model::execution::step::DISPOSABLE;
 use crate::model::indexes::StepIndex;
 use crate::model::text::{output_lines, without_output};
 use crate::model::{Applied, HumanDuration, Now, Phase, StepEnd, Work};
@@ -47,11 +46,6 @@ pub(crate) fn run_view(ledger: &Ledger, runs: &Runs, now: Now, run: &RunLedger) 
     }
 }
 
-/// True if the step was undone only to throw away what it had made for a drill that passed.
-fn is_disposed(run: &RunLedger, index: StepIndex) -> bool {
-    run.steps[index].before == DISPOSABLE && run.has_passed()
-}
-
 fn step_view(ledger: &Ledger, driver: Option<&Driver>, now: Now, run: &RunLedger, index: StepIndex) -> StepView {
     let (step, recorded) = (&run.plan.steps[index], &run.steps[index]);
     let activity = driver.map(|driver| &driver.steps[index]);
@@ -64,7 +58,7 @@ fn step_view(ledger: &Ledger, driver: Option<&Driver>, now: Now, run: &RunLedger
         StepState::Ended(StepEnd::Skipped { by }) => (StepStateView::Skipped, format!("by {by}")),
         StepState::Parked { reason } => (StepStateView::Parked, reason.clone()),
         StepState::Undoing => (StepStateView::Applying, "undoing".to_owned()),
-        StepState::Undone(Applied::Accepted { evidence }) if is_disposed(run, index) => {
+        StepState::Undone(Applied::Accepted { evidence }) if run.is_disposable(index) && run.has_passed() => {
             (StepStateView::Done, evidence.clone())
         }
         StepState::Undone(Applied::Accepted { evidence }) => (StepStateView::Compensated, evidence.clone()),

@@ -143,6 +143,16 @@ impl Index {
         self.outcomes.record(run);
     }
 
+    pub(crate) fn record_verified_backup(&mut self, run: &RunLedger) {
+        if let Some((taken, file)) = run.verified_backup()
+            && self.verified_backups.get(&run.plan.name).is_none_or(|newest| taken >= *newest)
+        {
+            self.verified_backups.insert(run.plan.name.clone(), taken);
+            self.verified_files.remove(&run.plan.name);
+            self.verified_files.extend(file.map(|file| (run.plan.name.clone(), file.clone())));
+        }
+    }
+
     /// Updates the indexes after a record changed a finished run.
     pub(crate) fn record_run_end(&mut self, run: &RunLedger, incident: Option<&mut Incident>) {
         let is_failback = matches!(run.purpose, Purpose::Failback { .. });
@@ -159,13 +169,7 @@ impl Index {
                 newest.failover = newest.failover.take().max(Some(end));
             }
         }
-        if let Some((taken, file)) = run.verified_backup()
-            && self.verified_backups.get(&run.plan.name).is_none_or(|newest| taken >= *newest)
-        {
-            self.verified_backups.insert(run.plan.name.clone(), taken);
-            self.verified_files.remove(&run.plan.name);
-            self.verified_files.extend(file.map(|file| (run.plan.name.clone(), file.clone())));
-        }
+        self.record_verified_backup(run);
         if run.open_tasks().next().is_some() {
             self.with_tasks.insert(run.id.clone());
         } else {

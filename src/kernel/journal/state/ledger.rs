@@ -179,6 +179,10 @@ impl Ledger {
         }
         self.apply_entry(record.at, &record.entry).map_err(illegal)?;
         self.track_events(record);
+        // The outputs of a restore are gone once the drill has undone it. Earlier records must replay to their snapshots.
+        if let (JournalEntry::DrillJudged { run, .. }, JournalFormat::Typed) = (&record.entry, record.format()) {
+            self.index.record_verified_backup(&self.runs[run]);
+        }
         self.seq = record.seq;
         self.has_typed_records |= record.format() == JournalFormat::Typed;
         if self.seq.is_multiple_of(COMPACTION_INTERVAL) {

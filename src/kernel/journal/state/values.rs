@@ -4,6 +4,7 @@ use serde_json::{Map, Value, json};
 
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::execution::reference::{Reference, format_for_target, resolve, resolve_at};
+use crate::model::execution::step::DISPOSABLE;
 use crate::model::execution::target::split_address;
 use crate::model::indexes::StepIndex;
 use crate::model::template::{render_all, render_template, render_with_gaps, template_identifier};
@@ -44,6 +45,11 @@ impl RunLedger {
     /// Returns the time and the file of the oldest backup that the run restored, if it is a drill that passed.
     pub(crate) fn verified_backup(&self) -> Option<(WallTime, Option<&String>)> {
         self.restored_backups().min().filter(|_| self.has_passed())
+    }
+
+    /// True if the step has made something only for a drill, whose end throws that away.
+    pub(crate) fn is_disposable(&self, index: StepIndex) -> bool {
+        self.steps[index].before == DISPOSABLE
     }
 
     /// True for a drill that has passed.
