@@ -3,10 +3,12 @@
 People get at most four pages, read no generated name, and can open each link. A real Prometheus has data for each panel.
 """
 
+import atexit
 import json
 import os
 import re
 import subprocess
+import sys
 from urllib.parse import urlencode
 
 from harness import FOLDER, PORTS, ROOT, Browser, Daemon, serve, spawn, stop, until
@@ -18,6 +20,7 @@ VIEWS = ["status", "services", "check", "explain auth", "incidents", "runs", "ma
 MISTAKES = ["failback east", "failback shop --yes", "readiness shop", "execute shop --yes", "failover shop --yes"]
 PAGES = ["/", "/services", "/services/auth", "/incidents", "/readiness", "/matrix", "/drills"]
 lost, notices, pages, servers = set(), [], [], {}
+atexit.register(lambda: print("\n".join(notice["subject"] for notice in notices), file=sys.stderr))
 ports = {(name, region): next(PORTS) for name in SERVICES for region in ("east", "west")}
 
 
@@ -70,7 +73,7 @@ def check_readiness(count):
         daemon.cli("readiness", "--now")
 
 
-web, daemon, switches = serve(answer), Daemon(), next(PORTS)
+web, daemon, switches = serve(answer), Daemon("third"), next(PORTS)
 config = f"""
 [readiness]
 tell = "page"
@@ -98,6 +101,7 @@ traffic.health_switch.name = "{name}-{{region}}"
 database.redis.url = {{ east = "redis://127.0.0.1:{ports[name, "east"]}", west = "redis://127.0.0.1:{ports[name, "west"]}" }}
 """
 until("the standbys", lambda: are_standbys("west"))
+assert all(redis(name, "east", "set", "order", "1").strip() == "OK" for name in SERVICES)
 daemon.configure(config).file.write_text(daemon.file.read_text().replace('mode = "approve"', f'mode = "{MODE}"'))
 daemon.start()
 scrape = {"job_name": "failoverd", "static_configs": [{"targets": [f"127.0.0.1:{daemon.metrics_port}"]}]}

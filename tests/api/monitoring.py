@@ -52,6 +52,7 @@ for incident in daemon.requests():
     if incident["scenario"] != "left":
         assert daemon.command(token, command="approve", incident=incident["id"]).status == 200
 until("the runs", lambda: "runs_waiting 2" in (text := scrape()) and 'recovered{scenario="moved"} 1' in text)
+until("the notices", lambda: not re.search(r"(?m)^failoverd_notifications_undelivered\S* [1-9]", scrape()))
 paged = 'group by (alertname, region, service) (ALERTS{severity="page"})'
 check(
     {

@@ -19,10 +19,10 @@ assert.match(await run("status"), /^DOWN: admin, auth/);
 for (const verb of ["status", "explain", "incidents", "ack"]) assert.match(await run(`${verb} pay`), /pay|INC-/);
 // The first readiness round may not have ended yet.
 for (const verb of ["plan", "readiness"]) {
-  await until(`${verb} of pay`, async () => (await cli(`${verb} pay`)).out.includes("pay-failover-us-east-1-to-us-west-2"));
+  await until(`${verb} of pay`, async () => (await cli(`${verb} pay`)).out.includes("failover from us-east-1 to us-west-2"));
 }
 assert.match(await run("approve --yes"), /auth .* \d+(\.\d+)? m?s *\n/);
-await paged(/^All back: 12 services/);
+await paged(/^us-east-1: all 12 services are back/);
 for (const verb of ["runs", "report"]) assert.match(await run(`${verb} pay`), /promote-redis/);
 assert.match((await cli("failback pay --yes")).err, /us-east-1 is still down for pay/);
 redis("pay", WEST, "set order 2");
@@ -31,12 +31,12 @@ returnEast();
 const returned = await paged(/us-east-1 has returned, and the databases of .* are fenced/);
 await until("all fences", async () => (await run("services")).match(/is not a standby/g)?.length >= 3);
 await run(`${returned.subject.match(/`failoverd (.*)`/)[1]} --watch`);
-await paged(/^Protected again/);
+await until("the standbys", () => notices("chat").some(({ data }) => /^us-east-1 is a standby again/.test(data.subject)));
 await run(`failback --to ${EAST} --yes --watch`);
 await allProtectedIn(EAST);
 assert.equal(redis("pay", EAST, "get order").trim(), "2");
 const subjects = notices("alice").map(({ subject }) => subject);
-assert.equal(subjects.length, 5, subjects.join("\n"));
+assert.equal(subjects.length, 4, subjects.join("\n"));
 assert.doesNotMatch(subjects.join("\n"), /-to-|scenario/);
 assert(notices("chat").length < 25, JSON.stringify(notices("chat").map(({ data }) => data.subject), null, 1));
 
@@ -47,10 +47,10 @@ loseEast();
 await paged(/Fail over 12 services/);
 await run("approve --yes");
 await paged(/is stopped at step warm/);
-await paged(/^8 of 12 services are back.*Still down: checkout, invoices, pay, refunds/);
+await paged(/^us-east-1: 8 of 12 services are back.*Still down: checkout, invoices, pay, refunds/);
 broken.delete("/warm/pay");
 await run("failover pay --yes");
-await paged(/^All back/);
+await paged(/^us-east-1: all 12 services are back/);
 returnEast({ cart: ["--rename-command", "CONFIG", ""] });
 await paged(/cart: two primaries/);
 assert.doesNotMatch((await paged(/has returned, and the databases/)).subject, /cart/);

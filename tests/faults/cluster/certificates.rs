@@ -70,7 +70,7 @@ async fn expired_certificates_block_failover_until_renewed() -> Result<()> {
         cluster.member(member).process.wait_log(WAIT_TIMEOUT, "the witness does not answer: refused: expired").await?;
     }
     cluster.world.kill_primary();
-    wait_for_notice(&cluster, "cannot evaluate the condition of regional-outage").await?;
+    wait_for_notice(&cluster, "regional-outage: cannot evaluate the condition").await?;
     ensure!(cluster.member(leader).client.runs().await?.is_empty(), "without a quorum nothing is begun");
     // Renew the certificates without signalling the members.
     MEMBER_NAMES.iter().try_for_each(|name| issue(cluster.dir(), name, LONG_VALIDITY_SECS))?;

@@ -194,7 +194,7 @@ async fn no_failover_without_peer_votes() -> Result<()> {
         cluster.set_peer_link(member, Mode::Blackhole).await?;
     }
     cluster.world.kill_primary();
-    wait_for_notice(&cluster, "cannot evaluate the condition of regional-outage").await?;
+    wait_for_notice(&cluster, "regional-outage: cannot evaluate the condition").await?;
     let status = cluster.wait_for_status(leader, "the votes to be gone", |status| {
         ensure!(status.vantages.iter().filter(|vantage| vantage.silent).count() == 2, "{:?}", status.vantages);
         Ok(())

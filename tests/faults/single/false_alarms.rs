@@ -78,7 +78,7 @@ async fn everything_unknown_holds_and_pages() -> Result<()> {
     let status = shop.wait_for_status("that it is cut off", |status| status.isolated).await?;
     shop.wait_for_status("its votes withdrawn", |status| probe_health(status, "api") == Health::Unknown).await?;
     ensure!(status.run.is_none(), "{status:?}");
-    shop.wait_for_notice("cannot evaluate the condition of outage: api (anchors unreachable: ").await?;
+    shop.wait_for_notice("outage: cannot evaluate the condition: api (anchors unreachable: ").await?;
     assert_contains(&shop.run_ok(&["explain"]).await?, &["anchors"]);
     // Wait longer than the confirmation time.
     shop.wait_for_status("a while", |now| now.at.since(status.at) > Duration::from_secs(1)).await?;

@@ -97,7 +97,7 @@ async fn readiness_lists_what_the_standby_lacks_and_checks_its_key() -> Result<(
         std::fs::write(shop.config(), config)?;
         anyhow::Ok(shop.command(&["readiness", "--local"]).run(crate::actions::WAIT_TIMEOUT * 2).await?.stdout)
     };
-    let is_protected = |output: &str| output.contains("shop-failover-us-east-1-to-us-west-2  ready");
+    let is_protected = |output: &str| output.contains("shop: failover from us-east-1 to us-west-2  ready");
     modify(&moto, &[("DBInstanceClass", "db.r6g.4xlarge"), ("MultiAZ", "true")]).await?;
     moto.deny("kms:CreateGrant", "implicitDeny").await?;
     let output = readiness("").await?;
