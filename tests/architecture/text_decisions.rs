@@ -72,12 +72,7 @@ const READERS: [(&str, &[&str]); 7] = [
     ),
     (
         "a view or a sentence, only to word another one",
-        &[
-            "model::settings::is_generated",
-            "notify::notices::build_run_notice",
-            "report::incident::summary",
-            "report::view::stopped",
-        ],
+        &["model::settings::is_generated", "report::incident::summary", "report::view::stopped"],
     ),
     ("the JSON of an effect, to compare it with a recording", &["engine::recording::replay::remove_prose"]),
 ];

@@ -17,10 +17,9 @@ assert.match(request.body, /^auth: fence .*redis:.*; promote .*redis:.*move traf
 assert.match(request.body, /^Cannot be undone: /m);
 assert.match(await run("status"), /^DOWN: admin, auth/);
 for (const verb of ["status", "explain", "incidents", "ack"]) assert.match(await run(`${verb} pay`), /pay|INC-/);
+assert.match((await cli("plan pay")).out, /pay-failover-us-east-1-to-us-west-2/);
 // The first readiness round may not have ended yet.
-for (const verb of ["plan", "readiness"]) {
-  await until(`${verb} of pay`, async () => (await cli(`${verb} pay`)).out.includes("failover from us-east-1 to us-west-2"));
-}
+await until("readiness of pay", async () => (await cli("readiness pay")).out.includes("failover from us-east-1 to us-west-2"));
 assert.match(await run("approve --yes"), /auth .* \d+(\.\d+)? m?s *\n/);
 await paged(/^us-east-1: all 12 services are back/);
 for (const verb of ["runs", "report"]) assert.match(await run(`${verb} pay`), /promote-redis/);
