@@ -1,6 +1,6 @@
 //! Turns facts into what people read, in pages, in the terminal and in the console.
 //!
-//! A notice takes only a [`Headline`], and only the facts of this module make one. So each subject begins with what it is
+//! A notice takes only a `Headline`, and only the facts of this module make one. So each subject begins with what it is
 //! about, and `snapshots/` shows them all together. Add an example to `tests.rs` with each new fact.
 
 mod daemon;
