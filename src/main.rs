@@ -50,6 +50,11 @@ enum Mode<'a> {
 
 /// Runs the daemon or witness on two worker threads: one for the event loop, one for tasks that must not wait for it.
 fn run(global: &Global, mode: Mode<'_>) -> Result<(), Failure> {
+    #[cfg(feature = "crash-points")]
+    if let Ok(name) = std::env::var("FAILOVERD_BREAKS_RULE") {
+        kernel::model::broken_rule::break_rule(&name)
+            .map_err(|error| Failure::new(Exit::Usage, "usage", format!("FAILOVERD_BREAKS_RULE: {error}")))?;
+    }
     let user = Some(rustix::process::geteuid().as_raw());
     let load_opts = config::LoadOptions { user, ..load_options(global, true) };
     // Diagnostics go where the log goes, because that is what the operator of a daemon reads.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
+use crate::model::broken_rule::Rule;
 use crate::model::execution::reference::Reference;
 use crate::model::{ActionSpec, AdjustmentKind, EffectKind, HumanDuration, OnError, Plan, Step, StepName, Terms, Work};
 use crate::plan::ancestors;
@@ -31,6 +32,9 @@ pub(crate) fn is_router_check(step: &Step) -> bool {
 
 /// Returns a check for each router that the move needs after its promotion, and that `needs_proof`.
 pub(crate) fn router_checks(plan: &Plan, needs_proof: impl Fn(&ActionSpec) -> bool) -> Vec<Step> {
+    if Rule::RouterFirst.is_broken() {
+        return Vec::new();
+    }
     let drains = steps_before(plan, EffectKind::Promote);
     let routes = plan.steps.iter().filter(|step| {
         effect(step) == Some(EffectKind::Route)

@@ -12,6 +12,7 @@ use crate::detect::detector::Detector;
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::{UnknownLoss, check_lineage, same_cluster};
 use crate::detect::replication::unseen;
+use crate::model::broken_rule::Rule;
 use crate::model::{
     ExpectedState, Health, HumanDuration, Lag, LossShown, MonoTime, PredictedLoss, ProbeName, ReplicationPair, Role,
     ScenarioSettings, Writes,
@@ -185,8 +186,11 @@ impl Monitor {
     ) -> Result<Option<(HumanDuration, ProbeName)>, UnknownLoss> {
         let mut worst: Option<(HumanDuration, ProbeName)> = None;
         for pair in &scenario.replication {
-            let loss =
-                self.pair_loss(scenario, pair, now).map_err(|unknown| self.unless_restored(scenario, unknown))?;
+            let loss = match self.pair_loss(scenario, pair, now) {
+                Ok(_) if Rule::Rpo.is_broken() => continue,
+                Err(_) if Rule::Unknown.is_broken() => continue,
+                loss => loss.map_err(|unknown| self.unless_restored(scenario, unknown))?,
+            };
             if worst.as_ref().is_none_or(|(worst_loss, _)| worst_loss.get() < loss) {
                 worst = Some((HumanDuration(loss), pair.standby.clone()));
             }

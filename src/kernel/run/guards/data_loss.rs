@@ -7,6 +7,7 @@ use crate::decide::replication::loss::{Comparison, compare_primaries};
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::{UnknownLoss, may_have_returned_with_less, same_cluster};
 use crate::journal::state::run::RunLedger;
+use crate::model::broken_rule::Rule;
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::time_format::format_span;
@@ -115,7 +116,9 @@ impl RunGuards<'_> {
 
     /// True if an operator started the run and accepted an unknown loss.
     fn accepts_unknown(&self) -> bool {
-        self.run.purpose.allowed_loss().is_some() && self.run.predicted_loss.is_none()
+        let is_allowed =
+            self.run.purpose.allowed_loss().is_some() || Rule::Rpo.is_broken() || Rule::Unknown.is_broken();
+        is_allowed && self.run.predicted_loss.is_none()
     }
 
     /// True if an operator has accepted the predicted loss and every write since. A restart forgets when a server was

@@ -8,6 +8,7 @@ use crate::decide::regions::parts::promotions;
 use crate::decide::regions::stored::{Direction, last_run_end, placement};
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::check_lineage;
+use crate::model::broken_rule::Rule;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Epoch, Health, MonoTime, Now, ProbeName, RegionName, Role};
 
@@ -72,7 +73,7 @@ impl<'a> Observed<'a> {
 
     fn traffic_probe(self, region: &RegionName) -> Option<&'a Detector> {
         let probe = placement(self.inputs.settings, self.direction.service())?.traffic_probes.get(region)?;
-        if is_caused(Harm::TrafficIgnored) {
+        if is_caused(Harm::TrafficIgnored) || Rule::ServingSide.is_broken() {
             return None;
         }
         self.inputs.monitor.detector(probe)

@@ -5,6 +5,7 @@ use crate::decide::regions::stored::{Direction, open_incident};
 use crate::journal::queries::has_active_run;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
+use crate::model::broken_rule::Rule;
 use crate::model::{Health, Hold, Now, PolicyDecision, ProbeName, RunResult};
 
 /// True if the incident's failover was denied or aborted, so that no run starts for it by itself.
@@ -62,6 +63,9 @@ pub(crate) fn track_working_parts(cx: &mut DecideContext<'_>, now: Now, directio
 
 /// Returns those of the listed parts that are down now.
 pub(crate) fn new_faults(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> Vec<ProbeName> {
+    if Rule::AnswerLapses.is_broken() {
+        return Vec::new();
+    }
     let is_down = |probe: &&ProbeName| {
         inputs.monitor.index_of(probe).is_some_and(|at| inputs.monitor.verdict(at, now.mono).health() == Health::Down)
     };

@@ -14,6 +14,7 @@ use crate::engine::commands::access::two_person_rule::{collect_approval, plan_ch
 use crate::event::permissions::Authorized;
 use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
 use crate::journal::writer::require_recorded;
+use crate::model::broken_rule::Rule;
 use crate::model::time_format::format_span;
 use crate::model::{AbortCause, HumanDuration, Now, Purpose, RegionName, RunId};
 use crate::model::{EffectKind, ProbeName, ServiceName, Settings};
@@ -162,7 +163,11 @@ pub(crate) fn check_order(
         current.to == region
             && (current.stage >= MoveStage::Promoted || (is_failover && current.pace == Pace::Advancing))
     });
-    let replaced = inputs.ledger.active_run_of(service).filter(|_| !is_on_its_way).map(|run| run.id.clone());
+    let replaced = inputs
+        .ledger
+        .active_run_of(service)
+        .filter(|_| !is_on_its_way && !Rule::OperatorWins.is_broken())
+        .map(|run| run.id.clone());
     Ok(Order { replaced, missing })
 }
 
