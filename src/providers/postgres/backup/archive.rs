@@ -133,6 +133,22 @@ impl Archive {
         Ok(archive)
     }
 
+    /// Describes a dump and counts its tables from its table of contents, which is quick and proves nothing. Returns
+    /// `None` if there is none to read.
+    pub(super) async fn preview(tools: &Tools<'_>, path: &Path) -> Option<String> {
+        let path = path.to_owned();
+        let detect = move || Some((Dump::detect_file(&path).ok()?, std::fs::canonicalize(&path).ok()?));
+        let (Dump { form, is_packed }, original) = run_blocking(tools.deadline, detect).await.ok()??;
+        if is_packed || form == DumpFormat::Plain {
+            return None;
+        }
+        let words = [arguments(&["--list", "--"]), vec![original.clone().into()]].concat();
+        let contents = Contents::parse(&tools.read("pg_restore", words).await.ok()?);
+        let tables = contents.entries.iter().filter(|entry| entry.starts_with("TABLE DATA ")).count();
+        let archive = Self { form, contents, roles: None, modified: None, original, unpacked: None };
+        Some(format!("{}, with the rows of {tables} tables", archive.describe()))
+    }
+
     /// True if failoverd took the dump, which is then of a whole database. Those of earlier releases show that only by
     /// their name.
     pub(super) fn is_whole(&self) -> bool {

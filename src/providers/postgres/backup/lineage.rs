@@ -5,6 +5,7 @@ use std::time::Instant;
 use crate::postgres::agent::node::wal::{diverged_spans, spans};
 use crate::postgres::client::Session;
 use crate::postgres::epoch::NEWEST_EPOCH_QUERY;
+use crate::postgres::replication::synchronous::FENCE_NAME;
 use crate::postgres::replication::timeline::history_query;
 use crate::sdk::clients::{Failure, FailureKind};
 
@@ -12,10 +13,16 @@ use crate::sdk::clients::{Failure, FailureKind};
 pub(super) const IS_RECOVERED: &str = "failoverd.is_recovered";
 
 const TIMELINE: &str = "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint::text";
-/// A standby that replays only an archive has no `primary_conninfo`, and nothing shows whether it is behind.
-const IS_STALLED: &str = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() \
-    OR current_setting('primary_conninfo') <> '' AND NOT EXISTS (SELECT FROM pg_stat_wal_receiver \
-        WHERE coalesce(status, 'streaming') = 'streaming') ELSE false END::text";
+/// A login without `pg_read_all_stats` sees the receiver's row, but not its status.
+const IS_STREAMING: &str =
+    "EXISTS (SELECT FROM pg_stat_wal_receiver WHERE coalesce(status, 'streaming') = 'streaming')";
+/// A standby that replays only an archive has no `primary_conninfo`, and nothing shows whether it is behind. Most
+/// logins cannot see that setting, so for them a standby without an archive is taken to have it.
+const SHOULD_STREAM: &str = "coalesce((SELECT setting <> '' FROM pg_settings WHERE name = 'primary_conninfo'), \
+    current_setting('restore_command') IN ('', 'false'))";
+/// A backup's login is often read-only by a setting of its own, which says nothing about the server.
+const IS_READ_ONLY: &str = "EXISTS (SELECT FROM pg_settings WHERE name = 'default_transaction_read_only' \
+    AND setting = 'on' AND source = 'configuration file')";
 
 /// Returns `None` if the login or the product does not allow the question.
 async fn ask(session: &Session, sql: &str, deadline: Instant) -> Result<Option<String>, Failure> {
@@ -27,14 +34,22 @@ async fn ask(session: &Session, sql: &str, deadline: Instant) -> Result<Option<S
 
 /// Refuses a server that misses the newer writes. Its dump would pass every check, and push good ones out.
 pub(super) async fn check_is_current(server: &Session, deadline: Instant) -> Result<(), Failure> {
-    let is_fenced = format!(
-        "SELECT (newest > 0 AND current_setting('default_transaction_read_only') = 'on' \
-         AND (NOT pg_is_in_recovery() OR current_setting('primary_conninfo') = ''))::text FROM ({NEWEST_EPOCH_QUERY}) marks"
+    const FENCED: &str = "a fenced former primary; give the step a target that `follows` the service";
+    const STALLED: &str = "a standby that does not replay its primary's writes; repair it, or dump the primary";
+    // Every login sees the fence of a declared service. That of a step in a plan shows only by its epoch, which only a
+    // superuser may read. Without either, somebody has made the server read-only, perhaps in order to dump it.
+    let has_fence = format!(
+        "SELECT (CASE WHEN pg_is_in_recovery() THEN {IS_READ_ONLY} AND NOT {SHOULD_STREAM} AND NOT {IS_STREAMING} \
+         ELSE current_setting('synchronous_standby_names') = '{FENCE_NAME}' END)::text"
     );
-    for (sql, problem) in [
-        (is_fenced.as_str(), "a fenced former primary; give the step a target that `follows` the service"),
-        (IS_STALLED, "a standby that does not replay its primary's writes; repair it, or dump the primary"),
-    ] {
+    let has_epoch_of_fence = format!(
+        "SELECT (newest > 0 AND NOT pg_is_in_recovery() AND {IS_READ_ONLY})::text FROM ({NEWEST_EPOCH_QUERY}) marks"
+    );
+    let is_stalled = format!(
+        "SELECT (CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() OR {SHOULD_STREAM} AND NOT {IS_STREAMING} \
+         ELSE false END)::text"
+    );
+    for (sql, problem) in [(&has_fence, FENCED), (&has_epoch_of_fence, FENCED), (&is_stalled, STALLED)] {
         if ask(server, sql, deadline).await?.as_deref() == Some("true") {
             return Err(Failure::refused(format!("the server is {problem}")));
         }

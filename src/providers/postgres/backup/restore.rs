@@ -265,6 +265,13 @@ impl TryAction for Restore {
             Observed::NotDone { evidence, .. } if self.is_temporary() => {
                 Observed::NotDone { evidence, before: DISPOSABLE.into() }
             }
+            // Whoever decides to replace live data needs to know by what.
+            Observed::NotDone { mut evidence, before } if self.params.clean => {
+                if let Some(dump) = Archive::preview(&self.tools(context)?, &self.params.dump).await {
+                    evidence = format!("{evidence}; it would restore {dump}");
+                }
+                Observed::NotDone { evidence, before }
+            }
             observed => observed,
         })
     }

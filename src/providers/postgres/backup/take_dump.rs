@@ -96,10 +96,11 @@ impl TakeDump {
         connect(&self.params.url, self.params.ca_file.as_deref(), call_deadline(context, READ_TIMEOUT)).await
     }
 
-    /// Checks that the programs and the login can take a dump that is whole, and that this server can load.
+    /// Checks that the programs and the login can take a dump that is current and whole, and that this server can load.
     async fn check_completeness(&self, ready: &ReadyContext) -> Result<Vec<Finding>, Failure> {
         let ReadyContext { context, subject, .. } = ready;
         let (server, deadline) = (self.connect(context).await?, call_deadline(context, READ_TIMEOUT));
+        check_is_current(&server, deadline).await?;
         let tools = Tools::new(context, &self.params.url, &self.params.bin_directory)?;
         let sql = format!(
             "SELECT format('%I.%I', nspname, relname) FROM {USER_RELATIONS} WHERE relkind IN ('r', 'p', 'S') \

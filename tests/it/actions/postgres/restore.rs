@@ -618,6 +618,45 @@ async fn server_that_misses_newer_writes_is_not_dumped() -> Result<()> {
 }
 
 #[tokio::test]
+async fn login_that_may_only_read_does_not_dump_a_stale_server_either() -> Result<()> {
+    let fixture = Fixture::new().await?;
+    let live = fixture.url("shop");
+    psql(&live, &format!("CREATE ROLE backup LOGIN PASSWORD '{PASSWORD}' IN ROLE pg_read_all_data"))?;
+    psql(&live, "ALTER ROLE backup SET default_transaction_read_only = on")?;
+    let standby = fixture.server.standby(StandbyOptions::default()).await?;
+    let dump =
+        |url: &str| fixture.action("dump", &format!("{url}&user=backup"), json!({ "directory": fixture.dir.path() }));
+    let (_primary_file, of_primary) = dump(&live)?;
+    let (_standby_file, of_standby) = dump(&standby.url().replace("/postgres?", "/shop?"))?;
+    assert_eq!(of_primary.not_ready_reasons().await + &of_standby.not_ready_reasons().await, "");
+
+    standby.sql("ALTER SYSTEM SET primary_conninfo = 'host=/nonexistent'").await?;
+    standby.sql("SELECT pg_reload_conf()").await?;
+    eventually(WAIT_TIMEOUT, "readiness objects to the standby", async || {
+        ensure!(of_standby.not_ready_reasons().await.contains("does not replay"));
+        Ok(())
+    })
+    .await?;
+
+    psql(&live, "ALTER ROLE backup RESET default_transaction_read_only")?;
+    let (_fence_file, fence) = postgres_action("fence", &live, json!({ "allow_standby": true }))?;
+    fence.run().await?;
+    ensure!(expect_refused(of_primary.apply().await, false)?.contains("fenced former primary"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn dry_run_of_clean_names_the_dump_and_its_age() -> Result<()> {
+    let fixture = Fixture::new().await?;
+    let params = restore_params_with(&fixture.own_dump().await?, json!({ "clean": true }));
+    let (_file, step) = fixture.action("restore", &fixture.url("shop"), params)?;
+    let observed = format!("{:?}", step.observe().await);
+    ensure!(observed.contains("daily.dump, a dump of shop from 20"), "{observed}");
+    ensure!(observed.contains("old), with the rows of 2 tables"), "{observed}");
+    Ok(())
+}
+
+#[tokio::test]
 async fn fence_is_lifted_only_from_a_server_without_data() -> Result<()> {
     let fixture = Fixture::new().await?;
     let (spare, dump) = (fixture.create_target("spare")?, fixture.dump("shop.dump", "c")?);
