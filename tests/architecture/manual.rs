@@ -5,6 +5,9 @@ use std::path::Path;
 
 use regex::Regex;
 
+/// Pages that released configuration files name. They only lead to their successors, so the index leaves them out.
+const MOVED: [&str; 2] = ["quorum.md", "several-daemons.md"];
+
 /// Returns the link anchor of a heading.
 fn heading_anchor(heading: &str) -> String {
     let allowed = heading.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
@@ -41,10 +44,14 @@ fn readme_is_short_and_manual_has_no_dead_links() {
         }
         if let Ok(name) = page.strip_prefix(root.join("docs")) {
             let name = name.display().to_string();
-            assert!(name == "README.md" || index.contains(&format!("({name})")), "docs/README.md does not name {name}");
+            let needs_entry = name != "README.md" && !MOVED.contains(&name.as_str());
+            assert!(!needs_entry || index.contains(&format!("({name})")), "docs/README.md does not name {name}");
         }
     }
     assert!(dead.is_empty(), "{dead:#?}");
+    for name in MOVED {
+        assert!(pages.contains(&root.join("docs").join(name)), "released configuration files name docs/{name}");
+    }
 }
 
 /// The example's own test file shows that it works.
