@@ -22,7 +22,6 @@ impl Series {
         self.0.len()
     }
 
-    /// Returns the median.
     pub fn median(&self) -> f64 {
         self.quantile(0.5)
     }
@@ -69,7 +68,6 @@ impl ResultsTable {
         Self { title: title.to_owned(), table }
     }
 
-    /// Adds a row.
     pub fn add_row(&mut self, cells: &[String]) {
         self.table.add_row(cells);
     }

@@ -30,9 +30,9 @@ pub struct Point {
 /// The samples of one probe, oldest first, with unique timestamps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Series {
-    /// The probe.
+    /// The probe whose recorded results these are.
     pub probe: ProbeName,
-    /// The samples.
+    /// Its results, oldest first.
     pub points: Vec<Point>,
     /// The median interval between samples.
     pub interval: Duration,

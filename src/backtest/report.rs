@@ -24,7 +24,7 @@ const MAX_ATTEMPTS: f64 = 400_000_000.0;
 /// A summary of one probe's recorded history.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct ProbeHistory {
-    /// The probe.
+    /// The probe that is summarized.
     pub probe: ProbeName,
     /// The number of samples.
     pub looks: usize,

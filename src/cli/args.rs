@@ -198,7 +198,7 @@ pub enum CliCommand {
     #[command(skip)]
     #[doc(hidden)]
     ServiceStatus {
-        /// The service.
+        /// The only service to show.
         service: String,
         /// As in [`Self::Status`].
         all: bool,

@@ -91,7 +91,7 @@ impl AwsGrant {
 /// One verb on objects of one resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KubernetesGrant {
-    /// The cluster.
+    /// The cluster in which the verb must be allowed.
     pub cluster: KubernetesCluster,
     /// The namespace. `None` means cluster-wide.
     pub namespace: Option<String>,

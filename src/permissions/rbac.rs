@@ -59,7 +59,7 @@ pub struct ClusterPermissions {
     pub kubeconfig: Option<String>,
     /// The context, if the configuration names one.
     pub context: Option<String>,
-    /// The manifests.
+    /// The roles and bindings to apply there.
     pub manifests: Vec<Value>,
     /// The justification of each rule.
     pub why: Vec<Reason>,

@@ -17,7 +17,6 @@ use super::servers::etcd::Etcd;
 use super::world::World;
 use super::{eventually, port};
 
-/// The names of the members.
 pub const MEMBER_NAMES: [&str; 3] = ["a", "b", "c"];
 /// The TTL of the leader lease.
 pub const LEASE_TTL: Duration = Duration::from_secs(4);

@@ -317,7 +317,6 @@ pub fn describe_run(run: &RunView) -> String {
     format!("{} {:?} {aborting}: {}", run.id, run.result, steps.join("; "))
 }
 
-/// Returns the latest run.
 pub async fn latest_run(daemon: &Daemon) -> Result<RunView> {
     daemon.client.runs().await?.into_iter().next().context("there is no run")
 }

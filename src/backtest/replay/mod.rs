@@ -38,7 +38,7 @@ pub struct Failover {
     pub acted: Option<WallTime>,
 }
 
-/// A simulated incident.
+/// An incident that the recorded history would have opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SimulatedIncident {
     /// The scenario that opened the incident.

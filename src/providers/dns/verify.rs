@@ -31,7 +31,6 @@ pub(super) struct Verify {
     record: RecordType,
 }
 
-/// The expected answer.
 enum ExpectedAnswer {
     /// Exactly these values.
     Values(BTreeSet<String>),

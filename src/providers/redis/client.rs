@@ -53,7 +53,7 @@ pub enum ServerEndpoint {
     Tcp {
         /// The host name or IP address, which the certificate must match.
         host: String,
-        /// The port.
+        /// 6379, unless the URL names another.
         port: u16,
         /// The certificate verification mode for `rediss://`, or `None` without TLS.
         tls: Option<VerifyMode>,

@@ -42,7 +42,6 @@ pub enum DropMode {
     Loss(u8),
 }
 
-/// The kind of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultKind {
     /// A faulty link. The primary keeps serving, so this is never a reason to fail over.

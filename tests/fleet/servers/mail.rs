@@ -14,7 +14,6 @@ pub const LOGIN: (&str, &str) = ("shop", "exim-hunter2");
 /// The local part of a recipient that the server rejects permanently.
 pub const REJECTED_RECIPIENT: &str = "nobody-here";
 
-/// A mail server.
 pub struct MailServer {
     /// The port that offers STARTTLS. Authentication is only offered after the upgrade.
     pub starttls: u16,

@@ -17,7 +17,7 @@ use providers::registry::record_ttl;
 /// A scenario's worst-case recovery time, compared with its objective.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Objective {
-    /// The scenario.
+    /// The outage that the recovery starts from.
     pub scenario: ScenarioName,
     /// The scenario's severity.
     pub severity: Severity,

@@ -14,9 +14,9 @@ use kernel::model::{HumanDuration, Observed, PlanHash, PlanName, Readiness, Scen
 /// A plan with the current observation of each step.
 #[derive(Clone, Debug, Serialize)]
 pub struct DryRun {
-    /// The plan.
+    /// The plan whose steps were observed.
     pub plan: PlanName,
-    /// The plan's hash.
+    /// Identifies this version of the plan.
     pub hash: PlanHash,
     /// The duration of the critical path.
     pub budget: HumanDuration,

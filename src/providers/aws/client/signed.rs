@@ -40,9 +40,9 @@ pub struct Request {
     pub method: Method,
     /// The percent-encoded path and query, starting with a slash.
     pub path: String,
-    /// The headers.
+    /// Those that the API needs, apart from the signature.
     pub headers: Vec<(&'static str, String)>,
-    /// The body.
+    /// The payload, which is signed too.
     pub body: String,
 }
 

@@ -37,7 +37,6 @@ enum Direction {
 struct GroupState {
     status: String,
     primary: String,
-    /// The shard's id.
     shard_id: String,
     automatic_failover: bool,
 }

@@ -21,7 +21,7 @@ const MAX_BODY_BYTES: usize = 256 * 1024;
 /// <https://docs.aws.amazon.com/sns/latest/api/API_Publish.html>
 const MAX_SUBJECT_CHARS: usize = 99;
 
-/// A message.
+/// What is published to a topic.
 #[derive(Clone, Copy, Debug)]
 pub struct Message<'m> {
     /// The topic's ARN.

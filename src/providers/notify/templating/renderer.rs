@@ -41,7 +41,7 @@ pub struct Renderer {
 pub struct RenderedMessage {
     /// The subject line.
     pub subject: String,
-    /// The body.
+    /// The text below the subject.
     pub body: String,
 }
 

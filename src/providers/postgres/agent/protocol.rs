@@ -67,7 +67,7 @@ pub struct Request {
     pub service: String,
     /// The region that the caller expects the agent to be in.
     pub region: String,
-    /// The operation.
+    /// What the agent is asked to do.
     pub operation: Operation,
 }
 

@@ -44,7 +44,7 @@ pub enum ServerEndpoint {
         host: String,
         /// The IP address or host name to connect to.
         address: String,
-        /// The port.
+        /// 5432, unless the URL names another.
         port: u16,
     },
     /// The path of a Unix socket.

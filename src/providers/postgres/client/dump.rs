@@ -13,7 +13,7 @@ use crate::sdk::clients::Failure;
 /// Number of leading bytes needed to detect the format, even of a compressed dump.
 pub const HEAD_BYTES: usize = 1024;
 
-/// The format of a dump.
+/// How a dump is stored, which determines the program that restores it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DumpFormat {
     /// The archive format of `pg_dump --format=custom`, restored with `pg_restore`.

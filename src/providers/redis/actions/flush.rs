@@ -23,7 +23,6 @@ pub(crate) struct Flush {
     params: RedisFlush,
 }
 
-/// The state of the store.
 struct StoreState {
     /// True if the marker exists, meaning that this step of this run has flushed the store.
     has_marker: bool,

@@ -16,7 +16,7 @@ pub struct ResourceType {
 /// A selection of objects of one resource in a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectSelection {
-    /// The cluster.
+    /// The cluster that holds the objects.
     pub cluster: KubernetesCluster,
     /// The namespace, or `None` for cluster-scoped objects.
     pub namespace: Option<String>,

@@ -86,7 +86,7 @@ pub enum Endpoint {
     Aws {
         /// The prefix of the service's IAM actions, such as `rds`.
         service: String,
-        /// The region.
+        /// The region whose endpoint is called.
         region: String,
     },
     /// The API server of a cluster.

@@ -15,7 +15,7 @@ use crate::sdk::failure::{Failure, format_error_chain};
 /// Maximum number of body bytes that are read. The rest is ignored.
 pub const MAX_BODY_BYTES: usize = 64 * 1024;
 
-/// An HTTP response.
+/// What a server answered, with at most [`MAX_BODY_BYTES`] of its body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpResponse {
     /// The status code.

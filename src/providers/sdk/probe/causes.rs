@@ -7,7 +7,7 @@ use kernel::model::{CauseKind, Meaning};
 /// A cause that a probe kind can report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct CauseRow {
-    /// The cause.
+    /// The name under which the configuration and the results know it.
     pub cause: CauseKind,
     /// The default meaning, which the configuration can override.
     pub means: Meaning,

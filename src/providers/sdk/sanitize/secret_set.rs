@@ -26,7 +26,7 @@ const MAX_PREFIX_LEN: usize = 1024;
 /// Longer strings are truncated before they are searched.
 const MAX_TEXT_LEN: usize = 256 * 1024;
 
-/// A set of secrets.
+/// The values that are redacted from text.
 #[derive(Clone, Default)]
 pub struct SecretSet {
     secrets: BTreeSet<String>,

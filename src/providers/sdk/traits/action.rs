@@ -20,7 +20,7 @@ pub(super) const DEFAULT_VERIFY_INTERVAL: Duration = Duration::from_millis(250);
 pub struct ActionContext {
     /// The run; `None` in a dry run.
     pub run: Option<RunId>,
-    /// The step.
+    /// The name of the step in its plan.
     pub step: StepName,
     /// The epoch of the call. It is written to the target if the target can store it.
     pub epoch: Epoch,

@@ -46,7 +46,7 @@ pub enum JournalError {
 pub struct AddressedNotice {
     /// The receivers, as named in `[notify.ROUTE]`.
     pub routes: Vec<String>,
-    /// The notice.
+    /// What is to be delivered.
     pub notice: Notice,
 }
 
@@ -57,7 +57,7 @@ pub struct OutboxItem {
     pub id: i64,
     /// The receiver, as named in `[notify.ROUTE]`.
     pub route: String,
-    /// The notice.
+    /// What is to be delivered.
     pub notice: Notice,
     /// The number of delivery attempts so far.
     pub attempts: u32,

@@ -29,7 +29,7 @@ pub enum Secret {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ServerUrl {
-    /// The URL.
+    /// The login and the options, with a host that is ignored.
     pub url: SecretText,
     /// `host` or `host:port`.
     pub host: String,

@@ -34,7 +34,7 @@ pub enum ServerName {
 /// The host and port of a URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostPort {
-    /// The host.
+    /// A name or an IP address.
     pub host: String,
     /// The port, or the scheme's default if the URL has none.
     pub port: Option<u16>,

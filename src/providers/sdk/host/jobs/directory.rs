@@ -30,9 +30,9 @@ const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'
 /// Identifies a job. The journal never repeats the number of an attempt, so no job is started twice.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct JobId {
-    /// The run.
+    /// The run that the step belongs to.
     pub run: RunId,
-    /// The step.
+    /// The step that started the job.
     pub step: StepName,
     /// The attempt that started the job.
     pub attempt: u32,
