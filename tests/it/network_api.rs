@@ -8,6 +8,10 @@ use crate::fleet::{child, port, scratch_dir, venv_bin};
 
 /// Runs a test, and gives it `port_count` free ports.
 async fn run_python_test(test: &str, port_count: usize) -> Result<()> {
+    run_python_test_with(test, port_count, &[]).await
+}
+
+async fn run_python_test_with(test: &str, port_count: usize, environment: &[(&str, &str)]) -> Result<()> {
     let dir = scratch_dir("api")?;
     let mut python = std::process::Command::new(venv_bin("python3")?);
     python.arg("-B").arg(format!("{}/tests/api/{test}.py", env!("CARGO_MANIFEST_DIR")));
@@ -15,6 +19,7 @@ async fn run_python_test(test: &str, port_count: usize) -> Result<()> {
         python.arg(port()?.to_string());
     }
     python.env("FAILOVERD", env!("CARGO_BIN_EXE_failoverd")).env("TMPDIR", dir.path());
+    python.envs(environment.iter().copied());
     child::run(python, Duration::from_secs(300)).await.map(drop)
 }
 
@@ -50,7 +55,12 @@ async fn generated_client_reads_every_route_and_sends_commands() -> Result<()> {
 
 #[tokio::test]
 async fn pages_views_and_panels_speak_of_services_through_a_regions_cycle() -> Result<()> {
-    run_python_test("cycle", 10).await
+    run_python_test_with("cycle", 10, &[("MODE", "approve")]).await
+}
+
+#[tokio::test]
+async fn automatic_cycle_of_a_region_has_three_pages() -> Result<()> {
+    run_python_test_with("cycle", 10, &[("MODE", "auto")]).await
 }
 
 #[tokio::test]
