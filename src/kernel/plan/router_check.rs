@@ -67,10 +67,13 @@ pub(crate) fn insert_router_checks(plan: &mut Plan, mut checks: Vec<Step>) {
     let is_fence = |step: &Step| {
         matches!(effect(step), Some(EffectKind::Fence | EffectKind::Promote)) && !step.terms.post_recovery
     };
-    // Workloads that must not run in two regions are stopped just before the fence.
+    // Workloads that clients need and that must not run in two regions are stopped just before the fence, or beside it.
+    let before_fence = steps_before(plan, EffectKind::Fence);
     let is_last_stop = |step: &Step| {
+        let is_next = |fence: &Step| is_fence(fence) && fence.after.contains(&step.name);
         step.terms.adjustment().is_some_and(|sizing| sizing.change == AdjustmentKind::Stop)
-            && plan.steps.iter().any(|next| is_fence(next) && next.after.contains(&step.name))
+            && !step.terms.post_recovery
+            && (!before_fence.contains(&step.name) || plan.steps.iter().any(is_next))
     };
     let interruptions: BTreeSet<StepName> =
         plan.steps.iter().filter(|step| is_fence(step) || is_last_stop(step)).map(|step| step.name.clone()).collect();

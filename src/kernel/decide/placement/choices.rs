@@ -70,8 +70,10 @@ pub(crate) fn choice(situation: &Situation, region: RegionId) -> Choice {
 
 fn obstacle(situation: &Situation, id: RegionId) -> Option<Obstacle> {
     let region = situation[id];
-    // A database that refuses writes explains a failing application, so that is no evidence against it.
-    let has_failed = id == ACTIVE && situation.outage.is_some() && region.database.can_serve();
+    // A database that refuses writes, or our own stop, explains a failing application, so that is no evidence against it.
+    let is_explained =
+        !region.database.can_serve() || situation.current_move().is_some_and(|current| current.has_stopped_workloads);
+    let has_failed = id == ACTIVE && situation.outage.is_some() && !is_explained;
     match region.fitness {
         _ if matches!(region.data, Data::Empty | Data::Foreign) => Some(Obstacle::OtherData),
         Fitness::PartMissing => Some(Obstacle::PartMissing),

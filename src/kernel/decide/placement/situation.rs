@@ -232,6 +232,8 @@ pub(crate) struct Move {
     pub(crate) awaits_router_check: bool,
     /// True if it has begun a fence and stopped waiting for it, and nothing has taken that fence up since.
     pub(crate) has_unfinished_fence: bool,
+    /// True if it has stopped workloads that were running in the active region.
+    pub(crate) has_stopped_workloads: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -3,12 +3,10 @@
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::regions::all_active::{drains, is_drain, is_drained, sized_region};
 use crate::decide::regions::stored::Direction;
-use crate::journal::state::run::{RunLedger, StepState};
+use crate::journal::state::run::RunLedger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::AdjustmentKind::{Disconnect, Grow, Promote, Rejoin, Release, Shrink, Start, Stop};
-use crate::model::{
-    Adjustment, Applied, JournalEntry, Now, PendingResize, PlanName, RunId, RunResult, ServiceName, Settings,
-};
+use crate::model::{Adjustment, JournalEntry, Now, PendingResize, PlanName, RunId, RunResult, ServiceName, Settings};
 use crate::notify::context::Emitter;
 
 /// Edits the pending resizes of a service, and records them if they have changed.
@@ -120,15 +118,11 @@ pub(crate) fn resize_after_run(cx: &mut DecideContext<'_>, now: Now, id: &RunId,
 fn after_given_up_move(inputs: Inputs<'_>, direction: Direction<'_>, run: &RunLedger) -> Vec<PendingResize> {
     let (active, target) = (&direction.pair.from, &direction.pair.to);
     let back = direction.reversed(inputs.settings, inputs).and_then(|back| back.scenario.plan.as_ref());
-    let may_remain = |sizing: Adjustment| {
-        let mut steps = run.sizing_steps(&sizing).into_iter().map(|index| &run.steps[index]);
-        steps.any(|step| step.attempts > 0 && !matches!(step.state, StepState::Undone(Applied::Accepted { .. })))
-    };
     let mut resizes = Vec::new();
-    if may_remain(Start.in_region(target)) {
+    if run.may_have_resized(&Start.in_region(target)) {
         resizes.extend(from_plan(inputs.settings, back, Stop.in_region(target)));
     }
-    if may_remain(Stop.in_region(active)) {
+    if run.may_have_resized(&Stop.in_region(active)) {
         resizes.extend(from_plan(inputs.settings, back, Start.in_region(active)));
         resizes.extend(from_plan(inputs.settings, direction.pair.reprotect.as_ref(), Release.in_region(active)));
     }

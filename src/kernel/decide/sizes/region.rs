@@ -1,6 +1,7 @@
 //! What the journal and the probes say about a region whose size is to change.
 
 use crate::decide::context::Inputs;
+use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::situation::{Database, Traffic};
 use crate::decide::regions::all_active::{drains, is_drained, sized_region};
@@ -26,6 +27,8 @@ pub(crate) struct RegionState {
     pub(crate) role: RegionRole,
     /// Whether new clients are sent only to the regions that serve.
     pub(crate) is_routed: Truth,
+    /// True if the router has stopped answering, and nothing else shows clients in this region.
+    pub(crate) is_idle_behind_silent_router: bool,
     /// Whether the databases of the active region take writes.
     pub(crate) is_writable: Truth,
     /// True if the region's own databases answer, and take no writes.
@@ -81,10 +84,18 @@ fn among_directions(
         scenario: direction.index,
         role,
         is_routed,
+        is_idle_behind_silent_router: observed.has_no_traffic_answer() && !has_clients(inputs, now, direction),
         is_writable,
         refuses_writes: role != RegionRole::Active && matches!(observed.target(), Database::Standby | Database::Fenced),
         is_service_healthy: is_healthy(inputs, now, direction.scenario),
         up_since: up_since(inputs, leaving.scenario),
+    })
+}
+
+/// True if clients count as being in the direction's `to`.
+fn has_clients(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> bool {
+    assess(inputs.settings, inputs, now, direction.service()).is_some_and(|assessment| {
+        assessment.target_of(direction).is_some_and(|to| assessment.situation.has_clients(to))
     })
 }
 
@@ -96,6 +107,7 @@ fn among_all_active(inputs: Inputs<'_>, now: Now, service: &ServiceName, region:
         scenario: inputs.decider.scenario_index(&own.name)?,
         role: if is_drained(inputs, own) { RegionRole::Drained } else { RegionRole::Sharing },
         is_routed: Truth::True,
+        is_idle_behind_silent_router: false,
         is_writable: Truth::True,
         refuses_writes: false,
         is_service_healthy: drains.iter().all(|drain| is_drained(inputs, drain) || is_healthy(inputs, now, drain)),

@@ -56,6 +56,8 @@ fn by_placement(sizing: &Adjustment, region: &RegionState) -> Turn {
         (Grow,    Active | Sharing)    => Turn::Allowed,
         (Start,   Active) if region.is_routed == Truth::False => Turn::Held,
         (Start,   Active)              => given(&[region.is_writable]),
+        // The active region starts only after this, and may be down until then.
+        (Stop,    Standby | Returning) if region.is_idle_behind_silent_router => given(&[region.is_writable]),
         (Stop,    Standby | Returning) => has_moved,
         (Shrink,  Returning)           => Turn::Held,
         (Shrink,  Standby | Sharing)   => carries_load,

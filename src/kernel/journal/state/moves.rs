@@ -91,6 +91,17 @@ impl RunLedger {
         self.step_indexes().filter(is_part).collect()
     }
 
+    /// True if a step of this change has been sent, and was seen to succeed.
+    pub(crate) fn has_resized(&self, sizing: &Adjustment) -> bool {
+        self.sizing_steps(sizing).into_iter().any(|index| self.steps[index].attempts > 0 && self.is_done(index))
+    }
+
+    /// True if a step of this change has been sent, and has not been undone.
+    pub(crate) fn may_have_resized(&self, sizing: &Adjustment) -> bool {
+        let mut steps = self.sizing_steps(sizing).into_iter().map(|index| &self.steps[index]);
+        steps.any(|step| step.attempts > 0 && !matches!(step.state, StepState::Undone(Applied::Accepted { .. })))
+    }
+
     /// True if a step waits for an operator.
     pub(crate) fn is_parked(&self) -> bool {
         self.steps.iter().any(|step| matches!(step.state, StepState::Parked { .. }))

@@ -1,11 +1,13 @@
 //! Records what a run did to the roles of its service, and reports the end of a fence, a reprotect or a switchover.
 
+use std::time::Duration;
+
 use crate::decide::context::Inputs;
 use crate::decide::placement::observe::fences::{has_fenced_source, is_source_cut_off};
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standby::{MAX_ATTEMPTS, may_reprotect};
 use crate::decide::placement::situation::Database;
-use crate::decide::policy::time_to_decide;
+use crate::decide::policy::{plan_duration, time_to_decide};
 use crate::decide::regions::stored::open_incident;
 use crate::decide::regions::stored::placement;
 use crate::decide::regions::stored::{
@@ -19,7 +21,8 @@ use crate::model::Purpose;
 use crate::model::response::saved_copy::SavedCopy;
 use crate::model::response::service_roles::PendingRegion;
 use crate::model::{
-    EffectKind, Importance, JournalEntry, Notice, NoticeKind, Now, RunId, RunResult, Settings, StepEnd, Truth,
+    AdjustmentKind, EffectKind, Importance, JournalEntry, Notice, NoticeKind, Now, RunId, RunResult, Settings, StepEnd,
+    Truth,
 };
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -79,7 +82,10 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
             .into_iter()
             .flat_map(|placement| placement.traffic_probes.values());
         cx.effects.extend(traffic.cloned().map(EngineEffect::ProbeNow));
-        return await_application(cx, now, direction, result);
+        if result == RunResult::Done {
+            await_application(cx, now, direction, Duration::ZERO);
+        }
+        return;
     }
     if result == RunResult::Aborted && direction.is_active(ledger) && !is_standby_run(cx.inputs(), run) {
         return record_given_up_move(cx, now, direction, id);
@@ -152,6 +158,9 @@ fn record_given_up_move(cx: &mut RunContext<'_>, now: Now, direction: Direction<
     let has_source = matches!(Observed::new(inputs, now, direction).source(), Database::Writable | Database::Fenced)
         || is_source_cut_off(inputs, now, &[direction]);
     let has_fenced = has_fenced_source(inputs, now, direction, run);
+    let has_stopped = run.has_resized(&AdjustmentKind::Stop.in_region(&direction.pair.from));
+    let restart = plan_duration(inputs.ledger, &run.plan);
+    let can_restart = has_stopped && Observed::new(inputs, now, direction).source().can_serve();
     let has_grown = run.steps_with(EffectKind::Scale).any(|step| run.may_have_changed(step));
     let is_recorded = if run.may_have_promoted() {
         // Without a source or another move, an operator may be about to finish this one by hand.
@@ -166,18 +175,19 @@ fn record_given_up_move(cx: &mut RunContext<'_>, now: Now, direction: Direction<
     if is_recorded && has_fenced {
         direction.update_roles(&mut cx.decide_context(), now, |roles| roles.fenced_by = Some(id.clone()));
     }
+    if can_restart {
+        await_application(cx, now, direction, restart);
+    }
 }
 
-/// Gives the application `confirm_for` to find its database writable again, as far as the RTO allows.
-fn await_application(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, result: RunResult) {
+/// Gives the application the time for its `restart`, and `confirm_for` to recover, as far as the RTO allows.
+fn await_application(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>, restart: Duration) {
     let directions = active_directions(cx.settings, cx.inputs(), direction.service());
-    if result != RunResult::Done {
-        return;
-    }
     let Some((owner, incident)) = open_incident(cx.inputs(), &directions) else {
         return;
     };
-    let wait = owner.scenario.confirm_for.get().min(time_to_decide(cx.inputs(), now, owner.scenario, incident));
+    let wait =
+        (restart + owner.scenario.confirm_for.get()).min(time_to_decide(cx.inputs(), now, owner.scenario, incident));
     for direction in directions {
         cx.decider.state_mut(direction.index).not_before = Some(now.mono + wait);
     }

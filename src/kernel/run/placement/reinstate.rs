@@ -10,6 +10,7 @@ use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::situation::{Database, Traffic};
 use crate::decide::regions::stored::{Direction, last_run_end, store_roles, wake_at};
 use crate::journal::state::run::RunLedger;
+use crate::model::AdjustmentKind::{Start, Stop};
 use crate::model::{
     Arguments, EffectKind, Now, Plan, PlanName, Purpose, RunId, RunKind, ScenarioSettings, ServiceRoles, Work,
 };
@@ -45,12 +46,16 @@ impl Reinstatement {
         let keeps_traffic = has_left_traffic(inputs, now, direction);
         // Such a region is fenced once the router shows that the clients have left it.
         let may_have_clients = !keeps_traffic && observed.traffic(&direction.pair.to) == Traffic::Unknown;
+        let (start, stop) = (Start.in_region(&direction.pair.from), Stop.in_region(&direction.pair.to));
+        let was_stopped = has_stopped_workloads(inputs, direction);
         remove_steps(&mut plan, |step| match (&step.work, effect(step)) {
+            _ if step.terms.is_part_of(&start) => !was_stopped,
+            _ if step.terms.is_part_of(&stop) => !was_stopped || may_have_clients,
             (_, Some(EffectKind::Fence)) => observed.target() == Database::Standby || may_have_clients,
             (_, Some(EffectKind::Route)) => keeps_traffic,
             // The health check guards only a change of the traffic.
             (Work::VerifyProbe { .. }, _) => keeps_traffic || observed.traffic(&direction.pair.from) == Traffic::Here,
-            // The active region has never shrunk, and a resize starts what the move has stopped.
+            // The active region has never shrunk.
             _ => growth.contains(&step.name) || step.terms.adjustment().is_some(),
         });
         plan.name = PlanName::new(format!("{}@reinstate", plan.name));
@@ -85,6 +90,14 @@ impl Reinstatement {
         let new = NewRun { scenario: &scenario, incident: None, purpose, plan, kind: RunKind::Ungraceful };
         start_plan(cx, now, admitted, new)
     }
+}
+
+/// True if a move may have stopped workloads in the direction's `from`, and nothing has started them since.
+fn has_stopped_workloads(inputs: Inputs<'_>, direction: Direction<'_>) -> bool {
+    let (ledger, region) = (inputs.ledger, &direction.pair.from);
+    let mut pending = ledger.resizes.get(direction.service()).into_iter().flatten();
+    pending.any(|resize| resize.sizing == Start.in_region(region))
+        || direction.active_move(ledger).is_some_and(|run| run.may_have_resized(&Stop.in_region(region)))
 }
 
 /// True if a move in this direction was begun, and has left the traffic as it was. The way back then needs no router.

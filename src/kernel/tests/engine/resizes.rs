@@ -206,6 +206,69 @@ fn workers_start_again_when_a_move_is_not_undone() {
     assert!(harness.changes().ends_with("start-a"), "{}", harness.changes());
 }
 
+/// Returns a service whose failover has handed the application over to `b`, and cannot move the traffic.
+fn stopped_behind_silent_router() -> Harness {
+    let mut harness = two_regions();
+    let silent = Reply::Return(CallOutcome::Observed(Observed::Unknown { reason: "no answer".into() }));
+    harness.script_always("route-b", Phase::Observe, &silent);
+    for probe in ["route-a", "route-b"] {
+        harness.set_observation(probe, unknown_probe());
+    }
+    harness.fail_probes(&["a"]);
+    assert!(changes_within(&mut harness, 18).contains("stop-a"));
+    harness
+}
+
+#[test]
+fn application_that_a_move_has_stopped_starts_again_if_the_traffic_cannot_follow() {
+    let mut harness = stopped_behind_silent_router();
+    let changes = changes_within(&mut harness, 20);
+    assert!(changes.starts_with("stop-b start-a"), "{changes}");
+    harness.set_observation("a", up());
+    assert!(!changes_within(&mut harness, 300).contains("stop-a"));
+}
+
+#[test]
+fn run_of_an_operator_who_stays_starts_the_application() {
+    let mut harness = stopped_behind_silent_router();
+    let command = Command::Failover { scenario: "shop@a".into(), allow_data_loss: None };
+    harness.calls.clear();
+    let run = harness.command(command).expect("it stays").run.expect("a run");
+    harness.run_for(10);
+    assert!(harness.engine.ledger().runs[&run].plan.step(&"start-a".into()).is_some());
+    assert!(harness.changes().contains("start-a"), "{}", harness.changes());
+}
+
+#[test]
+fn application_is_not_stopped_before_the_router_is_proved() {
+    let mut harness = two_regions();
+    add_steps(&mut harness, vec![step("fence-a", &[], EffectKind::Fence)], Vec::new());
+    let mut settings = harness.engine.settings().clone();
+    settings.scenarios[0].replication = vec![ReplicationPair { standby: "db-b".into(), primary: Some("db-a".into()) }];
+    harness.reload(settings);
+    harness.set_observation("db-a", up_with(Facts { role: Some(Role::Primary), ..Facts::default() }));
+    harness.set_observation("db-b", lagging(Duration::ZERO));
+    harness.run_for(20);
+    harness.script_always("check-route-b", Phase::Observe, &unanswered());
+    harness.fail_probes(&["a"]);
+    assert_eq!(changes_within(&mut harness, 60), "grow-b");
+}
+
+#[test]
+fn part_that_only_this_vantage_sees_working_is_no_new_fault() {
+    let mut harness = two_regions();
+    harness.reload(Settings { mode: Mode::AlertOnly, quorum: 2, ..harness.engine.settings().clone() });
+    for _ in 0..60 {
+        for (vantage, domain) in [("w1", "b"), ("w2", "c")] {
+            harness.vote(vantage, domain, "a", Health::Down);
+            harness.vote(vantage, domain, "b", Health::Up);
+        }
+        harness.run_for(1);
+    }
+    assert_eq!(harness.notices_of(NoticeKind::IncidentOpened).len(), 1);
+    assert!(pages_about(&harness, "has got worse").is_empty());
+}
+
 #[test]
 fn alert_only_resizes_nothing() {
     let mut harness = two_regions();

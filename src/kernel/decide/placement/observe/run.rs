@@ -15,7 +15,9 @@ use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::broken_rule::Rule;
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Applied, EffectKind, Gate, GuardStop, Now, Purpose, StepEnd, StopReason, Truth, WallTime, Work};
+use crate::model::{
+    AdjustmentKind, Applied, EffectKind, Gate, GuardStop, Now, Purpose, StepEnd, StopReason, Truth, WallTime, Work,
+};
 use crate::plan::router_check::is_router_check;
 
 /// Minimum time that trouble must last. The service's `confirm_for` applies if it is longer.
@@ -95,6 +97,7 @@ impl Watch<'_> {
             is_source_lost: self.observed().is_source_lost() && (!run.has_begun_move() || self.has_overdue_fence()),
             awaits_router_check: self.open_steps().any(|step| is_router_check(&run.plan.steps[step])),
             has_unfinished_fence: self.has_unfinished_fence(),
+            has_stopped_workloads: run.has_resized(&AdjustmentKind::Stop.in_region(&self.direction.pair.from)),
         }
     }
 

@@ -254,6 +254,12 @@ impl<'a> Observed<'a> {
         self.is_routing_unavailable() && detector.is_some_and(|detector| detector.health() == Some(Health::Unknown))
     }
 
+    /// True if the traffic probes of both regions have had no answer for as many attempts as it takes them to fall.
+    pub(crate) fn has_no_traffic_answer(self) -> bool {
+        self.traffic_probes().next().is_some()
+            && self.traffic_probes().all(|probe| probe.health() == Some(Health::Unknown))
+    }
+
     /// Returns the target of the service's record if it was no region's when it was last read. All probes must have read
     /// the same, because they do not read at the same time.
     pub(crate) fn undeclared_target(self) -> Option<&'a str> {

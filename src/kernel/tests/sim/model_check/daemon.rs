@@ -19,6 +19,8 @@ pub enum Omitted {
     Rule5,
     /// An answer belongs to the situation in which it was given.
     Rule6,
+    /// An application that the daemon has stopped has not failed.
+    OwnStop,
 }
 
 /// What the journal says about a region other than the active one.
@@ -57,6 +59,8 @@ pub struct Daemon {
     /// True while a run that sends the clients back to the active region is stopped by the router.
     is_return_refused: bool,
     pub is_auto: bool,
+    /// True if the application runs in one region at a time, so that a move stops it beside the fence.
+    stops_application: bool,
     /// The answer to the open request, in mode `approve`.
     pub answer: Option<bool>,
     /// True if a part of the active region has failed since a denial.
@@ -65,7 +69,7 @@ pub struct Daemon {
 }
 
 impl Daemon {
-    pub fn new(regions: usize, is_auto: bool) -> Self {
+    pub fn new(regions: usize, is_auto: bool, stops_application: bool) -> Self {
         let (entries, none) = (vec![Entry::None; regions], vec![false; regions]);
         Self {
             active: 0,
@@ -76,6 +80,7 @@ impl Daemon {
             has_served: none,
             is_return_refused: false,
             is_auto,
+            stops_application,
             answer: None,
             has_worsened: false,
             is_in_window: false,
@@ -146,7 +151,9 @@ impl Daemon {
             || self.is_return_refused
             || self.attempt.is_some_and(|attempt| attempt.has_met_failure);
         let is_own_fence = self.attempt.is_some_and(|attempt| attempt.kind == MoveKind::Planned);
-        let is_down = !world.works(self.active) || (active.role != Role::Primary && world.traffic == self.active);
+        let is_down = !world.works(self.active)
+            || active.is_stopped
+            || (active.role != Role::Primary && world.traffic == self.active);
         let outage = Outage {
             stage: OutageStage::Confirmed,
             spares_databases: world.is_writable(self.active),
@@ -256,6 +263,7 @@ impl Daemon {
             awaits_router_check: !attempt.is_router_proved,
             // The fences of this world take no time.
             has_unfinished_fence: false,
+            has_stopped_workloads: world.sites[self.active].is_stopped && omitted != Some(Omitted::OwnStop),
         }
     }
 
@@ -275,6 +283,10 @@ impl Daemon {
             self.tried.fill(false);
         }
         self.has_worsened &= self.answer == Some(false);
+        if self.attempt.is_none() && world.sites[self.active].is_stopped {
+            // The resize that a move leaves behind when it is given up.
+            return world.sites[self.active].is_stopped = false;
+        }
         if self.is_in_window && self.attempt.is_none() {
             // No run is admitted.
             return;
@@ -367,6 +379,8 @@ impl Daemon {
                 if world.is_writable(self.active) {
                     world.sites[self.active].role = Role::Fenced;
                 }
+                // Where only the database is lost, the stop arrives and the fence does not.
+                world.sites[self.active].is_stopped = self.stops_application;
                 attempt.stage = MoveStage::Fenced;
             }
             MoveStage::Fenced => {
@@ -388,7 +402,9 @@ impl Daemon {
         self.attempt = Some(attempt);
     }
 
-    fn activate(&mut self, world: &World, to: usize, old_side: Standing) {
+    fn activate(&mut self, world: &mut World, to: usize, old_side: Standing) {
+        // A standby that is stopped counts as one that works, because whoever moves there starts it.
+        world.sites[self.active].is_stopped = false;
         for region in 0..self.entries.len() {
             self.entries[region] = match self.entries[region] {
                 _ if region == to => Entry::None,

@@ -163,16 +163,21 @@ impl Model for Search {
     type Action = Event;
 
     fn init_states(&self) -> Vec<State> {
-        let state = |is_auto| State {
+        let state = |is_auto, stops_application| State {
             world: World::new(self.regions),
-            daemon: Daemon::new(self.regions, is_auto),
+            daemon: Daemon::new(self.regions, is_auto, stops_application),
             faults: 0,
             have_people_acted: false,
             is_misdirected: false,
             is_denial_outdated: false,
             broken: None,
         };
-        vec![state(true), state(false)]
+        let mut states = vec![state(true, false), state(false, false)];
+        // A third region adds nothing to a stop, and has nine times the states.
+        if self.regions == 2 {
+            states.extend([state(true, true), state(false, true)]);
+        }
+        states
     }
 
     fn actions(&self, state: &State, events: &mut Vec<Event>) {
@@ -284,9 +289,13 @@ fn no_history_makes_the_decision_do_harm() {
 
 #[test]
 fn search_fails_without_a_rule() {
-    for (rule, property) in
-        [(Omitted::Rule2, HARM), (Omitted::Rule4, LOSS), (Omitted::Rule5, LOSS), (Omitted::Rule6, DENIAL)]
-    {
+    for (rule, property) in [
+        (Omitted::Rule2, HARM),
+        (Omitted::Rule4, LOSS),
+        (Omitted::Rule5, LOSS),
+        (Omitted::Rule6, DENIAL),
+        (Omitted::OwnStop, HARM),
+    ] {
         let search = Search { regions: 2, omitted: Some(rule) };
         let checker = search.checker().finish_when(HasDiscoveries::AnyOf([property].into())).spawn_bfs().join();
         let path = checker.discovery(property).unwrap_or_else(|| panic!("without {rule:?}, still {property}"));

@@ -43,6 +43,8 @@ pub enum Role {
 pub struct Site {
     pub is_up: bool,
     pub is_application_up: bool,
+    /// True while the daemon keeps the application stopped.
+    pub is_stopped: bool,
     pub role: Role,
     pub log: Batches,
 }
@@ -69,6 +71,7 @@ impl World {
         let site = |region| Site {
             is_up: true,
             is_application_up: true,
+            is_stopped: false,
             role: if region == 0 { Role::Primary } else { Role::StandbyOf(0) },
             log: Batches::default(),
         };
@@ -84,12 +87,13 @@ impl World {
     }
 
     pub fn is_served(&self) -> bool {
-        self.is_writable(self.traffic) && self.works(self.traffic)
+        self.is_writable(self.traffic) && self.works(self.traffic) && !self.sites[self.traffic].is_stopped
     }
 
-    /// True if the region with the traffic works and has every write, but is fenced.
+    /// True if the region with the traffic works and has every write, but is fenced or stopped.
     pub fn is_kept_from_serving(&self) -> bool {
-        self.sites[self.traffic].role == Role::Fenced && self.works(self.traffic) && self.lacks(self.traffic) == 0
+        let site = self.sites[self.traffic];
+        (site.role == Role::Fenced || site.is_stopped) && self.works(self.traffic) && self.lacks(self.traffic) == 0
     }
 
     /// Returns the source that a standby is receiving from.
