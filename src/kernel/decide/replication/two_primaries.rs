@@ -11,7 +11,9 @@ use crate::decide::regions::stored::{Direction, active_directions};
 use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::same_cluster;
 use crate::model::indexes::ScenarioIndex;
-use crate::model::{EffectKind, Importance, Mode, MonoTime, NoticeKind, Now, ProbeName, Role, ScenarioSettings};
+use crate::model::{
+    EffectKind, Health, Importance, Mode, MonoTime, NoticeKind, Now, ProbeName, Role, ScenarioSettings,
+};
 use crate::notify::context::Emitter;
 use crate::wording::OutageFact;
 
@@ -32,6 +34,21 @@ fn may_have_swapped(former: &Detector, promoted: &Detector) -> bool {
     former.attempted_at() < promoted.attempted_at().min(promoted_by)
 }
 
+fn last_accepted_writes(server: &Detector) -> bool {
+    server.facts.as_ref().is_some_and(|facts| facts.role == Some(Role::Primary) && facts.read_only != Some(true))
+}
+
+/// True if both servers of a pair accepted writes at their last answers, and neither is known to be down.
+fn may_have_two_primaries(inputs: Inputs<'_>, scenario: &ScenarioSettings) -> bool {
+    let may_accept_writes = |server: Option<&Detector>| {
+        server.is_some_and(|server| last_accepted_writes(server) && server.health() != Some(Health::Down))
+    };
+    let monitor = inputs.monitor;
+    scenario.replication.iter().any(|pair| {
+        may_accept_writes(monitor.detector(&pair.standby)) && may_accept_writes(monitor.primary_of(scenario, pair))
+    })
+}
+
 /// Returns the same database in the regions that come before the scenario's target. Two of those may take writes while
 /// the active region does not.
 fn earlier_standbys<'a>(
@@ -50,11 +67,8 @@ fn earlier_standbys<'a>(
 fn two_primaries(inputs: Inputs<'_>, scenario: &ScenarioSettings, since: MonoTime, now: MonoTime) -> SplitPairs {
     let monitor = inputs.monitor;
     let observed_at = |detector: &Detector| detector.latest.as_ref().map(|latest| latest.started);
-    let accepts_writes = |detector: &Detector| {
-        // Do not use the vote's age, because the vote may expire while a returning server is rising.
-        let Some(facts) = &detector.facts else { return false };
-        detector.has_current_facts(now) && facts.role == Some(Role::Primary) && facts.read_only != Some(true)
-    };
+    // Do not use the vote's age, because the vote may expire while a returning server is rising.
+    let accepts_writes = |detector: &Detector| detector.has_current_facts(now) && last_accepted_writes(detector);
     let (mut is_conclusive, mut pairs) = (true, Vec::new());
     for (position, pair) in scenario.replication.iter().enumerate() {
         let standby = monitor.detector(&pair.standby);
@@ -114,7 +128,12 @@ pub(crate) fn notify_two_primaries(
     index: ScenarioIndex,
     scenario: &ScenarioSettings,
 ) -> Option<ProbeName> {
-    let Some(pairs) = split_pairs(cx.inputs(), now, scenario) else {
+    // A probe that misses an answer must not resolve the page, which its next answer would send again.
+    let is_unresolved = cx.notifier.scenario(index).has_two_primaries
+        && !is_dormant(cx.journal.ledger(), scenario)
+        && may_have_two_primaries(cx.inputs(), scenario);
+    let Some(pairs) = split_pairs(cx.inputs(), now, scenario).filter(|pairs| !pairs.is_empty() || !is_unresolved)
+    else {
         // During a run, every observation is evaluated.
         if cx.journal.ledger().active_run_of(&scenario.service).is_none() {
             let wake = &mut cx.decider.scenarios[index].wake;

@@ -59,6 +59,19 @@ fn writable_old_primary_pages_once_and_resolves_on_rejoin() {
     );
 }
 
+#[test]
+fn second_primary_is_reported_until_it_is_known_to_be_down() {
+    let mut harness = failed_over();
+    for observation in [up_with(primary(8_000, 45)), unknown_probe(), up_with(primary(8_000, 45))] {
+        harness.set_observation("db", observation);
+        harness.run_for(30);
+    }
+    assert_eq!(split_engine_notices(&harness).len(), 1, "{:?}", split_engine_notices(&harness));
+    harness.fail_probes(&["db"]);
+    harness.run_for(10);
+    assert_eq!(split_engine_notices(&harness).last().map(|notice| notice.0), Some(Importance::Info));
+}
+
 /// Promotes the standby outside of a run. Its probe sees that first, and that of the old primary then finds `old`.
 fn notices_after_promotion(old: Facts) -> Vec<(Importance, String)> {
     let mut harness = Harness::settled(settings_with(|s| s.scenarios[0].requires.clear()));

@@ -2,6 +2,7 @@
 
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::regions::stored::{Direction, open_incident};
+use crate::detect::detector::Detector;
 use crate::journal::queries::has_active_run;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
@@ -39,10 +40,10 @@ pub(crate) fn track_working_parts(cx: &mut DecideContext<'_>, now: Now, directio
     let parts = open_incident(inputs, directions).map(|(owner, incident)| {
         let began = now.mono.minus(inputs.times.since_outage(&incident.id, now.mono).unwrap_or_default());
         let is_working = |probe: &ProbeName| {
-            inputs
-                .monitor
-                .detector(probe)
-                .is_some_and(|part| part.health() == Some(Health::Up) && !part.in_doubt() && part.last_up > Some(began))
+            let is_up =
+                |part: &Detector| part.health() == Some(Health::Up) && !part.in_doubt() && part.last_up > Some(began);
+            // Other vantages may outvote this one, and the part would then fail anew at each evaluation.
+            inputs.monitor.detector(probe).is_some_and(is_up) && !is_down(inputs, now, probe)
         };
         let was_down = |probe: &ProbeName| incident.extent.as_ref().is_none_or(|extent| extent.down.contains(probe));
         let mut parts = owner.scenario.when.down_probes();
@@ -66,9 +67,10 @@ pub(crate) fn new_faults(inputs: Inputs<'_>, now: Now, directions: &[Direction<'
     if Rule::AnswerLapses.is_broken() {
         return Vec::new();
     }
-    let is_down = |probe: &&ProbeName| {
-        inputs.monitor.index_of(probe).is_some_and(|at| inputs.monitor.verdict(at, now.mono).health() == Health::Down)
-    };
     let known = directions.first().and_then(|first| inputs.decider.state(first.index).working_parts.as_ref());
-    known.into_iter().flatten().filter(is_down).cloned().collect()
+    known.into_iter().flatten().filter(|probe| is_down(inputs, now, probe)).cloned().collect()
+}
+
+fn is_down(inputs: Inputs<'_>, now: Now, probe: &ProbeName) -> bool {
+    inputs.monitor.index_of(probe).is_some_and(|at| inputs.monitor.verdict(at, now.mono).health() == Health::Down)
 }
