@@ -11,7 +11,9 @@ use crate::decide::regions::parts::scenario_of_run;
 use crate::decide::regions::stored::Direction;
 use crate::decide::replication::loss::{Comparison, compare_primaries};
 use crate::detect::detector::Detector;
-use crate::detect::replication::lineage::{check_lineage, may_have_returned_with_less, was_emptied_beside};
+use crate::detect::replication::lineage::{
+    check_lineage, has_lost_log_of, may_have_returned_with_less, was_emptied_beside,
+};
 use crate::journal::state::run::RunLedger;
 use crate::model::response::service_roles::PendingReason;
 use crate::model::{EffectKind, Facts, MonoTime, Now, Role};
@@ -70,6 +72,12 @@ impl Meter<'_> {
     /// Returns the writes of the active region that the other one lacks.
     fn lacks(&self, run: Option<&RunLedger>) -> Amount {
         let (monitor, scenario) = (self.inputs.monitor, self.direction.scenario);
+        // Only an old journal calls a server active that was never seen as a primary. What it has more is not stranded.
+        let is_fuller_standby =
+            |(source, target): (&Detector, &Detector)| source.log_history.is_empty() && has_lost_log_of(target, source);
+        if self.observed.pairs().any(is_fuller_standby) {
+            return Amount::Unknown;
+        }
         if self.region.replication == Replication::ToActive {
             return Amount::None;
         }

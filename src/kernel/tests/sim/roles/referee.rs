@@ -53,6 +53,11 @@ enum Condition {
     OutOfOrder {
         service: usize,
     },
+    /// The region takes the clients' writes, its application works, and the daemons reach it.
+    Serves {
+        service: usize,
+        region: usize,
+    },
     DaemonsSeeEachOther,
     FirstDaemonIsCutOff,
 }
@@ -128,7 +133,8 @@ impl Scene<'_> {
         self.setup.is_managed || lost as u64 <= (RPO_SECS + 2) * 1_000 / TICK_MS
     }
 
-    /// True if the service is not served from `region` alone, as far as its probes can show.
+    /// True if the service is not served from `region` alone, as far as its probes can show. If that region is lost,
+    /// another must be able to take over.
     fn is_out_of_order(self, service: usize, region: usize) -> bool {
         let world = self.world;
         let is_standby =
@@ -137,8 +143,11 @@ impl Scene<'_> {
             world.is_writable(service, other) || (world.is_up[other] && world.server(service, other).accepts_writes)
         };
         let others = || (0..self.setup.regions).filter(|other| *other != region && world.reaches(self.daemon, *other));
-        let is_database_in_order =
-            world.is_writable(service, region) && others().any(is_standby) && !others().any(takes_writes);
+        let is_database_in_order = if world.is_up[region] && world.reaches(self.daemon, region) {
+            world.is_writable(service, region) && others().any(is_standby) && !others().any(takes_writes)
+        } else {
+            others().any(|other| world.is_up[other] && self.is_within_rpo(service, region, other))
+        };
         (self.setup.has_traffic_probes && world.services[service].traffic != region)
             || (self.setup.has_database && !self.setup.is_managed && !is_database_in_order)
     }
@@ -205,6 +214,12 @@ impl Referee {
         self.have_daemons_met = scene.has_two_daemons && !seems_stopped && (self.have_daemons_met || have_met);
         for service in 0..scene.setup.services {
             self.track_fuller_copies(scene, service);
+            for region in 0..scene.setup.regions {
+                let world = scene.world;
+                let is_reached = world.reaches(Daemon::First, region) && world.reaches(Daemon::Second, region);
+                let serves = world.serves(service, region) && !world.is_broken[region] && is_reached;
+                self.duration(scene.time, Condition::Serves { service, region }, serves);
+            }
             self.check_primaries(scene, service)?;
         }
         if scene.time.is_multiple_of(5_000) {
@@ -220,8 +235,7 @@ impl Referee {
         for region in 0..scene.setup.regions {
             let standby = world.server(service, region);
             // Beside any other primary, it may be a former one whose last writes a person has given up.
-            let is_active =
-                |source: usize| scene.engine.status(scene.now).placements[service].active.as_str() == REGIONS[source];
+            let is_active = |source: usize| world.services[service].traffic == source;
             let is_shorter = |source: usize| {
                 answers(source) && world.server(service, source).log.len() < standby.log.len() && is_active(source)
             };
@@ -271,8 +285,6 @@ impl Referee {
             let name = scene.setup.service_name(service);
             let Some(region) = REGIONS.iter().position(|region| *region == placement.active.as_str()) else { continue };
             let is_false = status.protection.iter().any(|shown| shown.service == name && shown.unprotected.is_none())
-                && !scene.has_incident(service)
-                && scene.engine.ledger().active_run_of(&name).is_none()
                 && scene.is_out_of_order(service, region);
             let duration = self.duration(scene.time, Condition::OutOfOrder { service }, is_false);
             ensure(duration < MAX_FALSE_PROTECTION_MS, "L4", || {
@@ -308,8 +320,24 @@ impl Referee {
         match verb {
             "promote" => self.check_promotion(scene, call, run),
             "fence" | "follow" if !is_move(run) => self.check_demotion(scene, call, run),
+            "fence" if run.purpose == Purpose::Automatic => self.check_interruption(scene, call, run),
             _ => Ok(()),
         }
+    }
+
+    /// A move that nobody has asked for stops the side that serves only for an outage, or to follow its unit.
+    fn check_interruption(&self, scene: Scene<'_>, call: &StepCall, run: &RunLedger) -> Result<(), Violation> {
+        let (world, [service, region, _]) = (scene.world, addressed(call));
+        let unit = if world.shares_traffic { 0..scene.setup.services } else { world.users(service) };
+        let has_worked = |service| {
+            let since = self.since.get(&Condition::Serves { service, region });
+            since.is_some_and(|since| scene.time > since + NOTICE_MS)
+        };
+        let is_led =
+            scene.engine.ledger().active_runs().any(|lead| is_move(lead) && lead.id < run.id) && unit.len() > 1;
+        ensure(!unit.clone().all(has_worked) || is_led || self.overruled.contains(&run.id), "S19", || {
+            format!("{} fences {}, which serves and is healthy", run.id, REGIONS[region])
+        })
     }
 
     /// A switchover loses nothing, and a failover no more than the RPO.

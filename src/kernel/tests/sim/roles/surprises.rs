@@ -228,6 +228,14 @@ fn repair(sim: &mut Simulation) {
     sim.command(Command::Resume).expect("always possible");
 }
 
+/// The state is lost after a switchover, and the primary then returns from an older disk.
+#[test]
+fn standby_that_an_old_journal_calls_active_is_not_overwritten_by_an_older_primary() {
+    let history = History::play(345);
+    assert!(history.sim.has_notice("after this state was saved"), "{}", history.report());
+    assert_eq!(history.sim.violation, None, "{}", history.report());
+}
+
 #[test]
 fn seeds_never_harm_the_side_that_serves() {
     if let Some(seed) = env_number("SIM_SEED") {
