@@ -1,71 +1,62 @@
-"""The way of a write: the name, the application of a region, and its database. Clients keep their receipts."""
+"""The way of a write: the name, the application of a region, and its databases. Clients keep their receipts."""
 
 import itertools
 import time
-from collections.abc import Callable
 
-import sites
-from http_server import Response, serve
-from names import Dns
-from record import Ack, Record
+from record import Ack
+from services import Service
 from sites import in_background
 from timing import TTL
+from world import World
 from worlds.database import ERRORS, Database
 
 WRITE_INTERVAL = 0.3
+NUMBERS = itertools.count()
 
 
-class Session:
-    """A connection that is made again after an error."""
+class Connection:
+    """From the application of a region to one of its databases."""
 
-    def __init__(self, database: Database, region: str) -> None:
-        self.database, self.region, self.connection = database, region, None
+    def __init__(self, world: World, service: Service, database: Database, origin: str) -> None:
+        self.world, self.service, self.database, self.origin = world, service, database, origin
+        self.session, self.region, self.expires = None, origin, 0.0
 
-    def attempt(self, operation: Callable, *arguments: object) -> bool:
+    def write(self, number: int) -> bool:
         try:
-            self.connection = self.connection or self.database.connect(self.region)
-            operation(self.connection, *arguments)
-        except ERRORS:
-            self.connection = None
-        return self.connection is not None
+            if not self.session or time.monotonic() > self.expires:
+                self.session, self.region = None, self.world.database_region(self.service, self.origin)
+                self.session = self.database.connect(self.region)
+                self.expires = time.monotonic() + self.database.connection_lifetime
+            if not self.world.is_linked(self.origin, self.region):
+                raise TimeoutError
+            self.database.write(self.session, number)
+        except ERRORS as error:
+            if not (self.service.has_pool and self.database.is_refusal(error)):
+                self.session = None
+            return False
+        return True
 
 
-class Application:
-    """A double of the application in each region. It is healthy while it can read its own database."""
+def write_for_ever(world: World, service: Service, client: str) -> None:
+    """A caching client looks the name up after each TTL. A sticky one does so only once a write has failed."""
+    connections = {
+        region: [Connection(world, service, database, region) for database in service.databases]
+        for region in world.regions
+    }
+    region, expires, works = "east", 0.0, True
+    while True:
+        if time.monotonic() > expires and (client == "caching" or not works):
+            region, expires = world.names.resolve(service.name), time.monotonic() + TTL
+        number = next(NUMBERS)
+        works = world.runs(service, region) and all(connection.write(number) for connection in connections[region])
+        if works:
+            world.record.acks.append(
+                Ack(world.record.now(), number, service.name, connections[region][0].region, client)
+            )
+        time.sleep(WRITE_INTERVAL)
 
-    def __init__(self, database: Database, names: Dns, record: Record) -> None:
-        self.database, self.names, self.record = database, names, record
-        self.bad_releases: set[str] = set()
-        self.can_read = dict.fromkeys(database.regions, True)
-        self.numbers = itertools.count()
-        for region in database.regions:
-            serve(sites.listen(region, 8080), lambda _, region=region: Response(self.health(region)))
-            in_background(self.check_database, region)
-        in_background(self.write_for_ever, "caching")
-        in_background(self.write_for_ever, "sticky")
 
-    def health(self, region: str) -> int:
-        return 200 if self.can_read[region] and region not in self.bad_releases else 503
-
-    def check_database(self, region: str) -> None:
-        session = Session(self.database, region)
-        while True:
-            # A pool replaces a connection that the server has closed.
-            self.can_read[region] = session.attempt(self.database.ping) or session.attempt(self.database.ping)
-            time.sleep(0.5)
-
-    def write_for_ever(self, client: str) -> None:
-        """A caching client looks the name up after each TTL. A sticky one does so only once a write has failed."""
-        session, expires, works = Session(self.database, "east"), 0.0, True
-        while True:
-            if time.monotonic() > expires and (client == "caching" or not works):
-                region, expires = self.names.resolve(), time.monotonic() + TTL
-                if region != session.region:
-                    session = Session(self.database, region)
-            number, sent = next(self.numbers), self.record.now()
-            works = session.region not in self.bad_releases and session.attempt(self.database.write, number)
-            if works:
-                now = self.record.now()
-                queued = now - sent if self.database.queues_writes else 0
-                self.record.acks.append(Ack(now, number, session.region, client, queued))
-            time.sleep(WRITE_INTERVAL)
+def start(world: World) -> None:
+    for service in world.services:
+        for client in ("caching", "sticky"):
+            in_background(write_for_ever, world, service, client)

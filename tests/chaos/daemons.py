@@ -3,21 +3,28 @@
 import json
 import shutil
 import subprocess
+import time
 from datetime import datetime
 from pathlib import Path
 
 import sites
+from layout import Layout
 from record import Period
-from schedule import Layout
+from services import hook
 from sites import ENVIRONMENT, HUB, ROOT, address, run
-from timing import CONFIRM_FOR, FACTOR, duration, scaled_defaults
-from worlds.database import Database, data
+from timing import READINESS_EVERY, READINESS_TIMEOUT
+from world import World
+from worlds.database import data
 from worlds.postgres import POSTGRES
 
 # The name of a link is that of its process, by which a fault finds it.
 DAEMON, AGENT = ROOT / "daemon", ROOT / "agent"
 # The executor logs each call of a step, and faults are aimed at those lines.
 LOG_FILTER = "info,failoverd::daemon::executor=debug,failoverd::daemon::readiness=warn"
+LIMITS = 'flap_damping = { half_life = "60s", max_suppress = "180s", steady_for = "12s" }'
+NO_LIMITS = 'cool_down = "1s"\nfailover_limit = 20\nflap_damping.enabled = false'
+# Each `status` is a process, so its answer is kept for this many seconds.
+STATUS_AGE = 2
 
 
 def state(site: str) -> Path:
@@ -31,9 +38,11 @@ def identity(name: str, site: str, domain: str) -> str:
 
 
 class Daemons:
-    def __init__(self, binary: str, layout: Layout, database: Database) -> None:
-        self.layout, self.database = layout, database
-        self.sites = ["control", "east", "west"][: layout.daemons]
+    def __init__(self, binary: str, layout: Layout, world: World, hooks: set[str]) -> None:
+        self.layout, self.database, self.sites = layout, world.main, world.daemon_sites
+        self.services = "".join([service.declaration(world.main) for service in world.services] + [*map(hook, hooks)])
+        self.running: dict[str, subprocess.Popen] = {}
+        self.last_status, self.status_expires = None, 0.0
         # The agent's user may not be able to reach the binary where it is.
         DAEMON.touch()
         run("mount", "--bind", binary, DAEMON)
@@ -43,7 +52,7 @@ class Daemons:
             state(site).mkdir()
             (ROOT / f"{site}.toml").write_text(self.configuration(site))
             run(DAEMON, "check", "-c", ROOT / f"{site}.toml")
-        for region in database.regions if database.has_agent else []:
+        for region in world.regions if world.main.has_agent else []:
             (ROOT / f"agent-{region}.toml").write_text(self.agent_configuration(region))
             shutil.chown(ROOT / f"db-{region}.key", "postgres")
 
@@ -52,13 +61,10 @@ class Daemons:
         store, cluster = f"sqlite:{state(site)}/state.db", ""
         if len(self.sites) > 1:
             store = "etcd://" + ",".join(f"{address(member)}:2379" for member in self.sites) + "/shop"
-            cluster = (
-                f'[quorum]\nvantages = 2\n[etcd]\nttl = "{round(10 / FACTOR)}s"\nlocal = "{state(site)}/state.db"\n'
-            )
+            cluster = f'[quorum]\nvantages = 2\n[etcd]\nttl = "8s"\nlocal = "{state(site)}/state.db"\n'
             for member in self.sites:
                 cluster += f'[members.{member}]\ndomain = "{database.region_name(member)}"\n'
                 cluster += f'url = "https://{address(member)}:7946"\n'
-        health = database.by_region('"http://{}:8080/health"')
         return f"""
 [daemon]
 name = "{site}"
@@ -66,25 +72,25 @@ mode = "{self.layout.mode}"
 failure_domain = "{database.region_name(site)}"
 state = "{store}"
 socket = "{ROOT}/{site}.socket"
-[services.shop]
-regions = {json.dumps([database.region_name(region) for region in database.regions])}
-rto = {duration(database.rto)}
-rpo = {duration(database.rpo)}
-confirm_for = {duration(CONFIRM_FOR)}
-health = {health}
-{database.declaration()}
-{database.traffic_declaration()}
+[defaults.probe]
+interval = "1s"
+[policy]
+startup_grace = "3s"
+tilt_for = "5s"
+{LIMITS if self.layout.has_limits else NO_LIMITS}
+{self.services}
 [anchors]
 tcp = ["{HUB}:8080"]
 [readiness]
-every = {duration(300 / FACTOR)}
+every = "{READINESS_EVERY}s"
+step_timeout = "{READINESS_TIMEOUT}s"
 tell = "page"
-ports = [8080]
+ports = [8080, 8081]
 places = {{ "{HUB}" = "anywhere", "127.0.0.1" = "anywhere" }}
 [notify]
 pager.pagerduty = {{ url = "http://{HUB}:8080", routing_key.file = "{ROOT}/tsig.key" }}
 chat = {{ from = "info", webhook.url = "http://{HUB}:8080/chat" }}
-{scaled_defaults()}{cluster}{identity(site, site, database.region_name(site))}"""
+{cluster}{identity(site, site, database.region_name(site))}"""
 
     def agent_configuration(self, region: str) -> str:
         others = [other for other in self.database.regions if other != region]
@@ -101,10 +107,17 @@ peers = {{ {peers} }}
 {identity(f"db-{region}", region, region)}"""
 
     def start_daemon(self, site: str) -> None:
-        if site in self.sites and not sites.processes(site, "daemon"):
-            sites.spawn(
+        # One that has just been started does not have its name yet.
+        is_running = site in self.running and self.running[site].poll() is None
+        if site in self.sites and not is_running:
+            self.running[site] = sites.spawn(
                 site, f"daemon-{site}", "env", f"FAILOVERD_LOG={LOG_FILTER}", DAEMON, "run", "-c", ROOT / f"{site}.toml"
             )
+
+    def reap(self, site: str) -> None:
+        if process := self.running.pop(site, None):
+            process.kill()
+            process.wait()
 
     def start_agent(self, site: str) -> None:
         if self.database.has_agent and site in self.database.regions and not sites.processes(site, "agent"):
@@ -141,9 +154,12 @@ peers = {{ {peers} }}
                 return result.returncode == 0, result.stderr + result.stdout if result.returncode else result.stdout
         return False, "no daemon answers"
 
-    def view(self, line: str):
-        succeeded, output = self.command(f"{line} --json")
-        return json.loads(output) if succeeded else None
+    def status(self) -> dict | None:
+        if time.monotonic() > self.status_expires:
+            succeeded, output = self.command("status --json")
+            self.last_status = json.loads(output) if succeeded else None
+            self.status_expires = time.monotonic() + STATUS_AGE
+        return self.last_status
 
     def steps(self, origin: float) -> list[Period]:
         """Returns a period for each step of each run, from its first call to its last, in seconds since `origin`."""
@@ -155,14 +171,22 @@ peers = {{ {peers} }}
             period.end, period.text = at, f"{call['phase']}, attempt {call['attempt']}"
         return list(periods.values())
 
-    def why_unprotected(self) -> str | None:
-        """The cool-down and the failover limit do not count. They outlast a history, and an approval overrules them."""
-        status = self.view("status")
+    def has_active_run(self) -> bool:
+        status = self.status()
+        return bool(status) and any(run.get("ended") is None for run in status["runs"])
+
+    def are_standbys_ready(self) -> bool:
+        status = self.status()
+        return bool(status) and all(
+            own["state"] == "ready" for shown in status["placements"] for own in shown["standbys"]
+        )
+
+    def why_unprotected(self, counts_limits: bool = False) -> str | None:
+        """The cool-down and the failover limit outlast a history, and an approval overrules them."""
+        status = self.status()
         if not status:
             return "no daemon answers"
-        for standby in status["placements"][0]["standbys"]:
-            if standby["state"] != "ready":
-                return f"{standby['region']} is {standby['state']}"
-        unprotected = status["protection"][0].get("unprotected")
-        is_protected = not unprotected or unprotected["reason"] in ("cool_down", "limit_reached")
-        return None if is_protected else unprotected["detail"]
+        for unprotected in (shown.get("unprotected") for shown in status["protection"]):
+            if unprotected and (counts_limits or unprotected["reason"] not in ("cool_down", "limit_reached")):
+                return unprotected["detail"]
+        return None

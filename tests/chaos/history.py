@@ -1,107 +1,192 @@
-"""Plays one schedule, in the namespaces and the folder that run.py has made for it."""
+"""Plays and judges one history, in the namespaces and the folder that run.py has made for it."""
 
 import contextlib
 import json
 import os
+import queue
+import random
 import sys
-import time
-from concurrent.futures import ThreadPoolExecutor
+from collections import Counter
+from collections.abc import Callable
 from pathlib import Path
 
+import at_rest
+import clients
 import picture
-import referee
 import sites
-from clients import Application
+import timing
 from daemons import Daemons
-from faults import Injector
-from names import Dns
+from events import Event, Events
+from faults import Fault, Injector
+from layout import Layout
 from on_call import OnCall
-from record import Record
-from schedule import Fault, Layout
-from timing import REACTION, REPROTECT, TTL
-from worlds import DATABASES
+from record import Period
+from rules import Referee, seconds_of, tolerated
+from services import STAGES
+from steps import LOGGED, Steps
+from world import World
+
+
+class Wrong(Exception):
+    """`RULE: what was seen`"""
 
 
 class History:
-    def __init__(self, binary: str, layout: Layout, has_daemon: bool) -> None:
-        sites.create()
-        self.names = Dns()
-        self.database = DATABASES[layout.database](sites.SITES[: layout.regions], self.names)
-        self.database.create()
-        self.daemons = Daemons(binary, layout, self.database)
-        self.record = Record()
-        application = Application(self.database, self.names, self.record)
-        self.injector = Injector(application, self.daemons, OnCall(self.daemons, self.record) if has_daemon else None)
-        sites.in_background(self.supervise)
+    def __init__(self, binary: str, seed: int, layout: Layout, script: list[str]) -> None:
+        """A script names the events, as a verdict does. Without one, the seed draws them."""
+        self.seed, self.script = seed, [line.partition(" at ")[0] for line in script]
+        dice = random.Random(f"{seed}/steps")
+        drawn = [
+            dice.choice(2 * STAGES + LOGGED) if dice.random() < 0.35 else "" for _ in range(dice.choice([2, 3, 3]))
+        ]
+        # For each event: the step at which it happens, if the one before it leads there.
+        self.moments = [line.partition(" at ")[2] for line in script] or ["", *drawn]
+        self.world = World(layout)
+        self.record, self.rto = self.world.record, self.world.main.rto
+        self.daemons = Daemons(binary, layout, self.world, hooks=set(self.moments) & set(STAGES))
+        self.on_call = OnCall(self.world, self.daemons, layout.denies)
+        self.injector = Injector(self.world, self.daemons)
+        clients.start(self.world)
+        self.injector.start_services()
+        self.steps = Steps()
+        self.referees = [Referee(self.world, service) for service in self.world.services]
+        self.events = Events(self.injector, self.referees, self.on_call)
+        self.changed = self.judged = 0.0
+        # The seconds since the last event, by service and rule.
+        self.broken_for: Counter[tuple[str, str]] = Counter()
+        self.is_in_order = True
 
-    def supervise(self) -> None:
-        while True:
-            self.injector.start_services()
-            time.sleep(5)
+    def play(self) -> None:
+        sites.require("protected services", self.is_settled, interval=3)
+        self.injector.take_snapshots()
+        self.judged = self.record.now()
+        self.watch(timing.NOTICED_AFTER, lambda: False)
+        while len(self.record.events) < len(self.moments):
+            self.happen(self.draw())
+            self.watch(2 * self.rto, self.is_quiet)
+        if not self.injector.faults or not self.can_try_protection():
+            self.repair_everything()
+        self.try_protection()
 
-    def inject(self, fault: Fault) -> None:
-        def has_logged_step() -> bool:
-            logs = Path().glob("daemon-*.log") if fault.step else []
-            return any(f'"step":"{fault.step}' in log.read_text() for log in logs)
+    def draw(self, target: str | None = None) -> Event:
+        """Each event has a lot of its own, so a seed keeps its history for as long as the daemon leaves that possible."""
+        possible, slot = self.events.possible(target), len(self.record.events)
+        if self.script:
+            return {event.name: event for event in possible}[self.script[slot]]
+        return min(possible, key=lambda own: random.Random(f"{self.seed}/{slot}/{own.name}").expovariate(own.weight))
 
-        sites.wait(fault.at, has_logged_step, interval=0.05)
-        self.injector.begin(fault)
-        time.sleep(fault.lasts)
-        self.injector.end(fault)
+    def happen(self, event: Event, when: str = "") -> None:
+        self.record.events.append(Period(event.name + when, self.record.now(), self.record.now()))
+        self.on_call.tries.clear()
+        self.events.shop.chosen = None
+        event.happen()
+        self.changed = self.judged = self.record.now()
+        self.broken_for.clear()
 
-    def is_writable(self, seconds: float = 3) -> bool:
-        now = self.record.now()
-        return not self.record.outages(now - seconds, now)
+    def wait_for_step(self, seconds: float) -> None:
+        with contextlib.suppress(queue.Empty):
+            step, slot, world = self.steps.begun.get(timeout=seconds), len(self.record.events), self.world
+            if self.moments[slot : slot + 1] == [step.name]:
+                named = [region for region in world.regions if world.main.region_name(region) == step.target]
+                others = [region for region in world.regions if region != self.events.shop.sample.traffic]
+                self.happen(self.draw((named or others)[0]), f" at {step.name}")
+            step.released.set()
+
+    def watch(self, seconds: float, is_over: Callable[[], object]) -> bool:
+        """Judges each second, until `is_over` or for so long after the last change."""
+        began = self.record.now()
+        while self.record.now() < max(began, self.changed) + seconds:
+            self.wait_for_step(1)
+            if self.injector.end_what_is_due():
+                self.changed = self.record.now()
+            self.judge()
+            if is_over():
+                return True
+        return False
+
+    def judge(self) -> None:
+        broken = {(own.service.name, rule): seen for own in self.referees for rule, seen in own.judge().items()}
+        now, states = self.record.now(), self.record.states
+        gap, self.judged = now - self.judged, now
+        state = " | ".join(own.describe() for own in self.referees) + "".join(f" <{rule}>" for _, rule in broken)
+        if not states or states[-1].text != state:
+            states.append(Period("", now, now, state))
+        self.is_in_order = not broken and all(referee.page_is_owed_since() is None for referee in self.referees)
+        for site, process in self.daemons.running.items():
+            if process.poll() is not None:
+                raise Wrong(f"silent: the daemon in {site} has exited")
+        for (service, rule), seen in broken.items():
+            self.broken_for[service, rule] += gap
+            is_early = rule == "stuck" and now < self.changed + self.rto
+            if self.broken_for[service, rule] >= tolerated(rule, self.rto) and not is_early:
+                raise Wrong(f"{rule}: {service}: {seen}")
+
+    def is_quiet(self) -> bool:
+        record, now = self.record, self.record.now()
+        if not self.is_in_order or self.injector.due or now < self.changed + timing.SHORTEST_WAIT:
+            return False
+        newest = max(own.start for own in record.states + record.alerts + record.commands)
+        is_steady = now >= newest + timing.STEADY_FOR and not self.daemons.has_active_run()
+        return is_steady or now >= self.changed + timing.LONGEST_WAIT
+
+    def is_served(self) -> bool:
+        return all(self.record.served_by(service.name) for service in self.world.services)
 
     def is_settled(self) -> bool:
-        return self.is_writable(TTL) and not self.daemons.why_unprotected()
+        daemons = self.daemons
+        return (
+            self.is_served()
+            and not self.injector.due
+            and not daemons.why_unprotected()
+            and daemons.are_standbys_ready()
+        )
 
-    def play(self, faults: list[Fault]) -> dict:
-        record, has_daemon = self.record, self.injector.on_call is not None
-        sites.require("a protected service", self.is_settled if has_daemon else self.is_writable, interval=4)
-        for fault in faults:
-            self.injector.prepare(fault)
-        start = record.now()
-        with ThreadPoolExecutor() as threads:
-            list(threads.map(self.inject, faults))
-        healed, findings = record.now(), []
-        # The daemon may be about to act on the last fault.
-        time.sleep(TTL)
-        if not sites.wait(self.database.rto, self.is_writable):
-            findings.append(f"rto: not writable {self.database.rto:.0f} s after the last fault")
-        elif has_daemon and not sites.wait(REPROTECT, self.is_settled, interval=4):
-            findings.append(f"unprotected: {self.daemons.why_unprotected()}")
-        downtime = sum(up - down for down, up in record.outages(start, record.now()))
-        if has_daemon:
-            findings += referee.split_brain(record, healed) + referee.unpaged_outages(record, start)
-            findings = findings or self.judge_at_rest() or self.lose_active_region()
-        return {"findings": findings, "downtime": downtime}
+    def can_try_protection(self) -> bool:
+        """Only a write shows that the router refuses, and only a start that a cold application is broken."""
+        world, shop = self.world, self.events.shop
+        is_hidden = shop.service.is_cold and not all(world.is_fit(shop.service, region) for region in world.regions)
+        if is_hidden or world.has("router", "refusing") or not self.is_served():
+            return False
+        if not world.router_works():
+            self.watch(3 * (timing.READINESS_EVERY + timing.READINESS_TIMEOUT), self.daemons.why_unprotected)
+        return not self.daemons.why_unprotected(counts_limits=True)
 
-    def read_writes(self) -> set[int]:
-        with contextlib.closing(self.database.connect(self.names.resolve())) as session:
-            return self.database.read_all(session)
+    def repair_everything(self) -> None:
+        def repair() -> None:
+            self.on_call.knows_of_test = False
+            for event in list(self.events.repairs()):
+                event.happen()
 
-    def judge_at_rest(self) -> list[str]:
-        sites.wait(2 * REACTION, lambda: not referee.open_pages(self.record))
-        acks = list(self.record.acks)
-        saved = self.database.read_saved("\n".join(notice.text for notice in self.record.notices + self.record.alerts))
-        lost = referee.lost_writes(self.record, acks, self.read_writes(), saved, self.database.rpo)
-        return referee.open_pages(self.record) + lost
+        self.happen(Event("all is repaired", 1, repair))
+        if not self.watch(timing.REPROTECT, lambda: self.is_in_order and self.is_settled()):
+            raise Wrong(f"unprotected: {self.daemons.why_unprotected() or 'a standby is missing, or nobody is served'}")
+        self.watch(2 * timing.PAGED_WITHIN, lambda: not at_rest.open_pages(self.record))
+        self.watch(timing.PAGED_WITHIN, lambda: not at_rest.unsaved_writes(self.world))
+        if findings := at_rest.unsaved_writes(self.world) + at_rest.open_pages(self.record):
+            raise Wrong("; ".join(findings))
 
-    def lose_active_region(self) -> list[str]:
-        """The daemon has called the service protected, which promises all writes but those of the last RPO."""
-        promised_until = self.record.now() - self.database.rpo
-        before = self.read_writes() & {ack.number for ack in self.record.acks if ack.at < promised_until}
-        self.injector.begin(Fault("lose", self.names.resolve(), at=0))
-        time.sleep(3)
-        if not sites.wait(self.database.rto, self.is_writable):
-            return ["false protection: the service did not survive the loss of its region"]
-        missing = before - self.read_writes()
-        return [f"false protection: the standby lacked {len(missing)} older writes"] if missing else []
+    def try_protection(self) -> None:
+        """The daemon calls the services protected, which promises the RTO and the RPO for the loss of their region."""
+        lost = self.events.shop.sample.primary
+        promised = {own: set(self.record.orders(own.service.name)) - own.given_up for own in self.referees}
+
+        def has_recovered(referee: Referee) -> bool:
+            return referee.sample.served_by in referee.sample.databases
+
+        self.happen(Event(f"shown as protected, lose {lost}", 1, lambda: self.injector.begin(Fault("lose", lost))))
+        if not self.watch(self.rto + timing.TTL, lambda: all(map(has_recovered, self.referees))):
+            raise Wrong("protected: customers are not served within the RTO")
+        for referee, orders in promised.items():
+            writes = referee.sample.databases[referee.sample.served_by].writes
+            lacking = seconds_of({order for order in orders if order.number not in writes})
+            if lacking > self.world.main.rpo + timing.TTL:
+                raise Wrong(f"protected: {referee.sample.served_by} has taken over without {lacking} s of orders")
 
     def save_timeline(self) -> None:
         self.record.steps = self.daemons.steps(self.record.origin)
-        Path("status.txt").write_text(self.daemons.command("status --all")[1])
+        Path("status.txt").write_text(
+            "\n".join(self.daemons.command(own)[1] for own in ("status --all", "explain shop"))
+        )
         Path("timeline.txt").write_text(picture.as_text(self.record))
         Path("timeline.svg").write_text(picture.as_svg(self.record))
 
@@ -111,11 +196,15 @@ def main() -> None:
     # would together get the share of a single server, and stall whenever the machine is busy.
     os.setsid()
     order = json.load(sys.stdin)
-    history = History(order["binary"], Layout(**order["layout"]), order["has_daemon"])
+    sites.ENVIRONMENT.update(order["environment"])
+    history, finding = History(order["binary"], order["seed"], Layout(**order["layout"]), order["script"]), None
     try:
-        Path("result.json").write_text(json.dumps(history.play([Fault(**fault) for fault in order["faults"]])))
+        history.play()
+    except Wrong as wrong:
+        finding = str(wrong)
     finally:
         history.save_timeline()
+    print(json.dumps({"finding": finding, "events": [event.name for event in history.record.events]}))
 
 
 if __name__ == "__main__":

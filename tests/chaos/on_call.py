@@ -1,4 +1,4 @@
-"""A double of PagerDuty's Events API, and an operator who runs only the commands that open pages recommend.
+"""A double of PagerDuty's Events API, and a person who knows whether customers are served, and what the pages say.
 
 https://developer.pagerduty.com/docs/events-api-v2-overview
 """
@@ -7,23 +7,34 @@ import json
 import re
 import socket
 import time
+from collections import Counter
 
 from daemons import Daemons
 from http_server import Request, Response, serve
-from record import Period, Record
+from record import Period
 from sites import HUB, in_background
+from world import World
 
-# The time that the operator needs to read a page, and to see whether a command has helped.
+# The time that the person needs to read a page, and to see whether a command has helped.
 READING, PATIENCE = 3, 10
-COMMAND = re.compile(r"failoverd (approve [A-Z]{3}-[\d-]+(?=[.,])|(?:approve|failover|reprotect|step|abort)[^`]*(?=`))")
+# Of one command, between two events.
+MAX_TRIES = 3
+# A request has its command without backticks. A page that tells how to stop a slow run does not recommend that.
+COMMAND = re.compile(
+    r"`failoverd ((?:approve|failover|reprotect|step)[^`]*)`|failoverd (approve [\w-]+(?: --[a-z-]+(?: \d\w*)?)*)"
+)
+LINE_OF_HISTORY = re.compile(r"(?m)^\d\d:\d\d:\d\d .*$")
 CONFIRMED = ("approve", "failover", "reprotect", "switchover", "step approve")
 
 
 class OnCall:
-    def __init__(self, daemons: Daemons, record: Record) -> None:
-        self.daemons, self.record = daemons, record
+    def __init__(self, world: World, daemons: Daemons, denies: bool) -> None:
+        self.world, self.daemons, self.record, self.denies = world, daemons, world.record, denies
+        # A test is left alone while customers are served.
+        self.knows_of_test = False
         self.open: dict[str, Period] = {}
-        self.tried: dict[str, float] = {}
+        self.tries: Counter[str] = Counter()
+        self.tried_at: dict[str, float] = {}
         serve(socket.create_server((HUB, 8080)), self.receive)
         in_background(self.answer_pages)
 
@@ -31,37 +42,43 @@ class OnCall:
         event, now = json.loads(request.body or "{}"), self.record.now()
         action, key = event.get("event_action"), event.get("dedup_key")
         if request.path == "/chat" and event:
-            self.record.notices.append(Period(event["kind"], now, now, event["subject"]))
-        if action in ("trigger", "resolve") and key in self.open:
+            self.record.notices.append(Period(event["kind"], now, now, event["subject"], event["body"]))
+        was_open = key in self.open
+        if action in ("trigger", "resolve") and was_open:
             self.open.pop(key).end = now
         if action == "trigger":
-            self.open[key] = Period(key, now, text=event["payload"]["summary"])
-            self.record.alerts.append(self.open[key])
+            details = "\n".join(map(str, event["payload"].get("custom_details", {}).values()))
+            alert = self.open[key] = Period(key, now, text=event["payload"]["summary"], details=details)
+            self.record.alerts.append(alert)
+            if not was_open:
+                self.record.pages.append(alert)
         return Response(202)
 
-    def run(self, line: str) -> None:
-        start = self.record.now()
+    def run(self, line: str) -> Period:
+        command = Period(line, self.record.now())
+        self.record.commands.append(command)
         succeeded, output = self.daemons.command(line + (" --yes" if line.startswith(CONFIRMED) else ""))
-        last_line = output.strip().rpartition("\n")[2]
-        self.record.commands.append(
-            Period(line if succeeded else f"refused: {line}", start, self.record.now(), last_line)
-        )
+        command.end, command.text = self.record.now(), " ".join(output.split())[-400:]
+        if not succeeded:
+            command.name = f"refused: {line}"
+        return command
 
-    def recommended(self) -> list[str]:
-        """Returns the first command of each page. Nobody forces a move, or accepts a loss, while the service works."""
-        now = self.record.now()
-        is_down = any(end == now for _, end in self.record.outages(now - READING, now))
-        commands = []
-        for page in sorted(self.open.copy().values(), key=lambda page: -page.start):
-            found = COMMAND.search(page.text)
-            # A page that tells how to stop a slow reprotect does not recommend it.
-            if not found or now - page.start < READING or f"To stop it: `{found[0]}" in page.text:
-                continue
-            is_drastic = "--" in found[1].replace("--run", "") or found[1].startswith(("failover", "approve"))
-            is_question = page.name.endswith("/question") or "conflict/" in page.name
-            if is_down or is_question or not is_drastic:
-                commands.append(found[1])
-        return commands
+    def answer(self, page: Period) -> str | None:
+        """Returns the page's first command, unless that would move a service that works."""
+        found = COMMAND.search(f"{page.text}\n{LINE_OF_HISTORY.sub('', page.details)}")
+        if not found:
+            return None
+        line = found[1] or found[2]
+        services = [service.name for service in self.world.services if page.is_about(service.name)]
+        if not all(map(self.record.served_by, services)):
+            # A loss is accepted on a fresh page, and not on one about an earlier event.
+            is_outdated = "--allow-data-loss" in line and page.start < self.record.events[-1].start
+            return None if is_outdated else line
+        if line.startswith("approve"):
+            return f"deny {line.split()[1]}" if self.denies and page.name.endswith("/question") else None
+        stays = re.search(rf"To stay in [^`]*`failoverd {re.escape(line)}`", page.text)
+        is_upkeep = line.startswith(("reprotect", "step retry")) or "conflict/" in page.name or stays
+        return line if is_upkeep and not self.knows_of_test else None
 
     def create_clusters_anew(self) -> None:
         """The one advice that is no command of ours: nothing else replaces the data of Patroni's leader."""
@@ -69,17 +86,19 @@ class OnCall:
         if any(condition.end is None for condition in self.record.conditions):
             return
         for page in self.open.copy().values():
-            found = re.search(r"member (\w+).*`patronictl remove`", page.text)
-            if found and page.name not in self.tried and self.daemons.database.create_anew(found[1]):
-                self.tried[page.name] = now
+            found = re.search(r"member ([a-z]+).*`patronictl remove`", page.text)
+            if found and page.name not in self.tried_at and self.world.main.create_anew(found[1]):
+                self.tried_at[page.name] = now
                 self.record.commands.append(Period(f"create the cluster in {found[1]} anew", now, self.record.now()))
 
     def answer_pages(self) -> None:
         while True:
             time.sleep(1)
             self.create_clusters_anew()
-            for line in self.recommended():
-                if self.record.now() - self.tried.get(line, -PATIENCE) >= PATIENCE:
-                    self.run(line)
-                    self.tried[line] = self.record.now()
+            now = self.record.now()
+            for page in sorted(self.open.copy().values(), key=lambda page: -page.start):
+                line = self.answer(page) if now - page.start >= READING else None
+                if line and self.tries[line] < MAX_TRIES and now - self.tried_at.get(line, -PATIENCE) >= PATIENCE:
+                    self.tries[line] += 1
+                    self.tried_at[line] = self.run(line).end
                     break

@@ -10,7 +10,7 @@ LABEL_WIDTH, PIXELS_PER_SECOND, ROW_HEIGHT = 330, 4, 16
 def acknowledgements(record: Record) -> list[Period]:
     periods, newest = [], {}
     for ack in record.acks:
-        name = f"{ack.region} to the {ack.client} client"
+        name = f"{ack.service} in {ack.region} to the {ack.client} client"
         if name not in newest or ack.at - newest[name].end > 1:
             newest[name] = Period(name, ack.at)
             periods.append(newest[name])
@@ -21,6 +21,7 @@ def acknowledgements(record: Record) -> list[Period]:
 def groups(record: Record) -> list[tuple[str, str, list[Period]]]:
     faults = [Period(f"{own.name} {own.text}", own.start, own.end) for own in record.conditions]
     return [
+        ("EVENT", "black", record.events),
         ("fault", "firebrick", faults),
         ("acks", "seagreen", acknowledgements(record)),
         ("step", "steelblue", record.steps),
@@ -32,6 +33,7 @@ def groups(record: Record) -> list[tuple[str, str, list[Period]]]:
 def as_text(record: Record) -> str:
     entries = [(own, title) for title, _, periods in groups(record) for own in periods]
     entries += [(own, "notice") for own in record.notices if all(own.text != alert.text for alert in record.alerts)]
+    entries += [(own, "state") for own in record.states]
     entries.sort(key=lambda entry: entry[0].start)
     return "".join(
         f"{own.start:5.1f} {own.end or record.now():5.1f} {title} {own.name}: {own.text}\n" for own, title in entries

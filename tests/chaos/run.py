@@ -1,5 +1,5 @@
 #!/usr/bin/python3 -B
-"""Plays seeded histories of overlapping faults on real servers, and reports those that the referee rejects. As root."""
+"""Plays seeded histories of lasting faults on real servers, and reports those that the referee rejects. As root."""
 
 import argparse
 import dataclasses
@@ -14,13 +14,13 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import referee
-from schedule import Schedule, draw
+from broken_rules import HISTORIES
+from layout import Layout, draw
 
 # The shell is the first process, and reaps the orphans. Everything that a history has started ends with it.
 ISOLATED = ["unshare", "--net", "--mount", "--ipc", "--pid", "--fork", "--mount-proc", "--kill-child"]
 REAPING = ["bash", "-c", '"$@"; exit', "bash"]
-MAX_SECONDS = 1500
+MAX_SECONDS = 2400
 # Servers that are set up at the same moment would starve the probes of the other histories.
 STAGGER_SECONDS = 8
 STARTING = threading.Lock()
@@ -43,71 +43,78 @@ def wait_for_room() -> None:
             return
 
 
-def play(binary: Path, schedule: Schedule, folder: Path, has_daemon: bool = True) -> dict:
+@dataclasses.dataclass
+class Order:
+    """A history to play."""
+
+    name: str
+    layout: Layout
+    script: list[str]
+    seed: int = 0
+    environment: dict[str, str] = dataclasses.field(default_factory=dict)
+    expected: str = "right"
+
+
+def play(options: argparse.Namespace, order: Order) -> tuple[str, list[str]]:
+    """Returns the verdict, and the lines that explain it."""
+    folder = options.out / order.name
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
-    order = json.dumps({**dataclasses.asdict(schedule), "binary": str(binary.resolve()), "has_daemon": has_daemon})
+    given = json.dumps({**dataclasses.asdict(order), "binary": str(options.binary.resolve())})
     argv = [*ISOLATED, *REAPING, sys.executable, "-B", Path(__file__).resolve().with_name("history.py")]
     with STARTING:
         wait_for_room()
     try:
         ended = subprocess.run(
-            argv, input=order, text=True, cwd=folder, capture_output=True, timeout=MAX_SECONDS, check=False
+            argv, input=given, text=True, cwd=folder, capture_output=True, timeout=MAX_SECONDS, check=False
         )
     except subprocess.TimeoutExpired:
-        return {"findings": ["harness: the history did not end"]}
+        return "not judged", ["the history did not end"]
     if ended.returncode or "Traceback" in ended.stderr:
-        return {"findings": [f"harness: {ended.stderr[-1500:]}"]}
-    return json.loads((folder / "result.json").read_text())
+        return "not judged", [ended.stderr[-1000:]]
+    result = json.loads(ended.stdout)
+    events = " > ".join(result["events"])
+    return ("WRONG", [events, result["finding"]]) if result["finding"] else ("right", [events])
 
 
-def judge(binary: Path, schedule: Schedule, folder: Path) -> list[str]:
-    result = play(binary, schedule, folder)
-    if result["findings"] or not schedule.is_harmless or not referee.harm(result["downtime"], 0):
-        return result["findings"]
-    control = play(binary, schedule, folder / "without-daemon", has_daemon=False)
-    return referee.harm(result["downtime"], control["downtime"]) if "downtime" in control else control["findings"]
+def report(options: argparse.Namespace, order: Order) -> bool:
+    verdict, lines = play(options, order)
+    print(f"{verdict} {order.name} {order.layout}: " + "\n      ".join(lines), flush=True)
+    return verdict == order.expected
 
 
-def shrink(binary: Path, schedule: Schedule, rule: str, folder: Path) -> Schedule:
-    """Leaves out each fault that the rule is broken without."""
-    for index, fault in enumerate(schedule.faults):
-        shorter = dataclasses.replace(schedule, faults=[other for other in schedule.faults if other is not fault])
-        if shorter.faults and any(own.startswith(rule) for own in judge(binary, shorter, folder / f"without-{index}")):
-            schedule = shorter
-    return schedule
-
-
-def report(options: argparse.Namespace, seed: int) -> bool:
-    schedule, folder = draw(seed), options.out / str(seed)
-    findings = judge(options.binary, schedule, folder)
-    lines = [f"{'FAIL' if findings else 'ok  '} seed {seed} {schedule.layout}: {'; '.join(map(str, schedule.faults))}"]
-    if findings:
-        lines += [*findings, f"timeline: {folder}/timeline.svg"]
-        rule = findings[0].partition(":")[0]
-        if options.shrink and rule != "harness":
-            lines.append("shortest: " + "; ".join(map(str, shrink(options.binary, schedule, rule, folder).faults)))
-    print("\n     ".join(lines), flush=True)
-    return not findings
+def orders_of(options: argparse.Namespace) -> list[Order]:
+    script = options.events.split(" > ") if options.events else []
+    orders = [Order(str(seed), draw(seed), script, seed) for seed in options.seeds]
+    for rule in HISTORIES if options.break_rule == ["all"] else options.break_rule:
+        broken = {"FAILOVERD_BREAKS_RULE": rule}
+        orders.append(Order(f"with-{rule}", *HISTORIES[rule]))
+        orders.append(Order(f"without-{rule}", *HISTORIES[rule], environment=broken, expected="WRONG"))
+    return orders
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary", type=Path)
-    parser.add_argument("seeds", type=int, nargs="+")
+    parser.add_argument("seeds", type=int, nargs="*")
     parser.add_argument("--jobs", type=int, default=6, help="histories at a time; they mostly wait")
     parser.add_argument("--out", type=Path, default=Path("target/chaos"), help="folder for logs and timelines")
-    parser.add_argument("--shrink", action=argparse.BooleanOptionalAction, default=True)
+    parser.add_argument("--events", help="play these in each seed's world, as in 'silent router > lose east'")
+    parser.add_argument(
+        "--break-rule", nargs="+", default=[], choices=["all", *HISTORIES], help="needs the binary of the tests"
+    )
     options = parser.parse_args()
+    if not options.seeds and not options.break_rule:
+        parser.error("name at least one seed")
     if os.geteuid() != 0:
         parser.error("a history creates namespaces and mounts; run this as root")
     if not options.binary.is_file():
         parser.error(f"{options.binary} does not exist; `make build` makes target/release/failoverd")
     with tempfile.TemporaryDirectory() as templates, ThreadPoolExecutor(options.jobs) as threads:
         os.environ["CHAOS_TEMPLATES"] = templates
-        results = list(threads.map(lambda seed: report(options, seed), options.seeds))
+        results = list(threads.map(lambda order: report(options, order), orders_of(options)))
     passed = sum(results)
-    print(f"{passed} of {len(results)} histories passed")
+    print(f"{passed} of {len(results)} histories ended as they should")
     return int(passed < len(results))
 
 

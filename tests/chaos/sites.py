@@ -5,6 +5,7 @@ import ctypes
 import os
 import socket
 import subprocess
+import sys
 import threading
 import time
 from collections.abc import Callable
@@ -75,6 +76,19 @@ def create() -> None:
         run("ip", "-netns", site, "-batch", "-", stdin="\n".join([*inside, f"route add default via {gateway}\n"]))
         (ROOT / site).mkdir(parents=True)
         run("mount", "-t", "tmpfs", "-o", "size=2g,mode=755", site, ROOT / site)
+
+
+def add_distance() -> None:
+    """Sends the packets between sites through delay.py. Large packets keep a copy of a database cheap for it."""
+    commands = ["tuntap add delay mode tun", "link set delay up mtu 60000", "route add default dev delay table 80"]
+    for site in SITES:
+        commands += [f"link set {site} mtu 60000", f"rule add iif {site} table 80"]
+        run("ip", "-netns", site, "link", "set", "eth0", "mtu", 60000)
+    run("ip", "-batch", "-", stdin="\n".join(commands) + "\n")
+    for device in ("all", "delay"):
+        Path(f"/proc/sys/net/ipv4/conf/{device}/rp_filter").write_text("0")
+    spawn(None, "delay", sys.executable, Path(__file__).with_name("delay.py"))
+    require("the delay", lambda: "LOWER_UP" in run("ip", "link", "show", "delay"))
 
 
 def set_firewall(rules: list[str]) -> None:

@@ -1,29 +1,24 @@
-"""The daemon's default timings, all divided by one factor. In seconds."""
+"""The durations that all worlds have in common, in seconds. Each world has its own RTO and RPO."""
 
-import os
+# The daemon's settings.
+TTL = 2
+CONFIRM_FOR = 5
+PATRONI_GRACE = 25
+READINESS_EVERY = 20
+READINESS_TIMEOUT = 5
 
-FACTOR = float(os.environ.get("CHAOS_FACTOR", "2"))
-
-TTL = round(15 / FACTOR)
-CONFIRM_FOR = 30 / FACTOR
-PATRONI_GRACE = 45 / FACTOR
-# An outage of this length must have paged, and two sides must not take writes together for longer.
-REACTION = 20 + 20 / FACTOR
-# The time for a copy of the database. The daemon's waits before it are not settings, so they are not scaled.
+# Customers count as served while their last acknowledgement is younger than this.
+SERVED_WITHIN = 2.5
+# A daemon need not know what has been so for less than this.
+NOTICED_AFTER = 8
+# What probes cannot resolve of a standby's lag.
+RPO_MARGIN = 3
+# An outage of this length must have paged.
+PAGED_WITHIN = 30
+# After an event. The daemon has reacted by then, and a detached copy is older than the RPO.
+SHORTEST_WAIT = 20
+# The next event comes then even if a run goes on, provided that no rule is broken.
+LONGEST_WAIT = 60
+STEADY_FOR = 5
+# The time for a copy of the database, and for the daemon's waits before it.
 REPROTECT = 150
-
-
-def duration(seconds: float) -> str:
-    return f'"{round(seconds * 1000)}ms"'
-
-
-def scaled_defaults() -> str:
-    defaults = {
-        "defaults.probe": {"interval": 2, "timeout": 1},
-        "policy": {"startup_grace": 30, "cool_down": 3600, "failover_window": 86400, "tilt_for": 10},
-        "policy.flap_damping": {"half_life": 300, "max_suppress": 900, "steady_for": 60},
-    }
-    return "".join(
-        f"[{table}]\n" + "".join(f"{key} = {duration(value / FACTOR)}\n" for key, value in keys.items())
-        for table, keys in defaults.items()
-    )

@@ -15,18 +15,19 @@ from pathlib import Path
 
 import sites
 from http_server import Request, Response, serve
-from names import NAME
+from names import NAMES, ZONE
 from sites import ENVIRONMENT, HUB, address
 from timing import TTL
 
-from worlds.database import CACHE, Database
+from worlds.database import CACHE, Database, Reading, Risk
 
 PORT = 4566
 SERVER = Path(__file__).resolve().parents[2] / "fleet/moto/server.py"
-# Route 53 is changed through us-east-1, which no fault touches.
+# Route 53 is changed through us-east-1, which is none of them.
 REGIONS = {"east": "eu-west-1", "west": "eu-central-1", "north": "eu-north-1"}
 # The double takes this share of the time that AWS takes.
 SPEED = 0.03
+DENIAL = b"<ErrorResponse><Error><Code>AccessDenied</Code><Message>not authorized</Message></Error></ErrorResponse>"
 
 
 def send(request: Request) -> Response:
@@ -79,21 +80,22 @@ class Session:
 
 
 class Rds(Database):
-    port = 5432
-    # The double serves one call at a time, so writes wait behind the daemon's API calls. A fault refuses them at once.
-    queues_writes = True
-    # These are not scaled, because the daemon's estimates of AWS and the period of CloudWatch are no settings.
+    kind, port = "rds", 5432
+    # The daemon's estimates of AWS and the period of CloudWatch are no settings, so these cannot be shorter.
     rto, rpo = 600, 600
 
     def region_name(self, site: str) -> str:
         return REGIONS.get(site, site)
 
     def declaration(self) -> str:
-        return 'database.rds.instance = "shop"'
+        return 'instance = "shop"'
 
-    def traffic_declaration(self) -> str:
+    def record_declaration(self, name: str) -> str:
         values = self.by_region('["{}"]')
-        return f'traffic.route53 = {{ zone = "{self.zone}", name = "{NAME}", ttl = "{TTL}s", values = {values} }}'
+        return f'route53 = {{ zone = "{self.zone}", name = "{name}.{ZONE}", ttl = "{TTL}s", values = {values} }}'
+
+    def faults(self) -> list[Risk]:
+        return [Risk("kill", 0, 2), Risk("kill", 2, 1), Risk("kill", 8, 1), Risk("bad-api", 0, 1)]
 
     def create(self) -> None:
         self.held: set[tuple[str, str]] = set()
@@ -102,9 +104,10 @@ class Rds(Database):
         self.groups = {site: self.create_instance(site) for site in self.regions}
         zone = "<Name>shop.example</Name><CallerReference>chaos</CallerReference>"
         self.zone = element("Id", route53("hostedzone", "CreateHostedZoneRequest", zone)).rpartition("/")[2]
-        self.move_traffic("east")
+        for name in NAMES:
+            self.set_record(name, "east")
         control(
-            "/_publish", zone=self.zone, server=HUB, port=53, key=f"hmac-sha256:chaos:{self.names.key}", addresses={}
+            "/_publish", zone=self.zone, server=HUB, port=53, key=f"hmac-sha256:people:{self.names.key}", addresses={}
         )
         control("/_settings", factor=SPEED)
         for site in sites.SITES:
@@ -143,7 +146,11 @@ class Rds(Database):
     def forward(self, site: str, request: Request) -> Response:
         signature = request.headers.get("authorization", "")
         target = next((own for own, region in REGIONS.items() if f"/{region}/" in signature), "hub")
-        if not self.is_linked(site, target, ("cut", "cut-one-way")):
+        is_router = "/route53/" in signature
+        if is_router and ("refusing", "router") in self.held and request.method == "POST":
+            return Response(403, DENIAL, {"content-type": "text/xml"})
+        is_silent = is_router and ("silent", "router") in self.held
+        if is_silent or not self.is_linked(site, target, ("cut", "cut-one-way")):
             time.sleep(30)
             raise ConnectionResetError
         return send(request)
@@ -170,17 +177,17 @@ class Rds(Database):
     def connect(self, region: str, is_admin: bool = False) -> Session:
         return Session(region)
 
-    def ping(self, session: Session) -> None:
-        if not control("/_rds_connect", region=REGIONS[session.site], id="shop", group=self.groups[session.site]):
-            raise ConnectionRefusedError
-
     def write(self, session: Session, number: int) -> None:
         instance = {"region": REGIONS[session.site], "id": "shop", "group": self.groups[session.site]}
         if ("isolate", session.site) in self.held or not control("/_rds_write", row=number, **instance):
             raise ConnectionRefusedError
 
-    def read_all(self, session: Session) -> set[int]:
-        return set(control("/_state")["rows"]["instances"][f"{REGIONS[session.site]}/shop"])
+    def read(self, session: Session) -> Reading:
+        began = time.time()
+        state = control("/_rds_read", region=REGIONS[session.site], id="shop", group=self.groups[session.site])
+        if not state:
+            raise ConnectionRefusedError
+        return Reading(set(state["rows"]), state["admits"] and not state["is_replica"], began, state["admits"])
 
     def read_saved(self, notices: str) -> set[int]:
         snapshots = control("/_state")["rows"]["snapshots"]
@@ -189,8 +196,10 @@ class Rds(Database):
     def promote(self, region: str) -> None:
         query("rds", region, "PromoteReadReplica", DBInstanceIdentifier="shop")
 
-    def move_traffic(self, region: str) -> None:
+    def set_record(self, name: str, region: str) -> None:
         values = f"<ResourceRecords><ResourceRecord><Value>{address(region)}</Value></ResourceRecord></ResourceRecords>"
-        record = f"<ResourceRecordSet><Name>{NAME}</Name><Type>A</Type><TTL>{TTL}</TTL>{values}</ResourceRecordSet>"
+        record = (
+            f"<ResourceRecordSet><Name>{name}.{ZONE}</Name><Type>A</Type><TTL>{TTL}</TTL>{values}</ResourceRecordSet>"
+        )
         batch = f"<ChangeBatch><Changes><Change><Action>UPSERT</Action>{record}</Change></Changes></ChangeBatch>"
         route53(f"hostedzone/{self.zone}/rrset", "ChangeResourceRecordSetsRequest", batch)

@@ -2,18 +2,22 @@
 
 import contextlib
 import fcntl
+import math
 import os
 import re
 import subprocess
+import time
 from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 import psycopg2
 import pymysql
 import redis
-from names import NAME, Dns
+from names import ZONE, Dns
 from sites import HUB, ROOT, address, processes, require, run, spawn
-from timing import FACTOR, TTL
+from timing import TTL
 
 TIMEOUT = 2
 ERRORS = (OSError, psycopg2.Error, pymysql.Error, redis.RedisError)
@@ -46,13 +50,37 @@ def copy_template(name: str, initialize: Callable[[], object], regions: list[str
         run("cp", "-a", "--sparse=never", template, data(region))
 
 
+@dataclass
+class Reading:
+    writes: set[int]
+    is_writable: bool
+    # The time at which the query began, as `time.time` gives it.
+    at: float
+    admits_clients: bool = True
+
+
+class Risk(NamedTuple):
+    """A fault that a database can have. Without a duration, it lasts until it is repaired."""
+
+    kind: str
+    lasts: float
+    weight: float
+
+
 class Database:
+    # The key of its part in a service, and the service's other settings for it.
+    kind: str
+    settings: tuple[str, ...] = ()
     # The names of its processes. The first one starts the others.
     programs: tuple[str, ...] = ()
     port: int
     has_agent = False
-    queues_writes = False
-    rto, rpo = 180 / FACTOR, 30 / FACTOR
+    # True if one command makes a former primary a standby.
+    can_follow_by_hand = False
+    connection_lifetime = math.inf
+    # The conditions under which it does not answer.
+    stopped_by: tuple[str, ...] = ("kill", "freeze")
+    rto, rpo = 60, 10
 
     def __init__(self, regions: list[str], names: Dns) -> None:
         self.regions, self.names = regions, names
@@ -66,20 +94,18 @@ class Database:
         values = (f"{self.region_name(region)} = {template.format(address(region))}" for region in self.regions)
         return "{ " + ", ".join(values) + " }"
 
-    def traffic_declaration(self) -> str:
+    def record_declaration(self, name: str) -> str:
         values = self.by_region('["{}"]')
-        return f"""[services.shop.traffic.dns]
-server = "{HUB}"
-zone = "shop.example"
-name = "{NAME}"
-ttl = "{TTL}s"
-values = {values}
-key_name = "chaos"
-key.file = "{ROOT}/tsig.key"
-"""
+        record = f'zone = "{ZONE}", name = "{name}.{ZONE}", ttl = "{TTL}s", values = {values}'
+        return f'dns = {{ server = "{HUB}", {record}, key_name = "daemon", key.file = "{ROOT}/tsig.key" }}'
 
-    def move_traffic(self, region: str) -> None:
-        self.names.point_to(region)
+    def set_record(self, name: str, region: str) -> None:
+        self.names.point_to(name, region)
+
+    def faults(self) -> list[Risk]:
+        of_process = [Risk("kill", 0, 2), Risk("kill", 2, 1), Risk("kill", 8, 1), Risk("freeze", 0, 0.5)]
+        of_agent = [Risk("kill-agent", 25, 1)] if self.has_agent else []
+        return [*of_process, *of_agent, Risk("full-disk", 0, 0.4), Risk("old-disk", 2, 0.4)]
 
     def follow_conditions(self, held: set[tuple[str, str]]) -> None:
         """Reacts to the faults in effect. Most worlds need not, because signals and firewalls reach their servers."""
@@ -111,6 +137,10 @@ key.file = "{ROOT}/tsig.key"
 
     def read_all(self, session) -> set[int]:
         return numbers_in("".join(text for (text,) in self.execute(session, "SELECT id FROM writes")).encode())
+
+    def read(self, session) -> Reading:
+        began = time.time()
+        return Reading(self.read_all(session), self.is_writable(session), began)
 
     def read_saved(self, notices: str) -> set[int]:
         """Returns the writes in the copies that the notices name. A search in this process would stall its clients."""

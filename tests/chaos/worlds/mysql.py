@@ -1,9 +1,10 @@
 """MySQL 8.4 and MariaDB, with GTID replicas."""
 
 import pymysql
+from pymysql.constants.ER import OPTION_PREVENTS_STATEMENT
 from sites import ROOT, address, run
 
-from worlds.database import CACHE, TIMEOUT, Database, copy_template, data
+from worlds.database import CACHE, TIMEOUT, Database, copy_template, data, numbers_in
 
 MYSQLD = CACHE / "mysql-8.4/bin/mysqld"
 ACCOUNTS = """SET sql_log_bin = 0;
@@ -17,7 +18,7 @@ CREATE TABLE shop.writes (id VARCHAR(20) PRIMARY KEY);
 
 
 class Mysql(Database):
-    programs, port = ("mysqld",), 3306
+    kind, programs, port = "mysql", ("mysqld",), 3306
     options = (
         "gtid_mode=ON\nenforce_gtid_consistency=ON\nmysqlx=OFF\ninnodb_log_writer_threads=OFF\n"
         "innodb_redo_log_capacity=8M\nperformance_schema_digests_size=0\n"
@@ -27,7 +28,7 @@ class Mysql(Database):
         return self.by_region('"mysql://root@{}:3306"')
 
     def declaration(self) -> str:
-        return f"database.mysql.url = {self.url()}"
+        return f"url = {self.url()}"
 
     def create(self) -> None:
         (ROOT / "accounts.sql").write_text(ACCOUNTS)
@@ -35,7 +36,7 @@ class Mysql(Database):
             (ROOT / f"{region}.cnf").write_text(
                 f"[mysqld]\nuser=root\ndatadir={data(region)}\nsocket={ROOT}/{region}.sock\ntmpdir=/dev/shm\n"
                 f"server_id={number}\nlog_bin=binlog\nrelay_log=relay\nsync_binlog=1\nskip_name_resolve\n"
-                f"innodb_buffer_pool_size=16M\ninnodb_use_native_aio=OFF\n{self.options}"
+                f"innodb_buffer_pool_size=16M\ninnodb_use_native_aio=OFF\ngroup_concat_max_len=1M\n{self.options}"
             )
         copy_template(self.programs[0], self.initialize, self.regions)
         for region in self.regions:
@@ -71,6 +72,16 @@ class Mysql(Database):
             cursor.execute(statement)
             return cursor.fetchall()
 
+    def read_all(self, session) -> set[int]:
+        """One row costs the driver far less than thousands."""
+        return numbers_in((self.execute(session, "SELECT GROUP_CONCAT(id) FROM writes")[0][0] or "").encode())
+
+    def is_writable(self, session) -> bool:
+        return not self.execute(session, "SELECT @@read_only")[0][0]
+
+    def is_refusal(self, error: Exception) -> bool:
+        return error.args[:1] == (OPTION_PREVENTS_STATEMENT,)
+
     def promote(self, region: str) -> None:
         self.administer(region, "STOP REPLICA", "RESET REPLICA ALL", "SET PERSIST super_read_only = 0, read_only = 0")
 
@@ -80,7 +91,7 @@ class Mariadb(Mysql):
     options = "log_slave_updates\nread_only\ninnodb_log_file_size=8M\n"
 
     def declaration(self) -> str:
-        return f"database.mysql = {{ url = {self.url()}, starts_read_only = true }}"
+        return f"url = {self.url()}, starts_read_only = true"
 
     def initialize(self) -> None:
         options = ["--skip-test-db", "--skip-name-resolve", "--skip-log-bin", f"--extra-file={ROOT}/accounts.sql"]

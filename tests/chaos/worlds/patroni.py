@@ -1,70 +1,94 @@
-"""Patroni 4. Each region has a cluster of one member, with an etcd of its own."""
+"""Patroni 4. Each region has a cluster with an etcd of its own: of two members, or with three regions of one."""
 
+import contextlib
 import json
+import os
 import shutil
 import urllib.request
 from pathlib import Path
 from signal import SIGKILL
 
-from sites import ENVIRONMENT, ROOT, address, as_user, processes, run, signal, spawn
-from timing import FACTOR, PATRONI_GRACE, duration
+from names import Dns
+from sites import ENVIRONMENT, ROOT, address, as_user, processes, require, run, signal, spawn
+from timing import PATRONI_GRACE
 
-from worlds.database import TIMEOUT, data
+from worlds.database import TIMEOUT, Risk, data
 from worlds.postgres import POSTGRES, SCHEMA, Postgres
 
+HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 PACKAGE = "/var/cache/failoverd/patroni-4.1.5"
 LOGIN = {"username": "postgres", "password": "not-checked"}
 
 
 class Patroni(Postgres):
-    programs = ("patroni", "postgres")
+    kind, programs = "patroni", ("patroni0", "patroni1", "postgres")
+    settings = (f'local_failover_first = {{ grace = "{PATRONI_GRACE}s", layer = "Patroni" }}',)
     has_agent = False
-    rto = 300 / FACTOR
+    # The manual asks for a limit, because the daemon does not disconnect Patroni's clients.
+    connection_lifetime = 10
+    rto = 120
+
+    def __init__(self, regions: list[str], names: Dns) -> None:
+        super().__init__(regions, names)
+        self.members = range(2 if len(regions) == 2 else 1)
 
     def declaration(self) -> str:
-        api, endpoints = self.by_region('["http://{}:8008"]'), self.by_region('["http://{}:2479"]')
-        return (
-            f'database.patroni = {{ api = {api}, etcd = {{ endpoints = {endpoints}, scope = "shop" }} }}\n'
-            f'local_failover_first = {{ grace = {duration(PATRONI_GRACE)}, layer = "Patroni" }}'
-        )
+        api = self.by_region(json.dumps([f"http://{{0}}:{8008 + member}" for member in self.members]))
+        endpoints = self.by_region('["http://{}:2479"]')
+        return f'api = {api}, etcd = {{ endpoints = {endpoints}, scope = "shop" }}'
+
+    def faults(self) -> list[Risk]:
+        local_failover = [Risk("kill-leader", 40, 3)] if len(self.members) > 1 else []
+        return [*super().faults(), Risk("kill-dcs", 0, 1), *local_failover]
 
     def create(self) -> None:
         # The name of a link is that of its process, by which a fault finds it.
-        (ROOT / "patroni").symlink_to("/usr/bin/python3")
+        for member in self.members:
+            (ROOT / f"patroni{member}").symlink_to("/usr/bin/python3")
         (ROOT / "dcs").symlink_to("/usr/bin/etcd")
         (ROOT / "patronictl.yaml").write_text(json.dumps({"postgresql": {"authentication": {"superuser": LOGIN}}}))
         ENVIRONMENT["PATRONICTL_CONFIG_FILE"] = f"{ROOT}/patronictl.yaml"
         self.follow_conditions(set())
         for region in self.regions:
             shutil.chown(ROOT / region, "postgres")
-            (ROOT / f"patroni-{region}.yml").write_text(json.dumps(self.configuration(region, "east")))
+            self.configure(region, "east")
             self.start_and_wait(region)
         self.administer("east", SCHEMA)
+        for region in self.regions:
+            require(
+                "all members", lambda region=region: len(self.members_that_pass(region, "health")) == len(self.members)
+            )
 
-    def configuration(self, region: str, active: str) -> dict:
+    def configure(self, region: str, active: str) -> None:
+        for member in self.members:
+            (ROOT / f"{region}{member}.yml").write_text(json.dumps(self.configuration(region, member, active)))
+
+    def configuration(self, region: str, member: int, active: str) -> dict:
         parameters = {"shared_buffers": "8MB", "wal_keep_size": "64MB", "max_slot_wal_keep_size": "256MB"}
         # Patroni accepts no shorter `ttl`.
         dynamic = {
             "ttl": 20,
-            "loop_wait": round(10 / FACTOR),
+            "loop_wait": 3,
             "retry_timeout": 5,
             "postgresql": {"use_pg_rewind": True, "parameters": parameters},
         }
         if region != active:
-            dynamic["standby_cluster"] = {"host": address(active), "port": self.port}
+            ports = [str(self.port + other) for other in self.members]
+            dynamic["standby_cluster"] = {"host": ",".join(address(active) for _ in ports), "port": ",".join(ports)}
+        api, port = 8008 + member, self.port + member
         return {
             "scope": "shop",
-            "name": region,
-            "restapi": {"listen": "0.0.0.0:8008", "connect_address": f"{address(region)}:8008"},
+            "name": f"{region}{member}",
+            "restapi": {"listen": f"0.0.0.0:{api}", "connect_address": f"{address(region)}:{api}"},
             "etcd3": {"hosts": f"{address(region)}:2479"},
             "watchdog": {"mode": "off"},
             "bootstrap": {"initdb": ["data-checksums", "no-sync", {"wal-segsize": "1"}], "dcs": dynamic},
             "postgresql": {
-                "listen": "0.0.0.0:5432",
-                "connect_address": f"{address(region)}:5432",
-                "data_dir": str(data(region)),
+                "listen": f"0.0.0.0:{port}",
+                "connect_address": f"{address(region)}:{port}",
+                "data_dir": f"{data(region)}/{member}",
                 "bin_dir": str(POSTGRES),
-                "pgpass": f"/dev/shm/pgpass-{region}",
+                "pgpass": f"/dev/shm/pgpass-{region}{member}",
                 "basebackup": {"checkpoint": "fast"},
                 "parameters": {"unix_socket_directories": ""},
                 "pg_hba": ["host all all all trust", "host replication all all trust"],
@@ -79,14 +103,40 @@ class Patroni(Postgres):
                 options = [f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
                 spawn(region, f"dcs-{region}", ROOT / "dcs", f"--data-dir={ROOT}/dcs-{region}", *options)
 
-    def command(self, region: str) -> list[object]:
-        python = ["env", f"PYTHONPATH={PACKAGE}", ROOT / "patroni"]
-        return [*as_user("postgres"), *python, "-m", "patroni", ROOT / f"patroni-{region}.yml"]
+    def start(self, region: str) -> None:
+        for member in self.members:
+            if not processes(region, f"patroni{member}"):
+                python = [*as_user("postgres"), "env", f"PYTHONPATH={PACKAGE}", ROOT / f"patroni{member}"]
+                spawn(region, f"database-{region}", *python, "-m", "patroni", ROOT / f"{region}{member}.yml")
+
+    def members_that_pass(self, region: str, check: str) -> list[int]:
+        passing = []
+        for member in self.members:
+            with (
+                contextlib.suppress(OSError),
+                HTTP.open(f"http://{address(region)}:{8008 + member}/{check}", timeout=1),
+            ):
+                passing.append(member)
+        return passing
+
+    def leader(self, region: str) -> int:
+        """Asks the members, as the proxy in front of a cluster does. Without a leader, any member can serve reads."""
+        return (self.members_that_pass(region, "leader") or self.members_that_pass(region, "health") or [0])[0]
+
+    def leader_port(self, region: str) -> int:
+        return self.port + self.leader(region)
+
+    def kill_leader(self, region: str) -> None:
+        member = self.leader(region)
+        signal(region, (f"patroni{member}",), SIGKILL)
+        for pid in processes(region, "postgres"):
+            with contextlib.suppress(OSError):
+                if Path(f"/proc/{pid}/cwd").samefile(data(region) / str(member)):
+                    os.kill(pid, SIGKILL)
 
     def promote(self, region: str) -> None:
-        patch = json.dumps({"standby_cluster": None}).encode()
-        request = urllib.request.Request(f"http://{address(region)}:8008/config", patch, method="PATCH")
-        urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=TIMEOUT).close()
+        url, patch = f"http://{address(region)}:{8008 + self.leader(region)}/config", b'{"standby_cluster": null}'
+        HTTP.open(urllib.request.Request(url, patch, method="PATCH"), timeout=TIMEOUT).close()
 
     def create_anew(self, region: str) -> bool:
         """Follows the page about a stalled rejoin. Returns false if the member's log does not say what the page asks for."""
@@ -98,6 +148,6 @@ class Patroni(Postgres):
         # This is what `patronictl remove` does.
         run("etcdctl", f"--endpoints={address(region)}:2479", "del", "--prefix", "/service/shop/")
         shutil.rmtree(data(region))
-        (ROOT / f"patroni-{region}.yml").write_text(json.dumps(self.configuration(region, self.names.resolve())))
+        self.configure(region, self.names.resolve("shop"))
         self.start(region)
         return True

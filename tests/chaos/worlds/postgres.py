@@ -4,7 +4,7 @@ import select
 import shutil
 from pathlib import Path
 
-import psycopg2
+import psycopg2.errors
 from sites import ROOT, address, as_user, run
 
 from worlds.database import TIMEOUT, Database, data
@@ -15,12 +15,12 @@ SCHEMA = "CREATE TABLE writes (id text PRIMARY KEY); CREATE USER app; GRANT ALL 
 
 class Postgres(Database):
     programs: tuple[str, ...] = ("postgres",)
-    port = 5432
+    kind, port = "postgres", 5432
     has_agent = True
 
     def declaration(self) -> str:
         url, agent = self.by_region('"postgresql://postgres@{}/postgres"'), self.by_region('"https://{}:7947"')
-        return f"database.postgres = {{ url = {url}, agent = {agent} }}"
+        return f"url = {url}, agent = {agent}"
 
     def create(self) -> None:
         owner = as_user("postgres")
@@ -42,9 +42,12 @@ class Postgres(Database):
         (data(region) / "postmaster.pid").unlink(missing_ok=True)
         return [*as_user("postgres"), POSTGRES / "pg_ctl", "start", "-W", "-D", data(region)]
 
+    def leader_port(self, region: str) -> int:
+        return self.port
+
     def connect(self, region: str, is_admin: bool = False):
-        user = "postgres" if is_admin else "app"
-        session = psycopg2.connect(host=address(region), user=user, dbname="postgres", async_=True)
+        user, port = "postgres" if is_admin else "app", self.leader_port(region)
+        session = psycopg2.connect(host=address(region), port=port, user=user, dbname="postgres", async_=True)
         self.finish(session)
         return session
 
@@ -63,3 +66,9 @@ class Postgres(Database):
 
     def promote(self, region: str) -> None:
         self.administer(region, "SELECT pg_promote(false)")
+
+    def is_writable(self, session) -> bool:
+        return self.execute(session, "SHOW transaction_read_only") == [("off",)]
+
+    def is_refusal(self, error: Exception) -> bool:
+        return isinstance(error, psycopg2.errors.ReadOnlySqlTransaction)

@@ -32,6 +32,14 @@ def connect(region: str, id: str, group: str) -> bool:
     return region not in OFFLINE and accepts_connections(instance) and group in groups_in_effect(instance)
 
 
+def read(region: str, id: str, group: str) -> dict | None:
+    try:
+        instance = find(rds_backends[ACCOUNT][region], id)
+    except RDSClientError:
+        return None
+    return {"rows": rows(instance), "is_replica": instance.is_replica, "admits": connect(region, id, group)}
+
+
 def write(region, id, row, group):
     if not connect(region, id, group):
         return False

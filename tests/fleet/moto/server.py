@@ -21,7 +21,7 @@ POST   /_hook      {on: promote|stop|start|reboot, region, id, argv}: run this c
 POST   /_rds       {region, id, status, replication}: puts a DB instance, or its replication, into any status
 POST   /_rds_event {region, id, event}: RDS begins a `failover`, `patch` or `recovery` by itself: see honest_events.py
 POST   /_rds_write {region, id, row, group}: a client in this security group writes; answers whether it was acknowledged
-POST   /_rds_connect {region, id, group}: answers whether such a client can connect
+POST   /_rds_read  {region, id, group}: its rows and its role, and whether such a client can connect
 POST   /_rds_network {offline, broken}: the regions whose instances hang, and the pairs of regions without a link
 POST   /_rds_cut   {region, id}: a replica receives nothing more
 POST   /_rds_rejoin {region, id}: the primary that a global database lost returns as a secondary
@@ -340,7 +340,7 @@ class Fleet:
             "/_capacity": honest_compute.set_capacity,
             "/_elasticache_failover": honest_elasticache.fail_primary,
             "/_rds_write": rds_data.write,
-            "/_rds_connect": rds_data.connect,
+            "/_rds_read": rds_data.read,
             "/_rds_network": rds_data.set_network,
             "/_rds_cut": rds_data.cut,
             "/_rds_rejoin": honest_aurora.rejoin,
