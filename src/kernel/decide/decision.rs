@@ -13,7 +13,7 @@ use crate::decide::guards::evaluate::{all_guards, first_blocking_stage, startup_
 use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::{StandbyApplication, lacks_only_application, target_guards_with};
 use crate::decide::outlook::predict_outlook;
-use crate::decide::placement::advice::{describe_choices, describe_cost, with_other_choices};
+use crate::decide::placement::advice::{advise, cost_of, with_other_choices};
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::fault::unproven_benefit;
 use crate::decide::placement::situation::{ACTIVE, Database, Writes};
@@ -24,13 +24,12 @@ use crate::decide::regions::target::time_for_rejoin;
 use crate::journal::queries::has_approval_request;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
-use crate::model::response::hold::accept_loss;
-use crate::model::time_format::format_span;
 use crate::model::{
     Condition, Hold, HumanDuration, Importance, IncidentId, JournalEntry, Mode, MonoTime, NoticeKind, Now, OnNoAnswer,
     PolicyDecision, Purpose, ScenarioSettings, ServiceName,
 };
 use crate::notify::context::Emitter;
+use crate::wording::advice::{Advice, NextStep, Suggestion};
 use crate::wording::{Headline, OutageFact};
 
 /// A decision about an incident that is recorded in the journal.
@@ -101,76 +100,79 @@ fn awaits_response(inputs: Inputs<'_>, index: ScenarioIndex, incident: &Incident
         && !is_asked_in_auto(inputs.ledger, &inputs.settings.scenarios[index], &incident.id)
 }
 
-/// Returns the sentences that end the page about a hold, with the commands that lead out of it.
-fn ways_out(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> String {
+/// Returns the advice that ends the page about a hold, with the commands that lead out of it.
+fn ways_out(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> Advice {
     let GuardContext { inputs, now, scenario, .. } = cx;
     // A conflict names its own commands, and any other doubt refuses them all.
     if matches!(reason, Hold::StateInDoubt { .. }) {
-        return String::new();
+        return Advice::default();
     }
-    let text = match remedy(cx, id, reason) {
+    let advice = match remedy(cx, id, reason) {
         Some(remedy) => match Direction::named(inputs.settings, inputs, &scenario.name) {
             Some(direction) => with_other_choices(inputs, now, direction, remedy),
-            None => format!(". {remedy}"),
+            None => Advice(remedy),
         },
-        None if scenario.regions.is_some() => describe_choices(inputs, now, &scenario.service),
+        None if scenario.regions.is_some() => advise(inputs, now, &scenario.service),
         None if admit(inputs, now, Request::new(Occasion::Command, scenario)).is_ok() => {
-            format!(". To fail over all the same: `failoverd failover {}`", scenario.name)
+            Advice(vec![Suggestion::FailOverAnyway { scenario: scenario.name.clone() }])
         }
-        None => String::new(),
+        None => Advice::default(),
     };
-    if text.is_empty() { format!(". To see what must change: `failoverd explain {}`", scenario.label()) } else { text }
+    if advice.is_empty() { Advice(vec![Suggestion::Explain { label: scenario.label().to_owned() }]) } else { advice }
 }
 
-/// Describes the command that overrules a hold, if there is one.
-fn remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> Option<String> {
+/// Returns the command that overrules a hold, if there is one, after what an operator must know first.
+fn remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> Option<Vec<Suggestion>> {
     let GuardContext { inputs, now, scenario, .. } = cx;
     match reason {
         Hold::StandbyUnhealthy { .. } if lacks_only_application(cx) => {
             let guards = target_guards_with(cx, true, StandbyApplication::Waived);
-            match guards.into_iter().find_map(|guard| guard.hold_reason) {
-                // A plain approval would only lead to the page about this hold.
-                Some(next) => Some(format!("Besides: {next}. {}", remedy(cx, id, &next)?)),
-                None => Some(format!("To fail over all the same: `failoverd approve {id}`")),
-            }
+            let Some(next) = guards.into_iter().find_map(|guard| guard.hold_reason) else {
+                return Some(vec![Suggestion::ApproveAnyway { incident: id.clone() }]);
+            };
+            // A plain approval would only lead to the page about this hold.
+            let mut suggestions = remedy(cx, id, &next)?;
+            suggestions.insert(0, Suggestion::MindFurtherHold(next));
+            Some(suggestions)
         }
-        Hold::LagUnknown { .. } | Hold::LagAboveRpo { .. } => match describe_rejoin(inputs, now, &scenario.service) {
-            Some(rejoin) => lasting_remedy(cx, id, reason).map(|remedy| format!("{rejoin}. {remedy}")),
-            None => lasting_remedy(cx, id, reason),
-        },
-        _ => lasting_remedy(cx, id, reason),
+        Hold::LagUnknown { .. } | Hold::LagAboveRpo { .. } => {
+            let rejoin = suggest_rejoin(inputs, now, &scenario.service);
+            Some(rejoin.into_iter().chain([lasting_remedy(cx, id, reason)?]).collect())
+        }
+        _ => Some(vec![lasting_remedy(cx, id, reason)?]),
     }
 }
 
 /// Returns the hold's own remedy, with the allowance that it takes to work for ten minutes.
-fn lasting_remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> Option<String> {
+fn lasting_remedy(cx: GuardContext<'_>, id: &IncidentId, reason: &Hold) -> Option<Suggestion> {
     let GuardContext { inputs, now, scenario, .. } = cx;
-    let remedy = reason.remedy(id)?;
+    reason.remedy(id)?;
     let growing_loss = match reason {
         Hold::LagAboveRpo { predicted, .. } if is_loss_growing(inputs, now, scenario) => Some(*predicted),
         Hold::LagAboveRpo { .. } | Hold::LagUnknown { .. } | Hold::Paused { .. } => None,
         _ => loss_near_rpo(inputs, now, scenario),
     };
-    Some(growing_loss.map_or(remedy, |loss| accept_loss(id, loss, true)))
+    Some(match growing_loss {
+        Some(loss) => Suggestion::AcceptGrowingLoss { incident: id.clone(), loss },
+        None => Suggestion::EndHold { hold: reason.clone(), incident: id.clone() },
+    })
 }
 
 /// Returns the decision, and the commands that lead on from it.
-pub(crate) fn describe_next_step(
+pub(crate) fn next_step<'a>(
     inputs: Inputs<'_>,
     now: Now,
     scenario: &ScenarioSettings,
     id: &IncidentId,
-    decision: &PolicyDecision,
-) -> String {
+    decision: &'a PolicyDecision,
+) -> NextStep<'a> {
     let cx = GuardContext { inputs, now, scenario, incident: None };
     let acts = effective_mode(inputs.settings, inputs.ledger, scenario) != Mode::AlertOnly;
     match decision {
-        PolicyDecision::Hold(reason) if acts => format!("The failover is {decision}{}", ways_out(cx, id, reason)),
+        PolicyDecision::Hold(reason) if acts => NextStep::Waits { decision, advice: ways_out(cx, id, reason) },
         // The commands are the same before and after the deadline.
-        PolicyDecision::AskApproval { .. } => {
-            format!("The failover is {decision}{}", ways_out(cx, id, &Hold::NoAnswer))
-        }
-        _ => "The mode is alert-only".to_owned(),
+        PolicyDecision::AskApproval { .. } => NextStep::Waits { decision, advice: ways_out(cx, id, &Hold::NoAnswer) },
+        _ => NextStep::AlertOnly,
     }
 }
 
@@ -181,14 +183,14 @@ fn warn_of_rpo(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, id: &
     let remaining = time_within_rpo(inputs, now, scenario, &inputs.ledger.incidents[id]);
     let Some(limit) = remaining.map(|remaining| now.wall + remaining).filter(|limit| limit < until) else { return };
     if scenario.regions.is_some() && !cx.notifier.scenario(index).reasons.contains(reason.name()) {
-        let advice = &describe_choices(inputs, now, &scenario.service);
+        let advice = &advise(inputs, now, &scenario.service);
         let subject = OutageFact::HeldPastRpo { reason, now: now.wall, from: limit, advice }.of(scenario);
         notify_once(cx, now, index, id, reason.name(), NoticeKind::Holding, subject);
     }
 }
 
-/// Describes the reprotect after which the service can move with all its writes, if only its application has failed.
-fn describe_rejoin(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> Option<String> {
+/// Suggests the reprotect after which the service can move with all its writes, if only its application has failed.
+fn suggest_rejoin(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> Option<Suggestion> {
     let assessment = assess(inputs.settings, inputs, now, service)?;
     assessment.situation.others().find_map(|id| {
         let (direction, region) = (assessment.direction(id), assessment.situation[id]);
@@ -200,17 +202,13 @@ fn describe_rejoin(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> Optio
         if !is_possible {
             return None;
         }
-        let (name, duration) = (&direction.pair.to, format_span(plan_duration(inputs.ledger, plan)));
-        let (goal, cost) = match region.extra {
-            Writes::None => ("lose nothing".to_owned(), String::new()),
-            _ => (
-                format!("keep the writes of {}", direction.pair.from),
-                format!(", {}", describe_cost(&assessment, ACTIVE)),
-            ),
-        };
-        Some(format!(
-            "To {goal}, first make {name} a standby (about {duration}){cost}: `failoverd reprotect {service}`"
-        ))
+        Some(Suggestion::ReprotectFirst {
+            service: service.clone(),
+            active: direction.pair.from.clone(),
+            standby: direction.pair.to.clone(),
+            takes: plan_duration(inputs.ledger, plan),
+            cost: (region.extra != Writes::None).then(|| cost_of(&assessment, ACTIVE)),
+        })
     })
 }
 
@@ -269,8 +267,8 @@ pub(crate) fn announce(
             if reason.pages() && is_new && needs_operator(cx.inputs(), now, index, scenario, id, reason) {
                 let acts = effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::AlertOnly;
                 let guard_cx = GuardContext { inputs: cx.inputs(), now, scenario, incident: None };
-                let remedy = if acts { ways_out(guard_cx, id, reason) } else { String::new() };
-                let subject = OutageFact::Held { reason, advice: &remedy }.of(scenario);
+                let advice = if acts { ways_out(guard_cx, id, reason) } else { Advice::default() };
+                let subject = OutageFact::Held { reason, advice: &advice }.of(scenario);
                 notify_once(cx, now, index, id, reason.name(), NoticeKind::Holding, subject);
             }
         }

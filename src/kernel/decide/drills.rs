@@ -4,6 +4,7 @@ use crate::decide::context::DecideContext;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::{DrillVerdict, HumanDuration, JournalEntry, Now, RunId};
 use crate::notify::context::Emitter;
+use crate::wording::drills::DrillInterruption;
 
 /// Records the verdict once the rehearsed part of a drill has finished. Returns true if a record was committed.
 #[must_use]
@@ -17,9 +18,9 @@ pub(crate) fn record_drill_verdict(cx: &mut DecideContext<'_>, now: Now, id: &Ru
 
 /// Aborts the active drill because a scenario's condition is met. The drill cleans up while the outage is being
 /// confirmed.
-pub(crate) fn stop_drill(cx: &mut DecideContext<'_>, now: Now, reason: &str) {
+pub(crate) fn stop_drill(cx: &mut DecideContext<'_>, now: Now, reason: DrillInterruption<'_>) {
     let drill = cx.journal.ledger().active_drill().filter(|run| run.judged.is_none());
     if let Some(id) = drill.map(|run| run.id.clone()) {
-        nothing_depends_on(record_drill_verdict(cx, now, &id, DrillVerdict::Aborted { reason: reason.to_owned() }));
+        nothing_depends_on(record_drill_verdict(cx, now, &id, DrillVerdict::Aborted { reason: reason.to_string() }));
     }
 }

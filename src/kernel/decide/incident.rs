@@ -23,6 +23,8 @@ use crate::model::{
 use crate::notify::context::Emitter;
 use crate::notify::duties::assign_duties;
 use crate::notify::public_status::close_public;
+use crate::wording::drills::DrillInterruption;
+use crate::wording::endings::Closure;
 use crate::wording::{DaemonFact, Headline, OutageFact};
 
 /// Opens an incident if the condition is met. Returns the scenario's open incident unless it is ready to be closed.
@@ -63,10 +65,7 @@ fn close_after_failback(cx: &mut DecideContext<'_>, now: Now, index: ScenarioInd
         .filter(|remaining| !remaining.is_zero())
     {
         Some(remaining) => cx.decider.scenarios[index].wake = Some(now.mono + remaining),
-        None => {
-            let reason = "the service was brought back, and what is down now is a new outage".to_owned();
-            close_with_reason(cx, now, index, scenario, reason);
-        }
+        None => close_with_reason(cx, now, index, scenario, &Closure::NewOutage),
     }
 }
 
@@ -122,7 +121,7 @@ fn open_incident(cx: &mut DecideContext<'_>, now: Now, index: ScenarioIndex, sce
         };
         let subject = fact.of(scenario);
         if let Some(incident) = &incident {
-            stop_drill(cx, now, &format!("incident {} of {} opened", incident.id, scenario.label()));
+            stop_drill(cx, now, DrillInterruption::IncidentOpened { incident: &incident.id, label: scenario.label() });
         }
         let is_covered =
             incident.as_ref().is_some_and(|incident| better_scenario(cx.inputs(), now, index, incident).is_some());
@@ -172,15 +171,15 @@ pub(crate) fn close_orphans(cx: &mut DecideContext<'_>, now: Now) {
             cx.decider.orphans.push(id);
             continue;
         }
-        let reason = "its scenario is no longer in the configuration".to_owned();
-        if cx.commit(now, JournalEntry::IncidentClosed { incident: id.clone(), why: reason.clone() }) {
+        let why = Closure::ScenarioRemoved.to_string();
+        if cx.commit(now, JournalEntry::IncidentClosed { incident: id.clone(), why }) {
             let incident = cx.journal.ledger().incidents.get(&id).cloned();
             cx.notify(
                 now,
                 NoticeKind::IncidentClosed,
                 Importance::Info,
                 incident.as_ref(),
-                DaemonFact::IncidentOrphaned { incident: &id, reason: &reason }.subject(),
+                DaemonFact::IncidentOrphaned { incident: &id }.subject(),
             );
             close_public(&mut cx.notify_context(), now, &id);
         }
@@ -203,10 +202,10 @@ pub(crate) fn close_incident(cx: &mut DecideContext<'_>, now: Now, index: Scenar
             let roles = ledger.roles.get(&scenario.service);
             let has_moved = scenario.regions.is_some() && is_dormant(ledger, scenario);
             let reason = match roles {
-                Some(roles) if has_moved => format!("{} runs in {} now", scenario.service, roles.active),
-                _ => format!("the condition is no longer met: {}", scenario.when),
+                Some(roles) if has_moved => Closure::Moved { service: &scenario.service, to: roles.active.clone() },
+                _ => Closure::ConditionOver(&scenario.when),
             };
-            close_with_reason(cx, now, index, scenario, reason);
+            close_with_reason(cx, now, index, scenario, &reason);
         }
     }
 }
@@ -216,7 +215,7 @@ fn close_with_reason(
     now: Now,
     index: ScenarioIndex,
     scenario: &ScenarioSettings,
-    reason: String,
+    reason: &Closure<'_>,
 ) {
     let subject = match scenario.declared_direction() {
         Some(_) => OutageFact::Over.of(scenario),
@@ -231,9 +230,9 @@ pub(crate) fn close_as_replaced(
     now: Now,
     index: ScenarioIndex,
     scenario: &ScenarioSettings,
-    reason: String,
+    reason: &Closure<'_>,
 ) -> bool {
-    let subject = OutageFact::Replaced { reason: &reason }.of(scenario);
+    let subject = OutageFact::Replaced { reason }.of(scenario);
     close(cx, now, index, scenario, reason, subject)
 }
 
@@ -242,12 +241,12 @@ fn close(
     now: Now,
     index: ScenarioIndex,
     scenario: &ScenarioSettings,
-    reason: String,
+    reason: &Closure<'_>,
     subject: Headline,
 ) -> bool {
     let Some(incident) = cx.journal.ledger().open_incident(&scenario.name).cloned() else { return false };
     let is_closed = !has_active_run(cx.journal.ledger(), &incident)
-        && cx.commit(now, JournalEntry::IncidentClosed { incident: incident.id.clone(), why: reason });
+        && cx.commit(now, JournalEntry::IncidentClosed { incident: incident.id.clone(), why: reason.to_string() });
     if is_closed {
         cx.notifier.scenario_mut(index).reasons.clear();
         cx.notifier.set_brief(index, false);

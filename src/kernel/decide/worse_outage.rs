@@ -1,15 +1,15 @@
 //! Tells people that an outage has become worse, whatever is still open for it.
 
 use crate::decide::context::DecideContext;
-use crate::decide::decision::{decide, describe_next_step};
+use crate::decide::decision::{decide, next_step};
 use crate::decide::downtime::Downtime;
 use crate::decide::incident::close_as_replaced;
 use crate::decide::placement::observe::worsening::new_faults;
 use crate::decide::regions::stored::{Direction, open_incident};
-use crate::model::detection::extent::format_names;
 use crate::model::{Alert, AlertCause, AlertKey, Importance, NoticeKind, Now, PolicyDecision};
 use crate::notify::context::Emitter;
 use crate::wording::OutageFact;
+use crate::wording::endings::Closure;
 
 /// Pages with the new fault and the ways out. `directions` are the service's active directions.
 pub(crate) fn page_new_faults(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<'_>]) {
@@ -19,7 +19,7 @@ pub(crate) fn page_new_faults(cx: &mut DecideContext<'_>, now: Now, directions: 
     let (decision, _) = decide(inputs, now, owner.index, scenario, &incident);
     // The start of a run pages.
     if decision != PolicyDecision::Act {
-        let next = describe_next_step(inputs, now, scenario, &incident.id, &decision);
+        let next = next_step(inputs, now, scenario, &incident.id, &decision);
         let subject = OutageFact::Worse { faults: &faults, next: &next }.of(scenario);
         let notice = cx.notice(now, NoticeKind::Holding, Importance::Page, Some(&incident), subject);
         // Adding to an acknowledged alert would page nobody.
@@ -40,8 +40,7 @@ pub(crate) fn ask_again(cx: &mut DecideContext<'_>, now: Now, directions: &[Dire
     let failed_at =
         faults.iter().filter_map(|probe| inputs.monitor.down_since(inputs.monitor.index_of(probe)?, now.mono));
     let began = failed_at.min().unwrap_or(now.mono);
-    let reason = format!("its failover was refused for another fault; {} down since", format_names(&faults));
-    if !close_as_replaced(cx, now, owner.index, owner.scenario, reason) {
+    if !close_as_replaced(cx, now, owner.index, owner.scenario, &Closure::NewFaults(&faults)) {
         return;
     }
     for direction in directions {

@@ -28,6 +28,7 @@ use crate::run::steps::end::{continue_short, done, end_step, fail_step, time_out
 use crate::run::steps::growth::stall_reason;
 use crate::run::steps::outcome::{on_call_lost, on_step_outcome, recheck_target};
 use crate::run::undo::{drive_abort, on_undo_outcome};
+use crate::wording::steps::{CallFailure, StepEvidence, StepFailure};
 
 /// Maximum number of rounds over all runs. Another follows if a run has changed what an earlier one waits for.
 const MAX_ROUNDS: usize = 8;
@@ -155,8 +156,8 @@ fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: Ste
         }
         ActivityState::Ready { .. } if paused => false,
         ActivityState::Ready { .. } if is_expired => {
-            let last = activity.last_error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
-            time_out(cx, now, driver, index, Phase::Observe, format!("timed out{last}"));
+            let reason = StepFailure::TimedOut { error: activity.last_error.as_deref() }.to_string();
+            time_out(cx, now, driver, index, Phase::Observe, reason);
             true
         }
         ActivityState::Ready { before } if driver.precheck.is_open() => {
@@ -186,11 +187,11 @@ fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: Ste
             true
         }
         ActivityState::Waiting { until } if now.mono >= *until => {
-            end_step(cx, now, driver, index, done("waited".to_owned(), false));
+            end_step(cx, now, driver, index, done(StepEvidence::Waited.to_string(), false));
             true
         }
         ActivityState::Asking { .. } if is_expired => {
-            fail_step(cx, now, driver, index, "not approved in time".to_owned());
+            fail_step(cx, now, driver, index, StepFailure::NotApproved.to_string());
             true
         }
         ActivityState::Asking { remind: Some(at) } if now.mono >= *at => prompt_operator(cx, now, driver, index),
@@ -249,7 +250,7 @@ pub(crate) fn resume_drill(cx: &mut RunContext<'_>, now: Now) {
     if !cx.commit(now, JournalEntry::RunTakenUp { run: id.clone(), epoch }) {
         return;
     }
-    abandon_calls(cx, now, &id, "the drill was suspended during the call");
+    abandon_calls(cx, now, &id, &CallFailure::DrillSuspended.to_string());
     let count = cx.journal.run(&id).steps.len();
     cx.runs.drivers.push(Driver::new(id, Precheck::Open, vec![Activity::idle(); count]));
     drive(cx, now);

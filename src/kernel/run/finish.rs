@@ -1,7 +1,7 @@
 //! Ends a run and reports its result.
 
 use crate::decide::new_side::new_side_incident;
-use crate::decide::placement::advice::describe_alternatives;
+use crate::decide::placement::advice::alternatives;
 use crate::decide::regions::stored::only_lost_standby;
 use crate::decide::sizes::pending::resize_after_run;
 use crate::journal::state::run::{RunLedger, StepState};
@@ -42,7 +42,7 @@ pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result
             }
         }
         RunResult::Aborted => {
-            let advice = &describe_alternatives(cx.inputs(), now, run);
+            let advice = &alternatives(cx.inputs(), now, run);
             RunFact::Aborted { cause, remaining: &remaining, advice }.of(&run.id)
         }
     };

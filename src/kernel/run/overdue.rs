@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::decide::placement::advice::describe_alternatives;
+use crate::decide::placement::advice::alternatives;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::text::without_output;
@@ -68,7 +68,7 @@ pub(crate) fn check_overdue(cx: &mut RunContext<'_>, now: Now, driver: &mut Driv
         _ => return,
     };
     let step = step.map(|index| slow_step(now, run, driver, index));
-    let subject = RunFact::Late { lateness, step, advice: &describe_alternatives(cx.inputs(), now, run) }.of(&id);
+    let subject = RunFact::Late { lateness, step, advice: &alternatives(cx.inputs(), now, run) }.of(&id);
     driver.overdue.has_warned |= warn_at.is_some_and(|at| at <= now.mono);
     cx.notify_run(now, NoticeKind::RunOverdue, Importance::Page, &id, subject);
 }

@@ -14,6 +14,7 @@ use crate::model::{
     ActionSpec, Arguments, EffectKind, InvalidValue, Parameter, Plan, ResourceKind, Step, StepGuard, Touch,
 };
 use crate::plan::RecordTtl;
+use crate::wording::steps::RejectedArguments;
 
 type ValidateFn = dyn Fn(&ActionSpec) -> Vec<InvalidValue> + Send + Sync;
 type TouchesFn = dyn Fn(&ActionSpec, &[Parameter]) -> BTreeSet<Touch> + Send + Sync;
@@ -117,13 +118,13 @@ fn validate_step(template: &Step, step: &Step, parameters: &[Parameter], facts: 
         }
         names.sort_unstable();
         names.dedup();
-        let format_parameter = |name: &String| {
-            let parameter = parameters.iter().find(|parameter| parameter.name == *name);
+        let with_value = |name: String| {
+            let parameter = parameters.iter().find(|parameter| parameter.name == name);
             let value = parameter.and_then(|parameter| parameter.value.as_ref()).map(format_value).unwrap_or_default();
-            format!("parameter `{name}` = `{value}`")
+            (name, value)
         };
-        let assignments: Vec<String> = names.iter().map(format_parameter).collect();
-        format!("step {}, {}: {}", step.name, assignments.join(", "), error.why)
+        let arguments = names.into_iter().map(with_value).collect();
+        RejectedArguments { step: &step.name, arguments, error: error.why }.to_string()
     };
     (facts.validate)(spec).into_iter().map(describe).collect()
 }

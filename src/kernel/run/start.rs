@@ -33,8 +33,10 @@ use crate::run::state::driver::Driver;
 use crate::run::state::precheck::Precheck;
 use crate::run::steps::call::abandon_calls;
 use crate::run::steps::delegate::delegated_steps;
-use crate::run::steps::end::describe_stop;
+use crate::run::steps::end::stop_of;
 use crate::wording::RunFact;
+use crate::wording::drills::DrillInterruption;
+use crate::wording::endings::AbortReason;
 
 /// A run to be started, with its parameters filled in.
 pub(crate) struct NewRun<'a> {
@@ -99,7 +101,7 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
     let needs_precheck = !purpose.is_manual();
     let is_drill = matches!(purpose, Purpose::Drill { .. });
     if !is_drill {
-        preempt_drill(cx, now, &format!("a run of {} starts", scenario.label()));
+        preempt_drill(cx, now, DrillInterruption::RunStarts { label: scenario.label() });
     }
     let entry = JournalEntry::RunStarted {
         run: run.clone(),
@@ -157,7 +159,8 @@ pub(crate) fn start_plan(cx: &mut RunContext<'_>, now: Now, admitted: Admitted, 
 fn cancel_fence(cx: &mut RunContext<'_>, now: Now, direction: Direction<'_>) {
     let fence = cx.journal.ledger().active_run_of(&direction.fence_lane()).filter(|run| run.abort.is_none());
     if let Some(id) = fence.map(|run| run.id.clone()) {
-        let reason = format!("{} is to serve in {}", direction.service(), direction.pair.to);
+        let reason =
+            AbortReason::RegionIsToServe { service: direction.service(), region: &direction.pair.to }.to_string();
         nothing_depends_on(abandon(cx, now, &id, AbortCause::GaveWay { reason }));
     }
 }
@@ -211,8 +214,8 @@ fn recover_run(cx: &mut RunContext<'_>, now: Now, run: &RunId) {
     let run = cx.journal.run(&id);
     let stopped = run.step_indexes().find_map(|index| {
         let StepState::Parked { reason } = &run.steps[index].state else { return None };
-        let stop = describe_stop(cx.inputs(), now, run, cx.runs.drivers.last()?, index, without_output(reason));
-        Some(RunFact::StoppedAfterRestart { step: &run.plan.steps[index].name, reason: &stop }.of(&id))
+        let stop = stop_of(cx.inputs(), now, run, cx.runs.drivers.last()?, index, without_output(reason));
+        Some(RunFact::StoppedAfterRestart { step: &run.plan.steps[index].name, stop: &stop }.of(&id))
     });
     // A run that continues needs no operator, and a daemon in a restart loop must not page each time.
     let (kind, importance, subject) = match stopped {

@@ -17,6 +17,7 @@ use crate::run::state::activity::CALL_GRACE;
 use crate::run::state::driver::{Driver, UndoAttempt};
 use crate::run::steps::call::urgency;
 use crate::run::steps::outcome::drain_calls;
+use crate::wording::steps::{CallFailure, StepEvidence};
 
 /// Maximum number of calls to undo one step, including observations.
 const MAX_UNDO_CALLS: u32 = 6;
@@ -73,7 +74,7 @@ fn drive_undo(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver) -> bool {
             cx,
             now,
             driver,
-            CallOutcome::Applied(Applied::Unknown { reason: "the call did not return".into() }),
+            CallOutcome::Applied(Applied::Unknown { reason: CallFailure::NoReturn.to_string() }),
         );
         return true;
     }
@@ -112,14 +113,14 @@ pub(crate) fn on_undo_outcome(cx: &mut RunContext<'_>, now: Now, driver: &mut Dr
     let before = &cx.journal.run(&driver.run).steps[undoing.index].before;
     let outcome = match outcome {
         CallOutcome::Observed(Observed::NotDone { evidence, before: present }) if present == *before => {
-            Applied::Accepted { evidence: format!("nothing to undo: {evidence}") }
+            Applied::Accepted { evidence: StepEvidence::NothingToUndo { evidence: &evidence }.to_string() }
         }
         CallOutcome::Observed(Observed::Impossible { reason }) => Applied::Refused { reason, again: false },
         CallOutcome::Observed(Observed::Unknown { reason }) => Applied::Unknown { reason },
         CallOutcome::Observed(Observed::Done { evidence } | Observed::InProgress { evidence })
             if undoing.tries >= MAX_UNDO_CALLS =>
         {
-            Applied::Refused { reason: format!("it is still in effect: {evidence}"), again: false }
+            Applied::Refused { reason: CallFailure::StillInEffect { evidence: &evidence }.to_string(), again: false }
         }
         CallOutcome::Observed(_) => {
             // The change is in effect or cannot be observed. Restoring the earlier state is what was requested, and
@@ -130,7 +131,7 @@ pub(crate) fn on_undo_outcome(cx: &mut RunContext<'_>, now: Now, driver: &mut Dr
         CallOutcome::Applied(applied) => applied,
         CallOutcome::NotPermitted { reason } => Applied::Refused { reason, again: false },
         CallOutcome::Verified(_) | CallOutcome::Progress { .. } => {
-            Applied::Unknown { reason: "the executor returned the result of another call".into() }
+            Applied::Unknown { reason: CallFailure::WrongResult.to_string() }
         }
     };
     let in_doubt = matches!(outcome, Applied::Unknown { .. });

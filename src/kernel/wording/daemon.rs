@@ -1,5 +1,6 @@
 //! Notices about the daemon itself.
 
+use super::endings::Closure;
 use super::headline::{Headline, optional};
 use crate::model::{HumanDuration, IncidentId, ProbeName, RunId, StepDownReason, TargetRole, Term, VantageId};
 
@@ -12,7 +13,7 @@ pub(crate) enum DaemonFact<'a> {
     StoreLost { member: &'a VantageId, reason: &'a str },
     StoreBack { member: &'a VantageId },
     RoleEdited { role: &'a TargetRole, address: &'a str, former: &'a str, run: &'a RunId },
-    IncidentOrphaned { incident: &'a IncidentId, reason: &'a str },
+    IncidentOrphaned { incident: &'a IncidentId },
     CommitsFlow { probe: &'a ProbeName },
     NeedsFurtherApprover { change: &'a str, state: &'a str },
 }
@@ -39,7 +40,7 @@ impl DaemonFact<'_> {
             Self::RoleEdited { role, address, former, run } => format!(
                 "{role} is now {address}, because its line in the configuration was edited. Run {run} had made it {former}"
             ),
-            Self::IncidentOrphaned { incident, reason } => format!("{incident}: {reason}"),
+            Self::IncidentOrphaned { incident } => format!("{incident}: {}", Closure::ScenarioRemoved),
             Self::CommitsFlow { probe } => format!("{probe}: commits no longer hang"),
             Self::NeedsFurtherApprover { change, state } => format!("{change}, by hand: {state}"),
         })

@@ -59,6 +59,10 @@ pub(super) fn optional(before: &str, text: Option<impl fmt::Display>, after: &st
     text.map(|text| format!("{before}{text}{after}")).unwrap_or_default()
 }
 
+pub(super) fn join(items: &[impl fmt::Display], separator: &str) -> String {
+    items.iter().map(ToString::to_string).collect::<Vec<_>>().join(separator)
+}
+
 /// Lists the steps whose changes remain.
 pub(super) fn not_undone(steps: &[&str]) -> String {
     if steps.is_empty() { String::new() } else { format!("; NOT undone: {}", steps.join(", ")) }

@@ -1,16 +1,26 @@
 //! Turns facts into what people read, in pages, in the terminal and in the console.
 //!
 //! A notice takes only a `Headline`, and only the facts of this module make one. So each subject begins with what it is
-//! about, and `snapshots/` shows them all together. Add an example to `tests.rs` with each new fact.
+//! about, and `tests/snapshots/` shows them all together. Add an example to `tests/` with each new fact.
 
+pub(crate) mod advice;
+pub(crate) mod approval;
+pub(crate) mod conflicts;
 mod daemon;
+pub(crate) mod drills;
+pub(crate) mod endings;
+pub(crate) mod guards;
+pub(crate) mod hazards;
 mod headline;
 pub mod holds;
+pub(crate) mod loss;
 pub mod names;
 mod outage;
 mod region;
 mod run;
 mod service;
+pub(crate) mod steps;
+pub(crate) mod stops;
 #[cfg(test)]
 mod tests;
 

@@ -3,17 +3,18 @@
 use std::fmt;
 use std::time::Duration;
 
+use super::advice::{Advice, NextStep};
+use super::endings::Closure;
 use super::headline::{About, Headline, optional};
 use super::region::count_services;
 use super::run::Due;
 use crate::model::detection::extent::format_names;
 use crate::model::time_format::{format_clock, format_dated, format_deadline, format_span};
 use crate::model::{
-    Condition, Divergence, Extent, Hold, HumanDuration, IncidentId, ProbeName, RegionName, RunId, ScenarioName,
-    ServiceName, Severity, Stage, WallTime,
+    Condition, Divergence, Extent, Hold, HumanDuration, IncidentId, PredictedLoss, ProbeName, RegionName, RunId,
+    ScenarioName, ServiceName, Severity, Stage, WallTime,
 };
 
-/// `advice` is empty, or begins with a full stop, and has the commands that lead on.
 #[derive(Debug)]
 pub(crate) enum OutageFact<'a> {
     Down {
@@ -47,23 +48,23 @@ pub(crate) enum OutageFact<'a> {
     },
     Worse {
         faults: &'a [ProbeName],
-        next: &'a str,
+        next: &'a NextStep<'a>,
     },
     Replaced {
-        reason: &'a str,
+        reason: &'a Closure<'a>,
     },
     Over,
     /// The same, of a user's scenario or of a declared incident.
     ConditionOver,
     Held {
         reason: &'a Hold,
-        advice: &'a str,
+        advice: &'a Advice,
     },
     HeldPastRpo {
         reason: &'a Hold,
         now: WallTime,
         from: WallTime,
-        advice: &'a str,
+        advice: &'a Advice,
     },
     WouldAct,
     StillAsking {
@@ -139,7 +140,7 @@ pub(crate) enum OutageFact<'a> {
     },
     OnePrimary,
     LossUnderpredicted {
-        predicted: &'a str,
+        predicted: &'a PredictedLoss,
         measured: &'a Divergence,
     },
     CannotWrite {

@@ -3,75 +3,31 @@
 use std::fmt;
 use std::time::Duration;
 
+use super::advice::Advice;
+use super::drills::DrillInterruption;
 use super::headline::{Headline, not_undone, optional};
+use super::stops::{Resumption, Stop};
 use crate::model::time_format::{format_clock, format_deadline, format_span};
 use crate::model::{AbortCause, HumanDuration, Purpose, RegionName, RunId, ServiceName, StepName, WallTime};
 
-/// `advice` is empty, or begins with a full stop, and has the commands that lead on.
 #[derive(Debug)]
 pub(crate) enum RunFact<'a> {
-    Started {
-        purpose: &'a Purpose,
-        is_lossless: bool,
-    },
+    Started { purpose: &'a Purpose, is_lossless: bool },
     PrecheckPassed,
     ContinuesAfterRestart,
-    StoppedAfterRestart {
-        step: &'a StepName,
-        reason: &'a str,
-    },
-    Asks {
-        prompt: Prompt,
-        step: &'a StepName,
-        message: &'a str,
-        due: Option<Due>,
-    },
-    /// `reason` includes the commands.
-    Stopped {
-        step: &'a StepName,
-        reason: &'a str,
-    },
-    Continues {
-        step: &'a StepName,
-        reason: &'a str,
-    },
-    Late {
-        lateness: Lateness,
-        step: Option<SlowStep<'a>>,
-        advice: &'a str,
-    },
-    ReprotectStalls {
-        step: SlowStep<'a>,
-    },
-    Suspended {
-        reason: &'a str,
-    },
-    Recovered {
-        time: RunTime,
-        remaining_steps: usize,
-    },
-    Done {
-        time: RunTime,
-        moved: Option<(&'a ServiceName, &'a RegionName)>,
-        lost: Option<&'a RegionName>,
-    },
-    DoneButDown {
-        time: RunTime,
-        moved: Option<(&'a ServiceName, &'a RegionName)>,
-    },
-    Aborted {
-        cause: Option<&'a AbortCause>,
-        remaining: &'a [&'a str],
-        advice: &'a str,
-    },
-    ScheduledEnded {
-        cause: Option<&'a AbortCause>,
-    },
-    TaskOpen {
-        step: &'a StepName,
-        message: &'a str,
-        due: Due,
-    },
+    StoppedAfterRestart { step: &'a StepName, stop: &'a Stop<'a> },
+    Asks { prompt: Prompt, step: &'a StepName, message: &'a str, due: Option<Due> },
+    Stopped { step: &'a StepName, stop: &'a Stop<'a> },
+    Continues { step: &'a StepName, reason: Resumption },
+    Late { lateness: Lateness, step: Option<SlowStep<'a>>, advice: &'a Advice },
+    ReprotectStalls { step: SlowStep<'a> },
+    Suspended { reason: DrillInterruption<'a> },
+    Recovered { time: RunTime, remaining_steps: usize },
+    Done { time: RunTime, moved: Option<(&'a ServiceName, &'a RegionName)>, lost: Option<&'a RegionName> },
+    DoneButDown { time: RunTime, moved: Option<(&'a ServiceName, &'a RegionName)> },
+    Aborted { cause: Option<&'a AbortCause>, remaining: &'a [&'a str], advice: &'a Advice },
+    ScheduledEnded { cause: Option<&'a AbortCause> },
+    TaskOpen { step: &'a StepName, message: &'a str, due: Due },
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -157,8 +113,8 @@ impl RunFact<'_> {
                 format!("run {run} started, {purpose}{note}")
             }
             Self::ContinuesAfterRestart => format!("run {run} continues after a restart"),
-            Self::StoppedAfterRestart { step, reason } => {
-                format!("run {run} after a restart: it is stopped at step {step}: {reason}")
+            Self::StoppedAfterRestart { step, stop } => {
+                format!("run {run} after a restart: it is stopped at step {step}: {stop}")
             }
             Self::PrecheckPassed => format!("run {run} continues: the precheck found the primary down"),
             Self::Asks { prompt, step, message, due } => {
@@ -170,7 +126,7 @@ impl RunFact<'_> {
                 let due = optional(", ", due, "");
                 format!("run {run} {prompt}: {message}{due} (failoverd step {answer} {step} --run {run})")
             }
-            Self::Stopped { step, reason } => format!("run {run} is stopped at step {step} and needs you: {reason}"),
+            Self::Stopped { step, stop } => format!("run {run} is stopped at step {step} and needs you: {stop}"),
             Self::Continues { step, reason } => format!("run {run} continues at step {step}: {reason}"),
             Self::Late { lateness, step, advice } => {
                 let state = match lateness {

@@ -1,6 +1,8 @@
 //! Notices about a service outside an outage: its roles, its standbys, its sizes and its rehearsals.
 
+use super::drills::DrillMiss;
 use super::headline::{Headline, not_undone, optional};
+use super::loss::WritesReport;
 use super::names::{Generated, plan_phrase};
 use crate::model::time_format::format_dated;
 use crate::model::{
@@ -79,7 +81,8 @@ pub(crate) enum ServiceFact<'a> {
         cause: Option<&'a AbortCause>,
     },
     WritesSaved {
-        summary: &'a str,
+        report: &'a WritesReport,
+        run: &'a RunId,
     },
     FollowUp {
         run: &'a RunId,
@@ -125,7 +128,7 @@ impl ServiceFact<'_> {
     }
 
     /// The same at the end of a run, with the sentences about the writes that it has saved.
-    pub(crate) fn after_run(&self, service: &ServiceName, run: &RunId, saved: Option<&str>) -> Headline {
+    pub(crate) fn after_run(&self, service: &ServiceName, run: &RunId, saved: Option<&WritesReport>) -> Headline {
         Headline::new(format!("{}{} (run {run})", self.text(service.as_str()), optional(". ", saved, "")))
     }
 
@@ -153,7 +156,8 @@ impl ServiceFact<'_> {
             Self::Confirmed { region } => {
                 format!("{service}: the state was older than the servers, which confirm that it runs in {region}")
             }
-            Self::Conflict { text } | Self::WritesSaved { summary: text } => format!("{service}: {text}"),
+            Self::Conflict { text } => format!("{service}: {text}"),
+            Self::WritesSaved { report, run } => format!("{service}: {}", report.of_run(run)),
             Self::ConflictOver { region } => format!("{service} runs only in {region} again"),
             Self::RegionRemoved { removed, first } => format!(
                 "{service} ran in {removed}, which is no longer one of its regions. It now counts as running in {first}; \
@@ -264,7 +268,7 @@ pub(crate) enum DrillFact<'a> {
     },
     Missed {
         due: WallTime,
-        reason: &'a str,
+        reason: &'a DrillMiss,
     },
     Ended {
         run: &'a RunId,

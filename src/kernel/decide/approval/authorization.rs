@@ -9,6 +9,7 @@ use crate::journal::events::MAX_IDLE;
 use crate::journal::state::incident::{ApprovalResponse, Incident};
 use crate::model::access::display_name;
 use crate::model::{HumanDuration, LossShown, Now, ScenarioSettings};
+use crate::wording::approval::PartialApproval;
 
 /// An approval that has not led to a run expires after this time.
 pub(crate) const APPROVAL_TTL: Duration = Duration::from_secs(600);
@@ -140,19 +141,7 @@ pub(crate) fn describe_missing_approvals(
         .checked_sub(approvals.len())
         .filter(|missing| *missing > 0)?;
     let names: Vec<&str> = approvals.iter().map(|approval| display_name(&approval.by)).collect();
-    let (names, remaining) = (join_names(&names), format_missing_approvers(missing));
-    Some(format!(
-        "{} of {} approvals ({names}): {remaining}",
-        approvals.len(),
-        inputs.decider.required_approvals(scenario)
-    ))
-}
-
-pub(crate) fn format_missing_approvers(missing: usize) -> String {
-    match missing {
-        1 => "one more approver has".to_owned(),
-        count => format!("{count} more approvers have"),
-    }
+    Some(PartialApproval { by: &join_names(&names), given: approvals.len(), missing }.to_string())
 }
 
 #[cfg(test)]
@@ -164,13 +153,5 @@ mod tests {
         assert_eq!(join_names(&["ann"]), "ann");
         assert_eq!(join_names(&["ann", "bob"]), "ann and bob");
         assert_eq!(join_names(&["ann", "bob", "cid"]), "ann, bob and cid");
-    }
-
-    #[test]
-    fn missing_approver_count_is_pluralized() {
-        assert_eq!(
-            (format_missing_approvers(1).as_str(), format_missing_approvers(2).as_str()),
-            ("one more approver has", "2 more approvers have")
-        );
     }
 }

@@ -4,6 +4,7 @@ use crate::decide::context::Inputs;
 use crate::decide::placement::observe::fault::lossless_plan;
 use crate::model::{EffectKind, HumanDuration, Now, ScenarioSettings, Step};
 use crate::report::view::Impact;
+use crate::wording::approval::Change;
 
 /// Maximum number of changes that are listed.
 const MAX_CHANGES: usize = 12;
@@ -20,13 +21,11 @@ pub(crate) fn impact(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) 
     };
     let actions = plan.steps.iter().filter_map(|step| step.work.action());
     let promotions = actions.filter(|spec| spec.effect == EffectKind::Promote);
-    let mut changes: Vec<String> = plan.steps.iter().filter_map(describe_change).collect();
+    let mut changes: Vec<Change<'_>> = plan.steps.iter().filter_map(change_of).collect();
     if changes.len() > MAX_CHANGES {
-        let more = changes.split_off(MAX_CHANGES).len();
-        changes.push(format!(
-            "{more} more, which `failoverd plan {}` lists",
-            scenario.declared_direction().map_or(plan.name.as_str(), |_| scenario.label())
-        ));
+        let count = changes.split_off(MAX_CHANGES).len();
+        let plan = scenario.declared_direction().map_or(plan.name.as_str(), |_| scenario.label());
+        changes.push(Change::Omitted { count, plan });
     }
     let point = plan.point_of_no_return.as_ref().and_then(|step| plan.step(step));
     Impact {
@@ -34,21 +33,21 @@ pub(crate) fn impact(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) 
         loss_grows: loss.zip(scenario.rpo).is_some_and(|(loss, rpo)| loss > rpo)
             && inputs.monitor.is_loss_growing(scenario, now.mono),
         promotes: promotions.map(|spec| spec.target.clone()).collect(),
-        changes,
-        irreversible: point.map(|step| describe_change(step).unwrap_or_else(|| format!("step {}", step.name))),
+        changes: changes.iter().map(ToString::to_string).collect(),
+        irreversible: point.map(|step| change_of(step).unwrap_or(Change::Step(&step.name)).to_string()),
     }
 }
 
 /// Returns `None` for a step that only checks, waits or notifies.
-fn describe_change(step: &Step) -> Option<String> {
+fn change_of(step: &Step) -> Option<Change<'_>> {
     let spec = step.work.action()?;
     let target = &spec.target;
     match spec.effect {
-        EffectKind::Fence => Some(format!("fence {target}")),
-        EffectKind::Promote => Some(format!("promote {target}")),
-        EffectKind::Scale => Some(format!("scale {target}")),
-        EffectKind::Route => Some(format!("move traffic ({target})")),
-        EffectKind::Call => Some(format!("{} ({target})", step.name)),
+        EffectKind::Fence => Some(Change::Fence { target }),
+        EffectKind::Promote => Some(Change::Promote { target }),
+        EffectKind::Scale => Some(Change::Scale { target }),
+        EffectKind::Route => Some(Change::Route { target }),
+        EffectKind::Call => Some(Change::Call { step: &step.name, target }),
         EffectKind::Verify | EffectKind::Notify => None,
     }
 }

@@ -1,4 +1,4 @@
-//! The text of an approval request, including the cost of waiting and the cost of failing over.
+//! The facts of an approval request, including the cost of waiting and the cost of failing over.
 
 use crate::decide::approval::impact::impact;
 use crate::decide::context::Inputs;
@@ -10,58 +10,57 @@ use crate::decide::policy::plan_duration;
 use crate::detect::monitor::Monitor;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
-use crate::model::{EffectKind, HumanDuration, Now, OnNoAnswer, PlanName, ScenarioSettings, WallTime};
+use crate::model::{EffectKind, Now, OnNoAnswer, Plan, PlanName, ScenarioSettings, WallTime};
 use crate::plan::cache_time;
 use crate::plan::moves::effect;
 use crate::plan::{home_region, target_region};
 use crate::report::request_text::describe_loss;
 use crate::report::slo::error_budget;
+use crate::wording::approval::{ExpectedLoss, Stake};
 use crate::wording::{Caution, Headline, Request, RequestOccasion};
 
-/// Returns one line on the cost of waiting and one on the cost of acting, and then the changes.
+/// Returns the cost of waiting, the cost of acting, what the plan does to which server, and what cannot be undone.
+pub(crate) fn stakes(
+    inputs: Inputs<'_>,
+    now: Now,
+    scenario: &ScenarioSettings,
+    outage_start: WallTime,
+) -> Vec<Stake<'static>> {
+    let mut stakes = vec![cost_of_waiting(inputs, now, scenario, outage_start), cost_of_acting(inputs, now, scenario)];
+    let impact = impact(inputs, now, scenario);
+    if !impact.changes.is_empty() {
+        stakes.push(Stake::Changes(impact.changes));
+    }
+    if let Some(change) = impact.irreversible {
+        stakes.push(Stake::Irreversible(change));
+    }
+    stakes
+}
+
+/// Returns the [`stakes`] as the lines of a view.
 pub(crate) fn describe_stakes(
     inputs: Inputs<'_>,
     now: Now,
     scenario: &ScenarioSettings,
     outage_start: WallTime,
 ) -> Vec<String> {
-    let costs = [cost_of_waiting(inputs, now, scenario, outage_start), cost_of_acting(inputs, now, scenario)];
-    costs.into_iter().chain(describe_changes(inputs, now, scenario)).collect()
+    stakes(inputs, now, scenario, outage_start).iter().map(ToString::to_string).collect()
 }
 
-/// Returns one line on what the plan does to which server, and one on what cannot be undone.
-pub(crate) fn describe_changes(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> Vec<String> {
-    let (impact, mut lines) = (impact(inputs, now, scenario), Vec::new());
-    if !impact.changes.is_empty() {
-        lines.push(format!("changes: {}", impact.changes.join("; ")));
-    }
-    if let Some(change) = impact.irreversible {
-        lines.push(format!("irreversible: {change}"));
-    }
-    lines
-}
-
-fn cost_of_acting(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> String {
+fn cost_of_acting(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings) -> Stake<'static> {
+    let downtime = |plan: &Plan| plan_duration(inputs.ledger, plan) + cache_time(plan, inputs.decider.record_ttl);
     if let Some(plan) = inputs.decider.scenario_index(&scenario.name).and_then(|at| lossless_plan(inputs, now, at)) {
-        let duration =
-            round_to_seconds(plan_duration(inputs.ledger, &plan) + cache_time(&plan, inputs.decider.record_ttl));
-        return format!(
-            "failing over: down for about {duration} more; while the database works, this is a switchover that loses \
-             no write"
-        );
+        return Stake::Switchover { takes: downtime(&plan) };
     }
-    let plan = scenario.plan.as_ref().and_then(|plan| inputs.settings.plan(plan));
-    let Some(plan) = plan else { return "failing over: the scenario names no plan".to_owned() };
-    let duration = round_to_seconds(plan_duration(inputs.ledger, plan) + cache_time(plan, inputs.decider.record_ttl));
+    let Some(plan) = scenario.plan.as_ref().and_then(|plan| inputs.settings.plan(plan)) else { return Stake::NoPlan };
     let promotes = plan.steps.iter().any(|step| effect(step) == Some(EffectKind::Promote));
-    let loss = match (inputs.monitor.current_loss(scenario, now.mono), scenario.rpo) {
-        (Some(loss), Some(rpo)) => format!("loses {loss} of writes, where the RPO is {rpo}"),
-        (Some(loss), None) => format!("loses {loss} of writes"),
-        (None, _) if !scenario.replication.is_empty() => "loses an unknown amount of writes".to_owned(),
-        (None, _) if promotes => "data loss unknown (not measured)".to_owned(),
-        (None, _) => "promotes no database".to_owned(),
+    let loss = match inputs.monitor.current_loss(scenario, now.mono) {
+        Some(loss) => ExpectedLoss::Predicted { loss, rpo: scenario.rpo },
+        None if !scenario.replication.is_empty() => ExpectedLoss::Unknown,
+        None if promotes => ExpectedLoss::NotMeasured,
+        None => ExpectedLoss::NoPromotion,
     };
-    format!("failing over: down for about {duration} more; {loss}")
+    Stake::Failover { takes: downtime(plan), loss }
 }
 
 /// Formats the request for an operator who has just been paged: the problem, the proposed action, the deadline, and
@@ -99,36 +98,23 @@ pub(crate) fn format_approval_request(
     request.subject(now.wall, &cautions, occasion)
 }
 
-fn cost_of_waiting(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, outage_start: WallTime) -> String {
+fn cost_of_waiting(
+    inputs: Inputs<'_>,
+    now: Now,
+    scenario: &ScenarioSettings,
+    outage_start: WallTime,
+) -> Stake<'static> {
     let incident = inputs.ledger.open_incident(&scenario.name);
     let monotonic_age = incident.and_then(|incident| inputs.times.since_outage(&incident.id, now.mono));
     let down = monotonic_age.unwrap_or_else(|| now.wall.since(outage_start));
-    let rto = scenario.rto.get();
-    let remaining = match rto.checked_sub(down).filter(|remaining| !remaining.is_zero()) {
-        Some(remaining) => format!("{} are left of the RTO of {}", round_to_seconds(remaining), scenario.rto),
-        None => {
-            format!("the RTO of {} is missed by {} already", scenario.rto, round_to_seconds(down.saturating_sub(rto)))
-        }
-    };
-    let decide = answer_by(inputs, now, scenario, outage_start).since(outage_start).saturating_sub(down);
-    let decide = match (decide.is_zero(), scenario.plan.is_some()) {
-        (_, false) => String::new(),
-        (true, true) => "; the last moment to decide has passed".to_owned(),
-        (false, true) => format!("; {} until the last moment to decide", round_to_seconds(decide)),
-    };
-    let budget_note = inputs
-        .decider
-        .service(&scenario.service)
-        .and_then(|service| error_budget(inputs.ledger, now, service))
-        .map(|budget| format!("; {budget}"))
-        .unwrap_or_default();
-    format!("waiting: down for {}; {remaining}{decide}{budget_note}", round_to_seconds(down))
-}
-
-/// Rounds a duration to whole seconds.
-fn round_to_seconds(duration: std::time::Duration) -> HumanDuration {
-    let rounded = if duration.subsec_millis() >= 500 { duration.as_secs() + 1 } else { duration.as_secs() };
-    HumanDuration::secs(rounded)
+    let to_decide = answer_by(inputs, now, scenario, outage_start).since(outage_start).saturating_sub(down);
+    let service = inputs.decider.service(&scenario.service);
+    Stake::Waiting {
+        down,
+        rto: scenario.rto,
+        to_decide: scenario.plan.is_some().then_some(to_decide),
+        budget: service.and_then(|service| error_budget(inputs.ledger, now, service)),
+    }
 }
 
 pub(crate) fn plan_name(scenario: &ScenarioSettings) -> &str {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::decide::approval::authorization::{APPROVAL_TTL, valid_approvals};
 use crate::decide::approval::event::{Candidate, event_requests};
 use crate::decide::approval::pending::{DueRequest, Occasion};
-use crate::decide::approval::prompt::{describe_stakes, format_approval_request, no_quorum_reason, plan_name};
+use crate::decide::approval::prompt::{format_approval_request, no_quorum_reason, plan_name, stakes};
 use crate::decide::context::{DecideContext, Inputs};
 use crate::decide::deadline::time_to_answer;
 use crate::decide::guards::limits::restraint;
@@ -26,9 +26,10 @@ use crate::notify::notices::build_notice;
 use crate::notify::situation::shared_event;
 use crate::report::request_text::{acting_unanswered, describe_loss, describe_request, lacks_further_approval};
 use crate::report::view::RequestView;
+use crate::wording::approval::Stake;
 use crate::wording::{Caution, Headline, Request};
 
-/// The times before the response deadline at which reminders are sent.
+/// The times before the response deadline at which reminders are sent, each with the key that marks it as sent.
 const REMINDERS: [(&str, Duration); 4] = [
     ("30 minutes left", Duration::from_mins(30)),
     ("10 minutes left", Duration::from_mins(10)),
@@ -221,13 +222,14 @@ fn send_single_request(cx: &mut DecideContext<'_>, now: Now, due: &DueRequest) {
     };
     let scenario = &cx.settings.scenarios[index];
     let subject = format_approval_request(cx.inputs(), now, index, incident, due.deadline, due.occasion);
-    let mut lines = describe_stakes(cx.inputs(), now, scenario, incident.outage_start);
+    let mut stakes = stakes(cx.inputs(), now, scenario, incident.outage_start);
     if let Some(direction) = Direction::at(cx.settings, index) {
-        lines.extend(other_choices(cx.inputs(), now, direction).iter().map(|choice| format!("or else: {choice}")));
+        stakes.extend(other_choices(cx.inputs(), now, direction).into_iter().map(Stake::Alternative));
     }
     if scenario.declared_direction().is_none() {
-        lines.push(format!("plan {} ({})", plan_name(scenario), request.plan_hash.short()));
+        stakes.push(Stake::Plan { name: plan_name(scenario), hash: &request.plan_hash });
     }
+    let lines: Vec<String> = stakes.iter().map(ToString::to_string).collect();
     send_request(cx, now, due, subject, &lines);
 }
 

@@ -13,6 +13,7 @@ use crate::decide::regions::stored::Direction;
 use crate::event::{Refusal, RefusalCode, refuse};
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Hold, HumanDuration, Mode, Now, RunId, ScenarioSettings};
+pub(crate) use crate::wording::guards::NotAdmitted;
 
 /// The occasion for a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,17 +138,6 @@ impl Admitted {
     pub(crate) fn leads(&self) -> bool {
         self.0.checks().contains(&Check::Unit)
     }
-}
-
-/// The reason that a run does not start.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum NotAdmitted {
-    #[error("alert-only: `failoverd mode approve` first, or change the mode in the configuration")]
-    AlertOnly,
-    #[error("the mode is not auto")]
-    NotAuto,
-    #[error("{0}")]
-    Hold(Hold),
 }
 
 impl From<NotAdmitted> for Refusal {

@@ -12,6 +12,7 @@ use crate::decide::policy::time_to_decide;
 use crate::decide::regions::stored::Direction;
 use crate::model::Hold;
 use crate::model::indexes::ScenarioIndex;
+use crate::wording::guards::{Veto, WritesElsewhere};
 
 /// Returns a blocking guard if there is an objection. Otherwise the guard is not listed.
 pub(crate) fn choice_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Option<Guard> {
@@ -28,25 +29,16 @@ pub(crate) fn choice_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Option
         }));
     }
     let reason = match failover_objection(&assessment.situation, to)? {
-        Objection::RouterFails => Hold::Vetoed {
-            condition: format!(
-                "the traffic cannot be moved now, so a fence would only cut off the clients of {active}"
-            ),
-        },
+        Objection::RouterFails => Veto::RouterFails { active }.into(),
         Objection::RecordLeadsElsewhere => Hold::Vetoed { condition: describe_record(inputs, now, direction)? },
-        Objection::OtherServes(region) => {
-            Hold::Vetoed { condition: format!("{} has the clients, and takes their writes", assessment.name(region)) }
-        }
+        Objection::OtherServes(region) => Veto::OtherServes { region: assessment.name(region) }.into(),
         Objection::WritesElsewhere(region) => {
-            if assessment.amount_only_in(region, to).is_accepted(allowed()) {
+            let amount = assessment.amount_only_in(region, to);
+            if amount.is_accepted(allowed()) {
                 return None;
             }
-            let probe = scenario.replication.first()?.standby.clone();
-            let amount = match assessment.amount_only_in(region, to) {
-                Amount::Unknown => "may have",
-                Amount::None | Amount::UpTo(_) => "has",
-            };
-            Hold::LagUnknown { probe, why: format!("{} {amount} writes that it lacks", assessment.name(region)) }
+            let standby = &scenario.replication.first()?.standby;
+            WritesElsewhere { standby, region: assessment.name(region), is_certain: amount != Amount::Unknown }.into()
         }
         Objection::StrandsMember => stranded_member_hold(inputs, now, direction)?,
         Objection::WritesOfMember => member_loss_hold(inputs, now, direction, allowed())?,

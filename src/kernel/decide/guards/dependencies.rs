@@ -7,15 +7,16 @@ use crate::detect::monitor::Monitor;
 use crate::journal::state::run::StepState;
 use crate::model::{Hold, MonoTime, Now, PolicyDecision, ProbeName, RunResult, ScenarioSettings, ServiceName, Truth};
 use crate::plan::fall_budget;
+use crate::wording::guards::{DependencyObstacle, DependencyProgress};
 
 /// The recovery state of a service that others depend on.
 enum DependencyState {
     /// The service is up, or has been failed over.
     Recovered,
-    /// The service will recover without an operator. The string describes its progress.
-    Recovering(String),
+    /// The service will recover without an operator.
+    Recovering(DependencyProgress),
     /// The service needs an operator.
-    Stuck(String),
+    Stuck(DependencyObstacle),
     /// The service itself waits for one that needs an operator. Only that one is worth naming.
     Behind(Hold),
 }
@@ -27,8 +28,12 @@ pub(crate) fn dependency_guard(cx: GuardContext<'_>) -> Guard {
     let dependencies = service.map(|service| service.after.as_slice()).unwrap_or_default();
     let hold_reason = dependencies.iter().find_map(|service| match dependency_state(inputs, service, now) {
         DependencyState::Recovered => None,
-        DependencyState::Recovering(detail) => Some(Hold::AfterService { service: service.clone(), what: detail }),
-        DependencyState::Stuck(detail) => Some(Hold::ServiceStuck { service: service.clone(), what: detail }),
+        DependencyState::Recovering(detail) => {
+            Some(Hold::AfterService { service: service.clone(), what: detail.to_string() })
+        }
+        DependencyState::Stuck(detail) => {
+            Some(Hold::ServiceStuck { service: service.clone(), what: detail.to_string() })
+        }
         DependencyState::Behind(cause) => Some(cause),
     });
     Guard::new(GuardName::After, hold_reason)
@@ -54,47 +59,46 @@ fn scenario_recovery_state(inputs: Inputs<'_>, scenario: &ScenarioSettings, now:
         }
         // Scenarios are evaluated in turn, so one that has just failed may have no incident yet.
         if evaluate_condition(inputs, now, scenario).truth == Truth::True {
-            return DependencyState::Recovering("it is down".to_owned());
+            return DependencyState::Recovering(DependencyProgress::Down);
         }
         // A dependency that is about to be declared down may have caused this service's outage.
         let doubt = in_doubt_probe(inputs.monitor, scenario, now.mono);
-        return doubt
-            .map_or(DependencyState::Recovered, |probe| DependencyState::Recovering(format!("{probe} is in doubt")));
+        return doubt.map_or(DependencyState::Recovered, |probe| {
+            DependencyState::Recovering(DependencyProgress::InDoubt(probe.clone()))
+        });
     };
     if let Some(run) = inputs.ledger.newest_run_of(incident) {
         let id = &run.id;
         match run.ended {
             Some((RunResult::Done, _)) => return DependencyState::Recovered,
             Some((RunResult::Aborted, _)) if run.counts() => {
-                return DependencyState::Stuck(format!("run {id} was aborted"));
+                return DependencyState::Stuck(DependencyObstacle::RunAborted(id.clone()));
             }
             Some((RunResult::Aborted, _)) => {}
             // Post-recovery steps do not block dependents.
             None if run.is_recovered() => return DependencyState::Recovered,
             None if run.steps.iter().any(|step| matches!(step.state, StepState::Parked { .. })) => {
-                return DependencyState::Stuck(format!("run {id} is stopped and needs you"));
+                return DependencyState::Stuck(DependencyObstacle::RunStopped(id.clone()));
             }
-            None => return DependencyState::Recovering(format!("run {id} is in progress")),
+            None => return DependencyState::Recovering(DependencyProgress::Running(id.clone())),
         }
     }
     match &incident.policy_decision {
         // Another scenario of the service acts, or pages with the reason that it does not.
         Some(PolicyDecision::Hold(Hold::ExplainedBy { .. })) => DependencyState::Recovered,
         _ if incident.is_asked_despite_restraint() && incident.answered.is_none() => {
-            DependencyState::Recovering("it waits for an approval".to_owned())
+            DependencyState::Recovering(DependencyProgress::AwaitsApproval)
         }
         Some(PolicyDecision::Hold(cause @ Hold::ServiceStuck { .. })) => DependencyState::Behind(cause.clone()),
         Some(PolicyDecision::Hold(Hold::AfterService { service, .. })) => {
-            DependencyState::Recovering(format!("it waits for {service}"))
+            DependencyState::Recovering(DependencyProgress::AwaitsService(service.clone()))
         }
         Some(PolicyDecision::Hold(reason)) if reason.pages() || *reason == Hold::NoPlan => {
-            DependencyState::Stuck(reason.to_string())
+            DependencyState::Stuck(DependencyObstacle::Held(reason.clone()))
         }
-        Some(PolicyDecision::Alert) => {
-            DependencyState::Stuck("it does not fail over automatically (alert-only)".to_owned())
-        }
-        Some(PolicyDecision::AskApproval { .. }) => DependencyState::Recovering("it waits for an approval".to_owned()),
-        _ => DependencyState::Recovering("it is down".to_owned()),
+        Some(PolicyDecision::Alert) => DependencyState::Stuck(DependencyObstacle::AlertOnly),
+        Some(PolicyDecision::AskApproval { .. }) => DependencyState::Recovering(DependencyProgress::AwaitsApproval),
+        _ => DependencyState::Recovering(DependencyProgress::Down),
     }
 }
 

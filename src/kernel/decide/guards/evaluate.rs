@@ -8,7 +8,7 @@ use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
 use crate::decide::guards::limits::{flapping_guard, limit_guards, unless_approved};
 use crate::decide::guards::target::target_guards;
 use crate::decide::maintenance::blocking_window;
-use crate::decide::placement::advice::describe_conflict;
+use crate::decide::placement::advice::conflict_report;
 use crate::decide::placement::decision::Conflict;
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::control::control;
@@ -21,6 +21,7 @@ use crate::detect::monitor::Monitor;
 use crate::journal::state::run::RunLedger;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{Hold, Now, Truth};
+use crate::wording::guards::Inactivity;
 
 /// Number of consecutive failed prechecks at which an operator is paged.
 const PRECHECK_PAGE_THRESHOLD: u32 = 3;
@@ -63,9 +64,8 @@ pub(crate) fn first_blocking_stage(cx: GuardContext<'_>, index: ScenarioIndex) -
 pub(crate) fn base_guards(cx: GuardContext<'_>) -> Vec<Guard> {
     let GuardContext { inputs, now, scenario, .. } = cx;
     let no_plan = scenario.plan.as_ref().is_none_or(|plan| !inputs.decider.plan_hashes.contains_key(plan));
-    let shutting_down = inputs.status.is_shutting_down().then(|| "the daemon is shutting down".to_owned());
-    let doubt =
-        inputs.status.doubt().map(str::to_owned).or(shutting_down).map(|detail| Hold::StateInDoubt { what: detail });
+    let shutting_down = inputs.status.is_shutting_down().then(|| Inactivity::ShuttingDown.into());
+    let doubt = inputs.status.doubt().map(|doubt| Hold::StateInDoubt { what: doubt.to_owned() }).or(shutting_down);
     // A drill does not block, because it is preempted.
     let active = match inputs.status.serial_runs_only() {
         true => inputs.ledger.active_runs().find(|run| !run.is_drill()),
@@ -171,7 +171,7 @@ pub(crate) fn control_guard(cx: GuardContext<'_>) -> Option<Guard> {
     };
     cx.scenario.regions.as_ref()?;
     let assessment = assess(cx.inputs.settings, cx.inputs, cx.now, &cx.scenario.service)?;
-    let what = describe_conflict(cx.inputs, cx.now, &assessment, (conflict, ACTIVE));
+    let what = conflict_report(cx.inputs, cx.now, &assessment, (conflict, ACTIVE)).to_string();
     Some(Guard::new(GuardName::Placement, Some(Hold::StateInDoubt { what })))
 }
 
@@ -183,8 +183,7 @@ fn denial_guard(cx: GuardContext<'_>) -> Guard {
 /// Returns a blocking guard in standalone mode. Otherwise the guard is not listed.
 pub(crate) fn standalone_guard(cx: GuardContext<'_>) -> Option<Guard> {
     cx.inputs.status.is_standalone().then(|| {
-        let what =
-            format!("without the cluster, runs start only on command: `failoverd failover {}`", cx.scenario.label());
-        Guard::new(GuardName::Cluster, Some(Hold::StateInDoubt { what }))
+        let inactivity = Inactivity::Standalone { label: cx.scenario.label() };
+        Guard::new(GuardName::Cluster, Some(inactivity.into()))
     })
 }

@@ -6,16 +6,17 @@ use crate::decide::maintenance::blocking_window;
 use crate::decide::placement::observe::unit::{is_member_serving, member_objection};
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::model::{Hold, HumanDuration, LossShown, Now, ServiceName};
+use crate::wording::guards::{MemberObstacle, Veto};
 
-fn veto(inputs: Inputs<'_>, direction: Direction<'_>, member: &ServiceName, reason: &str) -> Hold {
+fn veto(inputs: Inputs<'_>, direction: Direction<'_>, member: &ServiceName, obstacle: MemberObstacle<'_>) -> Hold {
     let shared = inputs.decider.units().what_is_shared(direction.service(), member);
-    Hold::Vetoed { condition: format!("{member} shares the {shared} and would move too: {reason}") }
+    Veto::Member { member, shared, obstacle }.into()
 }
 
-/// Words the obstacle that the situation shows for another member.
+/// Returns the hold for the obstacle that the situation shows for another member.
 pub(crate) fn stranded_member_hold(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<Hold> {
-    member_objection(inputs, now, direction)
-        .map(|objection| veto(inputs, direction, &objection.service, &objection.reason))
+    let objection = member_objection(inputs, now, direction)?;
+    Some(veto(inputs, direction, &objection.service, MemberObstacle::Unfit { objection: &objection.reason }))
 }
 
 /// Enforces S5 for the databases that only other members use. What a person accepts for one service of a unit, they
@@ -43,7 +44,7 @@ pub(super) fn busy_member_hold(inputs: Inputs<'_>, now: Now, direction: Directio
             return Some(Hold::RunActive { run: run.id.clone() });
         }
         let is_disturbed = is_member_serving(inputs, now, direction, &directions);
-        is_disturbed.then(|| veto(inputs, direction, &run.service, &format!("its run {} is active", run.id)))
+        is_disturbed.then(|| veto(inputs, direction, &run.service, MemberObstacle::RunActive(&run.id)))
     })
 }
 
@@ -52,10 +53,10 @@ pub(super) fn reserved_member_hold(inputs: Inputs<'_>, direction: Direction<'_>)
     other_members(inputs, direction).find_map(|directions| {
         let own = directions.iter().find(|own| own.pair.to == direction.pair.to)?;
         if let Some(window) = blocking_window(inputs, own.scenario) {
-            return Some(veto(inputs, direction, own.service(), &window.to_string()));
+            return Some(veto(inputs, direction, own.service(), MemberObstacle::Maintenance(window)));
         }
         let denial = open_incident(inputs, &directions)?.1.answered.as_ref().filter(|answer| !answer.approved)?;
-        Some(veto(inputs, direction, own.service(), &format!("{} has denied that", denial.by)))
+        Some(veto(inputs, direction, own.service(), MemberObstacle::Denied { by: &denial.by }))
     })
 }
 

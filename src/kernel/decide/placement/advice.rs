@@ -1,4 +1,4 @@
-//! Words the choices of a service for operators: the cheapest first, each with its cost and its command.
+//! Lists the choices of a service for operators: the cheapest first, each with its cost and its command.
 
 use std::time::Duration;
 
@@ -19,52 +19,15 @@ use crate::decide::regions::source::check_source;
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::event::Command;
 use crate::journal::state::run::RunLedger;
-use crate::model::time_format::{allowance_for, format_span, with_growth};
+use crate::model::time_format::{allowance_for, with_growth};
 use crate::model::{Hold, HumanDuration, Mode, Now, ServiceName};
 use crate::report::view::ChoiceView;
+use crate::wording::advice::{Advice, Caveat, CommandLine, Cost, Goal, Offer, Remedy, Suggestion};
+use crate::wording::conflicts::{ConflictFact, ConflictReport};
+use crate::wording::stops::{ReasonToStay, Stop};
 
 /// The allowance for a loss that is unknown, and the margin for one that still grows.
 const OPEN_ALLOWANCE: Duration = Duration::from_hours(1);
-
-/// A choice that a command carries out.
-struct Offer {
-    region: RegionId,
-    /// The region and the cost, as the beginning of a sentence.
-    summary: String,
-    remedy: Remedy,
-}
-
-#[derive(Clone, Copy)]
-enum Remedy {
-    Failover { allowance: Option<Duration> },
-    Reprotect { discard: bool },
-}
-
-impl Remedy {
-    fn command_line(self, assessment: &Assessment<'_>, region: RegionId) -> String {
-        let service = assessment.service();
-        match self {
-            Self::Reprotect { discard } => {
-                format!("`failoverd reprotect {service}{}`", if discard { " --discard" } else { "" })
-            }
-            Self::Failover { allowance } => {
-                let option = match allowance.map(|loss| loss.as_secs()) {
-                    None => String::new(),
-                    Some(seconds @ 0..60) => format!(" --allow-data-loss {seconds}s"),
-                    Some(seconds) if seconds % 3_600 == 0 => format!(" --allow-data-loss {}h", seconds / 3_600),
-                    Some(seconds) => format!(" --allow-data-loss {}m", seconds / 60),
-                };
-                format!("`failoverd failover {service}@{}{option}`", assessment.name(region))
-            }
-        }
-    }
-}
-
-impl Offer {
-    fn sentence(&self, assessment: &Assessment<'_>) -> String {
-        format!("{}: {}", self.summary, self.remedy.command_line(assessment, self.region))
-    }
-}
 
 /// Returns the choices of a service that is down, in conflict or being moved.
 pub(crate) fn choice_views(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> Vec<ChoiceView> {
@@ -77,157 +40,122 @@ pub(crate) fn choice_views(inputs: Inputs<'_>, now: Now, service: &ServiceName) 
         return Vec::new();
     };
     let view = |offer: Offer| {
-        let region = assessment.name(offer.region).clone();
         let command = match offer.remedy {
             Remedy::Reprotect { discard } => Command::Reprotect { service: service.clone(), region: None, discard },
             Remedy::Failover { allowance } => Command::Failover {
-                scenario: format!("{service}@{region}").as_str().into(),
+                scenario: format!("{service}@{}", offer.region).as_str().into(),
                 allow_data_loss: allowance.map(HumanDuration),
             },
         };
-        ChoiceView { service: service.clone(), region, sentence: offer.sentence(&assessment), command }
+        ChoiceView { service: service.clone(), sentence: offer.to_string(), region: offer.region, command }
     };
-    offers(inputs, now, &assessment).into_iter().map(view).collect()
+    offers(inputs, now, &assessment).into_iter().map(|(_, offer)| view(offer)).collect()
 }
 
-/// Returns the sentences on the choices, each after a full stop, to end a page with.
-pub(crate) fn describe_choices(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> String {
+/// Returns the choices to end a page with.
+pub(crate) fn advise(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> Advice {
     assess(inputs.settings, inputs, now, service)
         .filter(|assessment| takes_commands(inputs, assessment))
         .map(|assessment| list_offers(inputs, now, &assessment))
         .unwrap_or_default()
 }
 
-/// Adds the other choices to the sentence with the command that carries out a failover in this direction.
-pub(crate) fn with_other_choices(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, remedy: String) -> String {
+/// Adds the other choices to the remedy that carries out a failover in this direction.
+pub(crate) fn with_other_choices(
+    inputs: Inputs<'_>,
+    now: Now,
+    direction: Direction<'_>,
+    remedy: Vec<Suggestion>,
+) -> Advice {
     let assessment = assess(inputs.settings, inputs, now, direction.service());
     let Some(assessment) = assessment.filter(|assessment| takes_commands(inputs, assessment)) else {
-        return format!(". {remedy}");
+        return Advice(remedy);
     };
     let offers = offers(inputs, now, &assessment);
-    let is_own = |offer: &Offer| Some(offer.region) == assessment.target_of(direction);
-    let unlisted = (!offers.iter().any(is_own)).then(|| remedy.clone());
-    let listed = offers.iter().map(|offer| if is_own(offer) { remedy.clone() } else { offer.sentence(&assessment) });
-    unlisted.into_iter().chain(listed).flat_map(|sentence| [". ".to_owned(), sentence]).collect()
+    let own = offers.iter().position(|(region, _)| Some(*region) == assessment.target_of(direction));
+    let mut suggestions: Vec<Suggestion> = offers.into_iter().map(|(_, offer)| Suggestion::Choose(offer)).collect();
+    // The remedy takes the place of the offer of its region, or else comes first.
+    suggestions.splice(own.map_or(0..0, |own| own..own + 1), remedy);
+    Advice(suggestions)
 }
 
-/// Returns the sentences on the choices other than the failover in this direction, for which approval is requested.
-pub(crate) fn other_choices(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Vec<String> {
+/// Returns the choices other than the failover in this direction, for which approval is requested.
+pub(crate) fn other_choices(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Vec<Offer> {
     let Some(assessment) = assess(inputs.settings, inputs, now, direction.service()) else { return Vec::new() };
     let offers = offers(inputs, now, &assessment).into_iter();
-    let others = offers.filter(|offer| Some(offer.region) != assessment.target_of(direction));
-    others.map(|offer| offer.sentence(&assessment)).collect()
+    offers.filter(|(region, _)| Some(*region) != assessment.target_of(direction)).map(|(_, offer)| offer).collect()
 }
 
-/// Like [`describe_choices`], for a page about a run. It is empty unless the run has left its service without a
-/// primary.
-pub(crate) fn describe_alternatives(inputs: Inputs<'_>, now: Now, run: &RunLedger) -> String {
+/// Like [`advise`], for a page about a run. It is empty unless the run has left its service without a primary.
+pub(crate) fn alternatives(inputs: Inputs<'_>, now: Now, run: &RunLedger) -> Advice {
     let is_outage = run.has_begun_move() || inputs.ledger.open_incident(&run.scenario).is_some();
     // What follows a switchover that has undone itself is decided anew, and has its own pages.
     let is_undone = run.is_planned_switchover() && run.is_aborted_by_failure();
     if run.is_reinstatement() || (run.counts() && !run.is_recovered() && is_outage && !is_undone) {
-        describe_choices(inputs, now, &run.service)
+        advise(inputs, now, &run.service)
     } else {
-        String::new()
+        Advice::default()
     }
 }
 
-/// Adds the alternatives to the text about a stopped run, which names the run's own commands. Someone in a hurry runs
-/// the first command, so the alternatives come first if the move is no longer needed or cannot reach the clients.
-pub(crate) fn with_alternatives(inputs: Inputs<'_>, now: Now, run: &RunLedger, stop: &str) -> String {
-    let (alternatives, service) = (describe_alternatives(inputs, now, run), &run.service);
-    let assessment = assess(inputs.settings, inputs, now, service).filter(|_| !alternatives.is_empty());
-    let summary = assessment.and_then(|assessment| {
-        let (situation, active) = (&assessment.situation, assessment.name(ACTIVE));
+/// Returns the stop of a run with its alternatives. They come first if the move is no longer needed or cannot reach the
+/// clients.
+pub(crate) fn with_alternatives<'a>(inputs: Inputs<'_>, now: Now, run: &RunLedger, reason: &'a str) -> Stop<'a> {
+    let alternatives = alternatives(inputs, now, run);
+    let assessment = assess(inputs.settings, inputs, now, &run.service).filter(|_| !alternatives.is_empty());
+    let reason_to_stay = assessment.and_then(|assessment| {
+        let (situation, service, active) =
+            (&assessment.situation, run.service.clone(), assessment.name(ACTIVE).clone());
         let to = situation.current_move()?.to;
         match choices(situation).first()? {
             best if best.region != ACTIVE || best.obstacle.is_some() => None,
-            _ if situation.serves(ACTIVE) => Some(format!("{service} serves in {active}")),
+            _ if situation.serves(ACTIVE) => Some(ReasonToStay::ActiveServes { service, active }),
             _ if choice(situation, to).obstacle == Some(Obstacle::Router) => {
-                Some(format!("the clients of {service} cannot be moved from {active}"))
+                Some(ReasonToStay::RouterFails { service, active })
             }
             _ => None,
         }
     });
-    match summary {
-        Some(summary) => format!("{summary}{alternatives}. What has stopped the run: {stop}"),
-        None => format!("{stop}{alternatives}"),
-    }
+    Stop { reason, may_resume: false, commands: None, alternatives, reason_to_stay }
 }
 
-/// Describes a conflict that a region shows, with the choices that resolve it.
-pub(crate) fn describe_conflict(
+/// Returns a conflict that a region shows, with the choices that resolve it.
+pub(crate) fn conflict_report(
     inputs: Inputs<'_>,
     now: Now,
     assessment: &Assessment<'_>,
     (conflict, region): (Conflict, RegionId),
-) -> String {
-    let (service, active, other) = (assessment.service(), assessment.name(ACTIVE), assessment.name(region));
+) -> ConflictReport {
+    let (service, situation) = (assessment.service(), &assessment.situation);
     let epoch = unknown_epoch(inputs.ledger, service).unwrap_or_default();
-    let problem = match conflict {
-        Conflict::OtherDaemon => {
-            return format!(
-                "another daemon, {}, manages the same database with a state of its own, so this one changes nothing. \
-                 Stop one of them, or make them members of one cluster. If it was lost with its region: `failoverd \
-                 failover {}`",
-                other_daemon(inputs.ledger, service).unwrap_or_default(),
-                assessment.direction(region).scenario.label()
-            );
-        }
-        Conflict::UnknownEpoch if !inputs.status.can_skip_epochs() => {
-            return format!(
-                "a target holds epoch {epoch}, so the state is older than the servers. It cannot be adopted until \
-                 every member of the cluster is upgraded"
-            );
-        }
-        Conflict::WritableStandby => {
-            return format!(
-                "two servers accept writes: the standby in {other} is not read-only, and what is written there is \
-                 missing in {active}. Make it read-only, or run `failoverd reprotect {service}`"
-            );
-        }
-        Conflict::TrafficUnknown => {
-            return format!(
-                "{other} is not made a standby, because its traffic probes do not show that clients go to {active}. If \
-                 they do, run `failoverd reprotect {service}`"
-            );
-        }
-        Conflict::UnknownEpoch => format!(
-            "a target holds epoch {epoch}, so the state is older than the servers. Nothing is changed until every \
-             database answers, one takes writes, and the traffic agrees"
-        ),
-        Conflict::ActiveLostData => format!(
-            "the database in {active} is empty, older or another one: {other} has data that it lacks, and is not \
-             overwritten"
-        ),
-        Conflict::MoveIsStuck => format!("{active} is fenced, and its clients cannot be moved to {other}"),
-        Conflict::ActiveIsStandby => {
-            format!("the database in the active region {active} is a standby and accepts no writes")
-        }
-        Conflict::ActiveIsFenced => {
-            format!("the database in the active region {active} is fenced and accepts no writes")
-        }
+    let fact = match conflict {
+        Conflict::OtherDaemon => ConflictFact::OtherDaemon {
+            daemon: other_daemon(inputs.ledger, service).unwrap_or_default().to_owned(),
+            label: assessment.direction(region).scenario.label().to_owned(),
+        },
+        Conflict::UnknownEpoch if inputs.status.can_skip_epochs() => ConflictFact::UnknownEpoch { epoch },
+        Conflict::UnknownEpoch => ConflictFact::UnknownEpochBeforeUpgrade { epoch },
         Conflict::TwoWritable => {
-            let situation = &assessment.situation;
-            let with_traffic = situation.all().filter(|id| situation[*id].traffic == Traffic::Here);
-            let names: Vec<&str> = with_traffic.map(|id| assessment.name(id).as_str()).collect();
-            let clients =
-                if names.is_empty() { String::new() } else { format!(". Clients go to {}", names.join(" and ")) };
-            let why =
-                if situation.is_in_window { "A maintenance window is open" } else { "Nothing proves which one serves" };
-            format!(
-                "the database in {other} accepts writes, but the active region is {active}. {why}, so neither is \
-                 fenced{clients}"
-            )
+            let with_clients = situation.all().filter(|id| situation[*id].traffic == Traffic::Here);
+            let with_clients = with_clients.map(|id| assessment.name(id).clone()).collect();
+            ConflictFact::TwoWritable { with_clients, is_in_window: situation.is_in_window }
         }
-        Conflict::TrafficAtStandby => format!("traffic goes to {other}, but the active region is {active}"),
+        Conflict::ActiveLostData => ConflictFact::ActiveLostData,
+        Conflict::MoveIsStuck => ConflictFact::MoveIsStuck,
+        Conflict::ActiveIsStandby => ConflictFact::ActiveIsStandby,
+        Conflict::ActiveIsFenced => ConflictFact::ActiveIsFenced,
+        Conflict::WritableStandby => ConflictFact::WritableStandby,
+        Conflict::TrafficAtStandby => ConflictFact::TrafficAtStandby,
+        Conflict::TrafficUnknown => ConflictFact::TrafficUnknown,
     };
-    problem + &list_offers(inputs, now, assessment)
+    let advice = if fact.names_remedy() { Advice::default() } else { list_offers(inputs, now, assessment) };
+    let (active, other) = (assessment.name(ACTIVE).clone(), assessment.name(region).clone());
+    ConflictReport { service: service.clone(), active, other, fact, advice }
 }
 
 /// Returns the region that a page offers first.
 pub(crate) fn first_offer(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Option<RegionId> {
-    offers(inputs, now, assessment).first().map(|offer| offer.region)
+    offers(inputs, now, assessment).first().map(|(region, _)| *region)
 }
 
 /// True if a command to stay in the active region has anything to do.
@@ -238,8 +166,14 @@ pub(crate) fn is_stay_contested(situation: &Situation) -> bool {
 }
 
 /// Returns the command that makes a region the primary, with the allowance that it needs.
-pub(crate) fn failover_command(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, region: RegionId) -> String {
-    failover(inputs, now, assessment, region).command_line(assessment, region)
+pub(crate) fn failover_command<'a>(
+    inputs: Inputs<'_>,
+    now: Now,
+    assessment: &Assessment<'a>,
+    region: RegionId,
+) -> CommandLine<'a> {
+    let remedy = failover(inputs, now, assessment, region);
+    CommandLine { service: assessment.service(), region: assessment.name(region), remedy }
 }
 
 fn failover(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>, region: RegionId) -> Remedy {
@@ -253,49 +187,45 @@ fn takes_commands(inputs: Inputs<'_>, assessment: &Assessment<'_>) -> bool {
     inputs.ledger.paused.is_none() && assessment.directions.iter().all(acts)
 }
 
-fn list_offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> String {
-    offers(inputs, now, assessment).iter().flat_map(|offer| [". ".to_owned(), offer.sentence(assessment)]).collect()
+fn list_offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Advice {
+    Advice(offers(inputs, now, assessment).into_iter().map(|(_, offer)| Suggestion::Choose(offer)).collect())
 }
 
-fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<Offer> {
+/// Returns the choices that a command carries out, each with its region.
+fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(RegionId, Offer)> {
     let situation = &assessment.situation;
     let offer = |Choice { region, obstacle, .. }: Choice| {
-        let (name, cost) = (assessment.name(region), describe_cost(assessment, region));
-        let caveat = match obstacle {
-            Some(Obstacle::PartMissing) => format!(" although {} is down", missing_names(inputs, assessment, region)),
-            Some(_) => " although its application is not up".to_owned(),
-            None => String::new(),
-        };
+        let caveat = obstacle.map(|obstacle| match obstacle {
+            Obstacle::PartMissing => Caveat::DatabasesDown(missing_databases(inputs, assessment.direction(region))),
+            _ => Caveat::ApplicationNotUp,
+        });
         // The run has commands of its own, and one that has routed the traffic finishes.
         let is_left_to_run = |current: Move| {
             current.to == region || (current.stage == MoveStage::Routed && situation.serves(current.to))
         };
-        let (summary, remedy) = if region == ACTIVE {
-            (format!("To stay in {name}{caveat}, {cost}"), stay_remedy(inputs, now, assessment)?)
+        let (goal, remedy) = if region == ACTIVE {
+            (Goal::Stay, stay_remedy(inputs, now, assessment)?)
         } else if situation.current_move().is_some_and(is_left_to_run) {
             return None;
         } else {
-            let record = if situation.router == Router::LeadsElsewhere { " and overwrite the record" } else { "" };
-            (format!("To run in {name}{record}{caveat}, {cost}"), failover(inputs, now, assessment, region))
+            let goal =
+                if situation.router == Router::LeadsElsewhere { Goal::MoveAndOverwriteRecord } else { Goal::Move };
+            (goal, failover(inputs, now, assessment, region))
         };
-        Some(Offer { region, summary, remedy })
+        let (service, name) = (assessment.service().clone(), assessment.name(region).clone());
+        Some((region, Offer { service, region: name, goal, caveat, cost: cost_of(assessment, region), remedy }))
     };
     choices(situation).into_iter().filter(|choice| choice.is_offered()).filter_map(offer).collect()
 }
 
-fn missing_names(inputs: Inputs<'_>, assessment: &Assessment<'_>, region: RegionId) -> String {
-    let missing = missing_databases(inputs, assessment.direction(region));
-    missing.iter().map(|probe| probe.as_str()).collect::<Vec<_>>().join(" and ")
-}
-
-/// Says whose writes the choice of a region gives up, and how many.
-pub(crate) fn describe_cost(assessment: &Assessment<'_>, region: RegionId) -> String {
+/// Returns whose writes the choice of a region gives up, and how many.
+pub(crate) fn cost_of(assessment: &Assessment<'_>, region: RegionId) -> Cost {
     let holders = assessment.situation.all().filter(|id| assessment.amount_only_in(*id, region) != Amount::None);
-    let names = holders.map(|id| assessment.name(id).as_str()).collect::<Vec<_>>().join(" or ");
+    let holders = holders.map(|id| assessment.name(id).clone()).collect();
     match assessment.loss(region) {
-        Amount::None => "which loses nothing".to_owned(),
-        Amount::UpTo(span) => format!("without the writes that only {names} has (up to {} so far)", format_span(span)),
-        Amount::Unknown => format!("without the writes that only {names} has (an unknown amount)"),
+        Amount::None => Cost::Nothing,
+        Amount::UpTo(span) => Cost::UpTo { holders, span },
+        Amount::Unknown => Cost::Unknown { holders },
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::decide::context::{DecideContext, Inputs};
-use crate::decide::placement::advice::{describe_conflict, first_offer};
+use crate::decide::placement::advice::{conflict_report, first_offer};
 use crate::decide::placement::decision::{Action, Conflict, Decision, breaks_silence};
 use crate::decide::placement::observe::Assessment;
 use crate::decide::placement::observe::control::{can_adopt, take_control, unknown_epoch};
@@ -109,7 +109,7 @@ fn record(cx: &mut DecideContext<'_>, now: Now, assessment: &Assessment<'_>, fin
         ),
         Finding::Conflict(reported) => {
             cx.decider.scenarios[first.index].reported_conflict = Some(reported);
-            let text = describe_conflict(cx.inputs(), now, assessment, reported.conflict);
+            let text = conflict_report(cx.inputs(), now, assessment, reported.conflict).to_string();
             let was_silenced = earlier.is_some_and(|earlier| earlier.is_silenced);
             if before.conflict.as_ref() == Some(&text) && !was_silenced {
                 return;

@@ -5,6 +5,7 @@ use crate::decide::context::Inputs;
 use crate::decide::regions::stored::Direction;
 use crate::journal::state::run::RunLedger;
 use crate::model::{Plan, RoleServer, RunId, ServiceName, Step};
+use crate::wording::steps::WrongServer;
 
 /// Returns the run that moves the service to another region.
 fn move_of<'a>(inputs: Inputs<'a>, service: &ServiceName) -> Option<&'a RunLedger> {
@@ -28,13 +29,13 @@ pub(crate) fn awaited_run<'a>(inputs: Inputs<'a>, plan: &Plan) -> Option<&'a Run
 }
 
 /// Returns why a step must not begin in the region that it was loaded for.
-pub(crate) fn wrong_region(inputs: Inputs<'_>, step: &Step) -> Option<String> {
+pub(crate) fn wrong_region(inputs: Inputs<'_>, step: &Step) -> Option<WrongServer> {
     step.terms.roles.uses.iter().find_map(|expected| {
         let (service, region) = (expected.followed_service()?, expected.address.as_str()?);
         if has_left(inputs, &service, expected) {
-            return Some(format!("{service} has left {region} since this run started"));
+            return Some(WrongServer::ServiceHasLeft { service, region: region.into() });
         }
         let run = move_of(inputs, &service)?;
-        Some(format!("run {} is moving {service} away from {region}", run.id))
+        Some(WrongServer::ServiceIsLeaving { service, region: region.into(), run: run.id.clone() })
     })
 }

@@ -5,25 +5,11 @@ use crate::decide::placement::observe::identity::is_fuller_copy;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::situation::Traffic;
 use crate::decide::regions::stored::Direction;
-use crate::model::{Now, Plan, RegionName, Truth};
+use crate::model::{Now, Plan, Truth};
+pub(crate) use crate::wording::conflicts::UnsafeSource;
 
 /// The plan parameter that allows overwriting writes that cannot be saved.
 pub(crate) const DISCARD_PARAMETER: &str = "discard";
-
-/// The reason that a region must not be overwritten with the data of the active region.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum UnsafeSource {
-    #[error("the active region {0} is not known to be healthy")]
-    Unhealthy(RegionName),
-    #[error("the database in the active region {0} is not known to accept writes")]
-    NotWritable(RegionName),
-    #[error("traffic goes to {0}")]
-    TargetServes(RegionName),
-    #[error("it has data, and the database in {0} is empty; `--discard` overwrites it anyway")]
-    Empty(RegionName),
-    #[error("it has data that the database in {0} has lost; `--discard` overwrites it anyway")]
-    LostData(RegionName),
-}
 
 /// Checks that the active region can be the source of a standby.
 pub(crate) fn check_source(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Result<(), UnsafeSource> {

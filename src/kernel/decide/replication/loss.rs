@@ -9,35 +9,35 @@ use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::{check_lineage, same_cluster};
 use crate::journal::state::ledger::Ledger;
 use crate::model::{
-    Divergence, Hold, HumanDuration, Importance, JournalEntry, NoticeKind, Now, PredictedLoss, ReplicationPair, Role,
-    RunId, ScenarioSettings, Writes,
+    Divergence, HumanDuration, Importance, JournalEntry, NoticeKind, Now, PredictedLoss, ReplicationPair, Role, RunId,
+    ScenarioSettings, Writes,
 };
 use crate::notify::context::Emitter;
 use crate::wording::OutageFact;
+use crate::wording::loss::Incomparable;
 
 /// An old primary that keeps writing is recorded again once it has diverged by this many more bytes.
 const DIVERGENCE_REPORT_BYTES: u64 = 1_000_000;
 
 /// The state of an old primary relative to the server that was promoted in its place.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Comparison {
     /// It replicates from the new primary, so any divergence is resolved.
     Follows,
     /// It is not a replica, and only it has these writes.
     Diverged(Divergence),
     /// The two cannot be compared, for the given reason.
-    Unknown(String),
+    Unknown(Incomparable),
 }
 
 /// Compares an old primary with the server that was promoted in its place.
 pub(crate) fn compare_primaries(monitor: &Monitor, now: Now, pair: &ReplicationPair) -> Comparison {
-    let unknown = |reason: String| Comparison::Unknown(reason);
     let detector = |probe| monitor.detector(probe);
     let Some(name) = &pair.primary else {
-        return unknown(format!("no `primary` is named for {} in `replication`", pair.standby));
+        return Comparison::Unknown(Incomparable::NoPrimaryNamed { new: pair.standby.clone() });
     };
     let (Some(old), Some(new)) = (detector(name), detector(&pair.standby)) else {
-        return unknown(format!("{name} or {} is no longer a probe", pair.standby));
+        return Comparison::Unknown(Incomparable::ProbeRemoved { old: name.clone(), new: pair.standby.clone() });
     };
     // The position must come from the newest observation. One from before the failure may be out of date.
     let is_fresh = |detector: &Detector| {
@@ -46,29 +46,29 @@ pub(crate) fn compare_primaries(monitor: &Monitor, now: Now, pair: &ReplicationP
         newest.is_some_and(|at| observed_at <= Some(at) && now.mono.since(at) <= detector.settings.max_age.get())
     };
     let (Some(old_facts), true) = (old.facts.as_deref(), is_fresh(old)) else {
-        return unknown(format!("{name} does not answer"));
+        return Comparison::Unknown(Incomparable::NoAnswer(name.clone()));
     };
     if !same_cluster(old, new) {
-        return unknown(format!("{name} and {} belong to different clusters", pair.standby));
+        return Comparison::Unknown(Incomparable::DifferentClusters { old: name.clone(), new: pair.standby.clone() });
     }
     if old_facts.role == Some(Role::Replica) {
         // It need not be streaming now, because its source may be down. But it must have been observed to follow
         // that source.
         let has_followed = old.received.as_ref().is_some_and(|received| received.history.is_some());
         return match check_lineage(new, old) {
-            Err(diverged) => unknown(Hold::from(diverged).to_string()),
+            Err(diverged) => Comparison::Unknown(Incomparable::OtherLineage(diverged.into())),
             Ok(()) if has_followed || old_facts.streaming == Some(true) || !is_fresh(new) => Comparison::Follows,
-            Ok(()) => unknown(format!("{name} is a replica, and does not stream")),
+            Ok(()) => Comparison::Unknown(Incomparable::NotStreaming { old: name.clone() }),
         };
     }
     let (Some(new_facts), true) = (new.facts.as_deref(), is_fresh(new)) else {
-        return unknown(format!("{} does not answer", pair.standby));
+        return Comparison::Unknown(Incomparable::NoAnswer(pair.standby.clone()));
     };
     let Some((promoted, promoted_transaction)) = new.positions.promoted() else {
-        return unknown(format!("{} does not report where it was promoted: it has restarted since", pair.standby));
+        return Comparison::Unknown(Incomparable::PromotionForgotten { new: pair.standby.clone() });
     };
     let Some((_, old_position)) = old.positions.newest() else {
-        return unknown(format!("{name} reports no position"));
+        return Comparison::Unknown(Incomparable::NoPosition { old: name.clone() });
     };
     let writes = Writes {
         bytes: Some(old_position.offset.saturating_sub(promoted)),
@@ -114,8 +114,7 @@ pub(crate) fn record_loss_of(cx: &mut DecideContext<'_>, now: Now, scenario: &Sc
         }
         // Writes made after it came back could not have been predicted.
         let underpredicted = previous.is_none() && exceeds_prediction(&divergence, &predicted);
-        let subject =
-            OutageFact::LossUnderpredicted { predicted: &predicted.to_string(), measured: &divergence }.of(scenario);
+        let subject = OutageFact::LossUnderpredicted { predicted: &predicted, measured: &divergence }.of(scenario);
         let entry = JournalEntry::LossMeasured { run: id.clone(), divergence, underpredicted };
         if cx.commit(now, entry) && underpredicted {
             cx.notify_run(now, NoticeKind::LossUnderpredicted, Importance::Page, id, subject);

@@ -11,6 +11,7 @@ use crate::notify::duties::assign_duties;
 use crate::notify::notices::about;
 use crate::notify::public_status::close_public;
 use crate::run::context::RunContext;
+use crate::wording::drills::DrillInterruption;
 use crate::wording::{About, OutageFact};
 
 /// Maximum length of a description, which takes one line in every message.
@@ -58,7 +59,7 @@ pub(crate) fn declare(
         declared: Some(Declaration { by: by.to_string(), what: description, public: *public }),
     };
     cx.commit_or_refuse(now, entry)?;
-    stop_drill(&mut cx.decide_context(), now, &format!("incident {id} was declared"));
+    stop_drill(&mut cx.decide_context(), now, DrillInterruption::IncidentDeclared(&id));
     assign_duties(&mut cx.notify_context(), now, severity, &id);
     let incident = cx.journal.ledger().incidents.get(&id).cloned();
     let subject = OutageFact::Declared { by: &by.to_string() }.of(About { severity, name: &name });

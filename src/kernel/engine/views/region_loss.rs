@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
-use crate::decide::placement::advice::describe_conflict;
+use crate::decide::placement::advice::conflict_report;
 use crate::decide::placement::decision::{Action, Objection, Upkeep, decide, failover_objection};
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::servers::describe_record;
@@ -76,7 +76,7 @@ impl<'a> RegionLoss<'a> {
             return Some(Unprotected { reason: Reason::DataLoss, detail });
         }
         let detail = match (decision.conflict, decision.action) {
-            (Some(conflict), _) => describe_conflict(inputs, now, &assessment, conflict),
+            (Some(conflict), _) => conflict_report(inputs, now, &assessment, conflict).to_string(),
             (None, Action::FailOver(_)) if after_loss.router == Router::Fails => {
                 let detail = "its traffic cannot be moved, because the provider does not answer".to_owned();
                 return Some(Unprotected { reason: Reason::PlanNotReady, detail });

@@ -22,6 +22,8 @@ use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
 use crate::run::steps::end::stop_step;
 use crate::run::steps::outcome::drain_calls;
+use crate::wording::drills::{DrillFailure, DrillInterruption};
+use crate::wording::steps::StepFailure;
 use crate::wording::{DrillFact, RunFact};
 
 /// Time allowed at the end of a drill for its outcome conditions to be met.
@@ -35,7 +37,7 @@ pub(crate) fn drive_drill(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver
         return drive_cleanup(cx, now, driver);
     }
     if let Some(alarm) = terms.stop_when.iter().find(|alarm| cx.monitor.truth(alarm, now.mono) == Truth::True) {
-        let reason = format!("{alarm}, which stops the drill");
+        let reason = DrillInterruption::Alarm(alarm).to_string();
         return Some(record_drill_verdict(
             &mut cx.decide_context(),
             now,
@@ -82,7 +84,7 @@ pub(crate) fn finish_drill_compensation(cx: &mut RunContext<'_>, now: Now, drive
     let run = cx.journal.run(&driver.run);
     let failed = run.failed_compensations();
     for (index, reason) in failed {
-        stop_step(cx, now, driver, index, format!("cleaning up after the drill failed: {reason}"));
+        stop_step(cx, now, driver, index, StepFailure::CleanupFailed { error: &reason }.to_string());
     }
     if cx.journal.run(&driver.run).drill_result().is_some() {
         end_drill(cx, now, driver);
@@ -109,7 +111,7 @@ fn end_drill(cx: &mut RunContext<'_>, now: Now, driver: &Driver) {
 }
 
 /// Preempts the active drill, whatever its state, because another run is about to start.
-pub(crate) fn preempt_drill(cx: &mut RunContext<'_>, now: Now, reason: &str) {
+pub(crate) fn preempt_drill(cx: &mut RunContext<'_>, now: Now, reason: DrillInterruption<'_>) {
     let Some(id) = cx.journal.ledger().active_drill().map(|run| run.id.clone()) else { return };
     stop_drill(&mut cx.decide_context(), now, reason);
     if let Some(position) = cx.runs.drivers.iter().position(|driver| driver.run == id) {
@@ -121,7 +123,7 @@ pub(crate) fn preempt_drill(cx: &mut RunContext<'_>, now: Now, reason: &str) {
         });
         cx.effects.extend(reads.map(EngineEffect::Cancel));
     }
-    if cx.commit(now, JournalEntry::RunSetAside { run: id.clone(), by: reason.to_owned() }) {
+    if cx.commit(now, JournalEntry::RunSetAside { run: id.clone(), by: reason.to_string() }) {
         let subject = RunFact::Suspended { reason }.of(&id);
         cx.notify_run(now, NoticeKind::Drill, Importance::Info, &id, subject);
     }
@@ -135,16 +137,14 @@ fn drill_verdict(ledger: &Ledger, now: Now, run: &RunId) -> DrillVerdict {
         StepState::Ended(StepEnd::Failed { reason }) => Some((&definition.name, without_output(reason))),
         _ => None,
     });
-    if let Some((step, reason)) = failed {
-        return DrillVerdict::Failed {
-            reason: format!("step {step} failed, and the plan continues without it: {reason}"),
-        };
+    if let Some((step, error)) = failed {
+        return DrillVerdict::Failed { reason: DrillFailure::OptionalStepFailed { step, error }.to_string() };
     }
     let took = HumanDuration(run.recovered_at().unwrap_or(now.wall).since(run.started));
     if took <= run.rto {
         DrillVerdict::Passed
     } else {
-        DrillVerdict::Failed { reason: format!("it took {took}, and the RTO is {}", run.rto) }
+        DrillVerdict::Failed { reason: DrillFailure::TooSlow { took, rto: run.rto }.to_string() }
     }
 }
 
@@ -161,6 +161,6 @@ fn await_outcome(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, missing
     if now.mono < deadline {
         return Some(false);
     }
-    let reason = format!("the expected outcome is not met: {missing}");
+    let reason = DrillFailure::OutcomeNotMet(missing).to_string();
     Some(record_drill_verdict(&mut cx.decide_context(), now, &driver.run, DrillVerdict::Failed { reason }))
 }

@@ -10,6 +10,7 @@ use crate::run::context::RunContext;
 use crate::run::drills::start::{expected_duration, start_drill};
 use crate::run::state::drill_schedule::NextDrill;
 use crate::wording::DrillFact;
+use crate::wording::drills::DrillMiss;
 
 /// A drill that would start later than this is missed: the clock was adjusted, or the machine was suspended.
 const MAX_START_DELAY: Duration = Duration::from_secs(60);
@@ -65,14 +66,14 @@ pub(crate) fn run_scheduled_drills(cx: &mut RunContext<'_>, now: Now) {
 fn start_due_drill(cx: &mut RunContext<'_>, now: Now, drill: &DrillSettings, due: WallTime) {
     let late = now.wall.since(due);
     let reason = if late > MAX_START_DELAY {
-        format!("it was noticed {} late: the clock was set, or the daemon stalled", HumanDuration(late))
+        DrillMiss::NoticedLate(HumanDuration(late))
     } else {
         match start_drill(cx, now, Requester::Schedule, drill) {
             Ok(_) => return,
-            Err(refusal) => refusal.message,
+            Err(refusal) => DrillMiss::Refused { message: refusal.message },
         }
     };
-    record_missed_drill(cx, now, drill, due, reason);
+    record_missed_drill(cx, now, drill, due, &reason);
 }
 
 /// Reports the drills that were due while no daemon was running.
@@ -89,19 +90,15 @@ pub(crate) fn report_missed_drills(cx: &mut RunContext<'_>, now: Now) {
         if !is_current(cx, drill) {
             continue;
         }
-        let others = match count {
-            1 => String::new(),
-            MAX_MISSED_COUNT => format!(", as at least {} before it", MAX_MISSED_COUNT - 1),
-            _ => format!(", as {} before it", count - 1),
-        };
-        record_missed_drill(cx, now, drill, last, format!("the daemon was not running{others}; it is not repeated"));
+        let reason = DrillMiss::DaemonNotRunning { earlier: count - 1, is_count_complete: count < MAX_MISSED_COUNT };
+        record_missed_drill(cx, now, drill, last, &reason);
     }
 }
 
-fn record_missed_drill(cx: &mut RunContext<'_>, now: Now, drill: &DrillSettings, due: WallTime, reason: String) {
+fn record_missed_drill(cx: &mut RunContext<'_>, now: Now, drill: &DrillSettings, due: WallTime, reason: &DrillMiss) {
     let (plan, target) = (drill.plan.name.clone(), drill.terms.target.clone());
-    if cx.commit(now, JournalEntry::DrillMissed { plan, target, due, why: reason.clone() }) {
-        notify_of_drill(cx, now, drill, &DrillFact::Missed { due, reason: &reason });
+    if cx.commit(now, JournalEntry::DrillMissed { plan, target, due, why: reason.to_string() }) {
+        notify_of_drill(cx, now, drill, &DrillFact::Missed { due, reason });
     }
 }
 

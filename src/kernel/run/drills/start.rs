@@ -12,6 +12,7 @@ use crate::plan::critical_path;
 use crate::run::context::RunContext;
 use crate::run::drills::substitutes::isolation_error;
 use crate::run::start::{NewRun, start_plan};
+use crate::wording::drills::DrillObstacle;
 
 /// Starts a drill if both the guards of a real run and the drill's own guards pass.
 pub(crate) fn start_drill(
@@ -23,39 +24,39 @@ pub(crate) fn start_drill(
     let configured = cx.settings.scenario_of_plan(&drill.plan.name).cloned();
     let scenario = configured.unwrap_or_else(|| synthetic_scenario(cx.settings, &drill.plan));
     let isolation_error = isolation_error(cx.settings, drill, &cx.runs.facts);
-    if let Some(reason) = isolation_error.or_else(|| drill_blocker(cx.inputs(), now, drill)) {
-        return Err(refuse(RefusalCode::Guard, reason));
+    if let Some(obstacle) = isolation_error.or_else(|| drill_blocker(cx.inputs(), now, drill)) {
+        return Err(refuse(RefusalCode::Guard, obstacle.to_string()));
     }
     let admitted = admit(cx.inputs(), now, Request::new(Occasion::Drill, &scenario))?;
     let plan = drill.plan.bind(&Arguments::new()).map_err(|reason| refuse(RefusalCode::Guard, reason))?;
     let purpose = Purpose::Drill { by, terms: Box::new(drill.terms.clone()) };
     let new = NewRun { scenario: &scenario, incident: None, purpose, plan, kind: drill.kind };
     let run = start_plan(cx, now, admitted, new);
-    run.ok_or_else(|| refuse(RefusalCode::Guard, "the run could not be started; see `failoverd explain`"))
+    run.ok_or_else(|| refuse(RefusalCode::Guard, DrillObstacle::NotStarted.to_string()))
 }
 
 /// Returns the reason that a drill must not start now.
-fn drill_blocker(inputs: Inputs<'_>, now: Now, drill: &DrillSettings) -> Option<String> {
+fn drill_blocker<'a>(inputs: Inputs<'a>, now: Now, drill: &'a DrillSettings) -> Option<DrillObstacle<'a>> {
     if inputs.status.is_standalone() {
-        return Some("this member leads without the cluster".into());
+        return Some(DrillObstacle::Standalone);
     }
     if let Some(open) = inputs.ledger.open_incidents().next() {
-        return Some(format!("incident {} of {} is open", open.id, inputs.settings.label(&open.scenario)));
+        return Some(DrillObstacle::IncidentOpen { incident: &open.id, label: inputs.settings.label(&open.scenario) });
     }
     if let Some(run) = inputs.ledger.active_runs().next() {
-        return Some(format!("run {} is active", run.id));
+        return Some(DrillObstacle::RunActive(&run.id));
     }
     if let Some(run) = inputs.ledger.waiting_drill() {
-        return Some(format!("drill {} is suspended and has not cleaned up yet", run.id));
+        return Some(DrillObstacle::DrillSuspended(&run.id));
     }
     let local = drill.schedule.as_ref().and_then(|schedule| schedule.local(now.wall)).unwrap_or_else(|| utc(now));
     if let Some(window) = drill.blocked.iter().find(|window| window.contains(&local)) {
-        return Some(format!("its drills are blocked from {window}"));
+        return Some(DrillObstacle::Blackout(window));
     }
     let alarm = drill.terms.stop_when.iter().find(|alarm| inputs.monitor.truth(alarm, now.mono) != Truth::False)?;
     Some(match inputs.monitor.truth(alarm, now.mono) {
-        Truth::Unknown => format!("cannot evaluate whether {alarm}, which stops the drill"),
-        _ => format!("{alarm}, which stops the drill"),
+        Truth::Unknown => DrillObstacle::AlarmUnknown(alarm),
+        _ => DrillObstacle::Alarm(alarm),
     })
 }
 

@@ -5,12 +5,17 @@ use std::collections::BTreeSet;
 
 use crate::model::{Arguments, DrillPart, DrillSettings, Plan, ScenarioSettings, Settings, StepName, Touch};
 use crate::run::parameters::ActionFacts;
+use crate::wording::drills::{DrillObstacle, ProductionTouch};
 
 /// Returns the steps of a drill that would change a resource of a real run, each with a description. They have no
 /// substitute and are listed in neither `skip` nor `as_is`.
 ///
 /// `real` holds the production plans, including the one that the drill rehearses.
 pub fn touches_production(drill: &DrillSettings, real: &[&Plan], facts: &ActionFacts) -> Vec<(StepName, String)> {
+    production_touches(drill, real, facts).iter().map(|touch| (touch.step.clone(), touch.to_string())).collect()
+}
+
+fn production_touches(drill: &DrillSettings, real: &[&Plan], facts: &ActionFacts) -> Vec<ProductionTouch> {
     let touched: Vec<(&StepName, BTreeSet<Touch>)> = real.iter().flat_map(|plan| step_touches(plan, facts)).collect();
     let rehearsed = drill.plan.bind(&Arguments::new()).unwrap_or_else(|_| drill.plan.clone());
     let violations = rehearsed.steps.iter().filter_map(|step| {
@@ -24,18 +29,25 @@ pub fn touches_production(drill: &DrillSettings, real: &[&Plan], facts: &ActionF
         };
         let same_step = touched.iter().find(|(name, real_touches)| **name == step.name && is_same(real_touches));
         let (name, _) = same_step.or_else(|| touched.iter().find(|(_, real_touches)| is_same(real_touches)))?;
-        let suffix = if **name == step.name { String::new() } else { format!(", as the real step `{name}` does") };
-        Some((step.name.clone(), format!("{} {}{suffix}", spec.kind, spec.target)))
+        Some(ProductionTouch {
+            step: step.name.clone(),
+            action_kind: spec.kind.to_string(),
+            target: spec.target.clone(),
+            real_step: (*name).clone(),
+        })
     });
     violations.collect()
 }
 
 /// Returns the reason that a drill must not start, if it would touch production.
-pub(crate) fn isolation_error(settings: &Settings, drill: &DrillSettings, facts: &ActionFacts) -> Option<String> {
+pub(crate) fn isolation_error(
+    settings: &Settings,
+    drill: &DrillSettings,
+    facts: &ActionFacts,
+) -> Option<DrillObstacle<'static>> {
     let real = real_plans(&settings.plans, &settings.scenarios, drill);
-    let touching = touches_production(drill, &real, facts);
-    let steps: Vec<String> = touching.iter().map(|(step, description)| format!("{step} ({description})")).collect();
-    (!steps.is_empty()).then(|| format!("it would touch production at {}", steps.join(", ")))
+    let touches = production_touches(drill, &real, facts);
+    (!touches.is_empty()).then_some(DrillObstacle::TouchesProduction(touches))
 }
 
 fn step_touches<'p>(plan: &'p Plan, facts: &ActionFacts) -> Vec<(&'p StepName, BTreeSet<Touch>)> {

@@ -10,7 +10,6 @@ use crate::journal::state::run::RunLedger;
 use crate::model::broken_rule::Rule;
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
-use crate::model::time_format::format_span;
 use crate::model::{
     Condition, EffectKind, ExpectedState, Gate, Health, Hold, MonoTime, ProbeName, ReplicationEvidence,
     ReplicationPair, Role, RunKind, StopReason, Subject, Truth, WallTime,
@@ -18,6 +17,7 @@ use crate::model::{
 use crate::plan::ancestors;
 use crate::plan::moves::is_same_move;
 use crate::run::guards::evaluate::{CheckContext, Objection, RunGuards};
+use crate::wording::hazards::{ExcessLoss, Hazard, Source};
 
 /// Maximum time that a planned move waits for a lagging target before it stops.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -50,8 +50,8 @@ impl DirectedPair<'_> {
             || (!self.is_fuller && self.source.is_some_and(|source| !same_cluster(source, self.target)))
     }
 
-    fn source_name(&self) -> &str {
-        self.source.map_or("the old primary", |source| source.settings.name.as_str())
+    fn source_name(&self) -> Source {
+        Source(self.source.map(|source| source.settings.name.clone()))
     }
 }
 
@@ -238,18 +238,13 @@ impl RunGuards<'_> {
             _ if is_within => return None,
             _ => {}
         }
-        let (target, source) = (&sides.pair.standby, sides.source_name());
-        let problem = match &loss {
-            Ok(loss) => format!("{target} lacks up to {} of the writes that {source} acknowledged", format_span(*loss)),
-            Err(error) => Hold::from(error.clone()).to_string(),
+        let hazard = Hazard::TargetLags {
+            target: sides.pair.standby.clone(),
+            source: sides.source_name(),
+            loss: loss.clone().map_err(Hold::from),
+            is_source_fenced: self.run.steps_with(EffectKind::Fence).any(|step| self.run.may_have_changed(step)),
         };
-        let cost_to_stay = match self.run.steps_with(EffectKind::Fence).any(|step| self.run.may_have_changed(step)) {
-            true => {
-                format!("nothing is lost, but {source} is fenced until {target} has caught up or the run is aborted")
-            }
-            false => "nothing is lost, and the service stays where it is".to_owned(),
-        };
-        let objection = self.new_objection(StopReason::DataLoss, problem, "those writes are lost", &cost_to_stay);
+        let objection = self.new_objection(StopReason::DataLoss, hazard);
         Some(Objection { grace, ..objection.with_loss(loss.ok()) })
     }
 
@@ -285,22 +280,14 @@ impl RunGuards<'_> {
     }
 
     fn after_promotion(&self, sides: DirectedPair<'_>) -> Option<Objection> {
-        let (target, source) = (&sides.pair.standby, sides.source_name());
+        let (target, source) = (sides.pair.standby.clone(), sides.source_name());
         let loss = self.loss(sides);
         let is_within = loss.as_ref().is_ok_and(|loss| *loss <= self.loss_limit(sides));
-        let amount =
-            loss.as_ref().map_or("an unknown amount".to_owned(), |loss| format!("up to {}", format_span(*loss)));
-        let limit = format_span(self.loss_limit(sides));
+        let excess = ExcessLoss { up_to: loss.as_ref().ok().copied(), accepted: self.loss_limit(sides) };
         if sides.has_regressed() && !is_within && !self.is_overruled(StopReason::Shortfall) {
-            let cause = match self.run.restored_backups().min() {
-                Some((taken, _)) => format!("was restored from a backup of {taken}"),
-                None => "was promoted without all the log that it had received, which may be damaged".to_owned(),
-            };
-            let problem =
-                format!("{target} {cause}: {amount} of acknowledged writes are missing, where {limit} were accepted");
-            let cost_to_stay = format!("the service stays down, and {source} or a backup may still have them");
-            let objection = self.new_objection(StopReason::Shortfall, problem, "those writes are lost", &cost_to_stay);
-            return Some(objection.with_loss(loss.ok()).immediate());
+            let backup = self.run.restored_backups().min().map(|(taken, _)| taken);
+            let hazard = Hazard::Shortfall { target, source, loss: excess, backup };
+            return Some(self.new_objection(StopReason::Shortfall, hazard).with_loss(loss.ok()).immediate());
         }
         // Stopping would not keep the old side's writes. Its fence saves them.
         if sides.target.is_promoted_for_good() {
@@ -314,7 +301,7 @@ impl RunGuards<'_> {
             return None;
         }
         // The interval may have been downtime. Transactions and commit times show what the source really has.
-        let mut writes_note = String::new();
+        let mut writes = None;
         if let Comparison::Diverged(divergence) = compare_primaries(self.inputs.monitor, self.now, sides.pair) {
             let predicted = divergence.writes.transactions.zip(self.run.predicted_writes.transactions);
             if divergence.is_none()
@@ -323,23 +310,12 @@ impl RunGuards<'_> {
             {
                 return None;
             }
-            writes_note = format!(" ({})", divergence.writes);
+            writes = Some(divergence.writes);
         }
-        let problem = format!(
-            "{source} has acknowledged {amount} of writes{writes_note} that the promoted {target} lacks, where {limit} \
-             were accepted"
-        );
-        let mut cost_to_stay = format!(
-            "traffic stays with {source} (lift its fence if it has one), and what was written to {target} since its \
-             promotion is lost when it becomes a replica again"
-        );
-        if sides.source.is_some_and(|source| may_have_returned_with_less(source, sides.target)) {
-            cost_to_stay += &format!(", and so is whatever {source} has lost in its restart");
-        }
-        Some(
-            self.new_objection(StopReason::StrandedWrites, problem, "those writes are lost", &cost_to_stay)
-                .with_loss(loss.ok()),
-        )
+        let may_have_lost_in_restart =
+            sides.source.is_some_and(|source| may_have_returned_with_less(source, sides.target));
+        let hazard = Hazard::StrandedWrites { target, source, loss: excess, writes, may_have_lost_in_restart };
+        Some(self.new_objection(StopReason::StrandedWrites, hazard).with_loss(loss.ok()))
     }
 
     /// True if this daemon has fenced the old side when it returned during the run. That settled the move: stopping now
@@ -367,12 +343,8 @@ impl RunGuards<'_> {
         }
         let required_down = self.scenario.when.down_probes();
         let is_up = |probe| self.detector(probe).is_some_and(|detector| detector.health() == Some(Health::Up));
-        (!required_down.is_empty() && required_down.iter().all(is_up)).then(|| {
-            let problem = "the old side serves again and is not fenced, so it may have writes that the promoted \
-                           server lacks; the scenario names no `replication` to measure them";
-            let cost_to_stay = "traffic stays, and the promoted server must become a replica again";
-            self.new_objection(StopReason::StrandedWrites, problem.to_owned(), "those writes are lost", cost_to_stay)
-        })
+        (!required_down.is_empty() && required_down.iter().all(is_up))
+            .then(|| self.new_objection(StopReason::StrandedWrites, Hazard::UnmeasuredReturn))
     }
 
     /// Objects to a server that is already a primary, because it may have been detached long ago.
@@ -385,21 +357,8 @@ impl RunGuards<'_> {
         if self.is_promoted_by_other_run() || self.recent_promotions() >= promotions {
             return None;
         }
-        let target = self.run.plan.steps[self.step].work.action().map_or("the server", |spec| spec.target.as_str());
-        let problem = format!(
-            "{target} is a primary already, and nothing shows that it was promoted during this outage: it may have \
-             been detached long ago"
-        );
-        let cost_to_continue = "every write since it was detached is lost";
-        Some(
-            self.new_objection(
-                StopReason::PromotedEarlier,
-                problem,
-                cost_to_continue,
-                "nothing is lost, and nothing moves",
-            )
-            .immediate(),
-        )
+        let target = self.run.plan.steps[self.step].work.action().map(|spec| spec.target.clone());
+        Some(self.new_objection(StopReason::PromotedEarlier, Hazard::PromotedEarlier { target }).immediate())
     }
 
     /// True if another run promoted the same server during this outage, or during one that has not ended.
@@ -449,10 +408,8 @@ impl RunGuards<'_> {
         if !applies {
             return None;
         }
-        let target = &self.directed_pairs().find(is_unread)?.pair.standby;
-        let problem = format!("{target} does not answer its probe, so the position that it reached is unknown");
-        let cost_to_stay = "nothing more moves; the run continues automatically when it answers";
-        Some(self.new_objection(StopReason::TargetDown, problem, "writes may be missing unnoticed", cost_to_stay))
+        let target = self.directed_pairs().find(is_unread)?.pair.standby.clone();
+        Some(self.new_objection(StopReason::TargetDown, Hazard::TargetUnread { target }))
     }
 }
 

@@ -24,6 +24,7 @@ use crate::model::{
 use crate::plan::application::required_application;
 use crate::plan::fall_budget;
 use crate::plan::moves::may_prepare_target;
+use crate::wording::hazards::Hazard;
 
 /// Minimum time that an objection must last before it stops the run.
 const MIN_GRACE: Duration = Duration::from_secs(5);
@@ -43,11 +44,7 @@ pub(crate) enum CheckContext {
 #[derive(Clone, Debug)]
 pub(crate) struct Objection {
     pub(crate) stop: GuardStop,
-    pub(crate) problem: String,
-    /// The cost of continuing.
-    pub(crate) cost_to_continue: String,
-    /// The cost of staying.
-    pub(crate) cost_to_stay: String,
+    pub(crate) hazard: Hazard,
     /// The time that the objection must last before the run stops.
     pub(crate) grace: Duration,
 }
@@ -126,21 +123,8 @@ impl<'a> RunGuards<'a> {
         self.inputs.monitor.detector(probe)
     }
 
-    pub(crate) fn new_objection(
-        &self,
-        reason: StopReason,
-        problem: String,
-        cost_to_continue: &str,
-        cost_to_stay: &str,
-    ) -> Objection {
-        let stop = GuardStop { gate: self.gate, reason, loss: None };
-        Objection {
-            stop,
-            problem,
-            cost_to_continue: cost_to_continue.to_owned(),
-            cost_to_stay: cost_to_stay.to_owned(),
-            grace: self.grace(),
-        }
+    pub(crate) fn new_objection(&self, reason: StopReason, hazard: Hazard) -> Objection {
+        Objection { stop: GuardStop { gate: self.gate, reason, loss: None }, hazard, grace: self.grace() }
     }
 
     /// True if an unfinished step before the move may repair the target.
@@ -155,14 +139,14 @@ impl<'a> RunGuards<'a> {
         if run.has_begun_move() || self.gate == Gate::AfterPromotion || inputs.ledger.lead_of(run).is_some() {
             return None;
         }
-        let problem = match effective_mode(inputs.settings, inputs.ledger, &self.scenario) {
-            Mode::AlertOnly if !is_caused(Harm::AdmitsEverything) => "the mode is alert-only now".to_owned(),
-            _ => control_guard(GuardContext { inputs, now, scenario: &self.scenario, incident: None })?
-                .hold_reason?
-                .to_string(),
+        let hazard = match effective_mode(inputs.settings, inputs.ledger, &self.scenario) {
+            Mode::AlertOnly if !is_caused(Harm::AdmitsEverything) => Hazard::AlertOnly,
+            _ => {
+                let cx = GuardContext { inputs, now, scenario: &self.scenario, incident: None };
+                Hazard::Held(control_guard(cx)?.hold_reason?)
+            }
         };
-        let (cost_to_continue, cost_to_stay) = ("moves the service all the same", "the service stays where it is");
-        Some(self.new_objection(StopReason::ConditionCleared, problem, cost_to_continue, cost_to_stay))
+        Some(self.new_objection(StopReason::ConditionCleared, hazard))
     }
 
     /// Returns the run's direction if the record of its service matters at this gate. A person who starts a run has it
@@ -189,9 +173,8 @@ impl<'a> RunGuards<'a> {
 
     /// Objects to overwriting a record that leads to no region, which may have been read only after the run started.
     fn foreign_record(&self) -> Option<Objection> {
-        let problem = describe_record(self.inputs, self.now, self.direction_with_record()?)?;
-        let (cost_to_continue, cost_to_stay) = ("overwrites that record", "the record stays as it is");
-        Some(self.new_objection(StopReason::ConditionCleared, problem, cost_to_continue, cost_to_stay).immediate())
+        let finding = describe_record(self.inputs, self.now, self.direction_with_record()?)?;
+        Some(self.new_objection(StopReason::ConditionCleared, Hazard::ForeignRecord { finding }).immediate())
     }
 
     /// Until the first fence, promotion or traffic change, a service that is healthy again is not moved (S10).
@@ -218,21 +201,14 @@ impl<'a> RunGuards<'a> {
         let veto = self.scenario.unless.iter().find(|veto| monitor.truth(veto, now) == Truth::True);
         let is_unconfirmed =
             context == CheckContext::Stopped(StopReason::ConditionCleared) && !self.is_confirmed_again();
-        let problem = match veto {
-            Some(veto) => format!("the failover is vetoed now: {veto}"),
+        let hazard = match veto {
+            Some(veto) => Hazard::Vetoed(veto.clone()),
             None if (truth == Truth::False && !needs_promotion) || is_unconfirmed => {
-                format!("the outage is over, and nothing has moved yet: no longer true that {}", self.scenario.when)
+                Hazard::OutageOver(self.scenario.when.clone())
             }
             None => return None,
         };
-        let cost_to_continue =
-            "moves a service that may be healthy; its old primary keeps accepting writes unless the plan fences it";
-        Some(self.new_objection(
-            StopReason::ConditionCleared,
-            problem,
-            cost_to_continue,
-            "the service stays where it is",
-        ))
+        Some(self.new_objection(StopReason::ConditionCleared, hazard))
     }
 
     /// True if the scenario would start a run automatically again.
@@ -267,17 +243,11 @@ impl<'a> RunGuards<'a> {
             let is_failing = truth == Truth::False || (needs_proof && truth == Truth::Unknown);
             is_failing && !self.is_left_to_plan(condition, context)
         });
-        let problem = match failing {
-            Some(Condition::Probe(Subject { probe, is: ExpectedState::Up })) => format!("{probe} is down"),
-            Some(condition) => Condition::Not(Box::new(condition)).to_string(),
-            None => self.unpromoted_target().map(|probe| format!("{probe} is a standby and accepts no writes"))?,
+        let hazard = match failing {
+            Some(condition) => Hazard::TargetFails(condition),
+            None => Hazard::TargetNotPromoted { target: self.unpromoted_target()?.clone() },
         };
-        Some(self.new_objection(
-            StopReason::TargetDown,
-            format!("the target of the move does not serve: {problem}"),
-            "moves the service to a side that does not serve",
-            "nothing more moves; the run continues automatically when the target is up",
-        ))
+        Some(self.new_objection(StopReason::TargetDown, hazard))
     }
 
     /// True if the target is down only because of a fence that this run's promotion lifts.

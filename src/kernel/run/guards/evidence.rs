@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
-use crate::decide::placement::advice::describe_conflict;
+use crate::decide::placement::advice::conflict_report;
 use crate::decide::placement::decision::{Action, decide};
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::servers::{Freshness, Observed};
@@ -26,6 +26,8 @@ use crate::run::context::RunContext;
 use crate::run::guards::gate::GateResult;
 use crate::run::state::activity::GateWait;
 use crate::run::state::driver::Driver;
+use crate::wording::endings::AbortReason;
+use crate::wording::hazards::MissingEvidence;
 
 /// Minimum time that a change waits for its evidence before the run is cancelled. A slow probe gets its `max_age`.
 const MIN_PATIENCE: Duration = Duration::from_secs(15);
@@ -52,9 +54,9 @@ pub(crate) fn pass_evidence_gate(
     let since = previous.as_ref().map_or(now.mono, |wait| wait.since);
     let Freshness { outdated: requested, max_age } =
         direction.map(|direction| Observed::new(inputs, now, direction).freshness(since)).unwrap_or_default();
-    let why = match direction {
-        None => "its scenario is no longer in the configuration".to_owned(),
-        Some(_) if !requested.is_empty() => "for fresh probe results".to_owned(),
+    let missing = match direction {
+        None => MissingEvidence::ScenarioRemoved,
+        Some(_) if !requested.is_empty() => MissingEvidence::FreshResults,
         Some(direction) => {
             let Err(reason) = check_evidence(inputs, now, direction, run) else {
                 // Time spent at the gate does not count against the step's timeout.
@@ -70,8 +72,7 @@ pub(crate) fn pass_evidence_gate(
         && requested.is_empty()
         && inputs.ledger.roles.get(&run.service).is_some_and(|roles| !roles.fuller_copies.is_empty());
     if now.mono >= wake || is_refuted {
-        let reason = if requested.is_empty() { why } else { "its probes gave no fresh results".to_owned() };
-        let cause = run.given_up_at(index, format!("nothing was changed, because {reason}"));
+        let cause = run.given_up_at(index, AbortReason::NoEvidence(&missing).to_string());
         nothing_depends_on(abandon(cx, now, &driver.run, cause));
         return GateResult::Stopped;
     }
@@ -79,17 +80,23 @@ pub(crate) fn pass_evidence_gate(
         cx.effects.extend(requested.iter().cloned().map(EngineEffect::ProbeNow));
     }
     // None runs at its fast interval, because those of traffic share the rate limit of their provider.
-    activity.gate = Some(GateWait { since, wake, requested, probes: Vec::new(), why });
+    activity.gate = Some(GateWait { since, wake, requested, probes: Vec::new(), why: missing.to_string() });
     GateResult::Waiting
 }
 
 /// Returns the reason that the run must not change the direction's `to` now.
-fn check_evidence(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, run: &RunLedger) -> Result<(), String> {
+fn check_evidence(
+    inputs: Inputs<'_>,
+    now: Now,
+    direction: Direction<'_>,
+    run: &RunLedger,
+) -> Result<(), MissingEvidence> {
     let mode = effective_mode(inputs.settings, inputs.ledger, direction.scenario);
     if mode == Mode::AlertOnly && !is_caused(Harm::AdmitsEverything) {
-        return Err("the mode is alert-only".to_owned());
+        return Err(MissingEvidence::AlertOnly);
     }
-    let no_evidence = || format!("nothing shows that {} serves in place of {}", direction.pair.from, direction.pair.to);
+    let no_evidence =
+        || MissingEvidence::NoSuccessor { serving: direction.pair.from.clone(), former: direction.pair.to.clone() };
     if let Some(sizing) = run.resize() {
         return match observe_region(inputs, now, direction.service(), &sizing.region) {
             Some(region) if turn(inputs, direction.service(), &sizing, &region) == Turn::Allowed => Ok(()),
@@ -109,25 +116,22 @@ fn check_evidence(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, run: &
                     && has_no_rival
             }
         };
-        return is_called_for
-            .then_some(())
-            .ok_or_else(|| format!("{} may no longer be the primary", direction.pair.to));
+        return is_called_for.then_some(()).ok_or_else(|| MissingEvidence::MayNotBePrimary(direction.pair.to.clone()));
     }
     let Some(region) = assessment.target_of(direction) else {
         let leaves_region = decision.action == Action::FenceOldSide && *assessment.name(ACTIVE) == direction.pair.to;
         return (leaves_region && !run.is_reprotect()).then_some(()).ok_or_else(no_evidence);
     };
     let has_upkeep = decision.upkeep.iter().any(|(other, _)| *other == region);
-    let overwrite = |discard| check_overwrite(inputs, now, direction, discard).map_err(|why| why.to_string());
+    let overwrite = |discard| check_overwrite(inputs, now, direction, discard).map_err(MissingEvidence::UnsafeSource);
+    let report = |conflict| MissingEvidence::Conflict(Box::new(conflict_report(inputs, now, &assessment, conflict)));
     match decision.conflict {
-        Some(conflict) if situation.control != Control::Ours => {
-            Err(describe_conflict(inputs, now, &assessment, conflict))
-        }
+        Some(conflict) if situation.control != Control::Ours => Err(report(conflict)),
         // The operator's word takes the place of the measurement.
         _ if run.is_reprotect_by_operator() => overwrite(discards(&run.plan)),
         _ if has_upkeep && run.is_reprotect() => overwrite(false),
         _ if has_upkeep => Ok(()),
-        Some(conflict) => Err(describe_conflict(inputs, now, &assessment, conflict)),
+        Some(conflict) => Err(report(conflict)),
         None => Err(no_evidence()),
     }
 }

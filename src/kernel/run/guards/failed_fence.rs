@@ -4,6 +4,7 @@ use crate::detect::detector::Detector;
 use crate::journal::state::run::StepState;
 use crate::model::{ActionSpec, EffectKind, Gate, Health, Role, StepEnd, StopReason};
 use crate::run::guards::evaluate::{CheckContext, Objection, RunGuards};
+use crate::wording::hazards::Hazard;
 
 impl RunGuards<'_> {
     /// Objects if a fence has failed although its primary still accepts writes. A fence may fail only because the
@@ -38,11 +39,7 @@ impl RunGuards<'_> {
             return None;
         }
         let (fence, source) = (&self.run.plan.steps[*failed.first()?].name, &writable.first()?.settings.name);
-        Some(self.new_objection(
-            StopReason::StrandedWrites,
-            format!("the fence {fence} has failed, and {source} still accepts writes"),
-            &format!("there are two primaries, and whatever is written to {source} from now on is lost"),
-            &format!("{source} stays the primary; the run continues automatically when it is fenced or down"),
-        ))
+        let hazard = Hazard::FenceFailed { fence: fence.clone(), source: source.clone() };
+        Some(self.new_objection(StopReason::StrandedWrites, hazard))
     }
 }

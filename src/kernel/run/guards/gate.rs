@@ -17,6 +17,8 @@ use crate::run::state::activity::{ActivityState, GateWait};
 use crate::run::state::driver::{Driver, PendingChange};
 use crate::run::steps::end::{cancel_instead_of_stop, resume_step};
 use crate::wording::RunFact;
+use crate::wording::hazards::{Dilemma, MissingEvidence};
+use crate::wording::stops::Resumption;
 
 /// Maximum age of an observation that a gate accepts without requesting a new one.
 const MAX_OBSERVATION_AGE: Duration = Duration::from_secs(1);
@@ -70,12 +72,12 @@ pub(crate) fn pass_gate(
     let is_refreshing = now.mono < refresh_ends && wait.requested.iter().any(is_unanswered);
     let objection = guards.unread_target(wait.since).or_else(|| guards.objection(CheckContext::AtGate(wait.since)));
     (wait.wake, wait.why) = match &objection {
-        _ if is_refreshing => (refresh_ends, "for fresh probe results".to_owned()),
+        _ if is_refreshing => (refresh_ends, MissingEvidence::FreshResults.to_string()),
         Some(objection) if now.mono >= wait.since + objection.grace => {
             stop_run(cx, now, driver, index, objection);
             return GateResult::Stopped;
         }
-        Some(objection) => (wait.since + objection.grace, objection.problem.clone()),
+        Some(objection) => (wait.since + objection.grace, objection.hazard.to_string()),
         None => {
             // Time spent at the gate does not count against the step's timeout.
             activity.deadline = activity.deadline.map(|deadline| deadline + now.mono.since(wait.since));
@@ -115,7 +117,7 @@ pub(crate) fn watch_guards(cx: &mut RunContext<'_>, now: Now, driver: &mut Drive
     }
     match objection {
         Some(objection) => stop_run(cx, now, driver, step, &objection),
-        None => return resume_step(cx, now, driver, step, "its guards pass again"),
+        None => return resume_step(cx, now, driver, step, Resumption::GuardsPass),
     }
     true
 }
@@ -140,30 +142,22 @@ fn watched_step(run: &RunLedger, driver: &Driver) -> Option<(StepIndex, Gate, Ch
 
 /// Stops the step, and pages with both choices and their costs.
 fn stop_run(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, objection: &Objection) {
-    if cancel_instead_of_stop(cx, now, driver, index, &objection.problem) {
+    if cancel_instead_of_stop(cx, now, driver, index, &objection.hazard.to_string()) {
         return;
     }
     let run = driver.run.clone();
     let step = cx.journal.run(&run).plan.steps[index].name.clone();
-    let Objection { stop, problem, cost_to_continue, cost_to_stay, .. } = objection;
+    let Objection { stop, hazard, .. } = objection;
     let assessment = assess(cx.settings, cx.inputs(), now, &cx.journal.run(&run).service);
     let written_target = assessment.and_then(|assessment| {
         let to = assessment.situation.current_move()?.to;
         (assessment.situation[to].extra != Writes::None).then(|| assessment.name(to))
     });
-    let cost_to_stay = match written_target {
-        Some(target) if stop.reason == StopReason::TargetDown => {
-            &format!("gives up {target}, and whatever was written there")
-        }
-        _ => cost_to_stay,
-    };
-    let reason = format!(
-        "{problem}. Continue (`failoverd step approve {step} --run {run}`): {cost_to_continue}. Stay (`failoverd \
-         abort {run}`): {cost_to_stay}"
-    );
+    let written_target = written_target.filter(|_| stop.reason == StopReason::TargetDown);
+    let reason = Dilemma { hazard, run: &run, step: &step, written_target }.to_string();
     driver.steps[index].state = ActivityState::Idle;
     let choices = with_alternatives(cx.inputs(), now, cx.journal.run(&run), &reason);
-    let subject = RunFact::Stopped { step: &step, reason: &choices }.of(&run);
+    let subject = RunFact::Stopped { step: &step, stop: &choices }.of(&run);
     if cx.commit(
         now,
         JournalEntry::StepParked {

@@ -15,8 +15,8 @@ use crate::journal::queries::is_paused;
 use crate::journal::state::ledger::Ledger;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{
-    AbortCause, Condition, ExpectedState, Gate, GuardStop, Health, Importance, MonoTime, NoticeKind, Now, ProbeName,
-    Purpose, RunId, ScenarioName, StopReason, Subject, Truth, Verdict,
+    AbortCause, Condition, ExpectedState, Gate, GuardStop, Health, Hold, Importance, MonoTime, NoticeKind, Now,
+    ProbeName, Purpose, RunId, ScenarioName, StopReason, Subject, Truth, Verdict,
 };
 use crate::notify::context::Emitter;
 use crate::run::abandon::abandon;
@@ -25,6 +25,7 @@ use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
 use crate::run::state::precheck::{Precheck, PrecheckAttempt};
 use crate::wording::RunFact;
+use crate::wording::endings::PrecheckFailure;
 
 /// A precheck older than this when the first change is due is repeated. The primary may have recovered during a pause,
 /// an approval or a wait.
@@ -111,7 +112,7 @@ pub(crate) fn drive_precheck(cx: &mut RunContext<'_>, now: Now, driver: &mut Dri
         return false;
     }
     if cx.monitor.tilt_until().is_some() {
-        return fail_precheck(cx, now, driver, "the clock jumped or the loop stalled before the first change");
+        return fail_precheck(cx, now, driver, PrecheckFailure::Tilt);
     }
     if let Precheck::Passed { anchored_since: Some(since), is_stale, .. } = &mut driver.precheck {
         // If this daemon was isolated since the precheck, it could have missed a recovery.
@@ -119,7 +120,7 @@ pub(crate) fn drive_precheck(cx: &mut RunContext<'_>, now: Now, driver: &mut Dri
     }
     match &driver.precheck {
         Precheck::Open => false,
-        Precheck::Lost => fail_precheck(cx, now, driver, "its scenario is no longer in the configuration"),
+        Precheck::Lost => fail_precheck(cx, now, driver, PrecheckFailure::ScenarioRemoved),
         Precheck::Passed { at, when, is_stale, .. } => {
             let is_ready = driver.steps.iter().any(|step| matches!(step.state, ActivityState::Ready { .. }));
             if is_ready
@@ -135,7 +136,7 @@ pub(crate) fn drive_precheck(cx: &mut RunContext<'_>, now: Now, driver: &mut Dri
             match evaluate_precheck(cx.monitor, cx.journal.ledger(), attempt, &driver.run, now.mono) {
                 Truth::True => {
                     if let Some(reason) = replica_veto_reason(cx.inputs(), now, &driver.run) {
-                        return fail_precheck(cx, now, driver, &reason);
+                        return fail_precheck(cx, now, driver, PrecheckFailure::ReplicaVeto(reason));
                     }
                     let mut down = attempt.when.down_probes();
                     down.retain(|probe| attempt.results.get(probe) != Some(&Health::Up));
@@ -150,9 +151,9 @@ pub(crate) fn drive_precheck(cx: &mut RunContext<'_>, now: Now, driver: &mut Dri
                     notify_precheck_passed(cx, now, &driver.run);
                     false
                 }
-                Truth::False => fail_precheck(cx, now, driver, "the primary answered the precheck"),
+                Truth::False => fail_precheck(cx, now, driver, PrecheckFailure::PrimaryAnswered),
                 Truth::Unknown if now.mono >= attempt.deadline => {
-                    fail_precheck(cx, now, driver, "the precheck could not confirm that the primary is down")
+                    fail_precheck(cx, now, driver, PrecheckFailure::Unconfirmed)
                 }
                 Truth::Unknown => false,
             }
@@ -166,15 +167,15 @@ fn accepts_working_primary(stop: &GuardStop) -> bool {
 }
 
 /// A replica may have received a message from the primary since the run started.
-fn replica_veto_reason(inputs: Inputs<'_>, now: Now, run: &RunId) -> Option<String> {
+fn replica_veto_reason(inputs: Inputs<'_>, now: Now, run: &RunId) -> Option<Hold> {
     let scenario = inputs.settings.scenario(&inputs.ledger.runs[run].scenario)?;
-    replica_veto(inputs, now, scenario).map(|reason| reason.to_string())
+    replica_veto(inputs, now, scenario)
 }
 
-fn fail_precheck(cx: &mut RunContext<'_>, now: Now, driver: &Driver, reason: &str) -> bool {
+fn fail_precheck(cx: &mut RunContext<'_>, now: Now, driver: &Driver, reason: PrecheckFailure) -> bool {
     let scenario = cx.journal.run(&driver.run).scenario.clone();
     // The run may have found its promotion done by a person, and so be past its point of no return.
-    if !abandon(cx, now, &driver.run, AbortCause::PrecheckFailed { reason: reason.to_owned() }) {
+    if !abandon(cx, now, &driver.run, AbortCause::PrecheckFailed { reason: reason.to_string() }) {
         return false;
     }
     if let Some(index) = cx.settings.scenario_index(&scenario).map(ScenarioIndex) {

@@ -11,13 +11,14 @@ use crate::decide::policy::effective_mode;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::journal::writer::nothing_depends_on;
 use crate::model::indexes::StepIndex;
-use crate::model::response::purpose::DAEMON_ACTOR;
 use crate::model::text::without_output;
 use crate::model::{AbortCause, Applied, EffectKind, JournalEntry, Mode, Now, RunId, StepEnd};
 use crate::notify::context::Emitter;
 use crate::plan::router_check::is_router_check;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
+use crate::wording::endings::AbortReason;
+use crate::wording::steps::Skip;
 
 pub(super) fn end_run(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>, ending: Ending) {
     let Some(run) = cx.journal.ledger().active_run_of(assessment.service()) else { return };
@@ -55,41 +56,33 @@ fn may_end(cx: &RunContext<'_>, now: Now, assessment: &Assessment<'_>, run: &Run
 fn cause(assessment: &Assessment<'_>, run: &RunLedger, ending: Ending) -> Option<AbortCause> {
     let active = assessment.name(ACTIVE);
     let to = assessment.situation.current_move().map(|current| current.to);
-    let gave_way = |reason: String| Some(AbortCause::GaveWay { reason });
-    let given_up = |reason: String| {
+    let gave_way = |reason: AbortReason<'_>| Some(AbortCause::GaveWay { reason: reason.to_string() });
+    let given_up = |reason: AbortReason<'_>| {
         let step = run.step_indexes().filter(|step| run.is_step_ready(*step) && !run.steps[*step].is_finished()).last();
-        Some(run.given_up_at(step?, reason))
+        Some(run.given_up_at(step?, reason.to_string()))
     };
     match ending {
-        Ending::ActiveIsDown => gave_way(format!("the active region {active} is down")),
-        Ending::ActiveIsFenced => gave_way(format!("the database in {active} takes no writes")),
-        Ending::TrafficIsAstray => gave_way(format!("the clients are not sent to {active}")),
-        Ending::UnitMoves => gave_way("a service that it must move with is moving".to_owned()),
-        Ending::Overtaken => gave_way(format!(
-            "{active} serves again, still has the traffic, and has more new writes than may be lost; {} is given up",
-            assessment.name(to?)
-        )),
-        Ending::OtherServes(region) => {
-            gave_way(format!("somebody has moved the service to {}", assessment.name(region)))
-        }
-        Ending::SourceIsLost => given_up(format!("the database in {active} is lost too")),
-        Ending::OutOfTime => given_up("only a failover can still meet the RTO".to_owned()),
+        Ending::ActiveIsDown => gave_way(AbortReason::ActiveIsDown { active }),
+        Ending::ActiveIsFenced => gave_way(AbortReason::ActiveIsFenced { active }),
+        Ending::TrafficIsAstray => gave_way(AbortReason::TrafficIsAstray { active }),
+        Ending::UnitMoves => gave_way(AbortReason::UnitMoves),
+        Ending::Overtaken => gave_way(AbortReason::Overtaken { active, target: assessment.name(to?) }),
+        Ending::OtherServes(region) => gave_way(AbortReason::MovedByOthers { to: assessment.name(region) }),
+        Ending::SourceIsLost => given_up(AbortReason::SourceIsLost { active }),
+        Ending::OutOfTime => given_up(AbortReason::OutOfTime),
         Ending::FenceFailed | Ending::BetterChoice(_) => {
-            Some(AbortCause::Superseded { reason: describe_obstacle(assessment, run, to?) })
+            Some(AbortCause::Superseded { reason: obstacle(assessment, run, to?).to_string() })
         }
     }
 }
 
-fn describe_obstacle(assessment: &Assessment<'_>, run: &RunLedger, to: RegionId) -> String {
+fn obstacle<'a>(assessment: &'a Assessment<'_>, run: &'a RunLedger, to: RegionId) -> AbortReason<'a> {
     let (situation, target) = (&assessment.situation, assessment.name(to));
     match choice(situation, to).obstacle {
-        _ if situation[to].database == Database::Down => format!("its target {target} is lost"),
-        Some(Obstacle::Router) => match router_error(run) {
-            Some(error) => format!("the traffic cannot be moved to {target}: {error}"),
-            None => format!("the traffic cannot be moved to {target}"),
-        },
-        _ if situation.serves(ACTIVE) => format!("{} serves again", assessment.name(ACTIVE)),
-        _ => format!("the move to {target} cannot finish"),
+        _ if situation[to].database == Database::Down => AbortReason::TargetIsLost { target },
+        Some(Obstacle::Router) => AbortReason::RouterFails { target, error: router_error(run) },
+        _ if situation.serves(ACTIVE) => AbortReason::ActiveServesAgain { active: assessment.name(ACTIVE) },
+        _ => AbortReason::CannotFinish { target },
     }
 }
 
@@ -125,7 +118,7 @@ pub(crate) fn dismiss(cx: &mut RunContext<'_>, now: Now, id: &RunId, cause: Abor
     let run = cx.journal.run(id);
     if run.has_moved_roles {
         let steps = run.step_indexes().filter(|step| !run.is_follow_up_task(*step)).collect();
-        skip_steps(cx, now, id, steps, &cause.to_string());
+        skip_steps(cx, now, id, steps, &Skip::RunDismissed(&cause));
     } else if run.abort.is_none() {
         nothing_depends_on(abandon(cx, now, id, cause));
     }
@@ -135,19 +128,18 @@ pub(super) fn skip_router_checks(cx: &mut RunContext<'_>, now: Now, assessment: 
     let run = cx.journal.ledger().active_run_of(assessment.service());
     let Some(run) = run.filter(|run| run.abort.is_none()) else { return };
     let checks = run.step_indexes().filter(|step| is_router_check(&run.plan.steps[*step])).collect();
-    let reason = format!("{} serves no clients, so a fence cuts nobody off", assessment.name(ACTIVE));
+    let reason = Skip::NoClients { active: assessment.name(ACTIVE) };
     skip_steps(cx, now, &run.id.clone(), checks, &reason);
 }
 
 /// Skips those of the steps that have not ended and are not sending their change.
-fn skip_steps(cx: &mut RunContext<'_>, now: Now, id: &RunId, steps: Vec<StepIndex>, reason: &str) {
+fn skip_steps(cx: &mut RunContext<'_>, now: Now, id: &RunId, steps: Vec<StepIndex>, reason: &Skip<'_>) {
     for index in steps {
         let run = cx.journal.run(id);
         if !matches!(run.steps[index].state, StepState::Pending | StepState::Applied(_) | StepState::Parked { .. }) {
             continue;
         }
-        let (step, end) =
-            (run.plan.steps[index].name.clone(), StepEnd::Skipped { by: format!("{DAEMON_ACTOR}: {reason}") });
+        let (step, end) = (run.plan.steps[index].name.clone(), StepEnd::Skipped { by: reason.to_string() });
         if !cx.commit(now, JournalEntry::StepEnded { run: id.clone(), step, end, took: Duration::ZERO }) {
             return;
         }

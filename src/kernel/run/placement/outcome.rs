@@ -26,6 +26,7 @@ use crate::model::{
 };
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
+use crate::wording::loss::{OwnWrites, WritesFinding, WritesReport};
 use crate::wording::{Headline, ServiceFact};
 
 /// The step output that says how many writes only the former primary had.
@@ -96,13 +97,13 @@ pub(crate) fn record_results(cx: &mut RunContext<'_>, now: Now, id: &RunId, resu
     let Some(pending) = direction.pending(ledger).cloned() else { return };
     let incident = pending.failover.as_ref().and_then(|failover| ledger.runs.get(failover)?.incident.clone());
     let follow_ups = follow_ups(run);
-    if let Some(SavedWrites { summary, has_writes, copies }) = SavedWrites::from_run(direction, run) {
+    if let Some(SavedWrites { report, has_writes, copies }) = SavedWrites::from_run(direction, run) {
         list_copies(cx, now, direction, copies);
-        let summary = format!("{summary} (run {id})");
         if has_writes {
-            page_about_leftovers(cx, now, direction, id, &ServiceFact::WritesSaved { summary: &summary });
+            page_about_leftovers(cx, now, direction, id, &ServiceFact::WritesSaved { report: &report, run: id });
         }
         if let Some(incident) = incident {
+            let summary = report.of_run(id);
             nothing_depends_on(cx.commit(now, JournalEntry::StrandedWritesChecked { incident, summary }));
         }
     }
@@ -206,7 +207,7 @@ fn follow_ups(run: &RunLedger) -> Vec<String> {
 
 /// The writes that a reprotect found only in the region that it overwrote.
 struct SavedWrites {
-    summary: String,
+    report: WritesReport,
     /// True if a step counted any.
     has_writes: bool,
     copies: Vec<SavedCopy>,
@@ -216,8 +217,7 @@ impl SavedWrites {
     /// Returns `None` if no step reported a count or a location.
     fn from_run(direction: Direction<'_>, run: &RunLedger) -> Option<Self> {
         let to = &direction.pair.to;
-        let (mut sentences, mut has_writes, mut copies) = (Vec::new(), false, Vec::<SavedCopy>::new());
-        let nothing = format!("Writes that only {to} had: none");
+        let (mut findings, mut has_writes, mut copies) = (Vec::new(), false, Vec::<SavedCopy>::new());
         for step in &run.steps {
             let StepState::Ended(StepEnd::Done { outputs, .. }) = &step.state else { continue };
             let output = |name: &str| outputs.get(name).filter(|value| !value.is_empty());
@@ -236,28 +236,30 @@ impl SavedWrites {
                 continue;
             }
             copies.extend(copy.clone());
-            let sentence = match (count, copy) {
-                (Some(count), Some(place)) => format!("Writes that only {to} had: {count}, saved to {place}"),
-                (Some(count), None) => format!("Writes that only {to} had: {count}, not saved"),
-                (None, Some(place)) => format!("The former data of {to} is saved to {place}"),
-                (None, None) if output(STRANDED_OUTPUT).is_some() => nothing.clone(),
+            let writes = match (count.cloned(), copy) {
+                (Some(count), Some(copy)) => OwnWrites::Saved { count, copy },
+                (Some(count), None) => OwnWrites::NotSaved { count },
+                (None, Some(copy)) => OwnWrites::DataSaved(copy),
+                (None, None) if output(STRANDED_OUTPUT).is_some() => OwnWrites::Nothing,
                 (None, None) if outputs.contains_key(STRANDED_OUTPUT) && output(NOTE_OUTPUT).is_some() => {
-                    format!("{to} may have data of its own")
+                    OwnWrites::NotCounted
                 }
                 (None, None) => continue,
             };
-            sentences.push(match output(NOTE_OUTPUT) {
-                Some(note) => format!("{sentence}. {}", note.trim_end_matches('.')),
-                None => sentence,
-            });
+            let note = output(NOTE_OUTPUT).map(|note| note.trim_end_matches('.').to_owned());
+            findings.push(WritesFinding { writes, note });
         }
         // A step that gathers others repeats their outputs.
-        sentences.dedup();
+        findings.dedup();
         // Beside what another database had, it would read as a contradiction.
-        if sentences.len() > 1 {
-            sentences.retain(|sentence| *sentence != nothing);
+        if findings.len() > 1 {
+            findings.retain(|finding| finding.writes != OwnWrites::Nothing || finding.note.is_some());
         }
-        (!sentences.is_empty()).then(|| Self { summary: sentences.join(". "), has_writes, copies })
+        (!findings.is_empty()).then(|| Self {
+            report: WritesReport { region: to.clone(), findings },
+            has_writes,
+            copies,
+        })
     }
 }
 
@@ -296,6 +298,6 @@ pub(crate) fn describe_end(inputs: Inputs<'_>, run: &RunLedger, result: RunResul
     };
     let importance =
         if matches!(fact, ServiceFact::ReprotectGivenUp { .. }) { Importance::Page } else { Importance::Info };
-    let saved = SavedWrites::from_run(direction, run).map(|saved| saved.summary);
-    Some((importance, fact.after_run(service, &run.id, saved.as_deref())))
+    let saved = SavedWrites::from_run(direction, run).map(|saved| saved.report);
+    Some((importance, fact.after_run(service, &run.id, saved.as_ref())))
 }

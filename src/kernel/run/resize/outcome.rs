@@ -9,6 +9,7 @@ use crate::model::{
 };
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
+use crate::wording::steps::StepFailure;
 use crate::wording::{Headline, ServiceFact};
 
 /// The number of failed attempts after which a change pages: one that the service needs, and one that only saves money.
@@ -21,7 +22,7 @@ pub(crate) fn resize_failure(run: &RunLedger) -> Option<AbortCause> {
     run.step_indexes().find_map(|index| match &run.steps[index].state {
         StepState::Ended(StepEnd::Failed { reason }) => Some(run.step_failure(index, reason)),
         StepState::Ended(StepEnd::Skipped { .. }) if run.plan.steps[index].terms.is_of_optional_part() => {
-            Some(run.step_failure(index, "its database is not up"))
+            Some(run.step_failure(index, &StepFailure::DatabaseNotUp.to_string()))
         }
         _ => None,
     })

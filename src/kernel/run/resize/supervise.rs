@@ -19,6 +19,7 @@ use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::placement::reprotect::admit_beside;
 use crate::run::start::{NewRun, start_plan};
+use crate::wording::endings::AbortReason;
 
 /// The interval at which missing probe results are looked for. An unchanged result causes no evaluation.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -43,7 +44,7 @@ fn supervise(cx: &mut RunContext<'_>, now: Now, service: &ServiceName, mut resiz
     let turn = region.as_ref().map_or(Turn::Obsolete, |region| turn(cx.inputs(), service, &resize.sizing, region));
     if let Some(run) = cx.journal.ledger().active_run_of(&resize.sizing.run_key(service)) {
         if matches!(turn, Turn::Held | Turn::Obsolete) && run.abort.is_none() {
-            let cause = AbortCause::Superseded { reason: format!("the placement of {service} has changed") };
+            let cause = AbortCause::Superseded { reason: AbortReason::PlacementChanged { service }.to_string() };
             nothing_depends_on(abandon(cx, now, &run.id.clone(), cause));
         }
         return None;

@@ -7,7 +7,7 @@ use crate::decide::regions::following::wrong_region;
 use crate::journal::state::run::RunLedger;
 use crate::model::indexes::StepIndex;
 use crate::model::{
-    Alert, AlertCause, AlertKey, Health, HumanDuration, MonoTime, NoticeKind, Now, Phase, StepEnd, Work,
+    Alert, AlertCause, AlertKey, Health, HumanDuration, MonoTime, NoticeKind, Now, Phase, StepEnd, StepGuard, Work,
 };
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
@@ -17,6 +17,7 @@ use crate::run::steps::call::dispatch_call;
 use crate::run::steps::conditions::{StepDisposition, step_disposition};
 use crate::run::steps::end::{done, end_step, fail_step, stop_step};
 use crate::run::steps::retry::time_limit;
+use crate::wording::steps::{Skip, StepEvidence, StepFailure, WrongServer, unrendered_message};
 use crate::wording::{Due, Prompt, RunFact};
 
 /// Starts a ready step, or re-evaluates whether it has to run.
@@ -30,13 +31,12 @@ pub(crate) fn begin_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver,
     if run.steps[index].attempts == 0 {
         match step_disposition(cx.monitor, now.mono, run, index) {
             StepDisposition::Run => {}
-            StepDisposition::Skip(by) => {
+            StepDisposition::Skip(skip) => {
+                let by = skip.to_string();
                 end_step(cx, now, driver, index, StepEnd::Skipped { by });
                 return true;
             }
-            StepDisposition::Unknown(reason) => {
-                return await_conditions(cx, now, driver, index, reason);
-            }
+            StepDisposition::Unknown(guard) => return await_conditions(cx, now, driver, index, &guard),
         }
     }
     if matches!(activity.state, ActivityState::Unclear { .. }) {
@@ -44,28 +44,28 @@ pub(crate) fn begin_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver,
         (activity.started, activity.deadline) = (Some(now.mono), Some(now.mono + time_limit(run, index)));
     }
     if run.steps[index].attempts == 0
-        && let Some(reason) = wrong_server(cx.inputs(), run, index)
+        && let Some(wrong) = wrong_server(cx.inputs(), run, index)
     {
         if run.is_cleanup(index) {
-            end_step(cx, now, driver, index, StepEnd::Skipped { by: format!("the drill: {reason}") });
+            end_step(cx, now, driver, index, StepEnd::Skipped { by: Skip::CleanupOfWrongServer(&wrong).to_string() });
         } else {
-            stop_step(cx, now, driver, index, format!("{reason}. End this run, and start the plan again"));
+            stop_step(cx, now, driver, index, StepFailure::StaleServer(&wrong).to_string());
         }
         return true;
     }
     let roles = &step.terms.roles;
     match &step.work {
         Work::Gather { of: members, .. } if !roles.assigns.is_empty() => {
-            let servers: Option<Vec<String>> = (roles.assigns.iter())
-                .map(|assign| Some(format!("{} is {}", assign.role, run.resolved_assignment(assign)?.address)))
+            let servers: Option<Vec<_>> = (roles.assigns.iter())
+                .map(|assign| Some((&assign.role, run.resolved_assignment(assign)?.address)))
                 .collect();
             match (servers, run.gather(members, 0)) {
                 (Some(servers), StepEnd::Done { outputs, .. }) => {
-                    let end = StepEnd::Done { evidence: servers.join(", "), already: false, outputs };
-                    end_step(cx, now, driver, index, end);
+                    let evidence = StepEvidence::RolesAssigned(&servers).to_string();
+                    end_step(cx, now, driver, index, StepEnd::Done { evidence, already: false, outputs });
                 }
                 _ => {
-                    let reason = format!("{}: that is no host such as `db.example:5432`", roles.describe());
+                    let reason = StepFailure::InvalidAddress(roles).to_string();
                     fail_step(cx, now, driver, index, reason);
                 }
             }
@@ -91,33 +91,40 @@ pub(crate) fn begin_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver,
 }
 
 /// Returns why a role that the step names has another server than its parameters say.
-fn wrong_server(inputs: Inputs<'_>, run: &RunLedger, index: StepIndex) -> Option<String> {
+fn wrong_server(inputs: Inputs<'_>, run: &RunLedger, index: StepIndex) -> Option<WrongServer> {
     let step = &run.plan.steps[index];
-    if let Some(reason) = wrong_region(inputs, step) {
-        return Some(reason);
+    if let Some(wrong) = wrong_region(inputs, step) {
+        return Some(wrong);
     }
     if let Some((role, stored)) = inputs.ledger.targets.changed_by_other(run, step) {
-        return Some(format!("run {} has made {} {role} since this run started", stored.run, stored.server.address));
+        let (address, run) = (stored.server.address.clone(), stored.run.clone());
+        return Some(WrongServer::RoleChanged { role: role.clone(), address, run });
     }
     let mut assumed = step.terms.roles.assumes.iter();
     let missing = assumed.find(|name| run.step_index(name).is_some_and(|earlier| !run.is_done(earlier)))?;
-    Some(format!("step {missing} is not done, so the server that this step names has not taken over"))
+    Some(WrongServer::NotTakenOver { step: missing.clone() })
 }
 
 /// Waits for a missing verdict that decides whether the step runs. It requests probe attempts and waits until the
 /// step's timeout; only then does the step fail. Neither running nor skipping it could be undone.
-fn await_conditions(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, reason: String) -> bool {
+fn await_conditions(
+    cx: &mut RunContext<'_>,
+    now: Now,
+    driver: &mut Driver,
+    index: StepIndex,
+    guard: &StepGuard,
+) -> bool {
     let step = &cx.journal.run(&driver.run).plan.steps[index];
     let activity = &mut driver.steps[index];
     if activity.deadline.is_some_and(|deadline| now.mono >= deadline) {
-        let reason = format!("{reason}, and that has not changed for {}", step.timeout);
+        let reason = StepFailure::ConditionUnknown { guard, timeout: Some(step.timeout) }.to_string();
         fail_step(cx, now, driver, index, reason);
         return true;
     }
     if !matches!(activity.state, ActivityState::Unclear { .. }) {
         cx.effects.extend(step.terms.probes().into_iter().map(EngineEffect::ProbeNow));
     }
-    activity.state = ActivityState::Unclear { why: reason };
+    activity.state = ActivityState::Unclear { why: StepFailure::ConditionUnknown { guard, timeout: None }.to_string() };
     false
 }
 
@@ -134,7 +141,7 @@ pub(crate) fn prompt_operator(cx: &mut RunContext<'_>, now: Now, driver: &mut Dr
         _ => return false,
     };
     // The request is sent even if one of its values is missing.
-    let message = run.render_message(index, message).unwrap_or_else(|reason| format!("{message} ({reason})"));
+    let message = run.render_message(index, message).unwrap_or_else(|error| unrendered_message(message, &error));
     let deadline = driver.steps[index].deadline.filter(|_| matches!(step.work, Work::Task { .. }));
     let due = deadline.map(|at| Due { now: now.wall, at: Some(now.wall_of(at)) });
     let subject = RunFact::Asks { prompt, step: &step.name, message: &message, due }.of(&run.id);
@@ -160,7 +167,7 @@ pub(crate) fn drive_verify_probe(
         return false;
     };
     let Some(detector) = cx.monitor.detector(&probe) else {
-        fail_step(cx, now, driver, index, format!("there is no probe {probe} any more"));
+        fail_step(cx, now, driver, index, StepFailure::ProbeRemoved(&probe).to_string());
         return true;
     };
     let up = detector.health() == Some(Health::Up) && detector.seen() >= from && !detector.in_doubt();
@@ -168,12 +175,12 @@ pub(crate) fn drive_verify_probe(
     let held_from = detector.since().max(from).max(detector.last_bad.unwrap_or_default());
     let hold_ends_at = held_from + hold.get();
     let outcome = if up && detector.seen() >= hold_ends_at {
-        let evidence = format!("{probe} has been up for {}", HumanDuration(detector.seen().since(held_from)));
-        Some(done(evidence, false))
+        let up_for = HumanDuration(detector.seen().since(held_from));
+        Some(done(StepEvidence::ProbeHeld { probe: &probe, up_for }.to_string(), false))
     } else {
         None
     };
-    let reason = detector.latest.as_ref().and_then(|latest| latest.cause.as_ref()).map(ToString::to_string);
+    let cause = detector.latest.as_ref().and_then(|latest| latest.cause.as_ref());
     if let ActivityState::Holding { probe_at, .. } = &mut driver.steps[index].state {
         let due = up && now.mono >= hold_ends_at && probe_at.is_some();
         *probe_at = (up && now.mono < hold_ends_at).then_some(hold_ends_at);
@@ -187,8 +194,8 @@ pub(crate) fn drive_verify_probe(
             true
         }
         None if is_expired => {
-            let reason = reason.unwrap_or_else(|| "it was not up for long enough".to_owned());
-            fail_step(cx, now, driver, index, format!("probe {probe}: {reason}"));
+            let reason = StepFailure::ProbeNotHeld { probe: &probe, cause }.to_string();
+            fail_step(cx, now, driver, index, reason);
             true
         }
         None => false,

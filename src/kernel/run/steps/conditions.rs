@@ -4,28 +4,34 @@ use crate::detect::monitor::Monitor;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::{DrillPart, MonoTime, Purpose, StepEnd, StepEndKind, StepGuard, StepName, Truth};
+use crate::wording::steps::Skip;
 
 /// The result of evaluating a step's conditions.
-pub(crate) enum StepDisposition {
+pub(crate) enum StepDisposition<'a> {
     /// The step runs.
     Run,
     /// The step is skipped, for the given reason.
-    Skip(String),
-    /// The conditions cannot be evaluated, for the given reason.
-    Unknown(String),
+    Skip(Skip<'a>),
+    /// This condition cannot be evaluated.
+    Unknown(StepGuard),
 }
 
 /// Evaluates the conditions of a step that has become ready.
-pub(crate) fn step_disposition(monitor: &Monitor, now: MonoTime, run: &RunLedger, index: StepIndex) -> StepDisposition {
+pub(crate) fn step_disposition<'a>(
+    monitor: &Monitor,
+    now: MonoTime,
+    run: &'a RunLedger,
+    index: StepIndex,
+) -> StepDisposition<'a> {
     let terms = &run.plan.steps[index].terms;
     if terms.drill == DrillPart::LeftOut {
-        return StepDisposition::Skip("the drill: it is in `skip`".to_owned());
+        return StepDisposition::Skip(Skip::LeftOutOfDrill);
     }
     if run.defers(index) {
-        return StepDisposition::Skip("the plan: it gets a run of its own, once clients have moved".to_owned());
+        return StepDisposition::Skip(Skip::Deferred);
     }
-    if let Some(only) = terms.only_in.filter(|only| *only != run.kind) {
-        return StepDisposition::Skip(format!("the plan: it is for {only} runs, and this one is {}", run.kind));
+    if let Some(only_in) = terms.only_in.filter(|only| *only != run.kind) {
+        return StepDisposition::Skip(Skip::OtherKindOfRun { only_in, kind: run.kind });
     }
     for guard in &terms.when {
         let is_met = match guard {
@@ -39,8 +45,8 @@ pub(crate) fn step_disposition(monitor: &Monitor, now: MonoTime, run: &RunLedger
         };
         match is_met {
             Truth::True => {}
-            Truth::False => return StepDisposition::Skip(format!("the plan: {guard} is not met")),
-            Truth::Unknown => return StepDisposition::Unknown(format!("cannot evaluate whether {guard}")),
+            Truth::False => return StepDisposition::Skip(Skip::ConditionNotMet(guard)),
+            Truth::Unknown => return StepDisposition::Unknown(guard.clone()),
         }
     }
     StepDisposition::Run

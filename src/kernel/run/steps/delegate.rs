@@ -16,6 +16,8 @@ use crate::run::parameters::ActionFacts;
 use crate::run::state::driver::Driver;
 use crate::run::state::shared::SharedStep;
 use crate::run::steps::end::end_step;
+use crate::wording::endings::AbortReason;
+use crate::wording::steps::StepEvidence;
 
 /// Returns the steps of an accompanying run that its lead does for it: the fences and promotions of the same servers,
 /// the waits for their replication, and the same change of the traffic.
@@ -101,7 +103,8 @@ pub(crate) fn take_result(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver
     let Some(lead) = cx.journal.ledger().runs.get(lead).filter(|lead| lead.abort.is_none()) else { return false };
     let end = match lead.steps[*step].state.clone() {
         StepState::Ended(StepEnd::Done { evidence, outputs, .. }) => {
-            StepEnd::Done { evidence: format!("by run {}: {evidence}", lead.id), already: true, outputs }
+            let evidence = StepEvidence::DoneByLead { lead: &lead.id, evidence: &evidence }.to_string();
+            StepEnd::Done { evidence, already: true, outputs }
         }
         StepState::Ended(end) => end,
         _ => return false,
@@ -130,7 +133,7 @@ pub(crate) fn abort_together(cx: &mut RunContext<'_>, now: Now, id: &RunId) -> b
     let is_open = |step: &StepIndex| !affected.steps[*step].is_finished();
     let Some(step) = affected.step_indexes().filter(is_open).last() else { return false };
     let shared = cx.decider.units().what_is_shared(&aborted.service, &affected.service);
-    let reason = format!("run {} of {}, which shares the {shared}, was aborted", aborted.id, aborted.service);
+    let reason = AbortReason::SharedMoveAborted { run: &aborted.id, service: &aborted.service, shared }.to_string();
     let cause = if aborted.is_superseded() {
         AbortCause::Superseded { reason }
     } else if aborted.is_aborted_by_failure() {

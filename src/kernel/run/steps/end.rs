@@ -22,6 +22,8 @@ use crate::run::state::activity::{Activity, ActivityState};
 use crate::run::state::driver::Driver;
 use crate::run::steps::growth::{can_serve_short, page_short_capacity};
 use crate::run::steps::retry::{is_optional, may_resume};
+use crate::wording::steps::{StepFailure, with_service_name};
+use crate::wording::stops::{Resumption, StepCommands, Stop};
 use crate::wording::{RunFact, RunTime};
 
 /// Records the end of a step, so that its successors may start.
@@ -150,8 +152,7 @@ fn stop_and_page(
     }
     let step = cx.journal.run(&driver.run).plan.steps[index].name.clone();
     driver.steps[index].state = ActivityState::Idle;
-    // An action does not know its service.
-    let reason = reason.replace("reprotect SERVICE", &format!("reprotect {}", cx.journal.run(&driver.run).service));
+    let reason = with_service_name(&reason, &cx.journal.run(&driver.run).service);
     let newer_epoch = driver.steps[index].newer_epoch();
     let entry = JournalEntry::StepParked {
         run: driver.run.clone(),
@@ -164,10 +165,8 @@ fn stop_and_page(
     if cx.commit(now, entry) {
         let id = driver.run.clone();
         let run = cx.journal.run(&id);
-        let reason = without_output(&reason);
-        let resume_hint = if recheck.is_some() { "; it continues automatically if that clears" } else { "" };
-        let stop = describe_stop(cx.inputs(), now, run, driver, index, &format!("{reason}{resume_hint}"));
-        let subject = RunFact::Stopped { step: &step, reason: &stop }.of(&id);
+        let stop = stop_of(cx.inputs(), now, run, driver, index, without_output(&reason));
+        let subject = RunFact::Stopped { step: &step, stop: &Stop { may_resume: recheck.is_some(), ..stop } }.of(&id);
         // An API that serves reads but throttles changes would otherwise page at every timeout.
         let is_repeat = recheck.is_some() && driver.steps[index].has_resumed;
         let importance = if is_repeat { Importance::Info } else { Importance::Page };
@@ -176,23 +175,20 @@ fn stop_and_page(
 }
 
 /// Returns why a step is stopped, with the commands that lead on. The reason of a guard's stop names its own two.
-pub(crate) fn describe_stop(
+pub(crate) fn stop_of<'a>(
     inputs: Inputs<'_>,
     now: Now,
-    run: &RunLedger,
+    run: &'a RunLedger,
     driver: &Driver,
     index: StepIndex,
-    reason: &str,
-) -> String {
+    reason: &'a str,
+) -> Stop<'a> {
+    let stop = with_alternatives(inputs, now, run, reason);
     if run.guard_stop(index).is_some() {
-        return with_alternatives(inputs, now, run, reason);
+        return stop;
     }
-    let (id, step) = (&run.id, &run.plan.steps[index].name);
-    let is_final = run.past_no_return() || driver.observed_past_no_return(run);
-    let abort = if is_final { String::new() } else { format!(", or `failoverd abort {id}`") };
-    let commands =
-        format!("`failoverd step retry {step} --run {id}`, or `failoverd step skip {step} --run {id}`{abort}");
-    with_alternatives(inputs, now, run, &format!("{reason}. Run {commands}"))
+    let can_abort = !run.past_no_return() && !driver.observed_past_no_return(run);
+    Stop { commands: Some(StepCommands { run: &run.id, step: &run.plan.steps[index].name, can_abort }), ..stop }
 }
 
 /// Aborts a run that must not wait for an operator at a failed step: a switchover, which is undone while that is
@@ -244,7 +240,7 @@ pub(crate) fn time_out(
         _ => None,
     };
     let reason = match earlier.filter(|earlier| !reason.contains(earlier.as_str())) {
-        Some(earlier) => format!("{}; before that: {earlier}", without_output(&reason)),
+        Some(error) => StepFailure::TimedOutAfterError { timeout: without_output(&reason), error }.to_string(),
         None => reason,
     };
     // The region may be down again. A new run starts from the fence when it is back.
@@ -273,7 +269,7 @@ pub(crate) fn resume_step(
     now: Now,
     driver: &mut Driver,
     index: StepIndex,
-    reason: &str,
+    reason: Resumption,
 ) -> bool {
     let run = driver.run.clone();
     let step = cx.journal.run(&run).plan.steps[index].name.clone();

@@ -15,6 +15,7 @@ use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
 use crate::run::steps::retry::share_of_rto;
 use crate::wording::ServiceFact;
+use crate::wording::steps::StepFailure;
 
 /// The time that a drain waits for a scheduler to place new instances.
 const DRAIN_PATIENCE: Duration = Duration::from_secs(15);
@@ -25,21 +26,21 @@ pub(crate) fn stall_reason(cx: &RunContext<'_>, now: Now, driver: &Driver, index
     if effect(&run.plan.steps[index]) != Some(EffectKind::Scale) {
         return None;
     }
+    let last_error_or = |failure: StepFailure<'_>| activity.last_error.clone().unwrap_or_else(|| failure.to_string());
     match (&run.steps[index].state, &activity.state) {
         (StepState::Parked { reason }, _) => Some(reason.clone()),
         (_, ActivityState::Calling { phase: Phase::Verify, .. }) => {
-            let evidence = activity.last_error.as_deref().unwrap_or("it has not finished");
             let is_late = now.mono >= activity.started? + share_of_rto(run, index);
             // A lost region fails its share of the clients for as long as its drain waits.
             let holds_up_drain = activity.blocker == Some(Blocker::NoRoom)
                 && now.mono >= activity.started? + DRAIN_PATIENCE
                 && cx.decider.scenario(&run.scenario).is_some_and(is_drain);
-            (activity.is_stalled() || is_late || holds_up_drain).then(|| evidence.to_owned())
+            (activity.is_stalled() || is_late || holds_up_drain).then(|| last_error_or(StepFailure::NotFinished))
         }
         // The API of a region may be down while its application serves.
         (_, ActivityState::Backoff { .. }) if run.plan.steps[index].terms.adjustment().is_some() => {
             let is_late = now.mono >= activity.started? + share_of_rto(run, index);
-            is_late.then(|| activity.last_error.clone().unwrap_or_else(|| "it has not begun".to_owned()))
+            is_late.then(|| last_error_or(StepFailure::NotBegun))
         }
         _ => None,
     }

@@ -16,6 +16,8 @@ use crate::run::state::driver::Driver;
 use crate::run::steps::call::dispatch_call;
 use crate::run::steps::end::{done, end_step, fail_step, resume_step, stop_step, time_out};
 use crate::run::steps::retry::{backoff, is_out_of_attempts, response_deadline};
+use crate::wording::steps::{CallFailure, StepFailure};
+use crate::wording::stops::Resumption;
 
 /// Interval between checks of a stopped step's target, and the time limit of each.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -31,7 +33,7 @@ pub(crate) fn on_call_lost(cx: &mut RunContext<'_>, now: Now, driver: &mut Drive
     if phase != Phase::Apply {
         cx.effects.push(EngineEffect::Cancel(call));
     }
-    let reason = "the call did not return".to_owned();
+    let reason = CallFailure::NoReturn.to_string();
     let outcome = match phase {
         Phase::Observe => CallOutcome::Observed(Observed::Unknown { reason }),
         Phase::Apply | Phase::Compensate => CallOutcome::Applied(Applied::Unknown { reason }),
@@ -69,12 +71,12 @@ pub(crate) fn on_step_outcome(
         (Phase::Apply, CallOutcome::Applied(applied)) => on_applied(cx, now, driver, index, applied),
         (Phase::Apply, CallOutcome::NotPermitted { reason }) => {
             // No call was made. An operator must investigate why calls are no longer permitted.
-            let applied = Applied::Refused { reason: format!("not permitted: {reason}"), again: false };
-            on_applied(cx, now, driver, index, applied);
+            let reason = CallFailure::NotPermitted { error: &reason }.to_string();
+            on_applied(cx, now, driver, index, Applied::Refused { reason, again: false });
         }
         (Phase::Verify, CallOutcome::Verified(verified)) => on_verified(cx, now, driver, index, verified),
         (Phase::Apply, _) => {
-            let reason = "the executor returned the result of another call".to_owned();
+            let reason = CallFailure::WrongResult.to_string();
             on_applied(cx, now, driver, index, Applied::Unknown { reason });
         }
         (Phase::Observe | Phase::Verify | Phase::Compensate, _) => driver.observe_again(now, index),
@@ -96,7 +98,7 @@ fn on_observed(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: St
         Observed::Impossible { reason } => fail_step(cx, now, driver, index, reason),
         Observed::NotDone { evidence, .. } if is_out_of_attempts(run, index, false) => {
             let last = driver.steps[index].last_error.as_ref().unwrap_or(&evidence);
-            let reason = format!("not done after {attempts} attempts: {last}");
+            let reason = StepFailure::NotDone { attempts, evidence: last }.to_string();
             fail_step(cx, now, driver, index, reason);
         }
         Observed::NotDone { before, .. } => prepare_attempt(cx.journal.ledger(), now, driver, index, before),
@@ -105,7 +107,7 @@ fn on_observed(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: St
         Observed::Unknown { reason } => {
             let deadline = response_deadline(run, index, &driver.steps[index]);
             if deadline.is_some_and(|deadline| now.mono + EARLY_RETURN >= deadline) && !is_suspended {
-                let reason = format!("it could not be observed in time: {reason}");
+                let reason = StepFailure::NotObserved { error: &reason }.to_string();
                 time_out(cx, now, driver, index, Phase::Observe, reason);
             } else {
                 driver.steps[index].last_error = Some(reason);
@@ -130,7 +132,7 @@ fn on_applied(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: Ste
     match outcome {
         Applied::Accepted { .. } => dispatch_call(cx, now, driver, index, Phase::Verify),
         Applied::Refused { reason, again: true } if is_exhausted => {
-            fail_step(cx, now, driver, index, format!("refused {attempt} times: {reason}"))
+            fail_step(cx, now, driver, index, StepFailure::Refused { attempts: attempt, error: &reason }.to_string())
         }
         Applied::Refused { again: true, .. } => back_off_before_retry(cx.journal.ledger(), now, driver, index),
         Applied::Refused { reason, again: false } => fail_step(cx, now, driver, index, reason),
@@ -149,13 +151,13 @@ fn on_unobservable(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index
             end_step(cx, now, driver, index, done(evidence, false));
         }
         (StepState::Applied(Applied::Unknown { reason }), Some(Repeat::Never)) => {
-            let reason = format!("it is not known whether it was done, and it must not be done twice: {reason}");
+            let reason = StepFailure::InDoubtAndUnrepeatable { error: reason }.to_string();
             stop_step(cx, now, driver, index, reason);
         }
         (StepState::Applied(outcome), _)
             if is_out_of_attempts(run, index, matches!(outcome, Applied::Unknown { .. })) =>
         {
-            let reason = format!("out of attempts: {}", reason_of(outcome));
+            let reason = StepFailure::OutOfAttempts { error: reason_of(outcome) }.to_string();
             fail_step(cx, now, driver, index, reason);
         }
         _ => prepare_attempt(cx.journal.ledger(), now, driver, index, serde_json::Value::Null),
@@ -174,7 +176,7 @@ fn on_unsuccessful(
 ) {
     match &cx.journal.run(&driver.run).steps[index].state {
         StepState::Applied(outcome @ (Applied::Accepted { .. } | Applied::Unknown { .. })) if in_doubt => {
-            let reason = format!("it is not known whether it was done: {}; {reason}", reason_of(outcome));
+            let reason = StepFailure::InDoubt { evidence: reason_of(outcome), error: &reason }.to_string();
             stop_step(cx, now, driver, index, reason);
         }
         StepState::Applied(Applied::Accepted { .. } | Applied::Unknown { .. }) => {
@@ -220,7 +222,7 @@ fn on_verified(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: St
         // A verification that timed out during a pause is repeated afterwards.
         Verified::NotYet { .. } if cx.is_suspended(&driver.run) => driver.observe_again(now, index),
         Verified::NotYet { evidence } => {
-            let reason = format!("not verified in time: {evidence}");
+            let reason = StepFailure::NotVerified { evidence: &evidence }.to_string();
             time_out(cx, now, driver, index, Phase::Verify, reason);
         }
         Verified::Lost { .. } if driver.steps[index].deadline.is_none_or(|deadline| now.mono < deadline) => {
@@ -273,7 +275,7 @@ fn on_recheck_outcome(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, in
         return;
     }
     let started = driver.steps[index].started;
-    if !resume_step(cx, now, driver, index, "its target answers again") {
+    if !resume_step(cx, now, driver, index, Resumption::TargetAnswers) {
         return;
     }
     (driver.steps[index].started, driver.steps[index].has_resumed) = (started, true);

@@ -1,6 +1,6 @@
 //! The two-person rule for manual commands.
 
-use crate::decide::approval::authorization::{APPROVAL_TTL, format_missing_approvers};
+use crate::decide::approval::authorization::APPROVAL_TTL;
 use crate::decide::approval::count::counted_approvals;
 use crate::decide::approval::pending::PendingCommand;
 use crate::decide::decider::Decider;
@@ -13,6 +13,7 @@ use crate::model::{Alert, AlertKey, Importance, NoticeKind, Now, Plan, PlanHash,
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::runs::Runs;
+use crate::wording::approval::format_missing_approvers;
 use crate::wording::names::plan_phrase;
 use crate::wording::{DaemonFact, OutageFact};
 

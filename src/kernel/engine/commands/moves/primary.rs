@@ -2,7 +2,7 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Occasion, Request, admit};
-use crate::decide::placement::advice::{describe_choices, describe_cost, failover_command, is_stay_contested};
+use crate::decide::placement::advice::{advise, cost_of, failover_command, is_stay_contested};
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::choices::{Obstacle, choice};
 use crate::decide::placement::observe::fences::fencing_move;
@@ -35,7 +35,7 @@ pub(crate) fn reinstate(
     let (inputs, service, region) = (cx.inputs(), first.service(), &first.pair.from);
     let assessment = require_assessment(cx.settings, inputs, now, service)?;
     if choice(&assessment.situation, ACTIVE).obstacle == Some(Obstacle::Down) {
-        let choices = describe_choices(inputs, now, service);
+        let choices = advise(inputs, now, service);
         return Err(refuse(RefusalCode::Guard, format!("{service} does not answer in {region}{choices}")));
     }
     if !is_stay_contested(&assessment.situation) {
@@ -72,7 +72,7 @@ pub(crate) fn reinstate(
     let purpose = Purpose::Reinstate { by, allow_data_loss: allowed_loss.map(HumanDuration::get) };
     let run = run.start(cx, now, admitted, purpose);
     let run = run.ok_or_else(|| refuse(RefusalCode::State, "the journal cannot be written; see `failoverd status`"))?;
-    let cost = describe_cost(&assessment, ACTIVE);
+    let cost = cost_of(&assessment, ACTIVE);
     Ok(Answer::for_run(format!("run {run} started: {service} stays in {region}, {cost}"), run))
 }
 

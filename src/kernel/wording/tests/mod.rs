@@ -1,25 +1,40 @@
 //! One example of each fact. Read the snapshot as somebody who has just been woken.
 
+mod advice;
+mod approval;
+mod conflicts;
+mod drills;
+mod endings;
+mod guards;
+mod hazards;
+mod loss;
+mod steps;
+mod stops;
+
 use std::collections::BTreeSet;
-use std::fmt::Debug;
+use std::fmt::{Debug, Display};
 use std::time::Duration;
 
+use super::advice::{Advice, NextStep};
+use super::drills::{DrillInterruption, DrillMiss};
+use super::endings::Closure;
 use super::holds::describe_hold;
 use super::names::{PlanNames, Procedure, run_title, scenario_title, timeline_line};
+use super::stops::Resumption;
 use super::*;
 use crate::model::{
     AbortCause, Adjustment, AdjustmentKind, Condition, Divergence, DrillVerdict, ExpectedState, Hold, HoldReason,
-    HumanDuration, PlanName, ProbeName, Purpose, Severity, Stage, StepDownReason, Subject, Term, WallTime, Writes,
+    HumanDuration, PlanName, PolicyDecision, PredictedLoss, ProbeName, Purpose, Severity, Stage, StepDownReason,
+    Subject, Term, WallTime, Writes,
 };
 
 const NOW: WallTime = WallTime(1_798_600_000_000);
 const SOON: WallTime = WallTime(NOW.0 + 19_000);
 const MINUTES: Duration = Duration::from_mins(15);
 const RTO: HumanDuration = HumanDuration(MINUTES);
-const ADVICE: &str = ". To run in west: `failoverd failover shop@west`";
 
 /// Renders the examples of an enum, and fails if `source` declares a variant that has none.
-fn render<T: Debug>(source: &str, name: &str, examples: &[T], word: impl Fn(&T) -> String) -> String {
+pub(super) fn render<T: Debug>(source: &str, name: &str, examples: &[T], word: impl Fn(&T) -> String) -> String {
     let first_word = |text: &str| text.chars().take_while(char::is_ascii_alphanumeric).collect::<String>();
     let body = source.split_once(&format!("enum {name}")).unwrap().1.split_once("\n}").unwrap().0;
     let declared = body.lines().filter_map(|line| line.strip_prefix("    ")).map(first_word);
@@ -27,6 +42,20 @@ fn render<T: Debug>(source: &str, name: &str, examples: &[T], word: impl Fn(&T) 
     let missing: Vec<String> = declared.filter(|variant| !variant.is_empty() && !shown.contains(variant)).collect();
     assert!(missing.is_empty(), "{name} has no example of {missing:?}");
     examples.iter().map(word).fold(format!("# {name}\n"), |all, line| format!("{all}{line}\n"))
+}
+
+/// Like [`render`], for facts that display themselves.
+fn display<T: Debug + Display>(source: &str, name: &str, examples: &[T]) -> String {
+    render(source, name, examples, ToString::to_string)
+}
+
+/// Returns a hold that needs an operator.
+fn lag_above_rpo() -> Hold {
+    Hold::LagAboveRpo { probe: "shop-db-west".into(), predicted: RTO, rpo: HumanDuration::secs(60) }
+}
+
+fn probe_is(probe: &str, is: ExpectedState) -> Condition {
+    Condition::Probe(Subject { probe: probe.into(), is })
 }
 
 fn about_outages(about: About<'_>) -> String {
@@ -39,7 +68,9 @@ fn about_outages(about: About<'_>) -> String {
     let measured =
         &Divergence { old: "shop-db-east".into(), new: "shop-db-west".into(), writes, time: Some(RTO), seen: NOW };
     let (id, probes, extent, now) = ("INC-20261230-001", std::slice::from_ref(probe), None, NOW);
-    let lag = Hold::LagAboveRpo { probe: standby.clone(), predicted: RTO, rpo: HumanDuration::secs(60) };
+    let (lag, advice) = (lag_above_rpo(), &advice::run_in_west());
+    let next = &NextStep::Waits { decision: &PolicyDecision::AskApproval { until: SOON }, advice: advice.clone() };
+    let predicted = &PredictedLoss { time: Some(HumanDuration::secs(2)), writes: Writes::default() };
     let patroni = Hold::LowerLayersFirst { layer: "Patroni".into(), until: SOON };
     let facts = [
         Down { region, extent },
@@ -48,12 +79,12 @@ fn about_outages(about: About<'_>) -> String {
         DownAfterMove { condition, extent, service, run, failback: Some(&"outage".into()) },
         Declared { by: "root" },
         StillOpen { known: "since 03:06 UTC: shop-db-east is down" },
-        Worse { faults: probes, next: "The failover is waiting for approval" },
-        Replaced { reason: "its failover was refused for another fault" },
+        Worse { faults: probes, next },
+        Replaced { reason: &Closure::NewFaults(probes) },
         Over,
         ConditionOver,
-        Held { reason: &lag, advice: ADVICE },
-        HeldPastRpo { reason: &patroni, now, from: SOON, advice: ADVICE },
+        Held { reason: &lag, advice },
+        HeldPastRpo { reason: &patroni, now, from: SOON, advice },
         WouldAct,
         StillAsking { id, now, until: SOON },
         NeedsFurtherApprover { change: "the switchover from east to west", state: "not done yet" },
@@ -74,7 +105,7 @@ fn about_outages(about: About<'_>) -> String {
         TwoPrimaries { first: probe, second: standby },
         OldPrimaryReturned { active: standby, returned: probe },
         OnePrimary,
-        LossUnderpredicted { predicted: "2 s", measured },
+        LossUnderpredicted { predicted, measured },
         CannotWrite { reason: "its disk is full", lacks_storage: true },
     ];
     let (west, loss, severity) = (&"west".into(), " This loses up to 2 s of writes.", about.severity);
@@ -104,7 +135,7 @@ fn about_outages(about: About<'_>) -> String {
         },
     ];
     let cautions = [Caution::Overrules(Hold::CoolDown { until: SOON })];
-    let source = include_str!("outage.rs");
+    let source = include_str!("../outage.rs");
     render(source, "OutageFact", &facts, |fact| fact.of(about).into_line())
         + &render(source, "Request<", &requests, |request| {
             let [first, second] = [(&[][..], RequestOccasion::New), (&cautions, RequestOccasion::Reminder)]
@@ -115,32 +146,33 @@ fn about_outages(about: About<'_>) -> String {
 
 fn about_runs(about: About<'_>, cause: &AbortCause) -> String {
     use RunFact::*;
-    let (step, west, reason) = (&"promote".into(), &"west".into(), "status 403. Run `failoverd step retry promote`");
+    let (step, west, advice) = (&"promote".into(), &"west".into(), &advice::run_in_west());
     let (time, due) =
         (RunTime { took: MINUTES / 10, has_outage: true, rto: Some(RTO) }, Due { now: NOW, at: Some(SOON) });
     let slow = SlowStep::Running { name: step, taken: MINUTES / 3, expected: MINUTES / 15, last_error: None };
     let (service, east, run) = ("shop".into(), "east".into(), "RUN-20261230-001".into());
+    let (stop, no_advice) = (&stops::refused(&run, step), &Advice::default());
     let facts = [
         Started { purpose: &Purpose::RestoreTraffic, is_lossless: false },
         PrecheckPassed,
         ContinuesAfterRestart,
-        StoppedAfterRestart { step, reason },
+        StoppedAfterRestart { step, stop },
         Asks { prompt: Prompt::Approval, step, message: "Promote it?", due: None },
         Asks { prompt: Prompt::Task, step, message: "Call the bank", due: Some(due) },
-        Stopped { step, reason },
-        Continues { step, reason: "its API answers again" },
-        Late { lateness: Lateness::MayMiss { rto: MINUTES, left: MINUTES / 3 }, step: Some(slow), advice: "" },
-        Late { lateness: Lateness::HasMissed { rto: MINUTES }, step: Some(SlowStep::Stopped(step)), advice: ADVICE },
+        Stopped { step, stop },
+        Continues { step, reason: Resumption::TargetAnswers },
+        Late { lateness: Lateness::MayMiss { rto: MINUTES, left: MINUTES / 3 }, step: Some(slow), advice: no_advice },
+        Late { lateness: Lateness::HasMissed { rto: MINUTES }, step: Some(SlowStep::Stopped(step)), advice },
         ReprotectStalls { step: slow },
-        Suspended { reason: "a run of cart starts" },
+        Suspended { reason: DrillInterruption::RunStarts { label: "cart" } },
         Recovered { time, remaining_steps: 2 },
         Done { time, moved: Some((&service, west)), lost: Some(&east) },
         DoneButDown { time, moved: None },
-        Aborted { cause: Some(cause), remaining: &["fence"], advice: ADVICE },
+        Aborted { cause: Some(cause), remaining: &["fence"], advice },
         ScheduledEnded { cause: None },
         TaskOpen { step, message: "Call the bank", due },
     ];
-    render(include_str!("run.rs"), "RunFact", &facts, |fact| fact.of(&run).of_owner(about, false).into_line())
+    render(include_str!("../run.rs"), "RunFact", &facts, |fact| fact.of(&run).of_owner(about, false).into_line())
 }
 
 fn about_services(cause: &AbortCause) -> String {
@@ -167,7 +199,7 @@ fn about_services(cause: &AbortCause) -> String {
         Reprotected { region: from, active: to },
         NotReprotected { region: from, cause: Some(cause) },
         ReprotectGivenUp { region: from, attempts: 3, cause: Some(cause) },
-        WritesSaved { summary: "Writes that only east had: 4 transactions, saved to shop.sql" },
+        WritesSaved { report: &loss::saved_writes(), run },
         FollowUp { run, text: "delete the former instance" },
         ShortOfCapacity { reason: "2 of 6 pods are ready", step: &"grow".into(), run },
         Adjusted { adjustment, run },
@@ -178,10 +210,10 @@ fn about_services(cause: &AbortCause) -> String {
     ];
     let drills = [
         DrillFact::Planned { at: SOON, duration: RTO },
-        DrillFact::Missed { due: NOW, reason: "an incident is open" },
+        DrillFact::Missed { due: NOW, reason: &DrillMiss::DaemonNotRunning { earlier: 0, is_count_complete: true } },
         DrillFact::Ended { run, verdict: &DrillVerdict::Passed, took: Some(RTO), rto: RTO, remaining: &[] },
     ];
-    let source = include_str!("service.rs");
+    let source = include_str!("../service.rs");
     render(source, "ServiceFact", &facts, |fact| fact.of("shop").into_line())
         + &render(source, "DrillFact", &drills, |fact| fact.of(Some(scenario), plan, &"staging".into()).into_line())
 }
@@ -196,7 +228,7 @@ fn about_regions() -> String {
         Reprotected { services, others: &["cart"] },
         SwitchedTo { services },
     ];
-    render(include_str!("region.rs"), "RegionFact", &facts, |fact| fact.of(Some(&"east".into())).into_line())
+    render(include_str!("../region.rs"), "RegionFact", &facts, |fact| fact.of(Some(&"east".into())).into_line())
 }
 
 fn about_the_daemon() -> String {
@@ -211,11 +243,11 @@ fn about_the_daemon() -> String {
         StoreLost { member, reason: "no answer" },
         StoreBack { member },
         RoleEdited { role, address: "db-1", former: "db-2", run: &"RUN-20261230-001".into() },
-        IncidentOrphaned { incident: &"INC-20261230-001".into(), reason: "its scenario is no longer configured" },
+        IncidentOrphaned { incident: &"INC-20261230-001".into() },
         CommitsFlow { probe: &"shop-db-east".into() },
         NeedsFurtherApprover { change: "mode auto", state: "not done yet" },
     ];
-    render(include_str!("daemon.rs"), "DaemonFact", &facts, |fact| fact.subject().into_line())
+    render(include_str!("../daemon.rs"), "DaemonFact", &facts, |fact| fact.subject().into_line())
 }
 
 #[test]

@@ -1,0 +1,137 @@
+//! Why a drill does not start, is missed, is stopped or fails.
+
+use std::fmt;
+
+use super::headline::optional;
+use crate::model::{BlackoutWindow, Condition, HumanDuration, IncidentId, RunId, StepName};
+
+/// Why a drill must not start now. `label` names a service or a user's scenario.
+#[derive(Debug)]
+pub(crate) enum DrillObstacle<'a> {
+    TouchesProduction(Vec<ProductionTouch>),
+    Standalone,
+    IncidentOpen { incident: &'a IncidentId, label: &'a str },
+    RunActive(&'a RunId),
+    DrillSuspended(&'a RunId),
+    Blackout(&'a BlackoutWindow),
+    Alarm(&'a Condition),
+    AlarmUnknown(&'a Condition),
+    NotStarted,
+}
+
+impl fmt::Display for DrillObstacle<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::TouchesProduction(touches) => {
+                let steps: Vec<String> = touches.iter().map(|touch| format!("{} ({touch})", touch.step)).collect();
+                write!(f, "it would touch production at {}", steps.join(", "))
+            }
+            Self::Standalone => f.write_str("this member leads without the cluster"),
+            Self::IncidentOpen { incident, label } => write!(f, "incident {incident} of {label} is open"),
+            Self::RunActive(run) => write!(f, "run {run} is active"),
+            Self::DrillSuspended(run) => write!(f, "drill {run} is suspended and has not cleaned up yet"),
+            Self::Blackout(window) => write!(f, "its drills are blocked from {window}"),
+            Self::Alarm(alarm) => DrillInterruption::Alarm(alarm).fmt(f),
+            Self::AlarmUnknown(alarm) => write!(f, "cannot evaluate whether {}", DrillInterruption::Alarm(alarm)),
+            Self::NotStarted => f.write_str("the run could not be started; see `failoverd explain`"),
+        }
+    }
+}
+
+/// A step of a drill that would change a resource of a real run. It is displayed without its own name.
+#[derive(Debug)]
+pub(crate) struct ProductionTouch {
+    pub(crate) step: StepName,
+    pub(crate) action_kind: String,
+    pub(crate) target: String,
+    pub(crate) real_step: StepName,
+}
+
+impl fmt::Display for ProductionTouch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { step, action_kind, target, real_step } = self;
+        let other_step = (real_step != step).then_some(real_step);
+        write!(f, "{action_kind} {target}{}", optional(", as the real step `", other_step, "` does"))
+    }
+}
+
+/// Why a scheduled drill has not run.
+#[derive(Debug)]
+pub(crate) enum DrillMiss {
+    NoticedLate(HumanDuration),
+    /// `message` is that of the `Refusal`, which an operator's command would have got too.
+    Refused {
+        message: String,
+    },
+    /// `earlier` more were missed before this one, or at least as many if they were not all counted.
+    DaemonNotRunning {
+        earlier: usize,
+        is_count_complete: bool,
+    },
+}
+
+impl fmt::Display for DrillMiss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoticedLate(late) => {
+                write!(f, "it was noticed {late} late: the clock was set, or the daemon stalled")
+            }
+            Self::Refused { message } => f.write_str(message),
+            Self::DaemonNotRunning { earlier, is_count_complete } => {
+                let others = match (earlier, is_count_complete) {
+                    (0, _) => String::new(),
+                    (_, true) => format!(", as {earlier} before it"),
+                    (_, false) => format!(", as at least {earlier} before it"),
+                };
+                write!(f, "the daemon was not running{others}; it is not repeated")
+            }
+        }
+    }
+}
+
+/// What aborts a drill. `label` names a service or a user's scenario.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum DrillInterruption<'a> {
+    Alarm(&'a Condition),
+    IncidentOpened { incident: &'a IncidentId, label: &'a str },
+    IncidentDeclared(&'a IncidentId),
+    RunStarts { label: &'a str },
+}
+
+impl fmt::Display for DrillInterruption<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Alarm(alarm) => write!(f, "{alarm}, which stops the drill"),
+            Self::IncidentOpened { incident, label } => write!(f, "incident {incident} of {label} opened"),
+            Self::IncidentDeclared(incident) => write!(f, "incident {incident} was declared"),
+            Self::RunStarts { label } => write!(f, "a run of {label} starts"),
+        }
+    }
+}
+
+/// Why a drill that has run to its end has failed.
+#[derive(Debug)]
+pub(crate) enum DrillFailure<'a> {
+    /// `error` is the reason that the journal has for the step.
+    OptionalStepFailed {
+        step: &'a StepName,
+        error: &'a str,
+    },
+    TooSlow {
+        took: HumanDuration,
+        rto: HumanDuration,
+    },
+    OutcomeNotMet(&'a Condition),
+}
+
+impl fmt::Display for DrillFailure<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::OptionalStepFailed { step, error } => {
+                write!(f, "step {step} failed, and the plan continues without it: {error}")
+            }
+            Self::TooSlow { took, rto } => write!(f, "it took {took}, and the RTO is {rto}"),
+            Self::OutcomeNotMet(condition) => write!(f, "the expected outcome is not met: {condition}"),
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Why the daemon ends a run early, and why it closes an incident.
+
+use std::fmt;
+
+use super::hazards::{MissingEvidence, SCENARIO_REMOVED};
+use super::headline::optional;
+use crate::model::detection::extent::format_names;
+use crate::model::{Condition, Hold, ProbeName, RegionName, RunId, ServiceName};
+
+/// The reason that an `AbortCause` stores as text.
+#[derive(Debug)]
+pub(crate) enum AbortReason<'a> {
+    ActiveIsDown {
+        active: &'a RegionName,
+    },
+    ActiveIsFenced {
+        active: &'a RegionName,
+    },
+    ActiveServesAgain {
+        active: &'a RegionName,
+    },
+    TrafficIsAstray {
+        active: &'a RegionName,
+    },
+    SourceIsLost {
+        active: &'a RegionName,
+    },
+    Overtaken {
+        active: &'a RegionName,
+        target: &'a RegionName,
+    },
+    TargetIsLost {
+        target: &'a RegionName,
+    },
+    /// `error` is what the router has answered.
+    RouterFails {
+        target: &'a RegionName,
+        error: Option<&'a str>,
+    },
+    CannotFinish {
+        target: &'a RegionName,
+    },
+    MovedByOthers {
+        to: &'a RegionName,
+    },
+    OutOfTime,
+    UnitMoves,
+    /// `shared` is `database` or `traffic`.
+    SharedMoveAborted {
+        run: &'a RunId,
+        service: &'a ServiceName,
+        shared: &'static str,
+    },
+    /// The region that the run fences is the target of a move.
+    RegionIsToServe {
+        service: &'a ServiceName,
+        region: &'a RegionName,
+    },
+    PlacementChanged {
+        service: &'a ServiceName,
+    },
+    NoEvidence(&'a MissingEvidence),
+}
+
+impl fmt::Display for AbortReason<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::ActiveIsDown { active } => write!(f, "the active region {active} is down"),
+            Self::ActiveIsFenced { active } => write!(f, "the database in {active} takes no writes"),
+            Self::ActiveServesAgain { active } => write!(f, "{active} serves again"),
+            Self::TrafficIsAstray { active } => write!(f, "the clients are not sent to {active}"),
+            Self::SourceIsLost { active } => write!(f, "the database in {active} is lost too"),
+            Self::Overtaken { active, target } => write!(
+                f,
+                "{active} serves again, still has the traffic, and has more new writes than may be lost; {target} is \
+                 given up"
+            ),
+            Self::TargetIsLost { target } => write!(f, "its target {target} is lost"),
+            Self::RouterFails { target, error } => {
+                write!(f, "the traffic cannot be moved to {target}{}", optional(": ", *error, ""))
+            }
+            Self::CannotFinish { target } => write!(f, "the move to {target} cannot finish"),
+            Self::MovedByOthers { to } => write!(f, "somebody has moved the service to {to}"),
+            Self::OutOfTime => f.write_str("only a failover can still meet the RTO"),
+            Self::UnitMoves => f.write_str("a service that it must move with is moving"),
+            Self::SharedMoveAborted { run, service, shared } => {
+                write!(f, "run {run} of {service}, which shares the {shared}, was aborted")
+            }
+            Self::RegionIsToServe { service, region } => write!(f, "{service} is to serve in {region}"),
+            Self::PlacementChanged { service } => write!(f, "the placement of {service} has changed"),
+            Self::NoEvidence(MissingEvidence::FreshResults) => {
+                f.write_str("nothing was changed, because its probes gave no fresh results")
+            }
+            Self::NoEvidence(missing) => write!(f, "nothing was changed, because {missing}"),
+        }
+    }
+}
+
+/// Why the check before a run's first change has failed.
+#[derive(Debug)]
+pub(crate) enum PrecheckFailure {
+    PrimaryAnswered,
+    Unconfirmed,
+    ReplicaVeto(Hold),
+    Tilt,
+    ScenarioRemoved,
+}
+
+impl fmt::Display for PrecheckFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::PrimaryAnswered => f.write_str("the primary answered the precheck"),
+            Self::Unconfirmed => f.write_str("the precheck could not confirm that the primary is down"),
+            Self::ReplicaVeto(hold) => hold.fmt(f),
+            Self::Tilt => f.write_str("the clock jumped or the loop stalled before the first change"),
+            Self::ScenarioRemoved => f.write_str(SCENARIO_REMOVED),
+        }
+    }
+}
+
+/// Why an incident is closed.
+#[derive(Debug)]
+pub(crate) enum Closure<'a> {
+    ConditionOver(&'a Condition),
+    Moved {
+        service: &'a ServiceName,
+        to: RegionName,
+    },
+    /// The service had recovered, and is down again.
+    NewOutage,
+    /// These probes have gone down since its failover was refused.
+    NewFaults(&'a [ProbeName]),
+    ScenarioRemoved,
+}
+
+impl fmt::Display for Closure<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::ConditionOver(condition) => write!(f, "the condition is no longer met: {condition}"),
+            Self::Moved { service, to } => write!(f, "{service} runs in {to} now"),
+            Self::NewOutage => f.write_str("the service was brought back, and what is down now is a new outage"),
+            Self::NewFaults(faults) => {
+                write!(f, "its failover was refused for another fault; {} down since", format_names(faults))
+            }
+            Self::ScenarioRemoved => f.write_str(SCENARIO_REMOVED),
+        }
+    }
+}

@@ -1,0 +1,270 @@
+//! How a step or one of its calls has ended.
+//!
+//! The journal stores these as text, in the same fields as what an action reports. A field named `error` or `evidence`
+//! quotes such a report.
+
+use std::fmt;
+
+use super::headline::optional;
+use crate::model::response::purpose::DAEMON_ACTOR;
+use crate::model::{
+    AbortCause, Cause, HumanDuration, ProbeName, RegionName, RunId, RunKind, ServiceName, StepGuard, StepName,
+    StepRoles, TargetRole,
+};
+
+/// What shows that a step is done, or undone, where no action says so.
+#[derive(Debug)]
+pub(crate) enum StepEvidence<'a> {
+    Waited,
+    ProbeHeld {
+        probe: &'a ProbeName,
+        up_for: HumanDuration,
+    },
+    /// Each role with the address of its server.
+    RolesAssigned(&'a [(&'a TargetRole, String)]),
+    DoneByLead {
+        lead: &'a RunId,
+        evidence: &'a str,
+    },
+    NothingToUndo {
+        evidence: &'a str,
+    },
+}
+
+impl fmt::Display for StepEvidence<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Waited => f.write_str("waited"),
+            Self::ProbeHeld { probe, up_for } => write!(f, "{probe} has been up for {up_for}"),
+            Self::RolesAssigned(servers) => {
+                let servers: Vec<String> =
+                    servers.iter().map(|(role, address)| format!("{role} is {address}")).collect();
+                f.write_str(&servers.join(", "))
+            }
+            Self::DoneByLead { lead, evidence } => write!(f, "by run {lead}: {evidence}"),
+            Self::NothingToUndo { evidence } => write!(f, "nothing to undo: {evidence}"),
+        }
+    }
+}
+
+/// Who skips a step, and why. It follows "skipped by".
+#[derive(Debug)]
+pub(crate) enum Skip<'a> {
+    LeftOutOfDrill,
+    /// A step of a drill's cleanup names a server that no longer has its role.
+    CleanupOfWrongServer(&'a WrongServer),
+    Deferred,
+    OtherKindOfRun {
+        only_in: RunKind,
+        kind: RunKind,
+    },
+    ConditionNotMet(&'a StepGuard),
+    /// The move has recovered, and must end before its remaining steps.
+    RunDismissed(&'a AbortCause),
+    /// The check of the router protects nobody.
+    NoClients {
+        active: &'a RegionName,
+    },
+}
+
+impl fmt::Display for Skip<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::LeftOutOfDrill => f.write_str("the drill: it is in `skip`"),
+            Self::CleanupOfWrongServer(wrong) => write!(f, "the drill: {wrong}"),
+            Self::Deferred => f.write_str("the plan: it gets a run of its own, once clients have moved"),
+            Self::OtherKindOfRun { only_in, kind } => {
+                write!(f, "the plan: it is for {only_in} runs, and this one is {kind}")
+            }
+            Self::ConditionNotMet(guard) => write!(f, "the plan: {guard} is not met"),
+            Self::RunDismissed(cause) => write!(f, "{DAEMON_ACTOR}: {cause}"),
+            Self::NoClients { active } => {
+                write!(f, "{DAEMON_ACTOR}: {active} serves no clients, so a fence cuts nobody off")
+            }
+        }
+    }
+}
+
+/// Why the server or the region that a step was loaded for is not the right one now.
+#[derive(Debug)]
+pub(crate) enum WrongServer {
+    ServiceHasLeft {
+        service: ServiceName,
+        region: RegionName,
+    },
+    ServiceIsLeaving {
+        service: ServiceName,
+        region: RegionName,
+        run: RunId,
+    },
+    RoleChanged {
+        role: TargetRole,
+        address: String,
+        run: RunId,
+    },
+    /// This earlier step would have given the server its role.
+    NotTakenOver {
+        step: StepName,
+    },
+}
+
+impl fmt::Display for WrongServer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::ServiceHasLeft { service, region } => write!(f, "{service} has left {region} since this run started"),
+            Self::ServiceIsLeaving { service, region, run } => {
+                write!(f, "run {run} is moving {service} away from {region}")
+            }
+            Self::RoleChanged { role, address, run } => {
+                write!(f, "run {run} has made {address} {role} since this run started")
+            }
+            Self::NotTakenOver { step } => {
+                write!(f, "step {step} is not done, so the server that this step names has not taken over")
+            }
+        }
+    }
+}
+
+/// Why a step gets no further.
+#[derive(Debug)]
+pub(crate) enum StepFailure<'a> {
+    StaleServer(&'a WrongServer),
+    InvalidAddress(&'a StepRoles),
+    /// `timeout` is set once the step has waited that long.
+    ConditionUnknown {
+        guard: &'a StepGuard,
+        timeout: Option<HumanDuration>,
+    },
+    ProbeRemoved(&'a ProbeName),
+    ProbeNotHeld {
+        probe: &'a ProbeName,
+        cause: Option<&'a Cause>,
+    },
+    NotApproved,
+    NotBegun,
+    NotFinished,
+    /// A resize has skipped the step.
+    DatabaseNotUp,
+    TimedOut {
+        error: Option<&'a str>,
+    },
+    NotObserved {
+        error: &'a str,
+    },
+    NotVerified {
+        evidence: &'a str,
+    },
+    /// The last call has usually just run out of time, and an earlier one has the target's own reason.
+    TimedOutAfterError {
+        timeout: &'a str,
+        error: &'a str,
+    },
+    NotDone {
+        attempts: u32,
+        evidence: &'a str,
+    },
+    Refused {
+        attempts: u32,
+        error: &'a str,
+    },
+    OutOfAttempts {
+        error: &'a str,
+    },
+    /// `evidence` is the outcome of the call, and `error` what was observed afterwards.
+    InDoubt {
+        evidence: &'a str,
+        error: &'a str,
+    },
+    InDoubtAndUnrepeatable {
+        error: &'a str,
+    },
+    CleanupFailed {
+        error: &'a str,
+    },
+}
+
+impl fmt::Display for StepFailure<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::StaleServer(wrong) => write!(f, "{wrong}. End this run, and start the plan again"),
+            Self::InvalidAddress(roles) => write!(f, "{}: that is no host such as `db.example:5432`", roles.describe()),
+            Self::ConditionUnknown { guard, timeout } => {
+                let waited = optional(", and that has not changed for ", *timeout, "");
+                write!(f, "cannot evaluate whether {guard}{waited}")
+            }
+            Self::ProbeRemoved(probe) => write!(f, "there is no probe {probe} any more"),
+            Self::ProbeNotHeld { probe, cause: Some(cause) } => write!(f, "probe {probe}: {cause}"),
+            Self::ProbeNotHeld { probe, cause: None } => write!(f, "probe {probe}: it was not up for long enough"),
+            Self::NotApproved => f.write_str("not approved in time"),
+            Self::NotBegun => f.write_str("it has not begun"),
+            Self::NotFinished => f.write_str("it has not finished"),
+            Self::DatabaseNotUp => f.write_str("its database is not up"),
+            Self::TimedOut { error } => write!(f, "timed out{}", optional(": ", *error, "")),
+            Self::NotObserved { error } => write!(f, "it could not be observed in time: {error}"),
+            Self::NotVerified { evidence } => write!(f, "not verified in time: {evidence}"),
+            Self::TimedOutAfterError { timeout, error } => write!(f, "{timeout}; before that: {error}"),
+            Self::NotDone { attempts, evidence } => write!(f, "not done after {attempts} attempts: {evidence}"),
+            Self::Refused { attempts, error } => write!(f, "refused {attempts} times: {error}"),
+            Self::OutOfAttempts { error } => write!(f, "out of attempts: {error}"),
+            Self::InDoubt { evidence, error } => write!(f, "it is not known whether it was done: {evidence}; {error}"),
+            Self::InDoubtAndUnrepeatable { error } => {
+                write!(f, "it is not known whether it was done, and it must not be done twice: {error}")
+            }
+            Self::CleanupFailed { error } => write!(f, "cleaning up after the drill failed: {error}"),
+        }
+    }
+}
+
+/// Why the daemon records a call as refused or unknown, although no action has said so.
+#[derive(Debug)]
+pub(crate) enum CallFailure<'a> {
+    NoReturn,
+    WrongResult,
+    DrillSuspended,
+    NotPermitted {
+        error: &'a str,
+    },
+    /// The change remains after the last attempt to undo it.
+    StillInEffect {
+        evidence: &'a str,
+    },
+}
+
+impl fmt::Display for CallFailure<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoReturn => f.write_str("the call did not return"),
+            Self::WrongResult => f.write_str("the executor returned the result of another call"),
+            Self::DrillSuspended => f.write_str("the drill was suspended during the call"),
+            Self::NotPermitted { error } => write!(f, "not permitted: {error}"),
+            Self::StillInEffect { evidence } => write!(f, "it is still in effect: {evidence}"),
+        }
+    }
+}
+
+/// The values of a plan's parameters, by name, that an action has rejected.
+#[derive(Debug)]
+pub(crate) struct RejectedArguments<'a> {
+    pub(crate) step: &'a StepName,
+    pub(crate) arguments: Vec<(String, String)>,
+    pub(crate) error: String,
+}
+
+impl fmt::Display for RejectedArguments<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { step, arguments, error } = self;
+        let arguments: Vec<_> =
+            arguments.iter().map(|(name, value)| format!("parameter `{name}` = `{value}`")).collect();
+        write!(f, "step {step}, {}: {error}", arguments.join(", "))
+    }
+}
+
+/// Returns the message of an approval or a task whose values could not be filled in.
+pub(crate) fn unrendered_message(template: &str, error: &str) -> String {
+    format!("{template} ({error})")
+}
+
+/// Completes the command that an action suggests. An action does not know its service.
+pub(crate) fn with_service_name(error: &str, service: &ServiceName) -> String {
+    error.replace("reprotect SERVICE", &format!("reprotect {service}"))
+}
