@@ -10,6 +10,7 @@ use crate::decide::new_side::is_dormant;
 use crate::model::{Alert, AlertKey, Facts, Importance, NoticeKind, Now, ProbeName, ScenarioSettings};
 use crate::notify::context::Emitter;
 use crate::notify::notifier::HangingCommits;
+use crate::wording::views::CommitHang;
 use crate::wording::{About, DaemonFact, OutageFact};
 
 /// A commit that has waited longer than this hangs.
@@ -60,13 +61,9 @@ fn lacks_storage(inputs: Inputs<'_>, probe: &ProbeName) -> bool {
     inputs.monitor.detector(probe).is_some_and(|primary| primary.has_flag(Facts::STORAGE_FULL))
 }
 
-/// Says what the commits of a primary are missing.
-pub(super) fn describe_hang(inputs: Inputs<'_>, probe: &ProbeName) -> String {
-    if lacks_storage(inputs, probe) {
-        format!("{probe} cannot store a commit, as when its disk or its memory is full")
-    } else {
-        format!("commits on {probe} wait for a synchronous standby")
-    }
+/// Returns what the commits of a primary are missing.
+pub(super) fn hang_cause<'a>(inputs: Inputs<'_>, probe: &'a ProbeName) -> CommitHang<'a> {
+    if lacks_storage(inputs, probe) { CommitHang::Storage { probe } } else { CommitHang::SynchronousStandby { probe } }
 }
 
 /// Returns true if the page was sent.
@@ -77,7 +74,7 @@ fn page(cx: &mut DecideContext<'_>, now: Now, probe: &ProbeName) -> bool {
     let Some(ScenarioSettings { name, severity, service, .. }) = affected_scenario(cx.inputs(), probe).cloned() else {
         return false;
     };
-    let (reason, lacks_storage) = (&describe_hang(cx.inputs(), probe), lacks_storage(cx.inputs(), probe));
+    let (reason, lacks_storage) = (&hang_cause(cx.inputs(), probe).to_string(), lacks_storage(cx.inputs(), probe));
     let subject =
         OutageFact::CannotWrite { reason, lacks_storage }.of(About { severity: &severity, name: service.as_str() });
     let notice = cx.notice(now, NoticeKind::ProbeDown, Importance::Page, None, subject);

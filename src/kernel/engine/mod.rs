@@ -49,6 +49,7 @@ use crate::run::drive::on_outcome;
 use crate::run::parameters::ActionFacts;
 use crate::run::runs::Runs;
 use crate::run::start::recover_runs;
+use crate::wording::views::RecordText;
 
 /// All decision logic, as one synchronous value.
 #[derive(Debug)]
@@ -139,7 +140,7 @@ impl Engine {
         nothing_depends_on(self.commit(now, JournalEntry::DaemonStarted { version: version.to_owned() }));
         restore_notified_reasons(&mut self.decide_context());
         reset_edited_roles(&mut self.decide_context(), now);
-        recover_runs(&mut self.run_context(), now, "the daemon exited during the call");
+        recover_runs(&mut self.run_context(), now, &RecordText::DaemonExitedInCall.to_string());
         report_missed_drills(&mut self.run_context(), now);
         self.reconcile(now);
         self.take_effects()
@@ -246,7 +247,7 @@ impl Engine {
                 true
             }
             EngineEvent::Refused { by, what } => {
-                let result = "refused: not permitted".to_owned();
+                let result = RecordText::CommandNotPermitted.to_string();
                 nothing_depends_on(self.commit(now, JournalEntry::Command { by, command: what, result }));
                 false
             }

@@ -10,8 +10,10 @@ mod reply;
 pub use command::Command;
 pub use effect::EngineEffect;
 pub use input::{EngineEvent, ReceivedVote};
+pub(crate) use reply::refuse;
 pub use reply::{Answer, Refusal};
-pub(crate) use reply::{RefusalCode, refuse};
+
+pub(crate) use crate::model::RefusalCode;
 
 #[doc(hidden)]
 pub use crate::compat::event::*;

@@ -3,7 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::model::RunId;
+use crate::model::{RefusalCode, RunId};
+use crate::wording::commands::{AnswerFact, RefusalFact};
 
 /// The reply to a successful command.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -28,63 +29,11 @@ pub struct Refusal {
 impl Refusal {
     /// The code of a command that is worth repeating soon, because a run that it replaces is about to end.
     #[doc(hidden)]
-    pub const CALL_IN_FLIGHT: &'static str = "call_in_flight";
-}
+    pub const CALL_IN_FLIGHT: &'static str = RefusalCode::CallInFlight.as_str();
 
-/// The values of [`Refusal::code`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RefusalCode {
-    /// The command names something that does not exist.
-    NotFound,
-    /// The command does not apply in the current state.
-    NotNow,
-    /// The run that the command replaces has yet to learn the outcome of a call.
-    CallInFlight,
-    /// This member is not the leader.
-    NotLeading,
-    /// The caller's role is insufficient.
-    Role,
-    /// A guard blocks the command.
-    Guard,
-    /// The run can no longer be aborted.
-    PointOfNoReturn,
-    /// Several runs are active, and the command names none.
-    SeveralRuns,
-    /// Some of the responses were accepted and others refused.
-    InPart,
-    /// The note is invalid.
-    BadNote,
-    /// The plan's parameters are invalid.
-    BadParameters,
-    /// A name or description is invalid.
-    BadText,
-    /// A time or duration is out of range.
-    BadTime,
-    /// The journal did not accept the record.
-    State,
-    /// The command reached the wrong handler.
-    Internal,
-}
-
-impl RefusalCode {
-    fn as_str(self) -> &'static str {
-        match self {
-            Self::NotFound => "not_found",
-            Self::NotNow => "not_now",
-            Self::CallInFlight => Refusal::CALL_IN_FLIGHT,
-            Self::NotLeading => "not_leading",
-            Self::Role => "role",
-            Self::Guard => "guard",
-            Self::PointOfNoReturn => "point_of_no_return",
-            Self::SeveralRuns => "several_runs",
-            Self::InPart => "in_part",
-            Self::BadNote => "bad_note",
-            Self::BadParameters => "bad_parameters",
-            Self::BadText => "bad_text",
-            Self::BadTime => "bad_time",
-            Self::State => "state",
-            Self::Internal => "internal",
-        }
+    pub(crate) fn new(fact: impl RefusalFact) -> Self {
+        let (code, message) = fact.code_and_message();
+        refuse(code, message)
     }
 }
 
@@ -93,12 +42,12 @@ pub(crate) fn refuse(code: RefusalCode, message: impl Into<String>) -> Refusal {
 }
 
 impl Answer {
-    pub(crate) fn new(text: impl Into<String>) -> Self {
-        Self { text: text.into(), run: None }
+    pub(crate) fn new(fact: impl AnswerFact) -> Self {
+        Self { text: fact.to_string(), run: None }
     }
 
     /// Creates the reply to a command that started or affected `run`.
-    pub(crate) fn for_run(text: impl Into<String>, run: RunId) -> Self {
-        Self { text: text.into(), run: Some(run) }
+    pub(crate) fn for_run(fact: impl AnswerFact, run: &RunId) -> Self {
+        Self { text: fact.to_string(), run: Some(run.clone()) }
     }
 }

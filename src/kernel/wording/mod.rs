@@ -5,6 +5,7 @@
 
 pub(crate) mod advice;
 pub(crate) mod approval;
+pub(crate) mod commands;
 pub(crate) mod conflicts;
 mod daemon;
 pub(crate) mod drills;
@@ -23,6 +24,8 @@ pub(crate) mod steps;
 pub(crate) mod stops;
 #[cfg(test)]
 mod tests;
+pub(crate) mod views;
+mod worded;
 
 pub(crate) use daemon::DaemonFact;
 pub(crate) use headline::{About, Headline};
@@ -31,3 +34,4 @@ pub(crate) use region::{Addition, RegionFact};
 pub use region::{count_services, list_names};
 pub(crate) use run::{Due, Lateness, Prompt, RunFact, RunTime, SlowStep};
 pub(crate) use service::{DrillFact, ServiceFact};
+pub(crate) use worded::Worded;

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use crate::event::{Refusal, RefusalCode, refuse};
+use crate::event::Refusal;
 use crate::journal::cluster::status::DaemonStatus;
 use crate::model::{Alert, AlertCause, Importance, JournalEntry, JournalRecord, Membership, NoticeKind, Now, Settings};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::wording::DaemonFact;
+use crate::wording::commands::DaemonRefusal;
 
 /// Records that the store has become unreachable or reachable again. A follower reports each change once, because
 /// it cannot take over without the store.
@@ -32,15 +33,12 @@ pub(crate) fn on_store_status(cx: &mut RunContext<'_>, now: Now, error: Option<S
 
 /// Returns a follower's refusal of a command.
 pub(crate) fn not_leading(settings: &Settings, status: &DaemonStatus) -> Refusal {
-    let hint = match status.membership() {
-        Membership::Follows { leader: Some(leader) } => &format!("{leader} is the leader: send the command there"),
-        _ if status.store_error().is_some() => {
-            "there is no leader, because etcd cannot be used: `failoverd failover SERVICE --without-cluster` works \
-             without it"
-        }
-        _ => "there is no leader: wait for the election, or see `failoverd members`",
-    };
-    refuse(RefusalCode::NotLeading, format!("{} does not lead; {hint}", settings.name))
+    let member = &settings.name;
+    Refusal::new(match status.membership() {
+        Membership::Follows { leader: Some(leader) } => DaemonRefusal::OtherLeads { member, leader },
+        _ if status.store_error().is_some() => DaemonRefusal::NoLeaderWithoutStore { member },
+        _ => DaemonRefusal::NoLeaderYet { member },
+    })
 }
 
 /// Applies the records that the leader wrote.

@@ -27,6 +27,7 @@ use crate::run::drills::schedule::report_missed_drills;
 use crate::run::pace::set_paces;
 use crate::run::start::recover_runs;
 use crate::wording::DaemonFact;
+use crate::wording::views::RecordText;
 
 impl Engine {
     /// Makes the engine a cluster member. It follows until it receives leadership.
@@ -62,7 +63,7 @@ impl Engine {
         }
         self.decider.find_orphans(self.journal.ledger());
         restore_replication(&mut self.decide_context(), now);
-        recover_runs(&mut self.run_context(), now, "the leader changed during the call");
+        recover_runs(&mut self.run_context(), now, &RecordText::LeaderChangedInCall.to_string());
         report_missed_drills(&mut self.run_context(), now);
         let open = self.journal.ledger().open_incidents().count();
         // Page only during an incident, when operators need to know which member is in charge.
@@ -140,7 +141,7 @@ impl Engine {
         }
         self.become_leader(now, next_term(self.ledger()));
         self.status.set_membership(Membership::Apart);
-        let result = format!("{} leads without the cluster", self.settings.name);
+        let result = RecordText::LeadsWithoutCluster { member: &self.settings.name }.to_string();
         let subject = DaemonFact::LeadsAlone { member: &self.settings.name, by: &by }.subject();
         let command = serde_json::to_string(&Command::LeadWithoutCluster).unwrap_or_default();
         nothing_depends_on(self.commit(now, JournalEntry::Command { by, command, result }));

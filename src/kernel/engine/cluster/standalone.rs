@@ -3,17 +3,18 @@
 use crate::decide::incident::track_incident;
 use crate::engine::commands::access::two_person_rule::{ChangeRequest, collect_approval, plan_change};
 use crate::event::permissions::{Authorized, Caller};
-use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
+use crate::event::{Answer, Command, Refusal};
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{Now, ScenarioSettings, Truth};
 use crate::run::context::RunContext;
+use crate::wording::commands::{Change, DaemonAnswer, DaemonRefusal};
 
 /// Authorizes standalone mode without entering it: the daemon must first prepare storage for the records.
 pub(crate) fn authorize_standalone(cx: &mut RunContext<'_>, now: Now, caller: Caller<'_>) -> Result<Answer, Refusal> {
     let caller = Authorized::check(caller, &Command::LeadWithoutCluster, None)?;
     if cx.status.store_error().is_none() {
-        return Err(refuse(RefusalCode::NotNow, "etcd answered a moment ago: repeat the command after `etcd.ttl`"));
+        return Err(Refusal::new(DaemonRefusal::StoreAnswers));
     }
     // A new run checks its own approvers.
     let active = cx.journal.ledger().active_runs().filter_map(|run| {
@@ -22,12 +23,14 @@ pub(crate) fn authorize_standalone(cx: &mut RunContext<'_>, now: Now, caller: Ca
     let name = cx.settings.name.clone();
     let change = ChangeRequest {
         required_approvers: active.max().unwrap_or(1),
-        description: format!("that {name} continues runs without the cluster"),
+        what: Change::LeadWithoutCluster { member: &name },
         plan: None,
     };
     match collect_approval(cx, now, caller, &change, &Command::LeadWithoutCluster)? {
-        Ok(approvers) => Ok(Answer::new(format!("{name} leads without the cluster, for {}", approvers.into_names()))),
-        Err(pending) => Err(refuse(RefusalCode::NotNow, pending.text)),
+        Ok(approvers) => {
+            Ok(Answer::new(DaemonAnswer::LeadsWithoutCluster { member: &name, by: &approvers.into_names() }))
+        }
+        Err(pending) => Err(Refusal::new(DaemonRefusal::LeadNeedsMoreApprovers { state: &pending.text })),
     }
 }
 

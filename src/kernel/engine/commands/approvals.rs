@@ -2,11 +2,12 @@
 
 use crate::engine::commands::incidents::acknowledge;
 use crate::engine::commands::lookup::{require_open, require_scenario};
+use crate::event::Refusal;
 use crate::event::permissions::Authorized;
-use crate::event::{Refusal, RefusalCode, refuse};
 use crate::model::{Epoch, HumanDuration, IncidentId, JournalEntry, Now, PlanHash, ScenarioSettings};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
+use crate::wording::commands::{ApprovalRefusal, StartRefusal};
 
 /// A person's response to an approval request.
 #[derive(Clone, Debug, Default)]
@@ -58,32 +59,27 @@ pub(crate) fn validate_response(
 ) -> Result<(ScenarioSettings, PlanHash), Refusal> {
     let incident = require_open(cx.journal.ledger(), id)?;
     if incident.declared.is_some() {
-        let message =
-            format!("{id} was declared: nothing waits for approval; `failoverd execute PLAN --incident {id}`");
-        return Err(refuse(RefusalCode::NotNow, message));
+        return Err(Refusal::new(ApprovalRefusal::IncidentDeclared { incident: id }));
     }
     let scenario = require_scenario(cx.settings, &incident.scenario)?;
     let plan_hash = cx.decider.plan_hash(&scenario).cloned();
-    let plan_hash =
-        plan_hash.ok_or_else(|| refuse(RefusalCode::Guard, format!("scenario {} names no plan", scenario.name)))?;
+    let plan_hash = plan_hash.ok_or_else(|| Refusal::new(StartRefusal::NoPlan { scenario: &scenario.name }))?;
     if let Some(shown) = &response.plan_hash
         && *shown != plan_hash
     {
-        return Err(refuse(
-            RefusalCode::Guard,
-            format!("the plan is {} now, not {}: review it again", plan_hash.short(), shown.short()),
-        ));
+        return Err(Refusal::new(ApprovalRefusal::PlanChanged { current: &plan_hash, shown }));
     }
     if let Some(epoch) = response.epoch
         && !cx.journal.ledger().is_epoch_current(&scenario.service, epoch)
     {
-        let message =
-            format!("approval was requested under epoch {epoch}, and a run of {} was started since", scenario.service);
-        return Err(refuse(RefusalCode::Guard, message));
+        return Err(Refusal::new(ApprovalRefusal::EpochOutdated { epoch, service: &scenario.service }));
     }
     if let Some(run) = cx.journal.ledger().runs_of(id).find(|run| run.counts()) {
-        let hint = if run.ended.is_none() { "; `failoverd abort` stops it" } else { "" };
-        return Err(refuse(RefusalCode::NotNow, format!("run {} was started for {id}{hint}", run.id)));
+        return Err(Refusal::new(ApprovalRefusal::RunStarted {
+            run: &run.id,
+            incident: id,
+            is_active: run.ended.is_none(),
+        }));
     }
     if response.approved {
         by.require_person(cx.decider.required_approvals(&scenario), scenario.label())?;

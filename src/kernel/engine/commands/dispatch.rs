@@ -19,10 +19,12 @@ use crate::engine::commands::moves::switchover::switch_over;
 use crate::engine::commands::runs::{abort, abort_all, pause, pause_run, resume, resume_run};
 use crate::engine::commands::steps::{overrule_guard, step_approve, step_done, step_retry, step_retry_all, step_skip};
 use crate::event::permissions::{Authorized, Caller};
-use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
+use crate::event::{Answer, Command, Refusal};
 use crate::journal::writer::Origin;
 use crate::model::{Epoch, IncidentId, JournalEntry, Now, PlanHash};
 use crate::notify::context::Emitter;
+use crate::wording::commands::{AccessAnswer, ApprovalAnswer, ApprovalRefusal, DaemonAnswer};
+use crate::wording::views::RecordText;
 
 impl Engine {
     /// Executes a command. It is recorded in the journal whatever the result (S13).
@@ -41,11 +43,11 @@ impl Engine {
             Command::Approve { incident, plan_hash, epoch, allow_data_loss } => {
                 let response = Response { approved: true, plan_hash, epoch, allow_data_loss };
                 record_response(&mut engine.run_context(), now, by, &incident, &response)?;
-                Ok(Answer::new(format!("approved: `failoverd incidents {incident}` shows when its run starts")))
+                Ok(Answer::new(ApprovalAnswer::Queued { incident: &incident }))
             }
             Command::Deny { incident } => {
                 record_response(&mut engine.run_context(), now, by, &incident, &Response::DENIAL)?;
-                Ok(Answer::new(describe_denial(&incident)))
+                Ok(Answer::new(ApprovalAnswer::Denied { incident: &incident }))
             }
             command => engine.dispatch_command(now, by, command),
         })
@@ -85,7 +87,7 @@ impl Engine {
         };
         let result = match &reply {
             Ok(answer) => answer.text.clone(),
-            Err(refusal) => format!("refused: {}", refusal.message),
+            Err(refusal) => RecordText::CommandRefused { refusal }.to_string(),
         };
         self.commit_or_refuse(now, JournalEntry::Command { by: caller.by.to_owned(), command: text, result })?;
         reply
@@ -166,10 +168,12 @@ impl Engine {
                 let request = TokenRequest { name, hash, role, lifetime: expires, person, program };
                 create_token(&mut self.run_context(), now, by, request)
             }
-            Command::SignIn => Ok(Answer::new("signed in")),
+            Command::SignIn => Ok(Answer::new(AccessAnswer::SignedIn)),
             Command::SignOut { session, until } => sign_out(&mut self.run_context(), now, by, session, until),
             Command::TokenRevoke { name } => revoke_token(&mut self.run_context(), now, by, name),
-            Command::LeadWithoutCluster => Ok(Answer::new(format!("{} leads already", self.settings().name))),
+            Command::LeadWithoutCluster => {
+                Ok(Answer::new(DaemonAnswer::AlreadyLeads { member: &self.settings().name }))
+            }
             Command::HandOver { to } => hand_over(&mut self.run_context(), to),
             Command::Grade { incident, grade, note } => {
                 grade_incident(&mut self.run_context(), now, by, &incident, grade, note)
@@ -193,14 +197,14 @@ impl Engine {
         let incident = self.journal.ledger().incidents[id].clone();
         let missing = describe_missing_approvals(self.inputs(), now, &scenario, &incident);
         let run = incident.run.filter(|run| response.approved && self.journal.ledger().is_active(run));
-        let text = match (&run, response.approved, incident.policy_decision) {
-            (Some(run), ..) => format!("approved: run {run} started"),
-            (None, true, _) if missing.is_some() => format!("approved: {} to approve", missing.unwrap_or_default()),
-            (None, true, Some(decision)) => format!("approved, valid for 10 minutes, but not started yet: {decision}"),
-            (None, true, None) => "approved".to_owned(),
-            (None, false, _) => describe_denial(id),
+        let answer = match (&run, &missing, &incident.policy_decision) {
+            (Some(run), ..) => ApprovalAnswer::RunStarted { run },
+            _ if !response.approved => ApprovalAnswer::Denied { incident: id },
+            (None, Some(missing), _) => ApprovalAnswer::NeedsMoreApprovers { missing },
+            (None, None, Some(decision)) => ApprovalAnswer::NotStartedYet { decision },
+            (None, None, None) => ApprovalAnswer::Approved,
         };
-        Ok(Answer { text, run })
+        Ok(Answer { text: answer.to_string(), run })
     }
 
     /// Responds to several requests. A refused response does not affect the others.
@@ -220,26 +224,25 @@ impl Engine {
             };
             match record_response(&mut self.run_context(), now, by, &id, &response) {
                 Ok(_) => accepted.push(id),
-                Err(refusal) => refused.push(format!("{id}: {refusal}")),
+                Err(refusal) => refused.push((id, refusal)),
             }
         }
         self.evaluate_within_command(now);
         let ledger = self.journal.ledger();
         let started = accepted.iter().filter(|id| ledger.runs_of(id).any(|run| run.ended.is_none())).count();
-        let text = if approved {
-            format!("{} approved, {started} runs started", accepted.len())
+        let answer = if approved {
+            ApprovalAnswer::ManyApproved { count: accepted.len(), started }
         } else {
-            format!("{} denied", accepted.len())
+            ApprovalAnswer::ManyDenied { count: accepted.len() }
         };
         match refused.first() {
-            None => Ok(Answer::new(text)),
-            Some(first) => {
-                Err(refuse(RefusalCode::InPart, format!("{text}; {} refused, the first is {first}", refused.len())))
-            }
+            None => Ok(Answer::new(answer)),
+            Some((incident, first)) => Err(Refusal::new(ApprovalRefusal::SomeRefused {
+                accepted: answer,
+                refused: refused.len(),
+                incident,
+                first,
+            })),
         }
     }
-}
-
-fn describe_denial(incident: &IncidentId) -> String {
-    format!("denied: nothing is done for {incident} unless it is approved later")
 }

@@ -14,15 +14,16 @@ use crate::decide::context::Inputs;
 use crate::engine::commands::approvals::{Response, record_response, validate_response};
 use crate::engine::commands::incidents::acknowledge;
 use crate::event::permissions::Authorized;
-use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
+use crate::event::{Answer, Command, Refusal};
 use crate::journal::lookup::Group;
 use crate::journal::state::ledger::Ledger;
 use crate::model::access::display_name;
 use crate::model::{EventChange, EventName, HumanDuration, IncidentId, JournalEntry, Now, ServiceName};
 use crate::notify::context::Emitter;
-use crate::report::request_text::{count_services, describe_missing, list_names};
+use crate::report::request_text::describe_missing;
 use crate::report::view::RequestedLoss;
 use crate::run::context::RunContext;
+use crate::wording::commands::{ApprovalAnswer, ApprovalRefusal, IncidentAnswer, LookupRefusal, WrongHandler};
 
 /// Any allowance accepts an unknown loss. This one does not accept a larger loss that becomes known later.
 const UNKNOWN_LOSS_ALLOWANCE: HumanDuration = HumanDuration::secs(1);
@@ -58,17 +59,17 @@ pub(crate) struct RecordedResponse {
     event: IncidentId,
     incidents: BTreeSet<IncidentId>,
     services: usize,
-    refusals: Vec<String>,
+    refused: Vec<(ServiceName, Refusal)>,
 }
 
 /// Returns the first incident of an event that has open incidents.
 fn require_open_event(ledger: &Ledger, name: &EventName) -> Result<IncidentId, Refusal> {
     let id = name.first_incident();
     if ledger.incidents.get(&id).is_none_or(|first| *first.event_id() != id) {
-        return Err(refuse(RefusalCode::NotFound, format!("there is no event {name}: see `failoverd events`")));
+        return Err(Refusal::new(LookupRefusal::NoEvent { event: name }));
     }
     if ledger.open_in(&Group::Event(id.clone())).next().is_none() {
-        return Err(refuse(RefusalCode::NotNow, format!("event {name} has ended")));
+        return Err(Refusal::new(LookupRefusal::EventEnded { event: name }));
     }
     Ok(id)
 }
@@ -77,7 +78,7 @@ fn require_open_event(ledger: &Ledger, name: &EventName) -> Result<IncidentId, R
 fn require_services<'a>(inputs: Inputs<'_>, names: &'a [ServiceName]) -> Result<BTreeSet<&'a ServiceName>, Refusal> {
     let is_unknown = |name: &&ServiceName| inputs.decider.services().scenarios(inputs.settings, name).next().is_none();
     match names.iter().find(is_unknown) {
-        Some(name) => Err(refuse(RefusalCode::NotFound, format!("there is no service {name}; nothing was done"))),
+        Some(name) => Err(Refusal::new(LookupRefusal::NoExceptedService { service: name })),
         None => Ok(names.iter().collect()),
     }
 }
@@ -90,9 +91,8 @@ pub(crate) fn ack_event(
 ) -> Result<Answer, Refusal> {
     let event = require_open_event(cx.journal.ledger(), name)?;
     Ok(Answer::new(match acknowledge_event(cx, now, by, &event, None)? {
-        0 => format!("{name} is already acknowledged"),
-        1 => format!("{name} acknowledged: 1 incident"),
-        count => format!("{name} acknowledged: {count} incidents"),
+        0 => IncidentAnswer::EventAlreadyAcknowledged { event: name },
+        incidents => IncidentAnswer::EventAcknowledged { event: name, incidents },
     }))
 }
 
@@ -126,14 +126,12 @@ pub(crate) fn approve_event(
     let Command::ApproveEvent { event: name, version, except, allow_data_loss, allow_unknown_loss, overrule_denial } =
         command
     else {
-        return Err(refuse(RefusalCode::Internal, "the command does not approve an event"));
+        return Err(Refusal::new(WrongHandler::ApproveEvent));
     };
     let inputs = cx.inputs();
     let event = require_open_event(inputs.ledger, name)?;
     let except = require_services(inputs, except)?;
-    let outdated = || {
-        refuse(RefusalCode::Guard, format!("a plan of {name} has changed since the request was shown: review it again"))
-    };
+    let outdated = || Refusal::new(ApprovalRefusal::EventPlanChanged { event: name });
     let shown =
         version.as_ref().map(|version| shown_request(inputs, &event, version).ok_or_else(outdated)).transpose()?;
     let mut covered = candidates(inputs, now, &event);
@@ -163,15 +161,14 @@ pub(crate) fn approve_event(
     });
     let responses: Vec<ServiceResponse> = responses.collect();
     if responses.is_empty() {
-        let message = match denied_by {
+        return Err(match denied_by {
             _ if !covered.is_empty() => {
                 let missing = event_requests(inputs, now, &event).first().map(describe_missing).unwrap_or_default();
-                format!("you have already approved {name}. {}", missing.join(" "))
+                Refusal::new(ApprovalRefusal::AlreadyApproved { event: name, missing: &missing })
             }
-            Some(denied_by) => format!("{name} was denied by {denied_by}: review it again to overrule that"),
-            None => format!("no service of {name} that was shown waits for an approval"),
-        };
-        return Err(refuse(RefusalCode::NotNow, message));
+            Some(by) => Refusal::new(ApprovalRefusal::EventDenied { event: name, by }),
+            None => Refusal::new(ApprovalRefusal::NothingToApprove { event: name }),
+        });
     }
     let responses = validate_responses(cx, by, true, responses)?;
     acknowledge_event(cx, now, by, &event, shown.as_ref().map(|shown| &shown.newest))?;
@@ -197,16 +194,12 @@ pub(crate) fn deny_event(
     let responses: Vec<ServiceResponse> =
         covered.iter().map(|candidate| ServiceResponse::new(inputs, now, candidate, None)).collect();
     if responses.is_empty() {
-        let message = format!("no service of {name} waits for an approval; `failoverd abort` stops a run");
-        return Err(refuse(RefusalCode::NotNow, message));
+        return Err(Refusal::new(ApprovalRefusal::NothingToDeny { event: name }));
     }
     let responses = validate_responses(cx, by, false, responses)?;
     acknowledge_event(cx, now, by, &event, None)?;
     let recorded = record_responses(cx, now, by, event, false, responses)?;
-    let services = count_services(recorded.services);
-    Ok(Answer::new(format!(
-        "denied: {services} of {name} will not fail over. To undo this: `failoverd approve {name}`"
-    )))
+    Ok(Answer::new(ApprovalAnswer::EventDenied { event: name, services: recorded.services }))
 }
 
 /// Validates each response. The command is refused only if all of them are.
@@ -255,14 +248,12 @@ fn record_responses(
             change: EventChange::Answered { approved, services },
         },
     )?;
-    let names = list_names(refused.iter().map(|(service, _)| service.as_str()));
-    let refusals = refused.first().map(|(_, refusal)| format!("Refused for {names}: {refusal}")).into_iter().collect();
-    Ok(RecordedResponse { event, incidents, services, refusals })
+    Ok(RecordedResponse { event, incidents, services, refused })
 }
 
 /// Reports the result of an approval, once the scenarios have been evaluated.
 pub(crate) fn describe_approval(inputs: Inputs<'_>, now: Now, recorded: RecordedResponse) -> Answer {
-    let RecordedResponse { event, incidents, services, refusals } = recorded;
+    let RecordedResponse { event, incidents, services, refused } = recorded;
     let name = EventName::of(&event);
     let runs: Vec<_> = incidents.iter().filter_map(|id| inputs.ledger.runs_of(id).find(|run| run.counts())).collect();
     let remaining = candidates(inputs, now, &event);
@@ -270,30 +261,33 @@ pub(crate) fn describe_approval(inputs: Inputs<'_>, now: Now, recorded: Recorded
         remaining.iter().partition(|candidate| incidents.contains(&candidate.incident.id));
     let approved = || covered.iter().filter(|candidate| candidate.state == ApprovalState::Approved);
     let run = if services == 1 { runs.first().map(|run| run.id.clone()) } else { None };
-    let mut lines = vec![match &run {
-        Some(run) => format!("approved: run {run} started"),
-        None => format!(
-            "approved {} of {name}: {} started, {} to follow",
-            count_services(services),
-            runs.len(),
-            approved().count()
-        ),
-    }];
+    let outcome = match &run {
+        Some(run) => ApprovalAnswer::RunStarted { run },
+        None => {
+            ApprovalAnswer::EventApproved { event: &name, services, started: runs.len(), to_follow: approved().count() }
+        }
+    };
+    let mut lines = vec![outcome.to_string()];
     let blocked: Vec<_> = approved()
         .filter_map(|candidate| Some((candidate.scenario.service.as_str(), blocking_reason(candidate.incident)?)))
         .collect();
-    let names = list_names(blocked.iter().map(|(service, _)| *service));
-    lines.extend(blocked.first().map(|(_, reason)| format!("Blocked: {names} ({reason})")));
+    if let Some((_, reason)) = blocked.first() {
+        let services: Vec<&str> = blocked.iter().map(|(service, _)| *service).collect();
+        lines.push(ApprovalAnswer::ServicesBlocked { services: &services, first: reason }.to_string());
+    }
     let open = event_requests(inputs, now, &event).into_iter().find(|request| request.denied_by.is_none());
     lines.extend(open.as_ref().map(describe_missing).unwrap_or_default());
     let left_out = others
         .iter()
         .filter(|candidate| candidate.state != ApprovalState::Approved)
         .map(|candidate| candidate.scenario);
-    let left_out = list_names(left_out.map(|scenario| scenario.service.as_str()));
+    let left_out: Vec<&str> = left_out.map(|scenario| scenario.service.as_str()).collect();
     if !left_out.is_empty() {
-        lines.push(format!("Not covered by this approval: {left_out}"));
+        lines.push(ApprovalAnswer::ServicesNotCovered { services: &left_out }.to_string());
     }
-    lines.extend(refusals);
+    if let Some((_, refusal)) = refused.first() {
+        let services: Vec<&str> = refused.iter().map(|(service, _)| service.as_str()).collect();
+        lines.push(ApprovalAnswer::ServicesRefused { services: &services, first: refusal }.to_string());
+    }
     Answer { text: lines.join("\n"), run }
 }

@@ -14,29 +14,24 @@ use crate::detect::replication::lineage::UnknownLoss;
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
 use crate::engine::commands::lookup::require_open_for_scenario;
 use crate::event::permissions::Authorized;
-use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
+use crate::event::{Answer, Command, Refusal};
 use crate::model::indexes::ScenarioIndex;
 use crate::model::sabotage::{Sabotage, is_broken};
-use crate::model::time_format::{format_allowance, format_span};
 use crate::model::{
-    Arguments, Divergence, EffectKind, Gate, Hold, HumanDuration, Now, Plan, ProbeName, Purpose, ReplicationPair,
-    Requester, Role, RunKind, ScenarioSettings, ServiceName, Truth,
+    Arguments, Divergence, EffectKind, Gate, HumanDuration, Now, Plan, ProbeName, Purpose, ReplicationPair, Requester,
+    Role, RunKind, ScenarioSettings, ServiceName, Truth,
 };
 use crate::plan::moves::{effect, gates, may_prepare_target, moves};
 use crate::run::context::RunContext;
 use crate::run::placement::reprotect::admit_beside;
 use crate::run::start::{NewRun, start_plan};
+use crate::wording::commands::{DivergenceFinding, FailbackAnswer, FailbackRefusal, StartRefusal};
 
 /// The result of the divergence check.
 struct DivergenceCheck {
     /// The writes that are discarded.
     discards: Vec<Divergence>,
-    /// A one-line summary for the reply.
-    summary: String,
-}
-
-fn guard_refusal(message: impl Into<String>) -> Refusal {
-    refuse(RefusalCode::Guard, message)
+    findings: Vec<DivergenceFinding>,
 }
 
 /// Handles `failoverd failback`.
@@ -54,22 +49,21 @@ pub(crate) fn fail_back(
     let name = &scenario.name;
     if scenario.regions.is_some() {
         let service = &scenario.service;
-        return Err(guard_refusal(format!(
-            "{service} has no home region; run `failoverd switchover {service} --to REGION`"
-        )));
+        return Err(Refusal::new(FailbackRefusal::NoHomeRegion { service }));
     }
     let plan = scenario.failback.as_ref().and_then(|plan| cx.settings.plan(plan));
-    let plan = plan.ok_or_else(|| guard_refusal(format!("scenario {name} names no `failback` plan")))?;
-    let plan = plan.bind(&Arguments::new()).map_err(guard_refusal)?;
+    let plan = plan.ok_or_else(|| Refusal::new(FailbackRefusal::NoPlan { scenario: name }))?;
+    let plan =
+        plan.bind(&Arguments::new()).map_err(|error| Refusal::new(StartRefusal::UnboundPlan { error: &error }))?;
     if cx.journal.ledger().last_failover(name).is_none() {
-        return Err(guard_refusal(format!("{name} has not failed over since its last failback")));
+        return Err(Refusal::new(FailbackRefusal::NotFailedOver { scenario: name }));
     }
     // The home region must be healthy according to all vantages. An old primary that is now a standby counts as
     // healthy, although it is no longer a primary.
     let follows = |pair| compare_primaries(cx.monitor, now, pair) == Comparison::Follows;
     let all_follow = !scenario.replication.is_empty() && scenario.replication.iter().all(follows);
     if !all_follow && cx.monitor.outage(&scenario.when, now.mono).truth == Truth::True {
-        return Err(guard_refusal(format!("the condition of {name} is still met: {}", scenario.when)));
+        return Err(Refusal::new(FailbackRefusal::ConditionStillMet { scenario: name, condition: &scenario.when }));
     }
     start_failback(cx, now, by, scenario, plan, command)
 }
@@ -96,7 +90,7 @@ pub(crate) fn start_failback(
     // Without a recorded failover, no run has stranded writes on the home side.
     let divergence_check = match cx.journal.ledger().last_failover(&scenario.name) {
         Some(_) => check_divergence(cx.monitor, now, scenario, discard)?,
-        None => DivergenceCheck { discards: Vec::new(), summary: "no failover is on record".to_owned() },
+        None => DivergenceCheck { discards: Vec::new(), findings: vec![DivergenceFinding::NoFailover] },
     };
     let reversed = failback_scenario(cx.monitor, scenario);
     check_failback_loss(cx.inputs(), now, scenario, &reversed, &plan, allowed)?;
@@ -111,8 +105,10 @@ pub(crate) fn start_failback(
     };
     let new = NewRun { scenario: &reversed, incident: incident.as_ref(), purpose, plan, kind };
     match start_plan(cx, now, admitted, new) {
-        Some(run) => Ok(Answer::for_run(format!("run {run} started; {}", divergence_check.summary), run)),
-        None => Err(guard_refusal("the run could not be started; see `failoverd explain`")),
+        Some(run) => {
+            Ok(Answer::for_run(FailbackAnswer::Started { run: &run, findings: &divergence_check.findings }, &run))
+        }
+        None => Err(Refusal::new(StartRefusal::NotStarted)),
     }
 }
 
@@ -226,15 +222,8 @@ fn check_failback_loss(
     if moves(plan).next().is_none() || is_broken(Sabotage::FailbackUnguarded) {
         return Ok(());
     }
-    let execute = format!("failoverd execute {} --allow-data-loss", plan.name);
-    let unknown = |reason: String| match allowed {
-        Some(_) => Ok(()),
-        None => {
-            Err(guard_refusal(format!("the failback may lose writes: {reason}. To accept any loss: `{execute} 1h`")))
-        }
-    };
-    if reversed.replication.len() < scenario.replication.len() {
-        unknown(format!("`replication` of {} names no `primary`", scenario.name))?;
+    if reversed.replication.len() < scenario.replication.len() && allowed.is_none() {
+        return Err(Refusal::new(FailbackRefusal::NoPrimaryNamed { scenario: &scenario.name, plan: &plan.name }));
     }
     let stored = stored_loss(inputs, reversed).map(HumanDuration::get);
     for pair in &reversed.replication {
@@ -242,18 +231,15 @@ fn check_failback_loss(
         match stored.map_or_else(|| inputs.monitor.pair_loss(reversed, pair, now.mono), Ok) {
             Ok(loss) if loss <= limit => {}
             Ok(loss) => {
-                let (target, source) = (&pair.standby, primary_name(pair));
-                return Err(guard_refusal(format!(
-                    "{target} lacks up to {} of the writes that {source} acknowledged. Make it a replica of {source} \
-                     and let it catch up, or accept the loss: `{execute} {}`",
-                    format_span(loss),
-                    format_allowance(loss)
-                )));
+                return Err(Refusal::new(FailbackRefusal::LacksWrites { pair, loss, plan: &plan.name }));
             }
             Err(foreign @ UnknownLoss::OtherCluster { .. }) => {
-                return Err(guard_refusal(Hold::from(foreign).to_string()));
+                return Err(Refusal::new(FailbackRefusal::OtherCluster { hold: &foreign.into() }));
             }
-            Err(error) => unknown(Hold::from(error).to_string())?,
+            Err(_) if allowed.is_some() => {}
+            Err(error) => {
+                return Err(Refusal::new(FailbackRefusal::LossUnknown { hold: &error.into(), plan: &plan.name }));
+            }
         }
     }
     Ok(())
@@ -292,40 +278,32 @@ fn check_divergence(
     scenario: &ScenarioSettings,
     discard: bool,
 ) -> Result<DivergenceCheck, Refusal> {
-    let mut divergence_check = DivergenceCheck { discards: Vec::new(), summary: String::new() };
-    let mut summaries = Vec::new();
+    let (mut discards, mut findings) = (Vec::new(), Vec::new());
     for pair in &scenario.replication {
-        let summary = match compare_primaries(monitor, now, pair) {
-            Comparison::Follows => format!("{} is already a replica of {}", primary_name(pair), pair.standby),
-            Comparison::Diverged(divergence) if divergence.is_none() => divergence.to_string(),
+        let finding = match compare_primaries(monitor, now, pair) {
+            Comparison::Follows => DivergenceFinding::Follows { pair: pair.clone() },
+            Comparison::Diverged(divergence) if divergence.is_none() => DivergenceFinding::NoWrites { divergence },
             Comparison::Diverged(divergence) if discard => {
-                let summary = format!("discarded: {divergence}");
-                divergence_check.discards.push(divergence);
-                summary
+                discards.push(divergence.clone());
+                DivergenceFinding::Discarded { divergence }
             }
-            Comparison::Unknown(reason) if discard => format!("discarded, amount unknown: {reason}"),
+            Comparison::Unknown(reason) if discard => {
+                DivergenceFinding::DiscardedUnknown { reason: reason.to_string() }
+            }
             Comparison::Diverged(divergence) => {
-                return Err(guard_refusal(format!(
-                    "{divergence}; inspect it before it is overwritten (pg_waldump on the old primary shows it), \
-                     then `failoverd failback {} --discard` discards it",
-                    scenario.name
-                )));
+                return Err(Refusal::new(FailbackRefusal::Diverged {
+                    divergence: &divergence,
+                    scenario: &scenario.name,
+                }));
             }
             Comparison::Unknown(reason) => {
-                return Err(guard_refusal(format!(
-                    "cannot determine which writes only the old primary has: {reason}; `failoverd failback {} \
-                     --discard` discards them",
-                    scenario.name
-                )));
+                return Err(Refusal::new(FailbackRefusal::DivergenceUnknown {
+                    reason: &reason,
+                    scenario: &scenario.name,
+                }));
             }
         };
-        summaries.push(summary);
+        findings.push(finding);
     }
-    divergence_check.summary =
-        if summaries.is_empty() { "no replication is named to compare".to_owned() } else { summaries.join("; ") };
-    Ok(divergence_check)
-}
-
-fn primary_name(pair: &ReplicationPair) -> &str {
-    pair.primary.as_ref().map_or("the primary", ProbeName::as_str)
+    Ok(DivergenceCheck { discards, findings })
 }

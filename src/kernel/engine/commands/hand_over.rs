@@ -1,32 +1,32 @@
 //! The command that hands leadership to another member.
 
-use crate::event::{Answer, EngineEffect, Refusal, RefusalCode, refuse};
+use crate::event::{Answer, EngineEffect, Refusal};
 use crate::model::{Membership, StepDownReason, VantageId};
 use crate::run::context::RunContext;
+use crate::wording::commands::{DaemonAnswer, DaemonRefusal, LookupRefusal};
 
 /// Hands leadership to another member. Refused while a change is in flight, because its outcome would be lost.
 pub(crate) fn hand_over(cx: &mut RunContext<'_>, to: Option<VantageId>) -> Result<Answer, Refusal> {
     if *cx.status.membership() == Membership::Alone {
-        return Err(refuse(RefusalCode::NotNow, "this daemon is not in a cluster: there is no member to hand over to"));
+        return Err(Refusal::new(DaemonRefusal::NoCluster));
     }
     if cx.status.is_standalone() {
-        return Err(refuse(RefusalCode::NotNow, "the lead cannot be handed over until etcd is back"));
+        return Err(Refusal::new(DaemonRefusal::HandOverWithoutStore));
     }
     let is_member = |name: &VantageId| cx.settings.witnesses.iter().any(|other| other.name == *name);
     match &to {
         Some(to) if *to == cx.settings.name => {
-            return Ok(Answer::new(format!("{to} leads already")));
+            return Ok(Answer::new(DaemonAnswer::AlreadyLeads { member: to }));
         }
         Some(to) if !is_member(to) => {
-            return Err(refuse(RefusalCode::NotFound, format!("there is no member {to}; see `failoverd members`")));
+            return Err(Refusal::new(LookupRefusal::NoMember { member: to }));
         }
         _ => {}
     }
     if let Some(run) = cx.runs.run_with_change_in_flight() {
-        let text = format!("a step of run {run} is being applied: try again when it is done");
-        return Err(refuse(RefusalCode::NotNow, text));
+        return Err(Refusal::new(DaemonRefusal::ChangeInFlight { run }));
     }
-    let successor = to.as_ref().map_or("another member".to_owned(), ToString::to_string);
+    let answer = Answer::new(DaemonAnswer::StepsDown { member: &cx.settings.name, successor: to.as_ref() });
     cx.effects.push(EngineEffect::HandOver { to, why: StepDownReason::ByHand });
-    Ok(Answer::new(format!("{} steps down; {successor} takes over", cx.settings.name)))
+    Ok(answer)
 }

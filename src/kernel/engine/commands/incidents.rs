@@ -4,20 +4,22 @@ use std::collections::BTreeSet;
 
 use crate::engine::commands::lookup::{require_incident, require_open};
 use crate::event::permissions::Authorized;
-use crate::event::{Answer, Refusal, RefusalCode, refuse};
+use crate::event::{Answer, Refusal};
+use crate::model::text::validate_note;
 use crate::model::{DutyName, Grade, Importance, IncidentId, JournalEntry, NoticeKind, Now};
 use crate::notify::context::Emitter;
 use crate::notify::notices::about;
 use crate::run::context::RunContext;
 use crate::wording::OutageFact;
+use crate::wording::commands::{IncidentAnswer, IncidentRefusal};
 
 pub(crate) fn ack(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, id: IncidentId) -> Result<Answer, Refusal> {
     let incident = require_open(cx.journal.ledger(), &id)?;
     if let Some(operator) = incident.acknowledged_by {
-        return Ok(Answer::new(format!("already acknowledged by {operator}")));
+        return Ok(Answer::new(IncidentAnswer::AlreadyAcknowledged { by: &operator }));
     }
     acknowledge(cx, now, by, std::slice::from_ref(&id), id.as_str())?;
-    Ok(Answer::new(format!("{id} acknowledged")))
+    Ok(Answer::new(IncidentAnswer::Acknowledged { incident: &id }))
 }
 
 /// Acknowledges open incidents, and sends one notice about `subject` for each alert among them. Returns the number that
@@ -61,21 +63,15 @@ pub(crate) fn grade_incident(
 ) -> Result<Answer, Refusal> {
     let incident = require_incident(cx.journal.ledger(), id)?;
     if incident.would_act.is_none() {
-        return Err(refuse(
-            RefusalCode::NotNow,
-            format!(
-                "{id} is not in the scorecard: alert-only mode would not have acted in it, so there is nothing to grade"
-            ),
-        ));
+        return Err(Refusal::new(IncidentRefusal::NothingToGrade { incident: id }));
     }
     if incident.closed.is_none() {
-        return Err(refuse(RefusalCode::NotNow, format!("{id} is open: grade it when it is over")));
+        return Err(Refusal::new(IncidentRefusal::OpenAndNotGradable { incident: id }));
     }
-    let replaces =
-        incident.grade.as_ref().map(|previous| format!(" in place of {}", previous.grade)).unwrap_or_default();
-    crate::model::text::validate_note(note.as_deref()).map_err(|reason| refuse(RefusalCode::BadNote, reason))?;
+    let previous = incident.grade.as_ref().map(|previous| previous.grade);
+    check_note(note.as_deref())?;
     cx.commit_or_refuse(now, JournalEntry::IncidentGraded { incident: id.clone(), grade, by: by.to_string(), note })?;
-    Ok(Answer::new(format!("{id} is graded {grade}{replaces}")))
+    Ok(Answer::new(IncidentAnswer::Graded { incident: id, grade, previous }))
 }
 
 /// Marks a duty as done.
@@ -91,14 +87,22 @@ pub(crate) fn complete_duty(
     let tracked = incident.told.duties.iter().find(|tracked| tracked.duty.name == *name);
     let Some(tracked) = tracked else {
         let names: Vec<&str> = incident.told.duties.iter().map(|tracked| tracked.duty.name.as_str()).collect();
-        let available = if names.is_empty() { "no follow-ups".to_owned() } else { names.join(", ") };
-        return Err(refuse(RefusalCode::NotFound, format!("{id} has no follow-up {name}; it has: {available}")));
+        return Err(Refusal::new(IncidentRefusal::NoFollowUp { incident: id, duty: name, known: &names }));
     };
     if let Some((at, operator)) = &tracked.done {
-        return Err(refuse(RefusalCode::NotNow, format!("follow-up {name} of {id} was done at {at} by {operator}")));
+        return Err(Refusal::new(IncidentRefusal::FollowUpAlreadyDone {
+            incident: id,
+            duty: name,
+            at: *at,
+            by: operator,
+        }));
     }
-    crate::model::text::validate_note(note.as_deref()).map_err(|reason| refuse(RefusalCode::BadNote, reason))?;
+    check_note(note.as_deref())?;
     let done = JournalEntry::DutyDone { incident: id.clone(), duty: name.clone(), by: by.to_string(), note };
     cx.commit_or_refuse(now, done)?;
-    Ok(Answer::new(format!("follow-up {name} of {id} is done")))
+    Ok(Answer::new(IncidentAnswer::FollowUpDone { incident: id, duty: name }))
+}
+
+pub(crate) fn check_note(note: Option<&str>) -> Result<(), Refusal> {
+    validate_note(note).map_err(|error| Refusal::new(IncidentRefusal::LongNote { error: &error }))
 }

@@ -2,38 +2,34 @@
 
 use std::collections::BTreeSet;
 
-use crate::event::{Refusal, RefusalCode, refuse};
+use crate::event::Refusal;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
 use crate::model::indexes::StepIndex;
 use crate::model::{IncidentId, Plan, PlanName, RunId, ScenarioName, ScenarioSettings, Settings, StepName};
 use crate::notify::tasks::open_tasks;
-use crate::wording::list_names;
-use crate::wording::names::{PlanNames, run_titles};
+use crate::wording::commands::{ActiveRun, LookupRefusal};
+use crate::wording::names::PlanNames;
 
 pub(crate) fn require_active_run(ledger: &Ledger, run: Option<RunId>) -> Result<RunId, Refusal> {
     let Some(run) = run else {
         // Resizes and backups come and go by themselves, so a command without a run does not mean one.
         let mut active = ledger.active_runs().filter(|run| !run.purpose.is_background());
-        let first = active.next().ok_or_else(|| refuse(RefusalCode::NotNow, "no run is active"))?;
+        let first = active.next().ok_or_else(|| Refusal::new(LookupRefusal::NoActiveRun))?;
         if active.next().is_none() {
             return Ok(first.id.clone());
         }
-        let labels: Vec<String> = ledger
+        let runs: Vec<ActiveRun<'_>> = ledger
             .active_runs()
-            .map(|run| format!("{} ({})", run.id, run_titles(&run.scenario, &run.plan.name).0))
+            .map(|run| ActiveRun { id: &run.id, scenario: &run.scenario, plan: &run.plan.name })
             .collect();
-        let message = format!("{} runs are active: name one, or add --all: {}", labels.len(), labels.join(", "));
-        return Err(refuse(RefusalCode::SeveralRuns, message));
+        return Err(Refusal::new(LookupRefusal::SeveralActiveRuns { runs: &runs }));
     };
     match ledger.runs.get(&run) {
         Some(_) if ledger.is_active(&run) => Ok(run),
-        Some(existing) if existing.ended.is_none() => Err(refuse(
-            RefusalCode::NotNow,
-            format!("drill {run} is suspended; it cleans up once the other run is over"),
-        )),
-        Some(_) => Err(refuse(RefusalCode::NotNow, format!("run {run} has ended"))),
-        None => Err(refuse(RefusalCode::NotFound, format!("there is no run {run}"))),
+        Some(existing) if existing.ended.is_none() => Err(Refusal::new(LookupRefusal::DrillSuspended { run: &run })),
+        Some(_) => Err(Refusal::new(LookupRefusal::RunEnded { run: &run })),
+        None => Err(Refusal::new(LookupRefusal::NoRun { run: &run })),
     }
 }
 
@@ -45,10 +41,9 @@ pub(crate) fn require_step(
     let id = require_active_run(ledger, run)?;
     let run = &ledger.runs[&id];
     if run.abort.is_some() && !run.is_drill() {
-        return Err(refuse(RefusalCode::NotNow, format!("run {id} is aborting")));
+        return Err(Refusal::new(LookupRefusal::RunAborting { run: &id }));
     }
-    let index =
-        run.step_index(name).ok_or_else(|| refuse(RefusalCode::NotFound, format!("run {id} has no step {name}")))?;
+    let index = run.step_index(name).ok_or_else(|| Refusal::new(LookupRefusal::NoStep { run: &id, step: name }))?;
     Ok((id, index))
 }
 
@@ -57,7 +52,7 @@ pub(crate) fn require_step(
 pub(crate) fn find_task_run(ledger: &Ledger, run: Option<RunId>, name: &StepName) -> Result<RunId, Refusal> {
     if let Some(run) = run {
         let exists = ledger.runs.contains_key(&run);
-        return if exists { Ok(run) } else { Err(refuse(RefusalCode::NotFound, format!("there is no run {run}"))) };
+        return if exists { Ok(run) } else { Err(Refusal::new(LookupRefusal::NoRun { run: &run })) };
     }
     let active = ledger.active_runs().filter(|run| run.step_index(name).is_some()).map(|run| run.id.clone());
     let mut active_ids: Vec<RunId> = active.collect();
@@ -66,8 +61,8 @@ pub(crate) fn find_task_run(ledger: &Ledger, run: Option<RunId>, name: &StepName
     match (active_ids.len(), open.len()) {
         (1, _) => Ok(active_ids.remove(0)),
         (0, 1) => Ok(open.remove(0)),
-        (0, 0) => Err(refuse(RefusalCode::NotFound, format!("no task {name} is open"))),
-        _ => Err(refuse(RefusalCode::NotFound, format!("several runs left a task {name} open: name one with --run"))),
+        (0, 0) => Err(Refusal::new(LookupRefusal::NoOpenTask { step: name })),
+        _ => Err(Refusal::new(LookupRefusal::SeveralOpenTasks { step: name })),
     }
 }
 
@@ -75,7 +70,7 @@ pub(crate) fn find_task_run(ledger: &Ledger, run: Option<RunId>, name: &StepName
 pub(crate) fn require_open(ledger: &Ledger, id: &IncidentId) -> Result<Incident, Refusal> {
     let incident = require_incident(ledger, id)?;
     if incident.closed.is_some() {
-        return Err(refuse(RefusalCode::NotNow, format!("incident {id} is closed")));
+        return Err(Refusal::new(LookupRefusal::IncidentClosed { incident: id }));
     }
     Ok(incident.clone())
 }
@@ -91,20 +86,19 @@ pub(crate) fn require_open_for_scenario(
     let incident = require_open(ledger, id)?;
     let has_plan = settings.scenario(&incident.scenario).is_some_and(|scenario| scenario.plan.is_some());
     if incident.declared.is_none() && incident.scenario != *scenario && has_plan {
-        let message = format!("{id} is of scenario {}, which has another plan", incident.scenario);
-        return Err(refuse(RefusalCode::NotNow, message));
+        return Err(Refusal::new(LookupRefusal::IncidentOfOtherPlan { incident: id, scenario: &incident.scenario }));
     }
     Ok(incident)
 }
 
 pub(crate) fn require_incident<'a>(ledger: &'a Ledger, id: &IncidentId) -> Result<&'a Incident, Refusal> {
-    ledger.incidents.get(id).ok_or_else(|| refuse(RefusalCode::NotFound, format!("there is no incident {id}")))
+    ledger.incidents.get(id).ok_or_else(|| Refusal::new(LookupRefusal::NoIncident { incident: id }))
 }
 
 pub(crate) fn require_plan<'a>(settings: &'a Settings, name: &PlanName) -> Result<&'a Plan, Refusal> {
     settings.plan(name).ok_or_else(|| {
         let plans: PlanNames<'_> = settings.plans.iter().map(|plan| &plan.name).collect();
-        refuse(RefusalCode::NotFound, format!("there is no plan {name}; there are: {}", list_names(plans.arguments())))
+        Refusal::new(LookupRefusal::NoPlan { plan: name, known: &Vec::from_iter(plans.arguments()) })
     })
 }
 
@@ -115,13 +109,9 @@ pub(crate) fn require_scenario(settings: &Settings, name: &ScenarioName) -> Resu
 pub(crate) fn no_such_scenario(settings: &Settings, name: &ScenarioName) -> Refusal {
     let mut pairs = settings.scenarios.iter().filter_map(|scenario| scenario.regions.as_ref());
     if pairs.any(|pair| pair.from.as_str() == name.as_str()) {
-        return refuse(
-            RefusalCode::NotFound,
-            format!("{name} is a region; for all its services, write `--region {name}`"),
-        );
+        return Refusal::new(LookupRefusal::RegionInPlaceOfService { name: name.as_str() });
     }
     let names: BTreeSet<&str> = settings.scenarios.iter().map(ScenarioSettings::label).collect();
-    let is_declared = settings.scenarios.iter().any(|scenario| scenario.declared_direction().is_some());
-    let noun = if is_declared { "service" } else { "scenario" };
-    refuse(RefusalCode::NotFound, format!("there is no {noun} {name}; there are: {}", list_names(names)))
+    let has_services = settings.scenarios.iter().any(|scenario| scenario.declared_direction().is_some());
+    Refusal::new(LookupRefusal::NoScenario { scenario: name, known: &Vec::from_iter(names), has_services })
 }

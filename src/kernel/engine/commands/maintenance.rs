@@ -2,7 +2,7 @@
 
 use crate::decide::context::Inputs;
 use crate::event::permissions::Authorized;
-use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
+use crate::event::{Answer, Command, Refusal};
 use crate::journal::state::ledger::Ledger;
 use crate::model::access::is_same_person;
 use crate::model::{
@@ -10,6 +10,7 @@ use crate::model::{
 };
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
+use crate::wording::commands::{MaintenanceAnswer, MaintenanceRefusal};
 
 /// Maximum number of windows that are open at once.
 const MAX_WINDOWS: usize = 1_000;
@@ -26,28 +27,21 @@ pub(crate) fn start_maintenance(
 ) -> Result<Answer, Refusal> {
     validate_scope(cx.settings, &scope)?;
     if duration.get().is_zero() || duration > MAX_MAINTENANCE {
-        let message = format!("a maintenance window lasts more than 0s and at most 30d, not {duration}");
-        return Err(refuse(RefusalCode::BadTime, message));
+        return Err(Refusal::new(MaintenanceRefusal::InvalidDuration { duration }));
     }
     if reason.is_some_and(|reason| reason.chars().count() > MAX_REASON) {
-        return Err(refuse(RefusalCode::BadText, format!("the reason is longer than {MAX_REASON} characters")));
+        return Err(Refusal::new(MaintenanceRefusal::LongReason { limit: MAX_REASON }));
     }
     if open_windows(cx.settings, cx.journal.ledger(), now).len() >= MAX_WINDOWS {
-        let message = format!("{MAX_WINDOWS} maintenance windows are open: end some, or name several services in one");
-        return Err(refuse(RefusalCode::NotNow, message));
+        return Err(Refusal::new(MaintenanceRefusal::TooManyWindows { limit: MAX_WINDOWS }));
     }
     let reason = reason.map(|reason| text::escape_line(reason).into_owned());
     let window =
         MaintenanceWindow { scope, start: now.wall, end: now.wall + duration.get(), by: by.to_string(), reason };
-    let mut answer = format!(
-        "{window}. Its failures neither page nor fail over. To end it early: `{}`",
-        window.scope.resume_command()
-    );
-    if let Some(run) = cx.journal.ledger().active_runs().find(|run| window.scope.has_service(&run.service)) {
-        answer.push_str(&format!(". Run {0} continues; to pause it: `failoverd pause --run {0}`", run.id));
-    }
+    let active = cx.journal.ledger().active_runs().find(|run| window.scope.has_service(&run.service));
+    let answer = Answer::new(MaintenanceAnswer::Started { window: &window, active_run: active.map(|run| &run.id) });
     cx.commit_or_refuse(now, JournalEntry::MaintenanceStarted { by: by.name().to_owned(), window })?;
-    Ok(Answer::new(answer))
+    Ok(answer)
 }
 
 pub(crate) fn end_maintenance(
@@ -60,12 +54,11 @@ pub(crate) fn end_maintenance(
         .into_iter()
         .partition(|window| window.scope.is_within(&scope));
     if ended.is_empty() {
-        let message = format!("no maintenance window is limited to {scope}{}", describe_open(&others));
-        return Err(refuse(RefusalCode::NotFound, message));
+        return Err(Refusal::new(MaintenanceRefusal::NoWindow { scope: &scope, open: &others }));
     }
-    let answer = format!("maintenance of {scope} ended{}", describe_open(&others));
+    let answer = Answer::new(MaintenanceAnswer::Ended { scope: &scope, open: &others });
     cx.commit_or_refuse(now, JournalEntry::MaintenanceEnded { by: by.name().to_owned(), scope })?;
-    Ok(Answer::new(answer))
+    Ok(answer)
 }
 
 /// Ends the daemon-wide windows together with a pause, and extends the answer to that.
@@ -78,7 +71,7 @@ pub(crate) fn resume_everything(
     let windows = open_windows(cx.settings, cx.journal.ledger(), now);
     match windows.iter().any(|window| window.scope.is_everything()) {
         true => end_maintenance(cx, now, by, MaintenanceScope::default()),
-        false => Ok(Answer::new(resumed.text + &describe_open(&windows))),
+        false => Ok(Answer::new(MaintenanceAnswer::StillOpen { resumed: &resumed.text, open: &windows })),
     }
 }
 
@@ -100,24 +93,16 @@ fn open_windows(settings: &Settings, ledger: &Ledger, now: Now) -> Vec<Maintenan
     ledger.maintenance.open_windows(&settings.maintenance, now.wall)
 }
 
-fn describe_open(windows: &[MaintenanceWindow]) -> String {
-    let Some(first) = windows.first() else { return String::new() };
-    let more = if windows.len() > 1 { format!(", and {} more", windows.len() - 1) } else { String::new() };
-    format!(". Still open: {first} (to end it: `{}`){more}", first.scope.resume_command())
-}
-
 fn validate_scope(settings: &Settings, scope: &MaintenanceScope) -> Result<(), Refusal> {
     let mut unknown = scope.services.clone();
     for scenario in &settings.scenarios {
         unknown.remove(&scenario.service);
     }
     if let Some(service) = unknown.first() {
-        return Err(refuse(RefusalCode::NotFound, format!("there is no service `{service}`: see `failoverd status`")));
+        return Err(Refusal::new(MaintenanceRefusal::NoService { service }));
     }
     match scope.probes.iter().find(|probe| settings.probe(probe).is_none()) {
-        Some(probe) => {
-            Err(refuse(RefusalCode::NotFound, format!("there is no probe `{probe}`: see `failoverd status`")))
-        }
+        Some(probe) => Err(Refusal::new(MaintenanceRefusal::NoProbe { probe })),
         None => Ok(()),
     }
 }

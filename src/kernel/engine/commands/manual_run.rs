@@ -15,7 +15,7 @@ use crate::engine::commands::moves::lookup::{
 };
 use crate::engine::commands::moves::primary::{Order, check_order, reinstate, replace_run};
 use crate::event::permissions::Authorized;
-use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
+use crate::event::{Answer, Command, Refusal};
 use crate::model::{
     Arguments, DrillSettings, DrillTarget, Hold, HumanDuration, Mode, Now, Plan, PlanName, Purpose, Requester, RunKind,
     ScenarioSettings, ServiceName, Settings, Step,
@@ -25,7 +25,7 @@ use crate::run::drills::start::{start_drill, synthetic_scenario};
 use crate::run::parameters::bind_parameters;
 use crate::run::runs::Runs;
 use crate::run::start::{NewRun, start_plan};
-use crate::wording::names::run_titles;
+use crate::wording::commands::{RunAnswer, StartRefusal, WrongHandler};
 
 /// Starts a manual failover. It bypasses the condition, its confirmation, the startup grace, the cool-down and the
 /// limit, but not the guards that protect data.
@@ -36,15 +36,16 @@ pub(crate) fn fail_over(
     command: &Command,
 ) -> Result<Answer, Refusal> {
     let Command::Failover { scenario: name, allow_data_loss } = command else {
-        return Err(refuse(RefusalCode::Internal, "no failover"));
+        return Err(Refusal::new(WrongHandler::Failover));
     };
     let scenario = match require_failover_target(cx.settings, cx.inputs(), name)? {
         FailoverTarget::Scenario(scenario) => scenario,
         FailoverTarget::ActiveRegion(direction) => return reinstate(cx, now, by, direction, *allow_data_loss, command),
     };
     let plan = scenario.plan.as_ref().and_then(|plan| cx.settings.plan(plan));
-    let plan = plan.ok_or_else(|| refuse(RefusalCode::Guard, format!("scenario {name} names no plan")))?;
-    let plan = plan.bind(&Arguments::new()).map_err(|reason| refuse(RefusalCode::Guard, reason))?;
+    let plan = plan.ok_or_else(|| Refusal::new(StartRefusal::NoPlan { scenario: name }))?;
+    let plan =
+        plan.bind(&Arguments::new()).map_err(|error| Refusal::new(StartRefusal::UnboundPlan { error: &error }))?;
     start_manual_run(cx, now, by, scenario, plan, command)
 }
 
@@ -57,12 +58,12 @@ pub(crate) fn execute(
     command: &Command,
 ) -> Result<Answer, Refusal> {
     let Command::Execute { plan: name, parameters, allow_data_loss, .. } = command else {
-        return Err(refuse(RefusalCode::Internal, "no plan to run"));
+        return Err(Refusal::new(WrongHandler::Execute));
     };
     let plan = require_plan(cx.settings, name)?;
     refuse_reprotect_plan(cx.settings, name)?;
     let plan = bind_parameters(plan, parameters, cx.runs.facts())
-        .map_err(|reason| refuse(RefusalCode::BadParameters, reason))?;
+        .map_err(|error| Refusal::new(StartRefusal::InvalidArguments { error: &error }))?;
     let scenario = match scenario_moved_by(cx.settings, cx.journal.ledger(), &plan) {
         Some((scenario, MoveKind::Back)) => return start_failback(cx, now, by, &scenario, plan, command),
         Some((scenario, MoveKind::Away)) => Some(scenario),
@@ -71,9 +72,7 @@ pub(crate) fn execute(
     let promotes = |step: &Step| step.work.action().is_some_and(|spec| spec.service.is_some());
     // S5: for a plan without a scenario, the replica's lag is unknown.
     if scenario.is_none() && allow_data_loss.is_none() && plan.steps.iter().any(promotes) {
-        let reason = "no scenario names it, so the data loss is unknown";
-        let message = format!("plan {name} promotes a replica, and {reason} (--allow-data-loss DURATION accepts it)");
-        return Err(refuse(RefusalCode::Guard, message));
+        return Err(Refusal::new(StartRefusal::PromotesWithoutScenario { plan: name }));
     }
     let scenario = scenario.unwrap_or_else(|| {
         let service = owning_service(cx.settings, cx.runs, &plan);
@@ -141,8 +140,8 @@ fn start_manual_run(
         ..Request::new(Occasion::Command, scenario)
     };
     let admitted = admit(cx.inputs(), now, request).map_err(|reason| match reason {
-        NotAdmitted::Hold(Hold::LagAboveRpo { .. } | Hold::LagUnknown { .. }) => {
-            refuse(RefusalCode::Guard, format!("{reason} (--allow-data-loss DURATION accepts it)"))
+        NotAdmitted::Hold(hold @ (Hold::LagAboveRpo { .. } | Hold::LagUnknown { .. })) => {
+            Refusal::new(StartRefusal::LossNotAccepted { hold: &hold })
         }
         _ => reason.into(),
     })?;
@@ -165,8 +164,8 @@ fn start_manual_run(
         Purpose::Manual { by: Requester::Operator { by }, allow_data_loss: allow_data_loss.map(HumanDuration::get) };
     let new = NewRun { scenario, incident: incident.as_ref(), purpose, plan, kind };
     match start_plan(cx, now, admitted, new) {
-        Some(run) => Ok(Answer::for_run(format!("run {run} started"), run)),
-        None => Err(refuse(RefusalCode::Guard, "the run could not be started; see `failoverd explain`")),
+        Some(run) => Ok(Answer::for_run(RunAnswer::Started { run: &run }, &run)),
+        None => Err(Refusal::new(StartRefusal::NotStarted)),
     }
 }
 
@@ -180,12 +179,8 @@ pub(crate) fn start_manual_drill(
 ) -> Result<Answer, Refusal> {
     let drill = choose_drill(cx.settings, plan, target)?;
     let run = start_drill(cx, now, Requester::Operator { by: by.name().to_owned() }, drill)?;
-    let text = format!(
-        "run {run} started: a drill of {} on {}",
-        run_titles(&cx.journal.run(&run).scenario, &drill.plan.name).1,
-        drill.terms.target
-    );
-    Ok(Answer::for_run(text, run))
+    let (scenario, plan, target) = (&cx.journal.run(&run).scenario, &drill.plan.name, &drill.terms.target);
+    Ok(Answer::for_run(RunAnswer::DrillStarted { run: &run, scenario, plan, target }, &run))
 }
 
 fn choose_drill<'a>(
@@ -202,16 +197,8 @@ fn choose_drill<'a>(
         (None, _) => None,
     };
     chosen.ok_or_else(|| match (target, targets.is_empty()) {
-        (_, true) => {
-            let message = format!("plan {plan} has no drill: add [plans.{plan}.drills.NAME] to the configuration");
-            refuse(RefusalCode::NotFound, message)
-        }
-        (Some(target), false) => {
-            let message = format!("plan {plan} has no drill on {target}; there is: {}", targets.join(", "));
-            refuse(RefusalCode::NotFound, message)
-        }
-        (None, false) => {
-            refuse(RefusalCode::Guard, format!("name one of its targets with --target: {}", targets.join(", ")))
-        }
+        (_, true) => Refusal::new(StartRefusal::NoDrill { plan }),
+        (Some(target), false) => Refusal::new(StartRefusal::NoDrillOnTarget { plan, target, targets: &targets }),
+        (None, false) => Refusal::new(StartRefusal::SeveralDrillTargets { targets: &targets }),
     })
 }

@@ -5,10 +5,11 @@ use crate::engine::commands::lookup::require_step;
 use crate::engine::commands::runs::resume_run;
 use crate::engine::commands::steps::{step_approve, step_retry, step_skip};
 use crate::event::permissions::Authorized;
-use crate::event::{Answer, Refusal, RefusalCode, refuse};
+use crate::event::{Answer, Refusal};
 use crate::journal::state::run::StepState;
 use crate::model::{Now, RunId, StepRef};
 use crate::run::context::RunContext;
+use crate::wording::commands::{Batch, StepAnswer, StepRefusal};
 
 /// The action to take on each step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,12 +27,12 @@ pub(crate) fn handle_steps(
     steps: &[StepRef],
 ) -> Result<Answer, Refusal> {
     let results = steps.iter().map(|step| handle_step(cx, now, by, action, step)).collect();
-    let verb = match action {
-        StepAction::Retry => "retried",
-        StepAction::Skip => "skipped",
-        StepAction::Approve => "approved",
+    let batch = match action {
+        StepAction::Retry => Batch::RetrySteps,
+        StepAction::Skip => Batch::SkipSteps,
+        StepAction::Approve => Batch::ApproveSteps,
     };
-    summarize(results, "step", verb)
+    summarize(results, batch)
 }
 
 fn handle_step(
@@ -47,11 +48,10 @@ fn handle_step(
     let is_guarded = run.guard_stop(index).is_some();
     match action {
         StepAction::Retry | StepAction::Skip if !is_stopped => {
-            Err(refuse(RefusalCode::NotNow, format!("step {step} of run {id} is not stopped")))
+            Err(Refusal::new(StepRefusal::NotStoppedInBatch { run: id, step }))
         }
         StepAction::Skip | StepAction::Approve if is_guarded => {
-            let message = format!("a guard stopped step {step} of run {id}: decide on it alone, with --run {id}");
-            Err(refuse(RefusalCode::Guard, message))
+            Err(Refusal::new(StepRefusal::GuardedInBatch { run: id, step }))
         }
         StepAction::Retry => step_retry(cx, now, by, Some(id.clone()), step),
         StepAction::Skip => step_skip(cx, now, by, Some(id.clone()), step),
@@ -65,19 +65,18 @@ pub(crate) fn resume_runs(
     by: Authorized<'_>,
     runs: &[RunId],
 ) -> Result<Answer, Refusal> {
-    summarize(runs.iter().map(|run| resume_run(cx, now, by, run.clone())).collect(), "run", "resumed")
+    summarize(runs.iter().map(|run| resume_run(cx, now, by, run.clone())).collect(), Batch::ResumeRuns)
 }
 
 /// Reports many results in one line. The command is refused only if it is refused for every run.
-fn summarize(results: Vec<Result<Answer, Refusal>>, noun: &str, verb: &str) -> Result<Answer, Refusal> {
+fn summarize(results: Vec<Result<Answer, Refusal>>, batch: Batch) -> Result<Answer, Refusal> {
     let total = results.len();
     let refused: Vec<Refusal> = results.into_iter().filter_map(Result::err).collect();
     let done = total - refused.len();
-    let text = format!("{done} {noun}{} {verb}", if done == 1 { "" } else { "s" });
     match refused.first() {
-        None if done == 0 => Err(refuse(RefusalCode::NotNow, format!("the command names no {noun}"))),
-        None => Ok(Answer::new(text)),
+        None if done == 0 => Err(Refusal::new(StepRefusal::EmptyBatch { batch })),
+        None => Ok(Answer::new(StepAnswer::BatchDone { batch, done })),
         Some(first) if done == 0 => Err(first.clone()),
-        Some(first) => Ok(Answer::new(format!("{text}; {} refused, the first because {first}", refused.len()))),
+        Some(first) => Ok(Answer::new(StepAnswer::BatchPartlyDone { batch, done, refused: refused.len(), first })),
     }
 }

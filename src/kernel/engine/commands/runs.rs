@@ -9,7 +9,7 @@ use crate::decide::regions::stored::{Direction, is_standby_run, store_pending};
 use crate::decide::sizes::pending::remove_resize;
 use crate::engine::commands::lookup::require_active_run;
 use crate::event::permissions::Authorized;
-use crate::event::{Answer, Refusal, RefusalCode, refuse};
+use crate::event::{Answer, Refusal};
 use crate::journal::state::run::RunLedger;
 use crate::journal::writer::require_recorded;
 use crate::model::indexes::StepIndex;
@@ -22,52 +22,50 @@ use crate::run::placement::switchover::cancel_requests;
 use crate::run::state::activity::ActivityState;
 use crate::run::state::driver::Driver;
 use crate::run::steps::retry::time_limit;
+use crate::wording::commands::{LookupRefusal, RefusalFact, RunAnswer, RunRefusal, join_refusals};
+use crate::wording::views::RecordText;
 
 pub(crate) fn pause(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>) -> Result<Answer, Refusal> {
     if let Some(operator) = &cx.journal.ledger().paused {
-        return Ok(Answer::new(format!("already paused by {operator}")));
+        return Ok(Answer::new(RunAnswer::AllAlreadyPaused { by: operator }));
     }
     cx.commit_or_refuse(now, JournalEntry::Paused { by: by.to_string(), after_standalone: false })?;
-    Ok(Answer::new(
-        "paused: no run and no step is started until `failoverd resume`; a step that is in progress finishes",
-    ))
+    Ok(Answer::new(RunAnswer::AllPaused))
 }
 
 pub(crate) fn pause_run(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, run: RunId) -> Result<Answer, Refusal> {
     let run = require_active_run(cx.journal.ledger(), Some(run))?;
     if cx.status.serial_runs_only() {
-        let message = "a member of an older version could not read it: upgrade it, or `failoverd pause` without --run";
-        return Err(refuse(RefusalCode::NotNow, message));
+        return Err(Refusal::new(RunRefusal::PauseUnreadable));
     }
     if let Some(operator) = &cx.journal.run(&run).paused {
-        return Ok(Answer::for_run(format!("run {run} is already paused by {operator}"), run));
+        return Ok(Answer::for_run(RunAnswer::AlreadyPaused { run: &run, by: operator }, &run));
     }
     cx.commit_or_refuse(now, JournalEntry::RunPaused { run: run.clone(), by: by.to_string() })?;
-    let text = format!("run {run} is paused: a step that is in progress finishes, and no other is started");
-    Ok(Answer::for_run(text, run))
+    Ok(Answer::for_run(RunAnswer::Paused { run: &run }, &run))
 }
 
 pub(crate) fn resume(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>) -> Result<Answer, Refusal> {
     if cx.journal.ledger().paused.is_none() {
-        return Ok(Answer::new("not paused"));
+        return Ok(Answer::new(RunAnswer::AllNotPaused));
     }
     cx.commit_or_refuse(now, JournalEntry::Resumed { by: by.to_string() })?;
     for driver in cx.runs.drivers_mut() {
         restart_timeouts(now, cx.journal.run(&driver.run), driver);
     }
-    Ok(Answer::new("resumed"))
+    Ok(Answer::new(RunAnswer::AllResumed))
 }
 
 pub(crate) fn resume_run(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, run: RunId) -> Result<Answer, Refusal> {
     let run = require_active_run(cx.journal.ledger(), Some(run))?;
     if cx.journal.run(&run).paused.is_none() {
-        return Ok(Answer::for_run(format!("run {run} is not paused"), run));
+        return Ok(Answer::for_run(RunAnswer::NotPaused { run: &run }, &run));
     }
     cx.commit_or_refuse(now, JournalEntry::RunResumed { run: run.clone(), by: by.to_string() })?;
     if let Some(driver) = cx.runs.driver_mut(&run) {
         restart_timeouts(now, cx.journal.run(&run), driver);
     }
-    Ok(Answer::for_run(format!("run {run} continues"), run))
+    Ok(Answer::for_run(RunAnswer::Resumed { run: &run }, &run))
 }
 
 /// Restarts the timeouts of waiting steps, because a pause does not count against them.
@@ -94,12 +92,12 @@ fn restart_timeouts(now: Now, run: &RunLedger, driver: &mut Driver) {
 pub(crate) fn abort_all(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>) -> Result<Answer, Refusal> {
     let run_ids: Vec<RunId> = cx.journal.ledger().active_runs().map(|run| run.id.clone()).collect();
     let cancelled = cancel_requests(cx, now);
-    let aborted = for_each_run(run_ids, "no run is active", |run| abort(cx, now, by, Some(run)));
+    let aborted = for_each_run(run_ids, LookupRefusal::NoActiveRun, |run| abort(cx, now, by, Some(run)));
     if cancelled == 0 {
         return aborted;
     }
     let text = aborted.map_or_else(|refusal| refusal.message, |answer| answer.text);
-    Ok(Answer::new(format!("{text}\nwaiting switchovers cancelled: {cancelled}")))
+    Ok(Answer::new(RunAnswer::SwitchoversCancelled { runs: &text, count: cancelled }))
 }
 
 pub(crate) fn abort(
@@ -114,7 +112,7 @@ pub(crate) fn abort(
     let id = require_active_run(cx.journal.ledger(), run)?;
     let run = cx.journal.run(&id);
     if run.abort.is_some() {
-        return Ok(Answer::for_run(format!("run {id} is aborting already"), id));
+        return Ok(Answer::for_run(RunAnswer::AlreadyAborting { run: &id }, &id));
     }
     if run.is_drill() {
         return Ok(abort_drill(cx, now, by, id));
@@ -131,16 +129,10 @@ pub(crate) fn abort(
         run.stops.is_empty() && cx.runs.driver(&id).is_some_and(|driver| driver.observed_past_no_return(run));
     if run.past_no_return() || observed_past {
         let step = run.plan.point_of_no_return.as_ref().map_or("", StepName::as_str);
-        return Err(refuse(
-            RefusalCode::PointOfNoReturn,
-            format!(
-                "run {id} is past its point of no return (step {step}): it can only go forward. \
-                 `failoverd pause` stops it at the next step"
-            ),
-        ));
+        return Err(Refusal::new(RunRefusal::PastNoReturn { run: &id, step }));
     }
     cx.commit_or_refuse(now, JournalEntry::RunAborting { run: id.clone(), cause: by_operator(by), compensate: true })?;
-    Ok(Answer::for_run(format!("aborting run {id}: what was done is undone, in the reverse order"), id))
+    Ok(Answer::for_run(RunAnswer::Aborting { run: &id }, &id))
 }
 
 /// True for a move that has not routed the traffic, and that does not advance or can be taken back without a loss.
@@ -162,7 +154,7 @@ fn by_operator(by: Authorized<'_>) -> AbortCause {
 /// Applies `action` to each run. The command is refused only if it is refused for every run.
 pub(crate) fn for_each_run(
     runs: Vec<RunId>,
-    empty_message: &str,
+    if_none: impl RefusalFact,
     mut action: impl FnMut(RunId) -> Result<Answer, Refusal>,
 ) -> Result<Answer, Refusal> {
     let (mut messages, mut refused) = (Vec::new(), Vec::new());
@@ -172,17 +164,12 @@ pub(crate) fn for_each_run(
             Err(refusal) => refused.push(refusal),
         }
     }
+    let reasons: Vec<String> = refused.iter().map(|refusal| refusal.message.clone()).collect();
     match (messages.is_empty(), refused.first()) {
-        (true, None) => Err(refuse(RefusalCode::NotNow, empty_message)),
-        (true, Some(first)) if refused.len() == 1 => Err(first.clone()),
-        (true, Some(first)) => Err(Refusal { code: first.code.clone(), message: join_messages(&refused) }),
-        (false, None) => Ok(Answer::new(messages.join("\n"))),
-        (false, Some(_)) => Ok(Answer::new(format!("{}\nrefused: {}", messages.join("\n"), join_messages(&refused)))),
+        (true, None) => Err(Refusal::new(if_none)),
+        (true, Some(first)) => Err(Refusal { code: first.code.clone(), message: join_refusals(&reasons) }),
+        (false, _) => Ok(Answer::new(RunAnswer::ForEachRun { answers: &messages, refusals: &reasons })),
     }
-}
-
-fn join_messages(refused: &[Refusal]) -> String {
-    refused.iter().map(|refusal| refusal.message.as_str()).collect::<Vec<_>>().join("; ")
 }
 
 /// Ends a pending resize for good. `id` may be any of its attempts, because most of the time none is active. Returns
@@ -204,8 +191,7 @@ fn give_up_resize(
         }
     }
     remove_resize(&mut cx.decide_context(), now, &service, &sizing);
-    let text = format!("run {id} is not tried again: {service} stays as it is in {}", sizing.region);
-    Some(Ok(Answer::for_run(text, id.clone())))
+    Some(Ok(Answer::for_run(RunAnswer::ResizeGivenUp { run: id, service: &service, region: &sizing.region }, id)))
 }
 
 /// Ends a fence or a reprotect without lifting the fence. The reprotect then waits for `failoverd reprotect`.
@@ -220,33 +206,28 @@ fn stop_reprotecting(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, id: 
         require_recorded(store_pending(&mut cx.decide_context(), now, direction, pending))?;
     }
     cx.commit_or_refuse(now, JournalEntry::RunAborting { run: id.clone(), cause: by_operator(by), compensate: false })?;
-    Ok(Answer::for_run(format!("aborting run {id}: nothing is undone, so the region stays fenced"), id))
+    Ok(Answer::for_run(RunAnswer::AbortingFenced { run: &id }, &id))
 }
 
 /// Ends a run that cannot be undone.
 fn abandon_run(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, run: RunId) -> Result<Answer, Refusal> {
     if !abandon(cx, now, &run, by_operator(by)) {
-        return Err(refuse(RefusalCode::NotNow, format!("run {run} is sending its last change: wait for the outcome")));
+        return Err(Refusal::new(RunRefusal::LastChangeInFlight { run: &run }));
     }
     let abandoned = cx.journal.run(&run);
-    let next = match Direction::named(cx.settings, cx.inputs(), &abandoned.scenario) {
-        _ if abandoned.is_reinstatement() => "Nothing is undone".to_owned(),
-        Some(Direction { pair, .. }) => format!(
-            "If {} answers and has the traffic, its fence is lifted, and {} is fenced, saved and rejoined",
-            pair.from, pair.to
-        ),
-        None => "It is past its point of no return, so nothing is undone. If it has promoted a server, fence that one \
-                 or make it a replica of the primary"
-            .to_owned(),
+    let answer = match Direction::named(cx.settings, cx.inputs(), &abandoned.scenario) {
+        _ if abandoned.is_reinstatement() => RunAnswer::ReturnAbandoned { run: &run },
+        Some(Direction { pair, .. }) => RunAnswer::MoveAbandoned { run: &run, from: &pair.from, to: &pair.to },
+        None => RunAnswer::PlanAbandoned { run: &run },
     };
-    Ok(Answer::for_run(format!("run {run} is abandoned. {next}"), run))
+    Ok(Answer::for_run(answer, &run))
 }
 
 /// Aborts a drill at an operator's request. A drill changes only substitutes, so it has no point of no return.
 fn abort_drill(cx: &mut RunContext<'_>, now: Now, by: Authorized<'_>, id: RunId) -> Answer {
-    if record_drill_verdict(&mut cx.decide_context(), now, &id, DrillVerdict::Aborted { reason: format!("by {by}") }) {
-        let text = format!("aborting drill {id}: it cleans up now");
-        return Answer::for_run(text, id);
+    let reason = RecordText::ByOperator { by: &by.to_string(), note: None }.to_string();
+    if record_drill_verdict(&mut cx.decide_context(), now, &id, DrillVerdict::Aborted { reason }) {
+        return Answer::for_run(RunAnswer::AbortingDrill { run: &id }, &id);
     }
-    Answer::for_run(format!("drill {id} is over, and cleans up"), id)
+    Answer::for_run(RunAnswer::DrillOver { run: &id }, &id)
 }

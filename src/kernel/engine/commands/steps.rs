@@ -1,10 +1,11 @@
 //! The commands that retry, skip, approve or complete a step.
 
 use crate::engine::commands::access::two_person_rule::{ChangeRequest, collect_approval, plan_change};
+use crate::engine::commands::incidents::check_note;
 use crate::engine::commands::lookup::{find_task_run, require_step};
 use crate::engine::commands::runs::for_each_run;
 use crate::event::permissions::Authorized;
-use crate::event::{Answer, Command, EngineEffect, Refusal, RefusalCode, refuse};
+use crate::event::{Answer, Command, EngineEffect, Refusal};
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
 use crate::model::sabotage::{Harm, is_caused};
@@ -13,6 +14,8 @@ use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::state::activity::{Activity, ActivityState};
 use crate::run::steps::end::{done, notify_recovery};
+use crate::wording::commands::{Change, LookupRefusal, StepAnswer, StepRefusal};
+use crate::wording::views::RecordText;
 
 pub(crate) fn step_retry_all(
     cx: &mut RunContext<'_>,
@@ -24,8 +27,7 @@ pub(crate) fn step_retry_all(
         run.step_index(step).is_some_and(|index| matches!(run.steps[index].state, StepState::Parked { .. }))
     };
     let run_ids: Vec<RunId> = cx.journal.ledger().active_runs().filter(is_stopped).map(|run| run.id.clone()).collect();
-    let empty_message = format!("no step {step} is stopped");
-    for_each_run(run_ids, &empty_message, |run| step_retry(cx, now, by, Some(run), step))
+    for_each_run(run_ids, StepRefusal::NoneStopped { step }, |run| step_retry(cx, now, by, Some(run), step))
 }
 
 /// Stops a step that is only waiting, so that an operator can retry or skip it. A change in flight is left to
@@ -42,18 +44,16 @@ fn interrupt(
         (run.plan.steps[index].name.clone(), matches!(run.steps[index].state, StepState::Parked { .. }));
     let objection = match cx.runs.driver(id).map(|driver| &driver.steps[index].state) {
         _ if is_stopped => None,
-        _ if run.is_drill() || run.steps[index].is_finished() => Some("is not stopped"),
-        Some(ActivityState::Calling { phase: Phase::Apply, .. }) => {
-            Some("is not stopped, and is sending its change: wait for the outcome")
-        }
+        _ if run.is_drill() || run.steps[index].is_finished() => Some(StepRefusal::NotStopped { step: &step }),
+        Some(ActivityState::Calling { phase: Phase::Apply, .. }) => Some(StepRefusal::ChangeInFlight { step: &step }),
         Some(ActivityState::Calling { .. } | ActivityState::Backoff { .. } | ActivityState::Holding { .. }) => None,
-        _ => Some("is not stopped, and does not wait for its target"),
+        _ => Some(StepRefusal::NotWaiting { step: &step }),
     };
     if let Some(objection) = objection {
-        return Err(refuse(RefusalCode::NotNow, format!("step {step} {objection}")));
+        return Err(Refusal::new(objection));
     }
     if !is_stopped {
-        let reason = format!("interrupted by {by}");
+        let reason = RecordText::StepInterrupted { by: &by.to_string() }.to_string();
         cx.commit_or_refuse(
             now,
             JournalEntry::StepParked { run: id.clone(), step, reason, guard: None, recheck: None, newer_epoch: None },
@@ -84,7 +84,7 @@ pub(crate) fn step_retry(
     if let Some(driver) = cx.runs.driver_mut(&id) {
         driver.steps[index] = Activity::idle();
     }
-    Ok(Answer::for_run(format!("step {name} is retried: it checks the target first"), id))
+    Ok(Answer::for_run(StepAnswer::Retried { step: name }, &id))
 }
 
 pub(crate) fn step_skip(
@@ -98,7 +98,7 @@ pub(crate) fn step_skip(
     interrupt(cx, now, by, &id, index)?;
     let end = StepEnd::Skipped { by: by.to_string() };
     end_step_manually(cx, now, &id, index, name, end)?;
-    Ok(Answer::for_run(format!("step {name} skipped; the run continues without it"), id))
+    Ok(Answer::for_run(StepAnswer::Skipped { step: name }, &id))
 }
 
 pub(crate) fn step_approve(
@@ -113,10 +113,11 @@ pub(crate) fn step_approve(
     let is_approval = matches!(run.plan.steps[index].work, Work::Approval { .. });
     let is_waiting = matches!(run.steps[index].state, StepState::Pending | StepState::Parked { .. });
     if !is_approval || !is_waiting || !run.is_step_ready(index) {
-        return Err(refuse(RefusalCode::NotNow, format!("step {name} does not wait for an approval")));
+        return Err(Refusal::new(StepRefusal::NoApprovalNeeded { step: name }));
     }
-    end_step_manually(cx, now, &id, index, name, done(format!("approved by {by}"), false))?;
-    Ok(Answer::for_run(format!("step {name} approved"), id))
+    let evidence = RecordText::StepApproved { by: &by.to_string() }.to_string();
+    end_step_manually(cx, now, &id, index, name, done(evidence, false))?;
+    Ok(Answer::for_run(StepAnswer::Approved { step: name }, &id))
 }
 
 /// Marks a task as done, also if its run has finished.
@@ -131,19 +132,19 @@ pub(crate) fn step_done(
     let id = find_task_run(cx.journal.ledger(), run, name)?;
     let run = cx.journal.run(&id);
     let Some(index) = run.step_index(name) else {
-        return Err(refuse(RefusalCode::NotFound, format!("run {id} has no step {name}")));
+        return Err(Refusal::new(LookupRefusal::NoStep { run: &id, step: name }));
     };
     let is_waiting = matches!(run.steps[index].state, StepState::Pending | StepState::Parked { .. });
     if !matches!(run.plan.steps[index].work, Work::Task { .. }) || !is_waiting || !run.is_step_ready(index) {
-        return Err(refuse(RefusalCode::NotNow, format!("step {name} is not an open task")));
+        return Err(Refusal::new(StepRefusal::NotAnOpenTask { step: name }));
     }
     if run.abort.is_some() && !is_caused(Harm::CommandsUnchecked) {
-        return Err(refuse(RefusalCode::NotNow, format!("run {id} was aborted, so its task {name} is no longer open")));
+        return Err(Refusal::new(StepRefusal::TaskAborted { run: &id, step: name }));
     }
-    crate::model::text::validate_note(note).map_err(|reason| refuse(RefusalCode::BadNote, reason))?;
-    let note = note.map(|note| format!(": {note}")).unwrap_or_default();
-    end_step_manually(cx, now, &id, index, name, done(format!("done by {by}{note}"), false))?;
-    Ok(Answer::for_run(format!("task {name} of run {id} is done"), id))
+    check_note(note)?;
+    let evidence = RecordText::TaskDone { by: &by.to_string(), note }.to_string();
+    end_step_manually(cx, now, &id, index, name, done(evidence, false))?;
+    Ok(Answer::for_run(StepAnswer::TaskDone { run: &id, step: name }, &id))
 }
 
 fn end_step_manually(
@@ -176,20 +177,17 @@ pub(crate) fn overrule_guard(
         .decider
         .scenario(&run.scenario)
         .map_or(1, |scenario| plan_change(cx.decider, cx.runs, scenario, &run.plan).required_approvers);
-    let change = ChangeRequest {
-        required_approvers: required,
-        description: format!("overruling the guard of step {step}"),
-        plan: None,
-    };
+    let change =
+        ChangeRequest { required_approvers: required, what: Change::OverruleGuard { step: &step }, plan: None };
     let command = Command::StepApprove { run: Some(id.clone()), step: step.clone() };
     let by = match collect_approval(cx, now, by, &change, &command)? {
         Ok(approvers) => approvers.into_names(),
         Err(pending) => return Ok(pending),
     };
-    let text = format!("step {step} continues; its guard is overruled");
+    let answer = Answer::for_run(StepAnswer::GuardOverruled { step: &step }, id);
     cx.commit_or_refuse(now, JournalEntry::StepUnparked { run: id.clone(), step, by, accepted: true })?;
     if let Some(driver) = cx.runs.driver_mut(id) {
         driver.steps[index] = Activity::idle();
     }
-    Ok(Answer::for_run(text, id.clone()))
+    Ok(answer)
 }

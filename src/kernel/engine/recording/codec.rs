@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::event::{EngineEffect, EngineEvent};
 use crate::journal::legacy;
 use crate::model::{MonoTime, Now, Observation, ProbeName, WallTime};
+use crate::wording::views::ReplayText;
 
 #[doc(hidden)]
 #[allow(deprecated, reason = "the released path")]
@@ -134,7 +135,7 @@ pub fn read_frames(
     while reader.offset < bytes.len() {
         let start = reader.offset;
         let frame = reader.read_frame(&name);
-        frames.push(frame.map_err(|error| format!("there is no valid frame at byte {start}: {error}"))?);
+        frames.push(frame.map_err(|error| ReplayText::InvalidFrame { start, error: &error }.to_string())?);
     }
     Ok(frames)
 }

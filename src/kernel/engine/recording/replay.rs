@@ -10,6 +10,7 @@ use crate::event::EngineEffect;
 use crate::journal::state::ledger::IllegalRecord;
 use crate::model::{JournalEntry, JournalRecord, WallTime};
 use crate::run::parameters::ActionFacts;
+use crate::wording::views::ReplayText;
 
 #[doc(hidden)]
 #[allow(deprecated, reason = "the released path")]
@@ -91,12 +92,7 @@ pub fn replay(
             }
             RecordingFrame::Output(json) => {
                 let expected = String::from_utf8_lossy(json).into_owned();
-                report.record_difference(
-                    now.wall,
-                    None,
-                    expected,
-                    "an input; the recording has an output twice".into(),
-                );
+                report.record_difference(now.wall, None, expected, ReplayText::OutputTwice.to_string());
             }
         }
     }
@@ -136,12 +132,12 @@ impl ReplayReport {
                     self.record_difference(
                         at,
                         Some(record.seq),
-                        format!("in the journal: {}", json(stored)),
+                        ReplayText::InJournal { json: &json(stored) }.to_string(),
                         json(record),
                     );
                 }
                 None => {
-                    let expected = "nothing: the journal ends before it".to_owned();
+                    let expected = ReplayText::JournalEnds.to_string();
                     self.record_difference(at, Some(record.seq), expected, json(record));
                 }
             }
@@ -150,7 +146,7 @@ impl ReplayReport {
 
     /// Records the first differing record, or else the first differing effect.
     fn locate_difference(&mut self, at: WallTime, expected: &[EngineEffect], got: &[EngineEffect]) {
-        let nothing = || "nothing".to_owned();
+        let nothing = || ReplayText::Nothing.to_string();
         let (mut recorded, mut replayed) = (records(expected), records(got));
         loop {
             match (recorded.next(), replayed.next()) {

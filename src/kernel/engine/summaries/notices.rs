@@ -4,6 +4,7 @@ use crate::journal::state::ledger::Ledger;
 use crate::model::text::escape_line;
 use crate::model::{Alert, Importance, IncidentId, Notice, NoticeKind, Now, Settings};
 use crate::notify::receivers::default_receivers;
+use crate::wording::views::SummaryLine;
 
 /// Maximum number of lines in the body of a summary.
 const MAX_LINES: usize = 50;
@@ -31,7 +32,7 @@ pub(super) fn muted(notice: Notice) -> Notice {
 pub(super) fn body(lines: &[String]) -> String {
     let mut listed: Vec<String> = lines.iter().take(MAX_LINES).map(|line| escape_line(line).into_owned()).collect();
     if let more @ 1.. = lines.len().saturating_sub(MAX_LINES) {
-        listed.push(format!("and {more} more: `failoverd services`"));
+        listed.push(SummaryLine::More { count: more }.to_string());
     }
     listed.join("\n")
 }

@@ -9,12 +9,12 @@ use crate::journal::lookup::Group;
 use crate::journal::queries::{event_incidents, is_explained};
 use crate::journal::state::incident::Incident;
 use crate::journal::state::run::RunLedger;
-use crate::model::time_format::format_span;
 use crate::model::{
     AlertCause, Hold, Importance, IncidentId, MonoTime, Notice, NoticeKind, PolicyDecision, Purpose, RegionName,
     RouteName, RunResult, ServiceName,
 };
 use crate::notify::receivers::incident_receivers;
+use crate::wording::views::SummaryLine;
 use crate::wording::{Addition, Headline, RegionFact};
 
 /// Services that go down this soon after the first are delivered in one message with it.
@@ -215,13 +215,13 @@ impl<'a> Recovery<'a> {
                 continue;
             };
             let downtime = recovered.since(incident.outage_start);
-            let mut line = format!("{service}: back after {}", format_span(downtime));
+            let mut line = SummaryLine::Back { service, downtime };
             if let Some(run) = run.filter(|run| has_moved(run)) {
-                line += &format!(" (RTO {}, run {})", run.rto, run.id);
+                line = SummaryLine::BackByRun { service, downtime, rto: run.rto, run: &run.id };
                 recovery.regions.extend(inputs.ledger.active_region(service).map(|region| region.as_str()));
             }
             recovery.longest = recovery.longest.max(downtime);
-            recovery.lines.push(line);
+            recovery.lines.push(line.to_string());
             recovery.back.insert(service);
         }
         recovery.back.retain(|service| !recovery.down.contains(service));

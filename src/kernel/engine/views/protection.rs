@@ -10,7 +10,7 @@ use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standby::{describe_standby, standby_state};
 use crate::decide::placement::situation::Database;
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
-use crate::engine::hanging_commits::describe_hang;
+use crate::engine::hanging_commits::hang_cause;
 use crate::engine::views::region_loss::RegionLoss;
 use crate::journal::state::run::RunLedger;
 use crate::model::sabotage::{Sabotage, is_broken};
@@ -20,6 +20,7 @@ use crate::plan::layout::Layout;
 use crate::plan::{home_region, target_region};
 use crate::report::protection::{Protection, Reason, Unprotected};
 use crate::report::view::{ScenarioView, StandbyState, VantageView};
+use crate::wording::views::ProtectionGap;
 
 /// A scenario's view, and the guards that block it.
 pub(crate) struct Evaluated {
@@ -83,7 +84,7 @@ pub(crate) fn service_protection(
         }
         let mut protection = Protection { service: service.clone(), unprotected: None };
         if scenarios.is_empty() {
-            protection.mark_unprotected(Reason::NoPlan, || "none of its scenarios has a plan".to_owned());
+            protection.mark_unprotected(Reason::NoPlan, || ProtectionGap::NoPlan.to_string());
         }
         // A service with several regions needs only one of them as a target.
         let mut targets = Vec::new();
@@ -118,7 +119,7 @@ fn target_protection(
     weaken(inputs, now, &mut protection, direction.scenario, evaluated);
     let directions = active_directions(inputs.settings, inputs, direction.service());
     if let Some(lead) = directions.iter().find_map(|direction| direction.awaited_move(inputs)) {
-        protection.mark_unprotected(Reason::RunActive, || format!("run {} moves its database", lead.id));
+        protection.mark_unprotected(Reason::RunActive, || ProtectionGap::DatabaseMoves { run: &lead.id }.to_string());
     }
     if let Some(conflict) = inputs.ledger.roles.get(direction.service()).and_then(|roles| roles.conflict.as_ref()) {
         protection.mark_unprotected(Reason::RoleConflict, || conflict.clone());
@@ -148,9 +149,7 @@ fn target_protection(
 fn left_to_operator(inputs: Inputs<'_>, directions: &[Direction<'_>], mode: Mode) -> Option<String> {
     match open_incident(inputs, directions)?.1.policy_decision.as_ref()? {
         PolicyDecision::Hold(hold @ (Hold::NoAnswer | Hold::AlreadyRun { .. })) => Some(hold.to_string()),
-        PolicyDecision::AskApproval { .. } if mode == Mode::Auto => {
-            Some("its failover waits for an approval".to_owned())
-        }
+        PolicyDecision::AskApproval { .. } if mode == Mode::Auto => Some(ProtectionGap::AwaitsApproval.to_string()),
         _ => None,
     }
 }
@@ -187,10 +186,11 @@ fn weaken(
     let is_in_the_way = |run: &&RunLedger| !run.is_reprotect() || (run.scenario == scenario.name && run.is_parked());
     if let Some(run) = inputs.ledger.active_run_of(&scenario.service).filter(is_in_the_way) {
         match run.is_parked() {
-            true => {
-                protection.mark_unprotected(Reason::RunStopped, || format!("run {} is stopped and needs you", run.id))
+            true => protection
+                .mark_unprotected(Reason::RunStopped, || ProtectionGap::RunStopped { run: &run.id }.to_string()),
+            false => {
+                protection.mark_unprotected(Reason::RunActive, || ProtectionGap::RunActive { run: &run.id }.to_string())
             }
-            false => protection.mark_unprotected(Reason::RunActive, || format!("run {} is in progress", run.id)),
         }
     }
     if let Some(Unprotected { reason, detail }) = moved_away(inputs, scenario, view) {
@@ -202,7 +202,7 @@ fn weaken(
     if !is_standby_down
         && let Some(probe) = primaries.find(|probe| inputs.notifier.hanging_commits.contains_key(*probe))
     {
-        protection.mark_unprotected(Reason::NoStandby, || describe_hang(inputs, probe));
+        protection.mark_unprotected(Reason::NoStandby, || hang_cause(inputs, probe).to_string());
     }
     let maintenance = &inputs.notifier.maintenance;
     let watched = || scenario.when.subjects().into_iter().find_map(|subject| maintenance.of_probe(&subject.probe));
@@ -216,19 +216,19 @@ fn weaken(
             && let Some(reason) = meaning(guard.name, hold)
         {
             protection.mark_unprotected(reason, || match hold {
-                Hold::StandbyUnhealthy { .. } if may_need_primary(inputs, now, scenario) => format!(
-                    "{hold}. If that check needs a database that takes writes, set `standby_healthy = \"after_promotion\"`"
-                ),
+                Hold::StandbyUnhealthy { .. } if may_need_primary(inputs, now, scenario) => {
+                    ProtectionGap::CheckMayNeedPrimary { hold }.to_string()
+                }
                 _ => hold.to_string(),
             });
         }
     }
     if view.truth == Truth::Unknown {
         protection
-            .mark_unprotected(Reason::Blind, || format!("the condition of {} cannot be evaluated", scenario.label()));
+            .mark_unprotected(Reason::Blind, || ProtectionGap::ConditionUnknown { name: scenario.label() }.to_string());
     }
     if view.mode == Mode::AlertOnly {
-        protection.mark_unprotected(Reason::AlertOnly, || "the mode is alert-only".to_owned());
+        protection.mark_unprotected(Reason::AlertOnly, || ProtectionGap::AlertOnly.to_string());
     }
 }
 
@@ -239,24 +239,13 @@ fn moved_away(inputs: Inputs<'_>, scenario: &ScenarioSettings, view: &ScenarioVi
     let run = inputs.ledger.last_failover(&scenario.name)?;
     let mut standbys = scenario.replication.iter().filter_map(|pair| inputs.monitor.detector(&pair.standby));
     let has_primary = standbys.any(|standby| standby.role() == Some(Role::Primary));
-    let region = target_region(inputs.settings, scenario).map_or("its backup".to_owned(), |name| name.to_string());
-    if let Some(delay) = scenario.failback_after {
-        let (left, name) = (home_region(inputs.settings, scenario), &scenario.name);
-        let left = left.map_or("its region".to_owned(), |region| region.to_string());
-        let detail = format!(
-            "it runs without {left} since {}; `failoverd failback {name}` brings that back, and mode auto tries \
-             once after {delay} of health",
-            run.id
-        );
-        return Some(Unprotected { reason: Reason::Moved, detail });
-    }
-    let failback_hint = match scenario.failback {
-        Some(_) => format!("only `failoverd failback {}` moves it from there", scenario.name),
-        None if view.incident.is_some() || has_primary => "no plan moves it from there".to_owned(),
-        None => return None,
+    let (left, region) = (home_region(inputs.settings, scenario), target_region(inputs.settings, scenario));
+    let (run, name, region) = (&run.id, &scenario.name, region.as_ref());
+    let gap = match (scenario.failback_after, &scenario.failback) {
+        (Some(delay), _) => ProtectionGap::Drained { left: left.as_ref(), run, scenario: name, delay },
+        (None, Some(_)) => ProtectionGap::MovedUntilFailback { region, run, scenario: name },
+        (None, None) if view.incident.is_some() || has_primary => ProtectionGap::MovedWithoutFailback { region, run },
+        (None, None) => return None,
     };
-    Some(Unprotected {
-        reason: Reason::Moved,
-        detail: format!("it runs in {region} since {}, and {failback_hint}", run.id),
-    })
+    Some(Unprotected { reason: Reason::Moved, detail: gap.to_string() })
 }

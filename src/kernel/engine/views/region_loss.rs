@@ -17,6 +17,7 @@ use crate::plan::layout::{Layout, Shortfall};
 use crate::plan::left_region;
 use crate::report::protection::{Reason, Unprotected};
 use crate::report::view::{ScenarioView, VantageView};
+use crate::wording::views::ProtectionGap;
 
 /// The answers for one status. Those that services have in common are computed once.
 pub(super) struct RegionLoss<'a> {
@@ -46,11 +47,9 @@ impl<'a> RegionLoss<'a> {
             Shortfall::Receivers => needs_approver,
             Shortfall::Daemon | Shortfall::Store | Shortfall::Anchors | Shortfall::Votes => true,
         })?;
-        let mut detail = format!("if {} is lost, {shortfall}", left_region(settings, scenario)?);
-        if !self.silent.is_empty() {
-            let names: Vec<&str> = self.silent.iter().map(|name| name.as_str()).collect();
-            detail = format!("{detail}; no response from {}", names.join(", "));
-        }
+        let region = &left_region(settings, scenario)?;
+        let silent: Vec<&str> = self.silent.iter().map(|name| name.as_str()).collect();
+        let detail = ProtectionGap::NobodyCouldDecide { region, shortfall, silent: &silent }.to_string();
         Some(Unprotected { reason: Reason::Blind, detail })
     }
 
@@ -72,13 +71,14 @@ impl<'a> RegionLoss<'a> {
             && let Some(Objection::OtherServes(other) | Objection::WritesElsewhere(other)) =
                 failover_objection(&after_loss, region)
         {
-            let detail = format!("{} may have writes that {} lacks", assessment.name(other), direction.pair.to);
+            let detail =
+                ProtectionGap::WritesElsewhere { holder: assessment.name(other), to: &direction.pair.to }.to_string();
             return Some(Unprotected { reason: Reason::DataLoss, detail });
         }
         let detail = match (decision.conflict, decision.action) {
             (Some(conflict), _) => conflict_report(inputs, now, &assessment, conflict).to_string(),
             (None, Action::FailOver(_)) if after_loss.router == Router::Fails => {
-                let detail = "its traffic cannot be moved, because the provider does not answer".to_owned();
+                let detail = ProtectionGap::RouterFails.to_string();
                 return Some(Unprotected { reason: Reason::PlanNotReady, detail });
             }
             (None, Action::FailOver(_)) if after_loss.router == Router::LeadsElsewhere => {
@@ -88,7 +88,7 @@ impl<'a> RegionLoss<'a> {
             (None, Action::FailOver(_)) if !decision.upkeep.contains(&(region, Upkeep::Fence)) => {
                 return self.check_gate(direction);
             }
-            _ => format!("the roles of {} and {} are changing", direction.pair.from, direction.pair.to),
+            _ => ProtectionGap::RolesChanging { from: &direction.pair.from, to: &direction.pair.to }.to_string(),
         };
         Some(Unprotected { reason: Reason::RoleConflict, detail })
     }

@@ -11,6 +11,7 @@ use crate::run::runs::Runs;
 use crate::run::state::activity::{Activity, ActivityState};
 use crate::run::state::driver::Driver;
 use crate::run::state::precheck::Precheck;
+use crate::wording::views::{StepDetail, StepTarget};
 
 pub(crate) fn run_view(ledger: &Ledger, runs: &Runs, now: Now, run: &RunLedger) -> RunView {
     let driver = if run.ended.is_none() { runs.driver(&run.id) } else { None };
@@ -55,15 +56,15 @@ fn step_view(ledger: &Ledger, driver: Option<&Driver>, now: Now, run: &RunLedger
         }
         StepState::Ended(StepEnd::Done { evidence, .. }) => (StepStateView::Done, evidence.clone()),
         StepState::Ended(StepEnd::Failed { reason }) => (StepStateView::Failed, reason.clone()),
-        StepState::Ended(StepEnd::Skipped { by }) => (StepStateView::Skipped, format!("by {by}")),
+        StepState::Ended(StepEnd::Skipped { by }) => (StepStateView::Skipped, StepDetail::Skipped { by }.to_string()),
         StepState::Parked { reason } => (StepStateView::Parked, reason.clone()),
-        StepState::Undoing => (StepStateView::Applying, "undoing".to_owned()),
+        StepState::Undoing => (StepStateView::Applying, StepDetail::Undoing.to_string()),
         StepState::Undone(Applied::Accepted { evidence }) if run.is_disposable(index) && run.has_passed() => {
             (StepStateView::Done, evidence.clone())
         }
         StepState::Undone(Applied::Accepted { evidence }) => (StepStateView::Compensated, evidence.clone()),
         StepState::Undone(Applied::Refused { reason, .. } | Applied::Unknown { reason }) => {
-            (StepStateView::Failed, format!("not undone: {reason}"))
+            (StepStateView::Failed, StepDetail::NotUndone { reason }.to_string())
         }
         StepState::Pending | StepState::Intended | StepState::Applied(_) => match activity {
             Some(Activity { gate: Some(gate), .. }) => (StepStateView::Waiting, gate.why.clone()),
@@ -80,7 +81,9 @@ fn step_view(ledger: &Ledger, driver: Option<&Driver>, now: Now, run: &RunLedger
     let is_waiting = state == StepStateView::Pending && run.is_step_ready(index);
     let other = if is_waiting { driver.and_then(|driver| driver.waits_for(ledger, index)) } else { None };
     let detail = match other {
-        Some((other, step)) => format!("{} changes the same at {}", other.id, other.plan.steps[step].name),
+        Some((other, step)) => {
+            StepDetail::WaitsForRun { run: &other.id, step: &other.plan.steps[step].name }.to_string()
+        }
         None => detail,
     };
     let target = match &step.work {
@@ -93,14 +96,13 @@ fn step_view(ledger: &Ledger, driver: Option<&Driver>, now: Now, run: &RunLedger
             run.render_message(index, message).unwrap_or_else(|_| message.clone())
         }
         Work::Gather { .. } if !step.terms.roles.assigns.is_empty() => step.terms.roles.describe(),
-        Work::Gather { of: members, .. } if members.is_empty() => {
-            "evaluates its condition for the steps that follow".into()
+        Work::Gather { of: members, .. } if members.is_empty() => StepTarget::Condition.to_string(),
+        Work::Gather { of: members, minimum: 0 } => StepTarget::AllSteps { count: members.len() }.to_string(),
+        Work::Gather { of: members, minimum } => {
+            StepTarget::SomeSteps { minimum: *minimum, count: members.len() }.to_string()
         }
-        Work::Gather { of: members, minimum: 0 } if members.len() == 1 => "1 step".into(),
-        Work::Gather { of: members, minimum: 0 } => format!("{} steps", members.len()),
-        Work::Gather { of: members, minimum } => format!("{minimum} of {} steps", members.len()),
         Work::VerifyProbe { probe, hold } if hold.get().is_zero() => probe.to_string(),
-        Work::VerifyProbe { probe, hold } => format!("{probe} for {hold}"),
+        Work::VerifyProbe { probe, hold } => StepTarget::SteadyProbe { probe, hold: *hold }.to_string(),
     };
     StepView {
         name: step.name.clone(),
@@ -134,13 +136,11 @@ fn activity_view(activity: &Activity, state: &StepState) -> (StepStateView, Stri
         ActivityState::Calling { phase: Phase::Observe, .. } => (StepStateView::Observing, last),
         ActivityState::Calling { phase: Phase::Apply | Phase::Compensate, .. } => (StepStateView::Applying, last),
         ActivityState::Calling { phase: Phase::Verify, .. } => (StepStateView::Verifying, last),
-        ActivityState::Ready { .. } => {
-            (StepStateView::Waiting, "for the precheck of the primary, or the end of a pause".into())
-        }
+        ActivityState::Ready { .. } => (StepStateView::Waiting, StepDetail::WaitsForPrecheck.to_string()),
         ActivityState::Backoff { .. } => (StepStateView::Waiting, last),
         ActivityState::Waiting { .. } => (StepStateView::Waiting, String::new()),
-        ActivityState::Asking { .. } => (StepStateView::Waiting, "for an operator".into()),
-        ActivityState::Holding { .. } => (StepStateView::Verifying, "for the probe to be up".into()),
+        ActivityState::Asking { .. } => (StepStateView::Waiting, StepDetail::WaitsForOperator.to_string()),
+        ActivityState::Holding { .. } => (StepStateView::Verifying, StepDetail::WaitsForProbe.to_string()),
         ActivityState::Promoted { .. } => (StepStateView::Verifying, String::new()),
     }
 }

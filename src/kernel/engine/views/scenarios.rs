@@ -22,6 +22,7 @@ use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
 use crate::model::{HumanDuration, Now, OnNoAnswer, ScenarioSettings};
 use crate::report::view::{ChoiceView, GuardView, ScenarioView};
+use crate::wording::views::{GuardDetail, NothingToCheck, PassedCheck};
 
 pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Evaluated {
     let scenario = &inputs.settings.scenarios[index];
@@ -104,8 +105,8 @@ fn guard_views(
         };
         let detail = match (&guard.hold_reason, unused) {
             (Some(reason), _) => reason.to_string(),
-            (None, Some(why)) => format!("does not apply: {why}"),
-            (None, None) => passing_detail(guard.name).to_owned(),
+            (None, Some(why)) => GuardDetail::NotApplicable { why }.to_string(),
+            (None, None) => passed_check(guard.name).to_string(),
         };
         GuardView {
             name: guard.name.as_str().to_owned(),
@@ -141,7 +142,7 @@ fn guard_views(
             name: name.as_str().to_owned(),
             passes: authorization.is_some(),
             not_applicable: false,
-            detail: format!("an approver must decide: {reason}"),
+            detail: GuardDetail::NeedsApprover { reason: &reason }.to_string(),
             until: None,
         });
     }
@@ -154,7 +155,7 @@ fn why_not_applicable(
     scenario: &ScenarioSettings,
     guard: GuardName,
     is_met: bool,
-) -> Option<&'static str> {
+) -> Option<NothingToCheck> {
     let has_dependencies =
         || inputs.decider.service(&scenario.service).is_some_and(|service| !service.after.is_empty());
     let has_provider_reports = || {
@@ -163,19 +164,17 @@ fn why_not_applicable(
         direction.is_some_and(|direction| reporters(inputs, direction).next().is_some())
     };
     Some(match guard {
-        GuardName::Flapping if inputs.settings.flap_damping.is_none() => "flap damping is off",
-        GuardName::Replicas if !scenario.replica_veto => "`replica_veto` is off",
-        GuardName::Replicas if scenario.replication.is_empty() => "the scenario has no `replication`",
+        GuardName::Flapping if inputs.settings.flap_damping.is_none() => NothingToCheck::FlapDampingOff,
+        GuardName::Replicas if !scenario.replica_veto => NothingToCheck::ReplicaVetoOff,
+        GuardName::Replicas if scenario.replication.is_empty() => NothingToCheck::NoReplication,
         GuardName::LowerLayersFirst if scenario.local_failover_first.is_none() && !has_provider_reports() => {
-            "the scenario has no `local_failover_first`"
+            NothingToCheck::NoLocalFailover
         }
-        GuardName::Unless if scenario.unless.is_empty() => "the scenario has no `unless`",
-        GuardName::Standby if scenario.requires.is_empty() => "the scenario has no `requires`",
-        GuardName::DataLoss if scenario.rpo.is_none() => "the scenario has no `rpo`, so the loss is not limited",
-        GuardName::After if !has_dependencies() => "the service has no `after`",
-        GuardName::FailoversAtOnce if inputs.settings.failovers_at_once.is_none() => {
-            "policy.failovers_at_once is not set"
-        }
+        GuardName::Unless if scenario.unless.is_empty() => NothingToCheck::NoUnless,
+        GuardName::Standby if scenario.requires.is_empty() => NothingToCheck::NoRequires,
+        GuardName::DataLoss if scenario.rpo.is_none() => NothingToCheck::NoRpo,
+        GuardName::After if !has_dependencies() => NothingToCheck::NoDependencies,
+        GuardName::FailoversAtOnce if inputs.settings.failovers_at_once.is_none() => NothingToCheck::NoLimitAtOnce,
         GuardName::AlreadyRun
         | GuardName::Confirming
         | GuardName::Replicas
@@ -185,43 +184,42 @@ fn why_not_applicable(
         | GuardName::Denied
             if !is_met =>
         {
-            "the condition is not met"
+            NothingToCheck::ConditionNotMet
         }
         _ => return None,
     })
 }
 
-/// Returns the description of a guard that passes.
-fn passing_detail(guard: GuardName) -> &'static str {
+fn passed_check(guard: GuardName) -> PassedCheck {
     match guard {
-        GuardName::Plan => "there is a plan",
-        GuardName::State => "journal and clock are healthy",
-        GuardName::RunActive => "no run is active",
-        GuardName::Tilt => "the clock and the loop are steady",
-        GuardName::Paused => "not paused",
-        GuardName::AlreadyRun => "no plan has run for this incident",
-        GuardName::Condition => "the condition is met",
-        GuardName::StartupGrace => "the start-up grace is over",
-        GuardName::Flapping => "its probes are not flapping",
-        GuardName::Replicas => "no replica receives from the primary",
-        GuardName::Confirming => "the condition has been met for long enough",
-        GuardName::LowerLayersFirst => "no local failover has a grace period left",
-        GuardName::ExplainedBy => "no other scenario explains the outage better",
-        GuardName::Correlating => "no broader scenario's probe is in doubt",
-        GuardName::Unless => "no veto",
-        GuardName::Standby => "the failover target is healthy",
-        GuardName::DataLoss => "the predicted loss is within the RPO, or an approver has accepted it",
-        GuardName::CoolDown => "no cool-down",
-        GuardName::FailoverLimit => "the failover limit is not reached",
-        GuardName::FailoversAtOnce => "policy.failovers_at_once is not reached",
-        GuardName::After => "the services that it depends on are up",
-        GuardName::Denied => "nobody denied it",
+        GuardName::Plan => PassedCheck::HasPlan,
+        GuardName::State => PassedCheck::StateHealthy,
+        GuardName::RunActive => PassedCheck::NoActiveRun,
+        GuardName::Tilt => PassedCheck::NoTilt,
+        GuardName::Paused => PassedCheck::NotPaused,
+        GuardName::AlreadyRun => PassedCheck::NotRunYet,
+        GuardName::Condition => PassedCheck::ConditionMet,
+        GuardName::StartupGrace => PassedCheck::GraceOver,
+        GuardName::Flapping => PassedCheck::NotFlapping,
+        GuardName::Replicas => PassedCheck::NoReplicaStreams,
+        GuardName::Confirming => PassedCheck::Confirmed,
+        GuardName::LowerLayersFirst => PassedCheck::NoLocalFailoverPending,
+        GuardName::ExplainedBy => PassedCheck::NotExplained,
+        GuardName::Correlating => PassedCheck::NoBroaderDoubt,
+        GuardName::Unless => PassedCheck::NoVeto,
+        GuardName::Standby => PassedCheck::TargetHealthy,
+        GuardName::DataLoss => PassedCheck::LossAccepted,
+        GuardName::CoolDown => PassedCheck::NoCoolDown,
+        GuardName::FailoverLimit => PassedCheck::BelowFailoverLimit,
+        GuardName::FailoversAtOnce => PassedCheck::BelowLimitAtOnce,
+        GuardName::After => PassedCheck::DependenciesUp,
+        GuardName::Denied => PassedCheck::NotDenied,
         GuardName::Cluster
         | GuardName::Placement
         | GuardName::Choice
         | GuardName::Maintenance
         | GuardName::Leads
         | GuardName::Quorum
-        | GuardName::Benefit => "passes",
+        | GuardName::Benefit => PassedCheck::NoObjection,
     }
 }

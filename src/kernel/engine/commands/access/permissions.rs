@@ -12,8 +12,8 @@ use crate::journal::state::ledger::Ledger;
 use crate::model::access::{Role, is_same_person};
 use crate::model::{EffectKind, JournalEntry, Mode, Now, OnNoAnswer, RunId, ScenarioSettings, Settings};
 use crate::notify::context::Emitter;
-use crate::report::request_text::list_names;
 use crate::run::context::RunContext;
+use crate::wording::commands::{AutonomyIncrease, Change, DaemonAnswer, RunsInAlertOnly};
 
 /// Ranks how readily a scenario acts without an approval. 0 means never.
 fn autonomy(scenario: &ScenarioSettings, daemon: Mode) -> u8 {
@@ -35,43 +35,45 @@ pub(crate) fn authorize<'a>(
     caller: Caller<'a>,
     command: &Command,
 ) -> Result<Result<Authorized<'a>, Answer>, Refusal> {
-    let increase = autonomy_increase(cx.settings, cx.journal.ledger(), caller.by, command).or_else(|| {
-        shortened_window(cx.inputs(), now, caller.by, command).map(|window| format!("it ends the {window}"))
-    });
+    let window = shortened_window(cx.inputs(), now, caller.by, command);
+    let increase = autonomy_increase(cx.settings, cx.journal.ledger(), caller.by, command)
+        .or_else(|| window.as_ref().map(|window| AutonomyIncrease::EndsWindow { window }))
+        .map(|increase| increase.to_string());
     let caller = Authorized::check(caller, command, increase.as_deref())?;
     let required = approvers_for_autonomy(cx.inputs(), caller.name(), command);
-    let change = ChangeRequest {
-        required_approvers: required,
-        description: "that the daemon acts without approval".to_owned(),
-        plan: None,
-    };
+    let change = ChangeRequest { required_approvers: required, what: Change::ActWithoutApproval, plan: None };
     Ok(collect_approval(cx, now, caller, &change, command)?.map(|_| caller))
 }
 
 /// Returns the reason that the command could lead to an unapproved action, or `None` if it cannot.
-fn autonomy_increase(settings: &Settings, ledger: &Ledger, by: &str, command: &Command) -> Option<String> {
+fn autonomy_increase<'a>(
+    settings: &Settings,
+    ledger: &'a Ledger,
+    by: &str,
+    command: &'a Command,
+) -> Option<AutonomyIncrease<'a>> {
     match command {
         Command::Mode { mode } => {
             let (requested, current) = (mode.unwrap_or(settings.mode), daemon_mode(settings, ledger));
-            (requested < current).then(|| format!("mode {requested} is less strict than {current}, which is in force"))
+            (requested < current).then_some(AutonomyIncrease::LaxerMode { requested, current })
         }
         Command::Resume => {
             let paused_by = ledger.paused.as_ref().filter(|paused_by| !is_same_person(paused_by, by))?;
             let mode = daemon_mode(settings, ledger);
             let acts = settings.scenarios.iter().any(|scenario| autonomy(scenario, mode) > 0);
             let acts = acts || ledger.active_runs().next().is_some();
-            acts.then(|| format!("{paused_by} paused, and without the pause the daemon may act by itself"))
+            acts.then_some(AutonomyIncrease::EndsPause { by: paused_by })
         }
-        Command::TokenCreate { role: Role::Approver, .. } => Some("the token is for an approver".to_owned()),
+        Command::TokenCreate { role: Role::Approver, .. } => Some(AutonomyIncrease::ApproverToken),
         Command::ResumeRun { run } => paused_by_other(ledger, by, run),
         Command::ResumeRuns { runs } => runs.iter().find_map(|run| paused_by_other(ledger, by, run)),
         _ => None,
     }
 }
 
-fn paused_by_other(ledger: &Ledger, by: &str, run: &RunId) -> Option<String> {
+fn paused_by_other<'a>(ledger: &'a Ledger, by: &str, run: &'a RunId) -> Option<AutonomyIncrease<'a>> {
     let paused_by = ledger.runs.get(run)?.paused.as_ref().filter(|paused_by| !is_same_person(paused_by, by))?;
-    Some(format!("{paused_by} paused run {run}"))
+    Some(AutonomyIncrease::EndsPauseOfRun { by: paused_by, run })
 }
 
 /// Returns the number of approvers required to let scenarios act without an approval, or sooner than they do now.
@@ -100,28 +102,22 @@ pub(crate) fn set_mode(
     // An operator's choice must not override a configuration that later becomes more conservative.
     let bound = by.role() < Role::Approver && mode.is_some_and(|mode| mode >= cx.settings.mode);
     cx.commit_or_refuse(now, JournalEntry::ModeSet { mode, by: by.to_string(), bound })?;
-    let mut text = match mode {
-        Some(mode) => {
-            format!("mode is {mode} until it is set again; a scenario's own mode can only be stricter")
+    let ledger = cx.journal.ledger();
+    let (mut unapproved, mut runs) = (Vec::new(), RunsInAlertOnly::default());
+    match daemon_mode(cx.settings, ledger) {
+        Mode::Auto => {
+            let open = ledger
+                .open_incidents()
+                .filter(|incident| has_approval_request(cx.settings, ledger, incident) && incident.answered.is_none());
+            unapproved.extend(open.map(|incident| incident.id.as_str()));
         }
-        None => format!("mode is the configuration's again: {}", cx.settings.mode),
-    };
-    let open = cx.journal.ledger().open_incidents();
-    let open = open.filter(|incident| {
-        has_approval_request(cx.settings, cx.journal.ledger(), incident) && incident.answered.is_none()
-    });
-    let open: Vec<&str> = open.map(|incident| incident.id.as_str()).collect();
-    if !open.is_empty() && daemon_mode(cx.settings, cx.journal.ledger()) == Mode::Auto {
-        text.push_str(&format!("; this does not approve an open request: failoverd approve {}", open.join(", ")));
+        Mode::Approve => {}
+        Mode::AlertOnly => runs = runs_in_alert_only(ledger),
     }
-    if daemon_mode(cx.settings, cx.journal.ledger()) == Mode::AlertOnly {
-        text.push_str(&describe_active_runs(cx.journal.ledger()));
-    }
-    Ok(Answer::new(text))
+    Ok(Answer::new(DaemonAnswer::ModeSet { mode, configured: cx.settings.mode, unapproved: &unapproved, runs: &runs }))
 }
 
-/// Describes what mode alert-only does to the active runs, in lines that follow the answer.
-fn describe_active_runs(ledger: &Ledger) -> String {
+fn runs_in_alert_only(ledger: &Ledger) -> RunsInAlertOnly<'_> {
     let (mut stopping, mut continuing) = (Vec::new(), Vec::new());
     for run in ledger.active_runs() {
         let effects = [EffectKind::Fence, EffectKind::Promote, EffectKind::Route];
@@ -132,18 +128,5 @@ fn describe_active_runs(ledger: &Ledger) -> String {
             continuing.push(run.id.as_str());
         }
     }
-    let mut text = String::new();
-    if !stopping.is_empty() {
-        text.push_str(&format!(
-            "\nRuns that stop before they fence, promote or route: {}",
-            list_names(stopping.into_iter())
-        ));
-    }
-    if !continuing.is_empty() {
-        text.push_str(&format!("\nRuns that have begun and continue: {}", list_names(continuing.into_iter())));
-    }
-    if !text.is_empty() {
-        text.push_str("\n`failoverd abort --all` ends those that are not past their point of no return");
-    }
-    text
+    RunsInAlertOnly { stopping, continuing }
 }

@@ -1,13 +1,14 @@
 //! Creates and revokes API tokens, and ends console sessions.
 
 use crate::event::permissions::Authorized;
-use crate::event::{Answer, Refusal, RefusalCode, refuse};
+use crate::event::{Answer, Refusal};
 use crate::model::access::{Role, user_name};
 use crate::model::text::is_hidden;
 use crate::model::token::Token;
 use crate::model::{HumanDuration, JournalEntry, Now, WallTime};
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
+use crate::wording::commands::{AccessAnswer, AccessRefusal, LookupRefusal};
 
 const MAX_TOKENS: usize = 1_000;
 const MAX_NAME_LEN: usize = 64;
@@ -37,42 +38,31 @@ pub(crate) fn create_token(
         (1..=MAX_PERSON_LEN).contains(&person.len()) && !person.chars().any(|c| is_hidden(c) || "()[]".contains(c))
     };
     if person.as_ref().is_some_and(|person| program || !is_name(person)) {
-        let message = format!(
-            "a token is for a program, or for a person whose name has 1 to {MAX_PERSON_LEN} characters and no brackets"
-        );
-        return Err(refuse(RefusalCode::BadText, message));
+        return Err(Refusal::new(AccessRefusal::InvalidHolder { limit: MAX_PERSON_LEN }));
     }
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     if !(1..=MAX_NAME_LEN).contains(&name.len()) || !name.chars().all(is_allowed) {
-        let message = format!("the name of a token is 1 to {MAX_NAME_LEN} letters, digits, `-`, `_` and `.`");
-        return Err(refuse(RefusalCode::BadText, message));
+        return Err(Refusal::new(AccessRefusal::InvalidTokenName { limit: MAX_NAME_LEN }));
     }
     if hash.len() != 64 || !hash.bytes().all(|c| matches!(c, b'0'..=b'9' | b'a'..=b'f')) {
-        return Err(refuse(
-            RefusalCode::BadText,
-            "the hash of a token is its SHA-256: 64 hexadecimal digits in lower case",
-        ));
+        return Err(Refusal::new(AccessRefusal::InvalidTokenHash));
     }
     if lifetime.get().is_zero() || lifetime > HumanDuration::secs(MAX_LIFETIME_DAYS * 86_400) {
-        return Err(refuse(
-            RefusalCode::BadTime,
-            format!("a token expires after more than 0s and at most {MAX_LIFETIME_DAYS}d"),
-        ));
+        return Err(Refusal::new(AccessRefusal::InvalidLifetime { max_days: MAX_LIFETIME_DAYS }));
     }
     let valid = || cx.journal.ledger().tokens.values().filter(|token| now.wall < token.expires);
     if let Some(Token { name, .. }) = valid().find(|token| token.name == name || token.hash == hash) {
-        let message = format!("token {name} exists: choose another name, or `failoverd token revoke {name}`");
-        return Err(refuse(RefusalCode::NotNow, message));
+        return Err(Refusal::new(AccessRefusal::TokenExists { token: name }));
     }
     if valid().count() >= MAX_TOKENS {
-        return Err(refuse(RefusalCode::NotNow, format!("there are {MAX_TOKENS} tokens already: revoke one first")));
+        return Err(Refusal::new(AccessRefusal::TooManyTokens { limit: MAX_TOKENS }));
     }
     let expires = now.wall + lifetime.get();
-    let holder = if program { "a program" } else { person.as_deref().unwrap_or(user_name(by.name())) };
-    let text = format!("token {name} created for {holder}: role {role}, expires on {}", expires.day());
+    let holder = if program { None } else { Some(person.as_deref().unwrap_or(user_name(by.name()))) };
+    let answer = Answer::new(AccessAnswer::TokenCreated { token: &name, person: holder, role, expires });
     let token = Token { name, role, owner: by.to_string(), person, program, created: now.wall, expires, hash };
     cx.commit_or_refuse(now, JournalEntry::TokenCreated { by: by.name().to_owned(), token })?;
-    Ok(Answer::new(text))
+    Ok(answer)
 }
 
 pub(crate) fn revoke_token(
@@ -82,11 +72,11 @@ pub(crate) fn revoke_token(
     name: String,
 ) -> Result<Answer, Refusal> {
     if !cx.journal.ledger().tokens.contains_key(&name) {
-        return Err(refuse(RefusalCode::NotFound, "there is no token of this name: see `failoverd token list`"));
+        return Err(Refusal::new(LookupRefusal::NoToken));
     }
-    let text = format!("token {name} revoked");
+    let answer = Answer::new(AccessAnswer::TokenRevoked { token: &name });
     cx.commit_or_refuse(now, JournalEntry::TokenRevoked { by: by.name().to_owned(), name })?;
-    Ok(Answer::new(text))
+    Ok(answer)
 }
 
 pub(crate) fn sign_out(
@@ -98,9 +88,8 @@ pub(crate) fn sign_out(
 ) -> Result<Answer, Refusal> {
     let ended = cx.journal.ledger().sign_ins.signed_out.values().filter(|until| now.wall <= **until).count();
     if by.role() == Role::Viewer && ended >= MAX_ENDED_SESSIONS {
-        let message = format!("{MAX_ENDED_SESSIONS} ended sessions are stored already: revoke the token instead");
-        return Err(refuse(RefusalCode::NotNow, message));
+        return Err(Refusal::new(AccessRefusal::TooManyEndedSessions { limit: MAX_ENDED_SESSIONS }));
     }
     cx.commit_or_refuse(now, JournalEntry::SignedOut { by: by.name().to_owned(), session, until })?;
-    Ok(Answer::new("signed out"))
+    Ok(Answer::new(AccessAnswer::SignedOut))
 }

@@ -6,7 +6,7 @@ use crate::decide::approval::pending::PendingCommand;
 use crate::decide::decider::Decider;
 use crate::engine::commands::command_line::to_command_line;
 use crate::event::permissions::{ApprovalQuorum, Authorized, join_names};
-use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
+use crate::event::{Answer, Command, Refusal};
 use crate::model::access::display_name;
 use crate::model::access::is_signal;
 use crate::model::{Alert, AlertKey, Importance, NoticeKind, Now, Plan, PlanHash, ScenarioSettings};
@@ -14,14 +14,13 @@ use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::runs::Runs;
 use crate::wording::approval::format_missing_approvers;
-use crate::wording::names::plan_phrase;
+use crate::wording::commands::{AccessAnswer, AccessRefusal, Change};
 use crate::wording::{DaemonFact, OutageFact};
 
 /// A requested change and the number of approvers that it requires.
 pub(crate) struct ChangeRequest<'a> {
     pub(crate) required_approvers: u32,
-    /// A description for messages, such as `plan sw`.
-    pub(crate) description: String,
+    pub(crate) what: Change<'a>,
     /// The scenario and plan hash, if the change runs a plan.
     pub(crate) plan: Option<(&'a ScenarioSettings, PlanHash)>,
 }
@@ -31,12 +30,12 @@ pub(crate) fn plan_change<'a>(
     decider: &Decider,
     runs: &Runs,
     scenario: &'a ScenarioSettings,
-    plan: &Plan,
+    plan: &'a Plan,
 ) -> ChangeRequest<'a> {
     let required = decider.required_approvals(scenario).max(runs.required_approvers(plan));
     ChangeRequest {
         required_approvers: required,
-        description: plan_phrase(&scenario.name, &plan.name),
+        what: Change::RunPlan { scenario: &scenario.name, plan: &plan.name },
         plan: Some((scenario, plan.hash())),
     }
 }
@@ -57,14 +56,14 @@ pub(crate) fn collect_approval(
         return Ok(Ok(quorum));
     }
     if is_signal(by) {
-        let message = format!(
-            "{} needs {required} approvers, and a signal is not an approval: each of them types `{}`",
-            change.description,
-            to_command_line(cx.settings, command)
-        );
-        return Err(refuse(RefusalCode::Guard, message));
+        return Err(Refusal::new(AccessRefusal::SignalIsNoApproval {
+            change: change.what,
+            required,
+            command: &to_command_line(cx.settings, command),
+        }));
     }
-    caller.require_person(required, &change.description)?;
+    let description = change.what.to_string();
+    caller.require_person(required, &description)?;
     let ledger = cx.journal.ledger();
     let epoch = ledger.epoch.next();
     let scenario = change.plan.as_ref().map(|(scenario, _)| *scenario);
@@ -94,19 +93,20 @@ pub(crate) fn collect_approval(
     let names: Vec<&str> = pending.by.iter().map(|(approver, _)| display_name(approver)).collect();
     let approver_list = join_names(&names);
     let missing = (required as usize).saturating_sub(names.len());
-    let text = format!(
-        "not done yet: {} of {required} approvers have confirmed ({approver_list}): {} to type `{}` within 10 minutes",
-        names.len(),
-        format_missing_approvers(missing),
-        to_command_line(cx.settings, command)
-    );
+    let answer = Answer::new(AccessAnswer::NeedsMoreApprovers {
+        confirmed: names.len(),
+        required,
+        names: &approver_list,
+        missing: &format_missing_approvers(missing),
+        command: &to_command_line(cx.settings, command),
+    });
     waiting.push(pending);
     let incident = scenario.and_then(|scenario| cx.journal.ledger().open_incident(&scenario.name)).cloned();
     let subject = match scenario {
-        Some(scenario) => OutageFact::NeedsFurtherApprover { change: &change.description, state: &text }.of(scenario),
-        None => DaemonFact::NeedsFurtherApprover { change: &change.description, state: &text }.subject(),
+        Some(scenario) => OutageFact::NeedsFurtherApprover { change: &description, state: &answer.text }.of(scenario),
+        None => DaemonFact::NeedsFurtherApprover { change: &description, state: &answer.text }.subject(),
     };
     let notice = cx.notice(now, NoticeKind::ApprovalAsked, Importance::Page, incident.as_ref(), subject);
     cx.effects.notify(notice.with_alert(Alert::firing(AlertKey::of_pending_command())));
-    Ok(Err(Answer::new(text)))
+    Ok(Err(answer))
 }

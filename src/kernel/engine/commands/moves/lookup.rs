@@ -7,9 +7,10 @@ use crate::decide::placement::situation::Traffic;
 use crate::decide::regions::stored::open_incident;
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::engine::commands::lookup::no_such_scenario;
-use crate::event::{Refusal, RefusalCode, refuse};
+use crate::event::Refusal;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Now, PlanName, RegionName, ScenarioName, ScenarioSettings, ServiceName, Settings};
+use crate::wording::commands::{LookupRefusal, MoveRefusal};
 
 /// Returns the directions that leave the service's active region. There is at least one.
 pub(crate) fn require_directions<'a>(
@@ -19,8 +20,7 @@ pub(crate) fn require_directions<'a>(
 ) -> Result<Vec<Direction<'a>>, Refusal> {
     let directions = active_directions(settings, inputs, service);
     if directions.is_empty() {
-        let message = format!("there is no service {service} with `regions`; see `failoverd services`");
-        return Err(refuse(RefusalCode::NotFound, message));
+        return Err(Refusal::new(LookupRefusal::NoServiceWithRegions { service }));
     }
     Ok(directions)
 }
@@ -33,11 +33,10 @@ pub(crate) fn require_direction_to<'a>(
     directions.iter().copied().find(|direction| direction.pair.to == *region).ok_or_else(|| {
         let service = directions.first().map_or("", |direction| direction.service().as_str());
         if directions.iter().any(|direction| direction.pair.from == *region) {
-            return refuse(RefusalCode::NotNow, format!("{region} is the active region of {service}"));
+            return Refusal::new(MoveRefusal::RegionIsActive { service, region });
         }
         let standbys: Vec<&str> = directions.iter().map(|direction| direction.pair.to.as_str()).collect();
-        let message = format!("{service} has no region {region}; its standby regions are: {}", standbys.join(", "));
-        refuse(RefusalCode::NotFound, message)
+        Refusal::new(MoveRefusal::NoSuchRegion { service, region, standbys: &standbys })
     })
 }
 
@@ -62,7 +61,7 @@ pub(crate) fn require_failover_target<'a>(
         return match (open_incident(inputs, &directions), &directions[..]) {
             (Some((direction, _)), _) | (None, &[direction]) => Ok(FailoverTarget::Scenario(direction.scenario)),
             (None, []) => Err(no_such_scenario(settings, name)),
-            (None, _) => Err(refuse(RefusalCode::BadParameters, format!("name the region too: {name}@REGION"))),
+            (None, _) => Err(Refusal::new(MoveRefusal::RegionNotNamed { service: name.as_str() })),
         };
     };
     let directions = require_directions(settings, inputs, &service.into())?;
@@ -86,8 +85,7 @@ pub(crate) fn require_active(inputs: Inputs<'_>, scenario: &ScenarioSettings) ->
     if !is_dormant(inputs.ledger, scenario) {
         return Ok(());
     }
-    let message = format!("{} does not run in {}; see `failoverd services`", scenario.service, pair.from);
-    Err(refuse(RefusalCode::Guard, message))
+    Err(Refusal::new(MoveRefusal::DoesNotRunThere { service: &scenario.service, region: &pair.from }))
 }
 
 /// Refuses to run a reprotect plan directly, because it could overwrite the database that serves.
@@ -96,8 +94,7 @@ pub(crate) fn refuse_reprotect_plan(settings: &Settings, plan: &PlanName) -> Res
         scenario.regions.as_ref().is_some_and(|pair| pair.reprotect.as_ref() == Some(plan))
     };
     let Some(ScenarioSettings { service, .. }) = settings.scenarios.iter().find(names_plan) else { return Ok(()) };
-    let message = format!("plan {plan} overwrites a region of {service}; run it with `failoverd reprotect {service}`");
-    Err(refuse(RefusalCode::Guard, message))
+    Err(Refusal::new(MoveRefusal::ReprotectPlanRunDirectly { plan, service }))
 }
 
 /// Refuses the fence plan of a region that serves, or that may be the only one to accept writes.
@@ -125,9 +122,5 @@ pub(crate) fn refuse_last_fence(
     if is_replaced || is_caused(Harm::AdmitsEverything) {
         return Ok(());
     }
-    let message = format!(
-        "plan {plan} would stop the writes of {service} in {to}, and {from} does not serve in its place. To move the \
-         service, run `failoverd switchover {service}`"
-    );
-    Err(refuse(RefusalCode::Guard, message))
+    Err(Refusal::new(MoveRefusal::FencesLastWriter { plan, service, from, to }))
 }

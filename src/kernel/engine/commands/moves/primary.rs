@@ -12,16 +12,17 @@ use crate::decide::placement::situation::{ACTIVE, Data, Database, MoveKind, Move
 use crate::decide::regions::stored::{Direction, store_abandoned};
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
 use crate::event::permissions::Authorized;
-use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
+use crate::event::{Answer, Command, Refusal};
 use crate::journal::writer::require_recorded;
 use crate::model::broken_rule::Rule;
-use crate::model::time_format::format_span;
 use crate::model::{AbortCause, HumanDuration, Now, Purpose, RegionName, RunId};
 use crate::model::{EffectKind, ProbeName, ServiceName, Settings};
 use crate::run::context::RunContext;
 use crate::run::drive::drive;
 use crate::run::placement::ending::dismiss;
 use crate::run::placement::reinstate::Reinstatement;
+use crate::wording::commands::{DaemonRefusal, MoveAnswer, MoveRefusal};
+use crate::wording::views::RecordText;
 
 /// Makes the active region the primary again: it ends the run, lifts the fence, and takes the traffic back.
 pub(crate) fn reinstate(
@@ -36,22 +37,21 @@ pub(crate) fn reinstate(
     let assessment = require_assessment(cx.settings, inputs, now, service)?;
     if choice(&assessment.situation, ACTIVE).obstacle == Some(Obstacle::Down) {
         let choices = advise(inputs, now, service);
-        return Err(refuse(RefusalCode::Guard, format!("{service} does not answer in {region}{choices}")));
+        return Err(Refusal::new(MoveRefusal::ActiveRegionDown { service, region, choices: &choices }));
     }
     if !is_stay_contested(&assessment.situation) {
-        return Ok(Answer::new(format!("{region} is the primary of {service} already")));
+        return Ok(Answer::new(MoveAnswer::AlreadyPrimary { service, region }));
     }
     let active = inputs.ledger.active_run_of(service);
     if let Some(run) = active.filter(|run| run.is_reinstatement() && run.abort.is_none() && !run.is_parked()) {
-        return Ok(Answer::for_run(format!("run {} is making {region} the primary already", run.id), run.id.clone()));
+        return Ok(Answer::for_run(MoveAnswer::AlreadyReturning { run: &run.id, region }, &run.id));
     }
     let replaced = active.map(|run| run.id.clone());
     let request = Request { despite: replaced.as_ref(), ..Request::new(Occasion::Reinstate, first.scenario) };
     let admitted = admit(inputs, now, request)?;
     require_accepted_loss(inputs, now, &assessment, ACTIVE, allowed_loss)?;
-    let run = choose_run(inputs, now, &assessment).ok_or_else(|| {
-        refuse(RefusalCode::Guard, format!("no scenario of {service} has a plan that promotes {region}; add one"))
-    })?;
+    let run = choose_run(inputs, now, &assessment)
+        .ok_or_else(|| Refusal::new(MoveRefusal::NoPromotingPlan { service, region }))?;
     let change = plan_change(cx.decider, cx.runs, first.scenario, &run.plan);
     let by = match collect_approval(cx, now, by, &change, command)? {
         Ok(approvers) => approvers.into_names(),
@@ -71,9 +71,9 @@ pub(crate) fn reinstate(
     }
     let purpose = Purpose::Reinstate { by, allow_data_loss: allowed_loss.map(HumanDuration::get) };
     let run = run.start(cx, now, admitted, purpose);
-    let run = run.ok_or_else(|| refuse(RefusalCode::State, "the journal cannot be written; see `failoverd status`"))?;
+    let run = run.ok_or_else(|| Refusal::new(DaemonRefusal::JournalNotWritable))?;
     let cost = cost_of(&assessment, ACTIVE);
-    Ok(Answer::for_run(format!("run {run} started: {service} stays in {region}, {cost}"), run))
+    Ok(Answer::for_run(MoveAnswer::Stays { run: &run, service, region, cost: &cost }, &run))
 }
 
 fn require_assessment<'a>(
@@ -82,9 +82,7 @@ fn require_assessment<'a>(
     now: Now,
     service: &ServiceName,
 ) -> Result<Assessment<'a>, Refusal> {
-    assess(settings, inputs, now, service).ok_or_else(|| {
-        refuse(RefusalCode::NotFound, format!("{service} has no active region; see `failoverd services`"))
-    })
+    assess(settings, inputs, now, service).ok_or_else(|| Refusal::new(MoveRefusal::NoActiveRegion { service }))
 }
 
 /// Returns the run that takes the service back from wherever it has begun to move.
@@ -119,13 +117,13 @@ fn require_accepted_loss(
 ) -> Result<(), Refusal> {
     let is_unaccepted = |holder: &RegionId| !assessment.amount_only_in(*holder, chosen).is_accepted(allowed_loss);
     let Some(holder) = assessment.situation.others().find(is_unaccepted) else { return Ok(()) };
-    let amount = match assessment.amount_only_in(holder, chosen) {
-        Amount::UpTo(span) => format!("up to {} of them", format_span(span)),
-        Amount::None | Amount::Unknown => "a loss of unknown size".to_owned(),
+    let loss = match assessment.amount_only_in(holder, chosen) {
+        Amount::UpTo(span) => Some(span),
+        Amount::None | Amount::Unknown => None,
     };
     let (other, name) = (assessment.name(holder), assessment.name(chosen));
     let command = failover_command(inputs, now, assessment, chosen);
-    Err(refuse(RefusalCode::Guard, format!("{other} may have writes that {name} lacks. To accept {amount}: {command}")))
+    Err(Refusal::new(MoveRefusal::LeavesWritesBehind { holder: other, chosen: name, loss, command: &command }))
 }
 
 /// What it takes to fail over to the region that an operator has chosen.
@@ -147,16 +145,13 @@ pub(crate) fn check_order(
     let Some(region) = assessment.target_of(direction) else { return Ok(Order::default()) };
     let (situation, service, name) = (&assessment.situation, direction.service(), &direction.pair.to);
     if situation[region].data == Data::Foreign {
-        let message =
-            format!("the database in {name} is not a copy of that of {service}: it belongs to another cluster");
-        return Err(refuse(RefusalCode::Guard, message));
+        return Err(Refusal::new(MoveRefusal::ForeignDatabase { service, to: name }));
     }
     require_accepted_loss(inputs, now, &assessment, region, allowed_loss)?;
     let missing = missing_databases(inputs, direction);
     if let (Some(probe), None) = (missing.first(), allowed_loss) {
         let command = failover_command(inputs, now, &assessment, region);
-        let message = format!("{probe} is down. To run in {name} without that database and its data: {command}");
-        return Err(refuse(RefusalCode::Guard, message));
+        return Err(Refusal::new(MoveRefusal::DatabaseDown { probe, to: name, command: &command }));
     }
     let is_on_its_way = situation.current_move().is_some_and(|current| {
         let is_failover = matches!(current.kind, MoveKind::Failover | MoveKind::Ordered);
@@ -179,11 +174,11 @@ pub(crate) fn replace_run(
     by: &str,
     chosen: &RegionName,
 ) -> Result<(), Refusal> {
-    dismiss(cx, now, run, AbortCause::Superseded { reason: format!("{by} has chosen {chosen}") });
+    let reason = RecordText::RegionChosen { by, region: chosen }.to_string();
+    dismiss(cx, now, run, AbortCause::Superseded { reason });
     drive(cx, now);
     if cx.journal.ledger().is_active(run) {
-        let message = format!("run {run} waits for the outcome of a call; repeat the command when it has ended");
-        return Err(refuse(RefusalCode::CallInFlight, message));
+        return Err(Refusal::new(MoveRefusal::ReplacedRunInCall { run }));
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ use crate::decide::regions::target::time_for_rejoin;
 use crate::engine::commands::access::two_person_rule::{collect_approval, plan_change};
 use crate::engine::commands::moves::lookup::{require_direction_to, require_directions};
 use crate::event::permissions::Authorized;
-use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
+use crate::event::{Answer, Command, Refusal};
 use crate::journal::writer::require_recorded;
 use crate::model::response::service_roles::{Consent, PendingReason, PendingRegion};
 use crate::model::{AbortCause, Arguments, JournalEntry, Now, Plan, Requester, RunId};
@@ -21,6 +21,8 @@ use crate::run::context::RunContext;
 use crate::run::drive::drive;
 use crate::run::placement::reprotect::start_reprotect;
 use crate::run::start::bind_plan;
+use crate::wording::Worded;
+use crate::wording::commands::{DaemonRefusal, MoveAnswer, MoveRefusal, WrongHandler};
 
 /// Handles `failoverd reprotect`. One region starts now, and the others follow it.
 pub(crate) fn reprotect(
@@ -30,7 +32,7 @@ pub(crate) fn reprotect(
     command: &Command,
 ) -> Result<Answer, Refusal> {
     let Command::Reprotect { service, region, discard } = command else {
-        return Err(refuse(RefusalCode::Internal, "no reprotect"));
+        return Err(Refusal::new(WrongHandler::Reprotect));
     };
     let directions = require_directions(cx.settings, cx.inputs(), service)?;
     let chosen = match region {
@@ -38,7 +40,7 @@ pub(crate) fn reprotect(
         None => regions_in_need(cx.inputs(), now, &directions)?,
     };
     let Some((&direction, others)) = chosen.split_first() else {
-        return Ok(Answer::new(format!("every other region of {service} is a standby already")));
+        return Ok(Answer::new(MoveAnswer::AllStandbys { service }));
     };
     let (plan, admitted) = check_reprotect(cx.inputs(), now, direction, *discard)?;
     let change = plan_change(cx.decider, cx.runs, direction.scenario, &plan);
@@ -52,8 +54,7 @@ pub(crate) fn reprotect(
         drive(cx, now);
     }
     if let Some(run) = cx.journal.ledger().active_run_of(service) {
-        let message = format!("run {} has been aborted and is ending; repeat the command when it has", run.id);
-        return Err(refuse(RefusalCode::NotNow, message));
+        return Err(Refusal::new(MoveRefusal::ReplacedRunEnding { run: &run.id }));
     }
     let mut sharing: Vec<Direction<'_>> =
         chosen.iter().flat_map(|direction| direction.moving_along(cx.settings, cx.inputs())).collect();
@@ -64,11 +65,11 @@ pub(crate) fn reprotect(
     }
     let pending = authorized(cx.inputs(), now, direction);
     let run = start_reprotect(cx, now, admitted, direction, pending, plan, Requester::Operator { by });
-    let run = run.ok_or_else(|| refuse(RefusalCode::State, "the journal cannot be written; see `failoverd status`"))?;
-    let then: String = others.iter().flat_map(|other| [", then ", other.pair.to.as_str()]).collect();
+    let run = run.ok_or_else(|| Refusal::new(DaemonRefusal::JournalNotWritable))?;
+    let then: Vec<&str> = others.iter().map(|other| other.pair.to.as_str()).collect();
     Ok(Answer::for_run(
-        format!("run {run} started: {} becomes a standby of {}{then}", direction.pair.to, direction.pair.from),
-        run,
+        MoveAnswer::Reprotecting { run: &run, standby: &direction.pair.to, active: &direction.pair.from, then: &then },
+        &run,
     ))
 }
 
@@ -91,14 +92,10 @@ fn regions_in_need<'a>(
     needy.sort_by_key(|direction| direction.active_run(inputs.ledger).is_none());
     let obstacle = if needy.is_empty() { absent } else { None };
     match obstacle {
-        Some((direction, state)) => {
-            let message = format!(
-                "{}; `--region {}` starts the reprotect anyway",
-                describe_standby(direction, state),
-                direction.pair.to
-            );
-            Err(refuse(RefusalCode::NotNow, message))
-        }
+        Some((direction, state)) => Err(Refusal::new(MoveRefusal::StandbyAbsent {
+            standby: &direction.pair.to,
+            state: &describe_standby(direction, state),
+        })),
         None => Ok(needy),
     }
 }
@@ -122,22 +119,22 @@ fn check_reprotect(
     direction: Direction<'_>,
     discard: bool,
 ) -> Result<(Plan, Admitted), Refusal> {
-    let refusal =
-        |reason: String| refuse(RefusalCode::Guard, format!("{} cannot be reprotected: {reason}", direction.pair.to));
+    let standby = &direction.pair.to;
+    let refusal = |obstacle: &dyn Worded| Refusal::new(MoveRefusal::CannotReprotect { standby, obstacle });
     let name = direction.pair.reprotect.as_ref();
     let parameters = name.and_then(|name| inputs.settings.plan(name)).into_iter().flat_map(|plan| &plan.parameters);
     let parameters = parameters.filter(|parameter| discard && parameter.name == DISCARD_PARAMETER);
     let arguments: Arguments = parameters.map(|parameter| (parameter.name.clone(), true.into())).collect();
     let plan = bind_plan(inputs.settings, name, &arguments);
     let plan =
-        plan.ok_or_else(|| refusal(format!("scenario {} has no usable `reprotect` plan", direction.scenario.name)))?;
+        plan.ok_or_else(|| Refusal::new(MoveRefusal::NoReprotectPlan { standby, scenario: &direction.scenario.name }))?;
     let replaced = stopped_reprotect(inputs, direction);
     let request = Request { despite: replaced.as_ref(), ..Request::new(Occasion::Reprotect, direction.scenario) };
-    let admitted = admit(inputs, now, request).map_err(|reason| refusal(reason.to_string()))?;
+    let admitted = admit(inputs, now, request).map_err(|reason| refusal(&reason))?;
     if time_for_rejoin(inputs, now, direction).is_none() {
-        check_source(inputs, now, direction).map_err(|reason| refusal(reason.to_string()))?;
+        check_source(inputs, now, direction).map_err(|reason| refusal(&reason))?;
     }
-    check_overwrite(inputs, now, direction, discard).map_err(|reason| refusal(reason.to_string()))?;
+    check_overwrite(inputs, now, direction, discard).map_err(|reason| refusal(&reason))?;
     Ok((plan, admitted))
 }
 

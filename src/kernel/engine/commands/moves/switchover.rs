@@ -7,13 +7,11 @@ use crate::decide::regions::target::best_direction;
 use crate::engine::commands::access::two_person_rule::{ChangeRequest, collect_approval, plan_change};
 use crate::engine::commands::moves::lookup::{require_direction_to, require_directions};
 use crate::event::permissions::Authorized;
-use crate::event::{Answer, Command, Refusal, RefusalCode, refuse};
+use crate::event::{Answer, Command, Refusal};
 use crate::model::{Now, RegionName, Requester, ServiceName, Settings};
 use crate::run::context::RunContext;
 use crate::run::placement::switchover::{Switchover, check_switchover, request_switchovers, start_switchover};
-
-/// Maximum number of services that a reply names.
-const MAX_LISTED_SERVICES: usize = 10;
+use crate::wording::commands::{Change, DaemonRefusal, MoveAnswer, MoveRefusal};
 
 /// Handles `failoverd switchover`.
 pub(crate) fn switch_over(
@@ -26,7 +24,7 @@ pub(crate) fn switch_over(
         Command::Switchover { service: Some(service), region: None, to, .. } => {
             let directions = require_directions(cx.settings, cx.inputs(), service)?;
             if let Some(to) = to.as_ref().filter(|to| directions.iter().any(|direction| direction.pair.from == **to)) {
-                return Ok(Answer::new(format!("{service} already runs in {to}")));
+                return Ok(Answer::new(MoveAnswer::AlreadyThere { service, to }));
             }
             let switchover = choose_switchover(cx.inputs(), now, &directions, to.as_ref())?;
             let direction = switchover.direction;
@@ -36,14 +34,10 @@ pub(crate) fn switch_over(
                 Err(pending) => return Ok(pending),
             };
             let run = start_switchover(cx, now, switchover, Requester::Operator { by }).ok_or_else(not_recorded)?;
-            let mut text =
-                format!("run {run} started: {service} moves from {} to {}", direction.pair.from, direction.pair.to);
             let others = direction.moving_along(cx.settings, cx.inputs());
-            if !others.is_empty() {
-                let names: Vec<String> = others.iter().map(|other| other.service().to_string()).collect();
-                text.push_str(&format!(", together with {}", abbreviate(&names, ", ")));
-            }
-            Ok(Answer::for_run(text, run))
+            let others: Vec<&str> = others.iter().map(|other| other.service().as_str()).collect();
+            let (from, to) = (&direction.pair.from, &direction.pair.to);
+            Ok(Answer::for_run(MoveAnswer::SwitchingOver { run: &run, service, from, to, others: &others }, &run))
         }
         Command::Switchover { service: None, region: Some(region), to, except } => {
             let moves = choose_for_region(cx.settings, cx.inputs(), now, region, to.as_ref(), except)?;
@@ -52,7 +46,7 @@ pub(crate) fn switch_over(
             };
             let change = ChangeRequest {
                 required_approvers: moves.iter().map(required).max().unwrap_or(1),
-                description: format!("the switchover of {region}"),
+                what: Change::SwitchOverRegion { region },
                 plan: None,
             };
             let by = match collect_approval(cx, now, by, &change, command)? {
@@ -63,18 +57,15 @@ pub(crate) fn switch_over(
             request_switchovers(cx, now, &directions, &Requester::Operator { by })
                 .then_some(())
                 .ok_or_else(not_recorded)?;
-            let names: Vec<String> = directions
-                .iter()
-                .map(|direction| format!("{} to {}", direction.service(), direction.pair.to))
-                .collect();
-            Ok(Answer::new(format!("moving out of {region}, dependencies first: {}", abbreviate(&names, ", "))))
+            let moves: Vec<_> = directions.iter().map(|direction| (direction.service(), &direction.pair.to)).collect();
+            Ok(Answer::new(MoveAnswer::LeavingRegion { region, moves: &moves }))
         }
-        _ => Err(refuse(RefusalCode::BadParameters, "name either a service or a region")),
+        _ => Err(Refusal::new(MoveRefusal::ServiceOrRegionNeeded)),
     }
 }
 
 fn not_recorded() -> Refusal {
-    refuse(RefusalCode::State, "the journal cannot be written; see `failoverd status`")
+    Refusal::new(DaemonRefusal::JournalNotWritable)
 }
 
 /// Returns the direction to `to`, or else to the best region that is ready.
@@ -93,7 +84,7 @@ fn choose_direction<'a>(
         .filter(|direction| check_switchover(inputs, now, *direction, Occasion::Switchover).is_ok())
         .collect();
     let best = best_direction(inputs, now, if ready.is_empty() { directions } else { &ready });
-    best.ok_or_else(|| refuse(RefusalCode::Internal, "the service has no standby region"))
+    best.ok_or_else(|| Refusal::new(MoveRefusal::NoStandbyRegion))
 }
 
 /// Returns the chosen direction and its plan, if the service can move along it.
@@ -105,10 +96,11 @@ pub(crate) fn choose_switchover<'a>(
 ) -> Result<Switchover<'a>, Refusal> {
     let direction = choose_direction(inputs, now, directions, to)?;
     check_switchover(inputs, now, direction, Occasion::Switchover).map_err(|obstacle| {
-        refuse(
-            RefusalCode::Guard,
-            format!("{} cannot be switched over to {}: {obstacle}", direction.service(), direction.pair.to),
-        )
+        Refusal::new(MoveRefusal::CannotSwitchOver {
+            service: direction.service(),
+            to: &direction.pair.to,
+            obstacle: &obstacle,
+        })
     })
 }
 
@@ -130,8 +122,9 @@ fn choose_for_region<'a>(
         if directions.iter().any(|direction| direction.pair.from == *region) {
             let shared = inputs.decider.units();
             if let Some(other) = except.iter().find(|other| shared.is_same_group(other, &service.name)) {
-                let what = shared.what_is_shared(&service.name, other);
-                obstacles.push(format!("{} cannot move without {other}, which shares its {what}", service.name));
+                let shared = shared.what_is_shared(&service.name, other);
+                let refusal = Refusal::new(MoveRefusal::SharesWithExcepted { service: &service.name, other, shared });
+                obstacles.push(refusal.message);
             }
             match choose_switchover(inputs, now, &directions, to) {
                 Ok(chosen) => moves.push(chosen),
@@ -140,21 +133,10 @@ fn choose_for_region<'a>(
         }
     }
     if !obstacles.is_empty() {
-        let message =
-            format!("nothing was moved: {}. `--except SERVICE` leaves a service out", abbreviate(&obstacles, "; "));
-        return Err(refuse(RefusalCode::Guard, message));
+        return Err(Refusal::new(MoveRefusal::RegionCannotBeLeft { refusals: &obstacles }));
     }
     if moves.is_empty() {
-        let message = format!("no service with `regions` runs in {region}; see `failoverd services`");
-        return Err(refuse(RefusalCode::NotFound, message));
+        return Err(Refusal::new(MoveRefusal::NoServiceInRegion { region }));
     }
     Ok(moves)
-}
-
-fn abbreviate(items: &[String], separator: &str) -> String {
-    let mut text = items[..items.len().min(MAX_LISTED_SERVICES)].join(separator);
-    if items.len() > MAX_LISTED_SERVICES {
-        text.push_str(&format!("{separator}and {} more", items.len() - MAX_LISTED_SERVICES));
-    }
-    text
 }

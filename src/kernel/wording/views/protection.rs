@@ -1,0 +1,90 @@
+//! The details of why a service is unprotected.
+
+use std::fmt;
+
+use crate::model::{Hold, HumanDuration, ProbeName, RegionName, RunId, ScenarioName};
+use crate::wording::headline::optional;
+use crate::wording::worded::Worded;
+
+/// Why a service would not be failed over if its region were lost now.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ProtectionGap<'a> {
+    NoPlan,
+    AlertOnly,
+    AwaitsApproval,
+    RunActive { run: &'a RunId },
+    RunStopped { run: &'a RunId },
+    DatabaseMoves { run: &'a RunId },
+    CheckMayNeedPrimary { hold: &'a Hold },
+    ConditionUnknown { name: &'a str },
+    Drained { left: Option<&'a RegionName>, run: &'a RunId, scenario: &'a ScenarioName, delay: HumanDuration },
+    MovedUntilFailback { region: Option<&'a RegionName>, run: &'a RunId, scenario: &'a ScenarioName },
+    MovedWithoutFailback { region: Option<&'a RegionName>, run: &'a RunId },
+    NobodyCouldDecide { region: &'a RegionName, shortfall: &'a dyn Worded, silent: &'a [&'a str] },
+    WritesElsewhere { holder: &'a RegionName, to: &'a RegionName },
+    RouterFails,
+    RolesChanging { from: &'a RegionName, to: &'a RegionName },
+}
+
+impl fmt::Display for ProtectionGap<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::NoPlan => f.write_str("none of its scenarios has a plan"),
+            Self::AlertOnly => f.write_str("the mode is alert-only"),
+            Self::AwaitsApproval => f.write_str("its failover waits for an approval"),
+            Self::RunActive { run } => write!(f, "run {run} is in progress"),
+            Self::RunStopped { run } => write!(f, "run {run} is stopped and needs you"),
+            Self::DatabaseMoves { run } => write!(f, "run {run} moves its database"),
+            Self::CheckMayNeedPrimary { hold } => write!(
+                f,
+                "{hold}. If that check needs a database that takes writes, set `standby_healthy = \
+                 \"after_promotion\"`"
+            ),
+            Self::ConditionUnknown { name } => write!(f, "the condition of {name} cannot be evaluated"),
+            Self::Drained { left, run, scenario, delay } => {
+                let left = left.map_or("its region", RegionName::as_str);
+                write!(
+                    f,
+                    "it runs without {left} since {run}; `failoverd failback {scenario}` brings that back, and \
+                     mode auto tries once after {delay} of health"
+                )
+            }
+            Self::MovedUntilFailback { region, run, scenario } => {
+                let region = region.map_or("its backup", RegionName::as_str);
+                write!(
+                    f,
+                    "it runs in {region} since {run}, and only `failoverd failback {scenario}` moves it from there"
+                )
+            }
+            Self::MovedWithoutFailback { region, run } => {
+                let region = region.map_or("its backup", RegionName::as_str);
+                write!(f, "it runs in {region} since {run}, and no plan moves it from there")
+            }
+            Self::NobodyCouldDecide { region, shortfall, silent } => {
+                let silent = (!silent.is_empty()).then(|| silent.join(", "));
+                write!(f, "if {region} is lost, {shortfall}{}", optional("; no response from ", silent, ""))
+            }
+            Self::WritesElsewhere { holder, to } => write!(f, "{holder} may have writes that {to} lacks"),
+            Self::RouterFails => f.write_str("its traffic cannot be moved, because the provider does not answer"),
+            Self::RolesChanging { from, to } => write!(f, "the roles of {from} and {to} are changing"),
+        }
+    }
+}
+
+/// What the commits of a primary are missing.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum CommitHang<'a> {
+    Storage { probe: &'a ProbeName },
+    SynchronousStandby { probe: &'a ProbeName },
+}
+
+impl fmt::Display for CommitHang<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Storage { probe } => {
+                write!(f, "{probe} cannot store a commit, as when its disk or its memory is full")
+            }
+            Self::SynchronousStandby { probe } => write!(f, "commits on {probe} wait for a synchronous standby"),
+        }
+    }
+}
