@@ -44,6 +44,7 @@ loseEast();
 await sees(page, `Fail over 12 services to ${WEST}?`);
 await sees(page, "Cannot be undone");
 assert(await isInSight(page, button(page, "Approve")));
+assert.match(await page.locator("time").first().innerText(), /^[\w ]*\d\d:\d\d:\d\d UTC$/, "a time is shown once");
 await picture("1-asked");
 await press(page, "Approve");
 await sees(page, /auth is stopped at warm.*quota exceeded.*It holds up 11 services/);

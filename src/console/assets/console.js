@@ -43,7 +43,7 @@ function merge(old, fresh) {
 function prepare(root) {
   for (const time of root.querySelectorAll("time")) {
     const at = new Date(time.dateTime);
-    if (at.getTimezoneOffset() !== 0) time.textContent = `${at.toLocaleTimeString()} (${time.textContent})`;
+    if (at.getTimezoneOffset() !== 0) time.title = `${at.toLocaleTimeString()} in your time zone`;
   }
   // Line breaks between blocks would be matched with each other, and move the blocks.
   for (const block of root.querySelectorAll("div, section, form, details, ol, tbody")) {

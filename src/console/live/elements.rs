@@ -137,7 +137,7 @@ pub(super) fn merge_alike(items: Vec<(Tone, &str, String)>) -> Vec<Line> {
     }
     let line = |(tone, services, text, is_same): (Tone, Vec<&str>, String, bool)| match is_same {
         true => Line::new(tone, format!("{}: {text}.", format_names(&services))),
-        false => Line::new(tone, format!("{}. For {}: {text}.", format_names(&services), services[0])),
+        false => Line::new(tone, format!("{}: {text}. Likewise {}.", services[0], format_names(&services[1..]))),
     };
     truncate_lines(groups.into_iter().map(line).collect())
 }
