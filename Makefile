@@ -117,8 +117,8 @@ demo: ## A regional outage and its failover, on real servers, in a minute; SERVI
 screenshots: build ## The pictures of the README and docs/console.md, from a real browser
 	@tests/fleet/install.sh
 	@export FAILOVERD=target/release/failoverd SCREENSHOTS=target/screenshots; set -e; \
-	for test in "region.mjs 12 desktop provider" "region.mjs 12 phone link" "region.mjs 300 desktop link" \
-	"outage.mjs phone link" "moves.mjs 16379 16380" "cycle.mjs desktop $$(seq 16381 16387)"; \
+	for test in "region.mjs 12 desktop provider" "region.mjs 300 desktop link" "moves.mjs 16379 16380" \
+	"cycle.mjs desktop $$(seq 16381 16387)" "cycle.mjs phone $$(seq 16381 16387)"; \
 	do node tests/console/$$test; done; \
 	for picture in docs/images/*.png; do cp "$$SCREENSHOTS/$${picture##*/}" "$$picture"; done
 
