@@ -80,7 +80,9 @@ pub(crate) fn decide(
             wake,
         ),
         (OnNoAnswer::Failover, None) => (act(inputs, now, scenario), wake),
-        (OnNoAnswer::Failover, Some(condition)) => (PolicyDecision::Hold(Hold::StandbyUnhealthy { condition }), wake),
+        (OnNoAnswer::Failover, Some(doubt)) => {
+            (PolicyDecision::Hold(Hold::StandbyUnhealthy { condition: doubt.to_string() }), wake)
+        }
         (OnNoAnswer::Hold, _) => (PolicyDecision::Hold(Hold::NoAnswer), wake),
     }
 }

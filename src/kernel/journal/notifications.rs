@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::journal::state::error::RecordError;
 use crate::model::access::display_name;
 use crate::model::{Duty, DutyFrom, DutyName, HumanDuration, JournalEntry, Stage, WallTime};
+use crate::wording::timeline::NotificationLine;
 
 /// The notifications sent for an incident, and the operators' responses and actions.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -64,35 +65,34 @@ impl NotificationState {
                     return Err(RecordError::AlreadyEscalated(*after));
                 }
                 self.rungs.push(*after);
-                format!("escalated to {to}")
+                NotificationLine::Escalated { to }.to_string()
             }
             JournalEntry::Unanswered { within, .. } => {
                 self.unanswered = true;
-                format!("not acknowledged within {within}")
+                NotificationLine::Unanswered { within: *within }.to_string()
             }
             JournalEntry::CustomersNotified { stage, .. } => {
                 self.public = Some((at, *stage));
-                format!("customers notified: {}", stage.name())
+                NotificationLine::CustomersNotified { stage: *stage }.to_string()
             }
             JournalEntry::StatusUpdated { after, .. } => {
                 self.updates += 1;
                 self.updated = *after;
-                format!("status update {}", self.updates)
+                NotificationLine::StatusUpdate { number: self.updates }.to_string()
             }
             JournalEntry::DutiesTaken { duties, .. } => {
                 let open = |duty: &Duty| DutyLedger { duty: duty.clone(), reminded: None, done: None };
                 self.duties = duties.iter().map(open).collect();
                 let names: Vec<&str> = duties.iter().map(|duty| duty.name.as_str()).collect();
-                format!("follow-ups: {}", names.join(", "))
+                NotificationLine::FollowUps { names: &names }.to_string()
             }
             JournalEntry::DutyReminded { duty, .. } => {
                 self.open_duty(duty)?.reminded = Some(at);
-                format!("follow-up {duty}: reminder sent")
+                NotificationLine::FollowUpReminded { duty }.to_string()
             }
             JournalEntry::DutyDone { duty, by, note, .. } => {
                 self.open_duty(duty)?.done = Some((at, by.clone()));
-                let note = note.as_ref().map(|note| format!(": {note}")).unwrap_or_default();
-                format!("follow-up {duty} done by {by}{note}")
+                NotificationLine::FollowUpDone { duty, by, note: note.as_deref() }.to_string()
             }
             _ => return Ok(None),
         }))

@@ -1,7 +1,7 @@
 //! Applies records to the ledger and queues them for the store.
 
+use crate::event::Refusal;
 use crate::event::buffer::Effects;
-use crate::event::{Refusal, RefusalCode, refuse};
 use crate::journal::cluster::status::DaemonStatus;
 use crate::journal::encoding::encode_record;
 use crate::journal::legacy;
@@ -10,6 +10,7 @@ use crate::journal::state::run::RunLedger;
 use crate::journal::times::MonotonicTimes;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{JournalEntry, JournalFormat, JournalRecord, Now, RunId};
+use crate::wording::commands::DaemonRefusal;
 
 /// The origin of the records that are being committed. It decides what an illegal record leads to.
 #[derive(Debug)]
@@ -25,15 +26,11 @@ pub(crate) fn nothing_depends_on(_is_recorded: bool) {}
 
 /// Turns the result of code that a command shares with the engine into the command's refusal.
 pub(crate) fn require_recorded(is_recorded: bool) -> Result<(), Refusal> {
-    if is_recorded {
-        Ok(())
-    } else {
-        Err(refuse(RefusalCode::State, "the journal cannot be written; see `failoverd status`"))
-    }
+    if is_recorded { Ok(()) } else { Err(Refusal::new(DaemonRefusal::JournalNotWritable)) }
 }
 
 fn refuse_illegal(illegal: &IllegalRecord) -> Refusal {
-    refuse(RefusalCode::NotNow, format!("the command does not apply now: {}", illegal.reason))
+    Refusal::new(DaemonRefusal::RecordRejected { reason: &illegal.reason })
 }
 
 /// The durable state, and the ages of its events. It changes only by applying records.
@@ -101,7 +98,7 @@ impl Journal {
         entry: JournalEntry,
     ) -> Result<(), Refusal> {
         if status.is_follower() {
-            return Err(refuse(RefusalCode::NotLeading, "this member is not the leader"));
+            return Err(Refusal::new(DaemonRefusal::FollowerCannotWrite));
         }
         match self.append(self.format(status), effects, now, entry) {
             Err(illegal) if is_caused(Harm::CommandsUnchecked) => {

@@ -11,7 +11,6 @@ use std::time::Duration;
 use crate::journal::queries::{has_approval_request, incident_age, is_explained, name_to_answer};
 use crate::journal::state::incident::{ApprovalRequest, Incident};
 use crate::journal::state::ledger::Ledger;
-use crate::model::time_format::{format_clock, format_deadline};
 use crate::model::{
     ApprovalScope, EscalateUntil, EscalationLevel, HumanDuration, Importance, IncidentId, JournalEntry, MonoTime,
     Notice, NoticeKind, Now, RouteName, ScenarioName, Settings, Stage,
@@ -23,6 +22,7 @@ use crate::notify::notices::build_notice;
 use crate::notify::public_status::update_public;
 use crate::notify::receivers::{incident_receivers, severity_settings};
 use crate::notify::situation::{incident_stage, next_update, shared_event, summarize};
+use crate::wording::situation::{ApprovalPrompt, StatusBody};
 use crate::wording::{Headline, OutageFact};
 
 /// Maximum interval between checks of wall-clock deadlines, because the wall clock may be adjusted.
@@ -109,9 +109,8 @@ pub(crate) fn send_status_update(cx: &mut NotifyContext<'_>, now: Now, id: &Inci
     let fact = OutageFact::StatusUpdate { stage: situation.stage, age, doing: &situation.doing };
     let subject = fact.of(about(cx.settings, &incident));
     let routes = incident_receivers(cx.settings, &incident);
-    let next =
-        situation.next_update.map(|at| format!("\nNext update: {}", format_clock(now.wall, at))).unwrap_or_default();
-    let body = format!("Known: {}\nAction: {}{next}", situation.known, situation.doing);
+    let (known, response, next_update) = (&situation.known, &situation.doing, situation.next_update);
+    let body = StatusBody { known, response, next_update, now: now.wall }.to_string();
     let notice = build_notice(cx.inputs(), now, NoticeKind::StatusUpdate, Importance::Info, Some(&incident), subject);
     cx.effects.notify(Notice { routes, body, ..notice });
     update_public(cx, now, id);
@@ -138,11 +137,8 @@ fn notify_receivers(
         && matches!(kind, NoticeKind::Escalated | NoticeKind::Unanswered)
     {
         let ApprovalRequest { plan_hash, epoch, until, .. } = request;
-        let prompt = {
-            let until = format_deadline(now.wall, until);
-            let name = name_to_answer(cx.journal.ledger(), &cx.journal.ledger().incidents[id]);
-            format!("Fail over? Answer by {until}: failoverd approve {name}, or failoverd deny {name}")
-        };
+        let name = name_to_answer(cx.journal.ledger(), &cx.journal.ledger().incidents[id]);
+        let prompt = ApprovalPrompt { id: &name, until, now: now.wall };
         notice.body = format!("{prompt}\n{}", notice.body);
         let event = incident.and_then(|incident| shared_event(cx.notifier, incident));
         notice.approval = Some(ApprovalScope { plan_hash, epoch, until, event });

@@ -7,13 +7,11 @@ use crate::journal::queries::incident_age;
 use crate::journal::state::incident::Incident;
 use crate::journal::state::ledger::Ledger;
 use crate::journal::state::run::{RunLedger, StepState};
-use crate::model::text::without_output;
-use crate::model::time_format::{format_clock, format_dated};
-use crate::model::{EventName, Now, PolicyDecision, RegionName, RunResult, Settings, Situation, Stage};
+use crate::model::{EventName, Now, RegionName, RunResult, Settings, Situation, Stage};
 use crate::notify::inputs::NotifyInputs;
 use crate::notify::notifier::Notifier;
 use crate::notify::receivers::severity_settings;
-use crate::wording::names::plan_phrase;
+use crate::wording::situation::{KnownOutage, NamedRun, Response};
 
 /// Returns the current summary of an incident.
 pub(crate) fn summarize(inputs: NotifyInputs<'_>, now: Now, incident: &Incident) -> Situation {
@@ -26,7 +24,7 @@ pub(crate) fn summarize(inputs: NotifyInputs<'_>, now: Now, incident: &Incident)
         opened: incident.opened,
         answered_by: incident.told.answered.as_ref().map(|(_, by)| by.clone()),
         known: describe_outage(inputs.settings, now, incident),
-        doing: describe_response(now, incident, run),
+        doing: current_response(now, incident, run).to_string(),
         next_update: due.map(|due| now.wall + due.saturating_sub(age)),
         outage: incident.outage_of.clone(),
         region: shared_region(inputs.notifier, incident),
@@ -61,11 +59,8 @@ fn describe_outage(settings: &Settings, now: Now, incident: &Incident) -> String
     let condition = settings.scenario(&incident.scenario).map(|scenario| scenario.when.to_string());
     let declared = incident.declared.as_ref().map(|declared| declared.what.clone());
     let description = declared.or(condition).unwrap_or_else(|| incident.scenario.to_string());
-    let extent = incident.extent.as_ref().map(|extent| format!("; {extent}")).unwrap_or_default();
-    match incident.closed {
-        Some(at) => format!("over since {}: {description}{extent}", format_clock(now.wall, at)),
-        None => format!("since {}: {description}{extent}", format_clock(now.wall, incident.outage_start)),
-    }
+    let (start, end) = (incident.outage_start, incident.closed);
+    KnownOutage { description: &description, extent: incident.extent.as_ref(), start, end, now: now.wall }.to_string()
 }
 
 /// Returns the incident's status-page stage.
@@ -79,37 +74,28 @@ pub(crate) fn incident_stage(incident: &Incident, run: Option<&RunLedger>) -> St
     }
 }
 
-fn describe_response(now: Now, incident: &Incident, run: Option<&RunLedger>) -> String {
-    if let Some(run) = run {
-        let plan = plan_phrase(&run.scenario, &run.plan.name);
-        let stopped = run.steps.iter().zip(&run.plan.steps).find_map(|(step, definition)| match &step.state {
-            StepState::Parked { reason } => {
-                Some(format!("step {} is stopped and needs you: {}", definition.name, without_output(reason)))
-            }
-            _ => None,
-        });
-        return match (run.ended, stopped) {
-            (Some((result, at)), _) => {
-                format!("{plan} ({}) was {result} at {}", run.id, format_clock(now.wall, at))
-            }
-            (None, Some(stopped)) => format!("{plan} ({}) is stopped: {stopped}", run.id),
-            (None, None) => {
-                let finished = run.steps.iter().filter(|step| step.is_finished()).count();
-                format!("{plan} ({}) is running, {finished} of {} steps have ended", run.id, run.steps.len())
-            }
-        };
+fn current_response<'a>(now: Now, incident: &'a Incident, run: Option<&'a RunLedger>) -> Response<'a> {
+    match (run, &incident.policy_decision) {
+        (Some(run), _) => run_progress(now, run),
+        _ if incident.closed.is_some() => Response::Closed,
+        (None, Some(decision)) => Response::Decided(decision),
+        (None, None) if incident.declared.is_some() => Response::Declared,
+        (None, None) => Response::Undecided,
     }
-    match &incident.policy_decision {
-        _ if incident.closed.is_some() => "nothing more".to_owned(),
-        Some(PolicyDecision::Hold(reason)) => format!("nothing yet: {reason}"),
-        Some(PolicyDecision::Alert) => "nothing automatic (alert-only)".to_owned(),
-        Some(PolicyDecision::AskApproval { until }) => {
-            format!("waiting for approval until {until}", until = format_dated(*until))
+}
+
+fn run_progress(now: Now, ledger: &RunLedger) -> Response<'_> {
+    let run = NamedRun { id: &ledger.id, scenario: &ledger.scenario, plan: &ledger.plan.name };
+    if let Some((result, at)) = ledger.ended {
+        return Response::RunEnded { run, result, at, now: now.wall };
+    }
+    for (step, definition) in ledger.steps.iter().zip(&ledger.plan.steps) {
+        if let StepState::Parked { reason } = &step.state {
+            return Response::RunStopped { run, step: &definition.name, reason };
         }
-        Some(PolicyDecision::Act) => "failing over".to_owned(),
-        None if incident.declared.is_some() => "operators are working on it".to_owned(),
-        None => "under investigation".to_owned(),
     }
+    let finished = ledger.steps.iter().filter(|step| step.is_finished()).count();
+    Response::Running { run, finished, steps: ledger.steps.len() }
 }
 
 /// Returns the incident's age at which its next status update is due.

@@ -146,21 +146,21 @@ impl fmt::Display for Change<'_> {
 
 /// Fewer approvals than are required. The sentence goes on with what the others have to do.
 #[derive(Debug)]
-pub(crate) struct PartialApproval<'a> {
+pub(crate) struct PartialApproval {
     /// Those who have approved: `ann`, `ann and bob`.
-    pub(crate) by: &'a str,
+    pub(crate) by: String,
     pub(crate) given: usize,
     pub(crate) missing: usize,
 }
 
-impl fmt::Display for PartialApproval<'_> {
+impl fmt::Display for PartialApproval {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { by, given, missing } = *self;
-        write!(f, "{given} of {} approvals ({by}): {}", given + missing, format_missing_approvers(missing))
+        let Self { by, given, missing } = self;
+        write!(f, "{given} of {} approvals ({by}): {}", given + missing, format_missing_approvers(*missing))
     }
 }
 
-pub(crate) fn format_missing_approvers(missing: usize) -> String {
+pub(super) fn format_missing_approvers(missing: usize) -> String {
     match missing {
         1 => "one more approver has".to_owned(),
         count => format!("{count} more approvers have"),

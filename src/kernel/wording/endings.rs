@@ -60,6 +60,16 @@ pub(crate) enum AbortReason<'a> {
         service: &'a ServiceName,
     },
     NoEvidence(&'a MissingEvidence),
+    /// A fence has overtaken the reprotect.
+    EpochRaised,
+    /// The region that is being reprotected must be fenced again.
+    RestartedWritable {
+        region: &'a RegionName,
+    },
+    /// The reprotect is stuck, and keeps that of `region` from starting.
+    OtherStandbyFirst {
+        region: &'a RegionName,
+    },
 }
 
 impl fmt::Display for AbortReason<'_> {
@@ -92,6 +102,11 @@ impl fmt::Display for AbortReason<'_> {
                 f.write_str("nothing was changed, because its probes gave no fresh results")
             }
             Self::NoEvidence(missing) => write!(f, "nothing was changed, because {missing}"),
+            Self::EpochRaised => f.write_str("a later fence has raised the epoch, so it starts again"),
+            Self::RestartedWritable { region } => {
+                write!(f, "the database in {region} has restarted and accepts writes")
+            }
+            Self::OtherStandbyFirst { region } => write!(f, "{region} is made a standby first"),
         }
     }
 }

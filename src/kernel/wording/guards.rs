@@ -72,24 +72,35 @@ impl From<Veto<'_>> for Hold {
 /// Why another service of a unit must not move.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum MemberObstacle<'a> {
-    /// The target is not fit for it, as the observation of the unit has found.
-    Unfit {
-        objection: &'a str,
-    },
+    Unfit(&'a Unfitness),
     RunActive(&'a RunId),
     Maintenance(&'a MaintenanceWindow),
-    Denied {
-        by: &'a str,
-    },
+    Denied { by: &'a str },
 }
 
 impl fmt::Display for MemberObstacle<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unfit { objection } => f.write_str(objection),
+            Self::Unfit(unfitness) => unfitness.fmt(f),
             Self::RunActive(run) => write!(f, "its run {run} is active"),
             Self::Maintenance(window) => window.fmt(f),
             Self::Denied { by } => write!(f, "{by} has denied that"),
+        }
+    }
+}
+
+/// Why the target of a move is not fit for another service of the unit.
+#[derive(Clone, Debug)]
+pub(crate) enum Unfitness {
+    NoSuchRegion(RegionName),
+    Held(Hold),
+}
+
+impl fmt::Display for Unfitness {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoSuchRegion(region) => write!(f, "it cannot run in {region}"),
+            Self::Held(hold) => hold.fmt(f),
         }
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::conflicts::{ConflictReport, UnsafeSource};
 use super::headline::optional;
+use super::placement::ForeignRecord;
 use crate::model::time_format::format_span;
 use crate::model::{Condition, ExpectedState, Hold, ProbeName, RegionName, RunId, StepName, Subject, WallTime, Writes};
 
@@ -17,10 +18,7 @@ pub(crate) enum Hazard {
     AlertOnly,
     /// The run would not be admitted now.
     Held(Hold),
-    /// The service's record leads to none of its regions, as the observation of its servers has found.
-    ForeignRecord {
-        finding: String,
-    },
+    ForeignRecord(ForeignRecord),
     Vetoed(Condition),
     OutageOver(Condition),
     /// A condition that the target side must meet is not met.
@@ -93,7 +91,7 @@ impl fmt::Display for Hazard {
         match self {
             Self::AlertOnly => f.write_str("the mode is alert-only now"),
             Self::Held(hold) | Self::TargetLags { loss: Err(hold), .. } => hold.fmt(f),
-            Self::ForeignRecord { finding } => f.write_str(finding),
+            Self::ForeignRecord(record) => record.fmt(f),
             Self::Vetoed(veto) => write!(f, "the failover is vetoed now: {veto}"),
             Self::OutageOver(condition) => {
                 write!(f, "the outage is over, and nothing has moved yet: no longer true that {condition}")
@@ -148,7 +146,7 @@ impl Hazard {
     fn cost_to_continue(&self) -> String {
         match self {
             Self::AlertOnly | Self::Held(_) => "moves the service all the same".into(),
-            Self::ForeignRecord { .. } => "overwrites that record".into(),
+            Self::ForeignRecord(_) => "overwrites that record".into(),
             Self::Vetoed(_) | Self::OutageOver(_) => {
                 "moves a service that may be healthy; its old primary keeps accepting writes unless the plan fences it"
                     .into()
@@ -172,7 +170,7 @@ impl Hazard {
             Self::AlertOnly | Self::Held(_) | Self::Vetoed(_) | Self::OutageOver(_) => {
                 "the service stays where it is".into()
             }
-            Self::ForeignRecord { .. } => "the record stays as it is".into(),
+            Self::ForeignRecord(_) => "the record stays as it is".into(),
             Self::TargetFails(_) | Self::TargetNotPromoted { .. } => {
                 "nothing more moves; the run continues automatically when the target is up".into()
             }

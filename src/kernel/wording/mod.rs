@@ -5,6 +5,7 @@
 
 pub(crate) mod advice;
 pub(crate) mod approval;
+pub(crate) mod cluster;
 pub(crate) mod commands;
 pub(crate) mod conflicts;
 mod daemon;
@@ -17,13 +18,16 @@ pub mod holds;
 pub(crate) mod loss;
 pub mod names;
 mod outage;
+pub(crate) mod placement;
 mod region;
 mod run;
 mod service;
+pub(crate) mod situation;
 pub(crate) mod steps;
 pub(crate) mod stops;
 #[cfg(test)]
 mod tests;
+pub(crate) mod timeline;
 pub(crate) mod views;
 mod worded;
 
@@ -34,4 +38,3 @@ pub(crate) use region::{Addition, RegionFact};
 pub use region::{count_services, list_names};
 pub(crate) use run::{Due, Lateness, Prompt, RunFact, RunTime, SlowStep};
 pub(crate) use service::{DrillFact, ServiceFact};
-pub(crate) use worded::Worded;

@@ -6,8 +6,10 @@ use std::time::Duration;
 use super::advice::{Advice, NextStep};
 use super::endings::Closure;
 use super::headline::{About, Headline, optional};
+use super::placement::UnprovenBenefit;
 use super::region::count_services;
 use super::run::Due;
+use super::situation::ApprovalPrompt;
 use crate::model::detection::extent::format_names;
 use crate::model::time_format::{format_clock, format_dated, format_deadline, format_span};
 use crate::model::{
@@ -188,10 +190,7 @@ impl OutageFact<'_> {
                 format_clock(now, from)
             ),
             Self::WouldAct => "alert-only, it would act now".to_owned(),
-            Self::StillAsking { id, now, until } => format!(
-                "Fail over? Answer by {}: failoverd approve {id}, or failoverd deny {id}",
-                format_deadline(now, until)
-            ),
+            Self::StillAsking { id, now, until } => ApprovalPrompt { id, until, now }.to_string(),
             Self::NeedsFurtherApprover { change, state } => format!("{change}, by hand: {state}"),
             Self::Acknowledged { id, by } => format!("{}acknowledged by {by}", optional("", id, " ")),
             Self::Escalated { id, is_answered, after, to } => {
@@ -251,7 +250,7 @@ impl OutageFact<'_> {
 #[derive(Debug)]
 pub(crate) enum Caution {
     NoQuorum(String),
-    MayNotHelp(String),
+    MayNotHelp(UnprovenBenefit),
     Overrules(Hold),
 }
 

@@ -129,19 +129,19 @@ pub(crate) fn current_authorization(
     })
 }
 
-/// Returns the message for an approver while further approvals are required.
-pub(crate) fn describe_missing_approvals(
+/// Returns the approvals so far, while further ones are required.
+pub(crate) fn partial_approval(
     inputs: Inputs<'_>,
     now: Now,
     scenario: &ScenarioSettings,
     incident: &Incident,
-) -> Option<String> {
+) -> Option<PartialApproval> {
     let approvals = valid_approvals(inputs, now, scenario, incident);
     let missing = (inputs.decider.required_approvals(scenario) as usize)
         .checked_sub(approvals.len())
         .filter(|missing| *missing > 0)?;
     let names: Vec<&str> = approvals.iter().map(|approval| display_name(&approval.by)).collect();
-    Some(PartialApproval { by: &join_names(&names), given: approvals.len(), missing }.to_string())
+    Some(PartialApproval { by: join_names(&names), given: approvals.len(), missing })
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use crate::decide::context::Inputs;
 use crate::decide::guards::evaluate::{base_guards, control_guard, maintenance_guard, standalone_guard};
-use crate::decide::guards::guard::{GuardContext, GuardName};
+use crate::decide::guards::guard::GuardContext;
 use crate::decide::guards::target::{StandbyApplication, data_loss_hold, target_guards_with};
 use crate::decide::guards::unit::{busy_member_hold, member_loss_hold, reserved_member_hold, stranded_member_hold};
 use crate::decide::new_side::is_dormant;
@@ -11,6 +11,7 @@ use crate::decide::placement::observe::fences::is_target_cut_off;
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::stored::Direction;
 use crate::event::{Refusal, RefusalCode, refuse};
+use crate::model::response::guard_name::GuardName;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Hold, HumanDuration, Mode, Now, RunId, ScenarioSettings};
 pub(crate) use crate::wording::guards::NotAdmitted;

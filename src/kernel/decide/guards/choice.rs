@@ -1,17 +1,18 @@
 //! Lets a failover start only if the decision about the service calls for it, and has no objection to its target.
 
 use crate::decide::approval::authorization::current_authorization;
-use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
+use crate::decide::guards::guard::{Guard, GuardContext};
 use crate::decide::guards::unit::{member_loss_hold, stranded_member_hold};
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::decision::{Objection, failover_objection, has_cheaper_remedy};
 use crate::decide::placement::observe::assess;
-use crate::decide::placement::observe::servers::describe_record;
+use crate::decide::placement::observe::servers::foreign_record;
 use crate::decide::placement::situation::ACTIVE;
 use crate::decide::policy::time_to_decide;
 use crate::decide::regions::stored::Direction;
 use crate::model::Hold;
 use crate::model::indexes::ScenarioIndex;
+use crate::model::response::guard_name::GuardName;
 use crate::wording::guards::{Veto, WritesElsewhere};
 
 /// Returns a blocking guard if there is an objection. Otherwise the guard is not listed.
@@ -30,7 +31,9 @@ pub(crate) fn choice_guard(cx: GuardContext<'_>, index: ScenarioIndex) -> Option
     }
     let reason = match failover_objection(&assessment.situation, to)? {
         Objection::RouterFails => Veto::RouterFails { active }.into(),
-        Objection::RecordLeadsElsewhere => Hold::Vetoed { condition: describe_record(inputs, now, direction)? },
+        Objection::RecordLeadsElsewhere => {
+            Hold::Vetoed { condition: foreign_record(inputs, now, direction)?.to_string() }
+        }
         Objection::OtherServes(region) => Veto::OtherServes { region: assessment.name(region) }.into(),
         Objection::WritesElsewhere(region) => {
             let amount = assessment.amount_only_in(region, to);

@@ -19,12 +19,13 @@ use std::cmp::Reverse;
 
 use crate::decide::context::Inputs;
 use crate::decide::decider::Decider;
-use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
+use crate::decide::guards::guard::{Guard, GuardContext};
 use crate::decide::new_side::is_dormant;
 use crate::decide::placement::observe::local_failover::local_failover_wait;
 use crate::detect::monitor::Monitor;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
+use crate::model::response::guard_name::GuardName;
 use crate::model::{Choice, Hold, MonoTime, Now, Preference, ProbeName, Reach, ScenarioSettings, Truth};
 use crate::plan::fall_budget;
 

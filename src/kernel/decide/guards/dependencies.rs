@@ -1,10 +1,11 @@
 //! Recovery order: a service fails over after the services that it depends on (`[services.NAME] after`).
 
 use crate::decide::context::Inputs;
-use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
+use crate::decide::guards::guard::{Guard, GuardContext};
 use crate::decide::new_side::{evaluate_condition, has_left_region};
 use crate::detect::monitor::Monitor;
 use crate::journal::state::run::StepState;
+use crate::model::response::guard_name::GuardName;
 use crate::model::{Hold, MonoTime, Now, PolicyDecision, ProbeName, RunResult, ScenarioSettings, ServiceName, Truth};
 use crate::plan::fall_budget;
 use crate::wording::guards::{DependencyObstacle, DependencyProgress};

@@ -4,7 +4,7 @@ use crate::decide::context::Inputs;
 use crate::decide::guards::choice::choice_guard;
 use crate::decide::guards::correlate::correlation_guards;
 use crate::decide::guards::dependencies::dependency_guard;
-use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
+use crate::decide::guards::guard::{Guard, GuardContext};
 use crate::decide::guards::limits::{flapping_guard, limit_guards, unless_approved};
 use crate::decide::guards::target::target_guards;
 use crate::decide::maintenance::blocking_window;
@@ -20,6 +20,7 @@ use crate::decide::replication::replica_veto::replica_veto;
 use crate::detect::monitor::Monitor;
 use crate::journal::state::run::RunLedger;
 use crate::model::indexes::ScenarioIndex;
+use crate::model::response::guard_name::GuardName;
 use crate::model::{Hold, Now, Truth};
 use crate::wording::guards::Inactivity;
 

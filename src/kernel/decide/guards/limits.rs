@@ -14,9 +14,10 @@ use std::time::Duration;
 
 use crate::decide::approval::authorization::current_authorization;
 use crate::decide::context::Inputs;
-use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
+use crate::decide::guards::guard::{Guard, GuardContext};
 use crate::journal::state::ledger::Ledger;
 use crate::model::indexes::ScenarioIndex;
+use crate::model::response::guard_name::GuardName;
 use crate::model::{Hold, MonoTime, Now, Plan, ScenarioSettings, ServiceName, Settings, WallTime};
 use crate::plan::moves::moves;
 

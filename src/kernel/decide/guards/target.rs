@@ -1,10 +1,11 @@
 //! The guards on the side that a service would move to: its health and the data that it lacks.
 
 use crate::decide::approval::authorization::{current_authorization, is_approved_alone};
-use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
+use crate::decide::guards::guard::{Guard, GuardContext};
 use crate::detect::monitor::Monitor;
 use crate::detect::replication::lineage::UnknownLoss;
 use crate::model::broken_rule::Rule;
+use crate::model::response::guard_name::GuardName;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{Condition, Hold, HumanDuration, LossShown, MonoTime, ScenarioSettings, Truth};
 use crate::plan::application::required_application;

@@ -16,7 +16,7 @@ fn veto(inputs: Inputs<'_>, direction: Direction<'_>, member: &ServiceName, obst
 /// Returns the hold for the obstacle that the situation shows for another member.
 pub(crate) fn stranded_member_hold(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<Hold> {
     let objection = member_objection(inputs, now, direction)?;
-    Some(veto(inputs, direction, &objection.service, MemberObstacle::Unfit { objection: &objection.reason }))
+    Some(veto(inputs, direction, &objection.service, MemberObstacle::Unfit(&objection.reason)))
 }
 
 /// Enforces S5 for the databases that only other members use. What a person accepts for one service of a unit, they

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::decide::placement::amount::Amount;
 use crate::decide::placement::situation::Writes;
 use crate::model::{MonoTime, RegionName, ServiceName};
+use crate::wording::guards::Unfitness;
 
 /// The members of a unit that speak against a move, or add to its cost.
 #[derive(Debug, Default)]
@@ -19,7 +20,7 @@ pub(crate) struct Members {
 #[derive(Clone, Debug)]
 pub(crate) struct MemberObjection {
     pub(crate) service: ServiceName,
-    pub(crate) reason: String,
+    pub(crate) reason: Unfitness,
     /// False if it counts only while the member serves. One that is down already has nothing to lose, and must not keep
     /// the others down.
     pub(super) is_veto: bool,

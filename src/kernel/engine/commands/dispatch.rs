@@ -1,6 +1,6 @@
 //! Validates, records and executes operator commands, or refuses them with a reason.
 
-use crate::decide::approval::authorization::describe_missing_approvals;
+use crate::decide::approval::authorization::partial_approval;
 use crate::engine::Engine;
 use crate::engine::commands::access::permissions::{authorize, set_mode};
 use crate::engine::commands::access::tokens::{TokenRequest, create_token, revoke_token, sign_out};
@@ -195,12 +195,12 @@ impl Engine {
         // Evaluate now, so that the reply reports the actual result.
         self.evaluate_within_command(now);
         let incident = self.journal.ledger().incidents[id].clone();
-        let missing = describe_missing_approvals(self.inputs(), now, &scenario, &incident);
+        let partial = partial_approval(self.inputs(), now, &scenario, &incident);
         let run = incident.run.filter(|run| response.approved && self.journal.ledger().is_active(run));
-        let answer = match (&run, &missing, &incident.policy_decision) {
+        let answer = match (&run, &partial, &incident.policy_decision) {
             (Some(run), ..) => ApprovalAnswer::RunStarted { run },
             _ if !response.approved => ApprovalAnswer::Denied { incident: id },
-            (None, Some(missing), _) => ApprovalAnswer::NeedsMoreApprovers { missing },
+            (None, Some(partial), _) => ApprovalAnswer::NeedsMoreApprovers { partial },
             (None, None, Some(decision)) => ApprovalAnswer::NotStartedYet { decision },
             (None, None, None) => ApprovalAnswer::Approved,
         };

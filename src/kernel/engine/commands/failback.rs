@@ -287,9 +287,7 @@ fn check_divergence(
                 discards.push(divergence.clone());
                 DivergenceFinding::Discarded { divergence }
             }
-            Comparison::Unknown(reason) if discard => {
-                DivergenceFinding::DiscardedUnknown { reason: reason.to_string() }
-            }
+            Comparison::Unknown(reason) if discard => DivergenceFinding::DiscardedUnknown { reason },
             Comparison::Diverged(divergence) => {
                 return Err(Refusal::new(FailbackRefusal::Diverged {
                     divergence: &divergence,

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 
 use crate::decide::context::Inputs;
-use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
+use crate::decide::guards::guard::{Guard, GuardContext};
 use crate::decide::guards::target::lacks_only_application;
 use crate::decide::maintenance::blocking_window;
 use crate::decide::placement::observe::servers::Observed;
-use crate::decide::placement::observe::standby::{describe_standby, standby_state};
+use crate::decide::placement::observe::standby::{standby_fact, standby_state};
 use crate::decide::placement::situation::Database;
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::engine::hanging_commits::hang_cause;
 use crate::engine::views::region_loss::RegionLoss;
 use crate::journal::state::run::RunLedger;
+use crate::model::response::guard_name::GuardName;
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{Health, Hold, Mode, Now, PolicyDecision, ProbeName, Role, ScenarioSettings, ServiceName, Truth};
 use crate::plan::application::application_probes;
@@ -126,7 +127,9 @@ fn target_protection(
     }
     let takes_writes = |other: &Direction<'_>| Observed::new(inputs, now, *other).target() == Database::Writable;
     if let Some(other) = directions.iter().find(|other| other.index != direction.index && takes_writes(other)) {
-        protection.mark_unprotected(Reason::NeedsReprotect, || describe_standby(*other, StandbyState::NeedsReprotect));
+        protection.mark_unprotected(Reason::NeedsReprotect, || {
+            standby_fact(*other, StandbyState::NeedsReprotect).to_string()
+        });
     }
     let state = standby_state(inputs, now, direction);
     let reason = match state {
@@ -135,7 +138,9 @@ fn target_protection(
         StandbyState::NeedsReprotect => Some(Reason::NeedsReprotect),
         _ => Some(Reason::NoStandby),
     };
-    reason.into_iter().for_each(|reason| protection.mark_unprotected(reason, || describe_standby(direction, state)));
+    reason
+        .into_iter()
+        .for_each(|reason| protection.mark_unprotected(reason, || standby_fact(direction, state).to_string()));
     protection.unprotected.or_else(|| loss.check_move(direction)).or_else(|| {
         Some(Unprotected {
             reason: Reason::Vetoed,

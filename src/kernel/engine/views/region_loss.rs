@@ -8,7 +8,7 @@ use crate::decide::guards::admit::{NotAdmitted, Occasion, Request, admit};
 use crate::decide::placement::advice::conflict_report;
 use crate::decide::placement::decision::{Action, Objection, Upkeep, decide, failover_objection};
 use crate::decide::placement::observe::assess;
-use crate::decide::placement::observe::servers::describe_record;
+use crate::decide::placement::observe::servers::foreign_record;
 use crate::decide::placement::situation::{ACTIVE, Answer, Database, Outage, OutageStage, Router, Run};
 use crate::decide::regions::stored::{Direction, active_directions};
 use crate::model::indexes::ScenarioIndex;
@@ -82,7 +82,7 @@ impl<'a> RegionLoss<'a> {
                 return Some(Unprotected { reason: Reason::PlanNotReady, detail });
             }
             (None, Action::FailOver(_)) if after_loss.router == Router::LeadsElsewhere => {
-                let detail = describe_record(inputs, now, direction)?;
+                let detail = foreign_record(inputs, now, direction)?.to_string();
                 return Some(Unprotected { reason: Reason::PlanNotReady, detail });
             }
             (None, Action::FailOver(_)) if !decision.upkeep.contains(&(region, Upkeep::Fence)) => {

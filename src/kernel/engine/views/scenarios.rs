@@ -7,7 +7,7 @@ use crate::decide::deadline::answer_by;
 use crate::decide::decision::decide;
 use crate::decide::guards::correlate::explain_choice;
 use crate::decide::guards::evaluate::all_guards;
-use crate::decide::guards::guard::{Guard, GuardContext, GuardName};
+use crate::decide::guards::guard::{Guard, GuardContext};
 use crate::decide::guards::limits::restraint;
 use crate::decide::new_side::evaluate_condition;
 use crate::decide::placement::advice::choice_views;
@@ -20,9 +20,10 @@ use crate::engine::cluster::follower::not_leading;
 use crate::engine::views::protection::Evaluated;
 use crate::journal::state::incident::Incident;
 use crate::model::indexes::ScenarioIndex;
+use crate::model::response::guard_name::GuardName;
 use crate::model::{HumanDuration, Now, OnNoAnswer, ScenarioSettings};
 use crate::report::view::{ChoiceView, GuardView, ScenarioView};
-use crate::wording::views::{GuardDetail, NothingToCheck, PassedCheck};
+use crate::wording::views::{GuardDetail, NothingToCheck};
 
 pub(crate) fn scenario_view(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Evaluated {
     let scenario = &inputs.settings.scenarios[index];
@@ -106,7 +107,7 @@ fn guard_views(
         let detail = match (&guard.hold_reason, unused) {
             (Some(reason), _) => reason.to_string(),
             (None, Some(why)) => GuardDetail::NotApplicable { why }.to_string(),
-            (None, None) => passed_check(guard.name).to_string(),
+            (None, None) => GuardDetail::Passed { guard: guard.name }.to_string(),
         };
         GuardView {
             name: guard.name.as_str().to_owned(),
@@ -133,7 +134,7 @@ fn guard_views(
     }
     let for_approvers = [
         (GuardName::Quorum, no_quorum_reason(inputs.monitor, inputs.decider, now, index, scenario)),
-        (GuardName::Benefit, unproven_benefit(inputs, now, index)),
+        (GuardName::Benefit, unproven_benefit(inputs, now, index).map(|doubt| doubt.to_string())),
     ];
     for (name, reason) in for_approvers {
         let Some(reason) = reason else { continue };
@@ -188,38 +189,4 @@ fn why_not_applicable(
         }
         _ => return None,
     })
-}
-
-fn passed_check(guard: GuardName) -> PassedCheck {
-    match guard {
-        GuardName::Plan => PassedCheck::HasPlan,
-        GuardName::State => PassedCheck::StateHealthy,
-        GuardName::RunActive => PassedCheck::NoActiveRun,
-        GuardName::Tilt => PassedCheck::NoTilt,
-        GuardName::Paused => PassedCheck::NotPaused,
-        GuardName::AlreadyRun => PassedCheck::NotRunYet,
-        GuardName::Condition => PassedCheck::ConditionMet,
-        GuardName::StartupGrace => PassedCheck::GraceOver,
-        GuardName::Flapping => PassedCheck::NotFlapping,
-        GuardName::Replicas => PassedCheck::NoReplicaStreams,
-        GuardName::Confirming => PassedCheck::Confirmed,
-        GuardName::LowerLayersFirst => PassedCheck::NoLocalFailoverPending,
-        GuardName::ExplainedBy => PassedCheck::NotExplained,
-        GuardName::Correlating => PassedCheck::NoBroaderDoubt,
-        GuardName::Unless => PassedCheck::NoVeto,
-        GuardName::Standby => PassedCheck::TargetHealthy,
-        GuardName::DataLoss => PassedCheck::LossAccepted,
-        GuardName::CoolDown => PassedCheck::NoCoolDown,
-        GuardName::FailoverLimit => PassedCheck::BelowFailoverLimit,
-        GuardName::FailoversAtOnce => PassedCheck::BelowLimitAtOnce,
-        GuardName::After => PassedCheck::DependenciesUp,
-        GuardName::Denied => PassedCheck::NotDenied,
-        GuardName::Cluster
-        | GuardName::Placement
-        | GuardName::Choice
-        | GuardName::Maintenance
-        | GuardName::Leads
-        | GuardName::Quorum
-        | GuardName::Benefit => PassedCheck::NoObjection,
-    }
 }

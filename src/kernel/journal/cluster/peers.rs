@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::time_format::format_span;
 use crate::model::{JournalEntry, JournalRecord, MonoTime, Now, VantageId, WallTime};
+use crate::wording::cluster::{BetterMember, ClockSkew};
 
 /// The actor recorded for the pause when a standalone member's actions are unknown.
 pub const PAUSED_BY: &str = "the cluster (a member led without it)";
@@ -145,16 +145,16 @@ impl Peers {
     /// first by name may.
     pub fn objection(&self, records: u64, is_standalone: bool) -> Option<String> {
         if let Some(name) = self.standalone_peer().filter(|name| !is_standalone || **name < self.local_id) {
-            return Some(format!("{name} leads without the cluster already: send the command there"));
+            return Some(BetterMember::LeadsAlready(name).to_string());
         }
         if is_standalone {
             return None;
         }
         if let Some((name, _)) = self.responding().find(|(_, status)| status.can_lead) {
-            return Some(format!("{name} can still use etcd: send the command there"));
+            return Some(BetterMember::CanUseStore(name).to_string());
         }
         let (name, newest) = self.responding().max_by_key(|(_, status)| status.records)?;
-        (newest.records > records).then(|| format!("{name} has a newer copy of the journal: send the command there"))
+        (newest.records > records).then(|| BetterMember::HasNewerJournal(name).to_string())
     }
 
     /// Returns each clock's offset from this member's, in milliseconds; positive means ahead.
@@ -174,7 +174,7 @@ impl Peers {
         let count_agreeing =
             |candidate: i64| distant().filter(|other| other.abs_diff(candidate) <= MAX_CLOCK_SKEW_MS).count();
         let majority_offset = distant().find(|candidate| 2 * count_agreeing(*candidate) > self.others.len() + 1)?;
-        Some(describe_skew(name, offset.saturating_sub(majority_offset), "those of the other members"))
+        Some(ClockSkew { member: name, ahead_ms: offset.saturating_sub(majority_offset), reference: None }.to_string())
     }
 
     /// Returns the reason that this member leaves leadership to another. A leader with a skewed clock is better than
@@ -196,12 +196,9 @@ impl Peers {
         }
         let distant = clocks.into_iter().filter(|(_, ahead)| ahead.unsigned_abs() > MAX_CLOCK_SKEW_MS);
         distant
-            .map(|(name, ahead)| (name.clone(), describe_skew(name, ahead, &format!("that of {}", self.local_id))))
+            .map(|(member, ahead_ms)| {
+                (member.clone(), ClockSkew { member, ahead_ms, reference: Some(&self.local_id) }.to_string())
+            })
             .collect()
     }
-}
-
-fn describe_skew(name: &VantageId, ahead: i64, reference: &str) -> String {
-    let amount = format_span(Duration::from_secs((ahead.unsigned_abs() + 500) / 1000));
-    format!("the clock of {name} is {amount} {} {reference}", if ahead > 0 { "ahead of" } else { "behind" })
 }

@@ -5,6 +5,7 @@ pub mod alert;
 pub mod declaration;
 pub(crate) mod event_change;
 pub mod grade;
+pub(crate) mod guard_name;
 pub(crate) mod hold;
 pub mod hold_reason;
 pub mod loss;

@@ -8,7 +8,7 @@ use crate::decide::failback::failback_scenario;
 use crate::decide::guards::evaluate::control_guard;
 use crate::decide::guards::guard::GuardContext;
 use crate::decide::placement::observe::fences::is_target_cut_off;
-use crate::decide::placement::observe::servers::{Observed, describe_record};
+use crate::decide::placement::observe::servers::{Observed, foreign_record};
 use crate::decide::policy::effective_mode;
 use crate::decide::regions::parts::scenario_of_run;
 use crate::decide::regions::stored::Direction;
@@ -173,8 +173,8 @@ impl<'a> RunGuards<'a> {
 
     /// Objects to overwriting a record that leads to no region, which may have been read only after the run started.
     fn foreign_record(&self) -> Option<Objection> {
-        let finding = describe_record(self.inputs, self.now, self.direction_with_record()?)?;
-        Some(self.new_objection(StopReason::ConditionCleared, Hazard::ForeignRecord { finding }).immediate())
+        let record = foreign_record(self.inputs, self.now, self.direction_with_record()?)?;
+        Some(self.new_objection(StopReason::ConditionCleared, Hazard::ForeignRecord(record)).immediate())
     }
 
     /// Until the first fence, promotion or traffic change, a service that is healthy again is not moved (S10).

@@ -24,6 +24,7 @@ use crate::plan::router_check::insert_router_checks;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::start::{NewRun, bind_plan, checks_of, start_plan};
+use crate::wording::endings::AbortReason;
 
 /// Maximum number of fences after one return.
 const MAX_FENCES: u32 = 10;
@@ -44,7 +45,7 @@ pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, direction: Dire
         return;
     }
     if let Some(run) = overtaken_reprotect(cx.inputs(), direction) {
-        let reason = "a later fence has raised the epoch, so it starts again".to_owned();
+        let reason = AbortReason::EpochRaised.to_string();
         return nothing_depends_on(abandon(cx, now, &run, AbortCause::GaveWay { reason }));
     }
     let fence_at = fence_due(cx.inputs(), now, direction, &pending, next);
@@ -56,7 +57,7 @@ pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, direction: Dire
         match direction.active_run(cx.journal.ledger()) {
             // The fence would wait for the reprotect's step on the same server, so the reprotect starts over.
             Some(run) if run.abort.is_none() => {
-                let reason = format!("the database in {} has restarted and accepts writes", direction.pair.to);
+                let reason = AbortReason::RestartedWritable { region: &direction.pair.to }.to_string();
                 nothing_depends_on(abandon(cx, now, &run.id.clone(), AbortCause::GaveWay { reason }));
             }
             Some(_) => {}
@@ -64,7 +65,7 @@ pub(crate) fn restore_standby(cx: &mut RunContext<'_>, now: Now, direction: Dire
         }
     } else if is_due(reprotect_at) {
         if let Some(run) = stuck_reprotect(cx.inputs(), now, direction, &pending) {
-            let reason = format!("{} is made a standby first", direction.pair.to);
+            let reason = AbortReason::OtherStandbyFirst { region: &direction.pair.to }.to_string();
             nothing_depends_on(abandon(cx, now, &run, AbortCause::GaveWay { reason }));
         } else if let Some(plan) = bind_plan(cx.settings, direction.pair.reprotect.as_ref(), &Arguments::new())
             && let Ok(admitted) =

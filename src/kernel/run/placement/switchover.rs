@@ -8,43 +8,24 @@ use crate::decide::guards::admit::{Admitted, NotAdmitted, Occasion, Request, adm
 use crate::decide::guards::limits::concurrency_hold;
 use crate::decide::guards::target::StandbyApplication;
 use crate::decide::placement::observe::fault::is_application_failure;
-use crate::decide::placement::observe::servers::{Observed, describe_record};
-use crate::decide::placement::observe::standby::{describe_standby, standby_state};
-use crate::decide::regions::source::{UnsafeSource, check_source, check_source_database};
+use crate::decide::placement::observe::servers::{Observed, foreign_record};
+use crate::decide::placement::observe::standby::{standby_fact, standby_state};
+use crate::decide::regions::source::{check_source, check_source_database};
 use crate::decide::regions::stored::{Direction, store_roles, wake_at};
 use crate::model::response::service_roles::SwitchoverRequest;
 use crate::model::{
-    Arguments, EffectKind, Hold, Importance, Now, Plan, Purpose, RegionName, Requester, RunId, RunKind, ScenarioName,
-    ServiceName, ServiceRoles, Settings,
+    Arguments, EffectKind, Hold, Importance, Now, Plan, Purpose, RegionName, Requester, RunId, RunKind, ServiceName,
+    ServiceRoles, Settings,
 };
 use crate::plan::moves::effect;
 use crate::report::view::StandbyState;
 use crate::run::context::RunContext;
 use crate::run::start::{NewRun, bind_plan, start_plan};
 use crate::wording::ServiceFact;
+use crate::wording::placement::SwitchoverObstacle;
 
 /// A request that has not started within this time is cancelled, because nobody expects it any more.
 const REQUEST_TTL: Duration = Duration::from_secs(2 * 3600);
-
-/// The reason that a switchover does not start.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Obstacle {
-    #[error("scenario {0} has no `switchover` plan")]
-    NoPlan(ScenarioName),
-    #[error("{0}")]
-    NotAdmitted(#[from] NotAdmitted),
-    #[error("{0}")]
-    Source(#[from] UnsafeSource),
-    #[error("{0}")]
-    Roles(String),
-    #[error("it waits for {0}, which did not move to {1}")]
-    Dependency(ServiceName, RegionName),
-    #[error("its traffic probe gets no response, so traffic may not be able to follow the database")]
-    RoutingUnavailable,
-
-    #[error("it did not get its turn within two hours")]
-    Expired,
-}
 
 /// A switchover that may start now.
 pub(crate) struct Switchover<'a> {
@@ -59,9 +40,9 @@ pub(crate) fn check_switchover<'a>(
     now: Now,
     direction: Direction<'a>,
     occasion: Occasion,
-) -> Result<Switchover<'a>, Obstacle> {
+) -> Result<Switchover<'a>, SwitchoverObstacle<'a>> {
     let plan = bind_plan(inputs.settings, direction.pair.switchover.as_ref(), &Arguments::new());
-    let plan = plan.ok_or_else(|| Obstacle::NoPlan(direction.scenario.name.clone()))?;
+    let plan = plan.ok_or_else(|| SwitchoverObstacle::NoPlan(direction.scenario.name.clone()))?;
     // A standby that grows first may be healthy by the time of the fence.
     let grows = plan.steps.iter().any(|step| effect(step) == Some(EffectKind::Scale));
     let application = if grows { StandbyApplication::Waived } else { StandbyApplication::Required };
@@ -73,16 +54,19 @@ pub(crate) fn check_switchover<'a>(
     Ok(Switchover { direction, plan, admitted: admitted? })
 }
 
-fn check_roles(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, occasion: Occasion) -> Result<(), Obstacle> {
+fn check_roles<'a>(
+    inputs: Inputs<'_>,
+    now: Now,
+    direction: Direction<'a>,
+    occasion: Occasion,
+) -> Result<(), SwitchoverObstacle<'a>> {
     if let Some(conflict) = inputs.ledger.roles.get(direction.service()).and_then(|roles| roles.conflict.clone()) {
-        return Err(Obstacle::Roles(conflict));
+        return Err(SwitchoverObstacle::Conflict(conflict));
     }
     // Its clients would be left behind. A service that was just added or renamed starts in its first region.
     if let Some(other) = direction.sharing(inputs.settings, inputs).find(|other| !other.is_active(inputs.ledger)) {
-        let (other, from) = (other.service(), &direction.pair.from);
-        let problem =
-            format!("{other} shares its database, but is not known to run in {from}; see `failoverd services`");
-        return Err(Obstacle::Roles(problem));
+        let (other, active) = (other.service().clone(), direction.pair.from.clone());
+        return Err(SwitchoverObstacle::SharerElsewhere { other, active });
     }
     match inputs.ledger.open_incident(&direction.scenario.name) {
         // A schedule leaves an outage to the service's mode and approvers.
@@ -94,16 +78,16 @@ fn check_roles(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, occasion:
         _ => check_source(inputs, now, direction)?,
     }
     if Observed::new(inputs, now, direction).is_routing_unavailable() {
-        return Err(Obstacle::RoutingUnavailable);
+        return Err(SwitchoverObstacle::RoutingUnavailable);
     }
     if occasion == Occasion::ScheduledSwitchover
-        && let Some(record) = describe_record(inputs, now, direction)
+        && let Some(record) = foreign_record(inputs, now, direction)
     {
-        return Err(Obstacle::Roles(record));
+        return Err(SwitchoverObstacle::Record(record));
     }
     match standby_state(inputs, now, direction) {
         StandbyState::Ready => Ok(()),
-        state => Err(Obstacle::Roles(describe_standby(direction, state))),
+        state => Err(SwitchoverObstacle::Standby(standby_fact(direction, state))),
     }
 }
 
@@ -191,9 +175,9 @@ pub(crate) fn start_requested(cx: &mut RunContext<'_>, now: Now, directions: &[D
 }
 
 /// Returns whether the request may start now, or the reason that it never will.
-fn has_turn(inputs: Inputs<'_>, now: Now, request: &SwitchoverRequest) -> Result<bool, Obstacle> {
+fn has_turn(inputs: Inputs<'_>, now: Now, request: &SwitchoverRequest) -> Result<bool, SwitchoverObstacle<'static>> {
     if now.wall.since(request.at) >= REQUEST_TTL {
-        return Err(Obstacle::Expired);
+        return Err(SwitchoverObstacle::Expired);
     }
     let mut is_free = concurrency_hold(inputs.settings, inputs.ledger).is_none();
     for (service, region) in &request.after {
@@ -207,7 +191,7 @@ fn has_turn(inputs: Inputs<'_>, now: Now, request: &SwitchoverRequest) -> Result
                 roles.request.is_none() && roles.shared_move.as_ref().is_none_or(|shared| shared.run.is_some())
             })
         {
-            return Err(Obstacle::Dependency(service.clone(), region.clone()));
+            return Err(SwitchoverObstacle::Dependency(service.clone(), region.clone()));
         }
         is_free = false;
     }

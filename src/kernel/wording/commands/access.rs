@@ -8,8 +8,8 @@ use crate::model::access::Role;
 use crate::model::{
     MaintenanceWindow, Mode, PlanName, RefusalCode, RegionName, RunId, ScenarioName, StepName, VantageId, WallTime,
 };
+use crate::wording::approval::format_missing_approvers;
 use crate::wording::names::plan_phrase;
-use crate::wording::worded::Worded;
 
 /// Why a token, a sign-out or a confirmation is not accepted.
 #[derive(Clone, Copy, Debug)]
@@ -67,7 +67,7 @@ pub(crate) enum AccessAnswer<'a> {
     SignedOut,
     TokenCreated { token: &'a str, person: Option<&'a str>, role: Role, expires: WallTime },
     TokenRevoked { token: &'a str },
-    NeedsMoreApprovers { confirmed: usize, required: u32, names: &'a str, missing: &'a dyn Worded, command: &'a str },
+    NeedsMoreApprovers { confirmed: usize, required: u32, names: &'a str, command: &'a str },
 }
 
 impl AnswerFact for AccessAnswer<'_> {}
@@ -84,10 +84,11 @@ impl fmt::Display for AccessAnswer<'_> {
                 expires.day()
             ),
             Self::TokenRevoked { token } => write!(f, "token {token} revoked"),
-            Self::NeedsMoreApprovers { confirmed, required, names, missing, command } => write!(
+            Self::NeedsMoreApprovers { confirmed, required, names, command } => write!(
                 f,
                 "not done yet: {confirmed} of {required} approvers have confirmed ({names}): {missing} to type \
-                 `{command}` within 10 minutes"
+                 `{command}` within 10 minutes",
+                missing = format_missing_approvers((required as usize).saturating_sub(confirmed))
             ),
         }
     }

@@ -5,6 +5,7 @@ use std::fmt;
 use super::reply::{AnswerFact, RefusalFact};
 use crate::model::RefusalCode::{Guard, InPart, NotNow};
 use crate::model::{Epoch, EventName, IncidentId, PlanHash, PolicyDecision, RefusalCode, RunId, ServiceName};
+use crate::wording::approval::PartialApproval;
 use crate::wording::worded::Worded;
 use crate::wording::{count_services, list_names};
 
@@ -75,7 +76,7 @@ pub(crate) enum ApprovalAnswer<'a> {
     ServicesRefused { services: &'a [&'a str], first: &'a dyn Worded },
     RunStarted { run: &'a RunId },
     Queued { incident: &'a IncidentId },
-    NeedsMoreApprovers { missing: &'a dyn Worded },
+    NeedsMoreApprovers { partial: &'a PartialApproval },
     NotStartedYet { decision: &'a PolicyDecision },
     Approved,
     Denied { incident: &'a IncidentId },
@@ -109,7 +110,7 @@ impl fmt::Display for ApprovalAnswer<'_> {
             Self::Queued { incident } => {
                 write!(f, "approved: `failoverd incidents {incident}` shows when its run starts")
             }
-            Self::NeedsMoreApprovers { missing } => write!(f, "approved: {missing} to approve"),
+            Self::NeedsMoreApprovers { partial } => write!(f, "approved: {partial} to approve"),
             Self::NotStartedYet { decision } => {
                 write!(f, "approved, valid for 10 minutes, but not started yet: {decision}")
             }

@@ -17,6 +17,11 @@ pub(crate) enum DaemonRefusal<'a> {
         run: &'a RunId,
     },
     JournalNotWritable,
+    /// The command's record does not follow from the journal's state.
+    RecordRejected {
+        reason: &'a dyn Worded,
+    },
+    FollowerCannotWrite,
     StoreAnswers,
     /// Unlike other commands, this one is refused while it waits, because an answer would make the daemon lead.
     LeadNeedsMoreApprovers {
@@ -45,6 +50,8 @@ impl RefusalFact for DaemonRefusal<'_> {
                 (NotNow, format!("a step of run {run} is being applied: try again when it is done"))
             }
             Self::JournalNotWritable => (State, "the journal cannot be written; see `failoverd status`".to_owned()),
+            Self::RecordRejected { reason } => (NotNow, format!("the command does not apply now: {reason}")),
+            Self::FollowerCannotWrite => (NotLeading, "this member is not the leader".to_owned()),
             Self::StoreAnswers => {
                 (NotNow, "etcd answered a moment ago: repeat the command after `etcd.ttl`".to_owned())
             }

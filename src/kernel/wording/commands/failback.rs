@@ -9,7 +9,7 @@ use crate::model::time_format::{format_allowance, format_span};
 use crate::model::{
     Condition, Divergence, Hold, PlanName, ProbeName, RefusalCode, ReplicationPair, RunId, ScenarioName, ServiceName,
 };
-use crate::wording::worded::Worded;
+use crate::wording::loss::Incomparable;
 
 /// Why a failback is refused.
 #[derive(Clone, Copy, Debug)]
@@ -23,7 +23,7 @@ pub(crate) enum FailbackRefusal<'a> {
     LacksWrites { pair: &'a ReplicationPair, loss: Duration, plan: &'a PlanName },
     OtherCluster { hold: &'a Hold },
     Diverged { divergence: &'a Divergence, scenario: &'a ScenarioName },
-    DivergenceUnknown { reason: &'a dyn Worded, scenario: &'a ScenarioName },
+    DivergenceUnknown { reason: &'a Incomparable, scenario: &'a ScenarioName },
 }
 
 impl RefusalFact for FailbackRefusal<'_> {
@@ -115,7 +115,7 @@ pub(crate) enum DivergenceFinding {
     Follows { pair: ReplicationPair },
     NoWrites { divergence: Divergence },
     Discarded { divergence: Divergence },
-    DiscardedUnknown { reason: String },
+    DiscardedUnknown { reason: Incomparable },
 }
 
 impl fmt::Display for DivergenceFinding {

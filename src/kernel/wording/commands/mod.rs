@@ -1,4 +1,4 @@
-//! The answers and the refusals of commands, in a file for each job. Add an example to `tests.rs` with each new fact.
+//! The answers and the refusals of commands, in a file for each job.
 
 mod access;
 mod approvals;
@@ -11,8 +11,6 @@ mod moves;
 mod reply;
 mod runs;
 mod steps;
-#[cfg(test)]
-mod tests;
 
 pub(crate) use access::{AccessAnswer, AccessRefusal, AutonomyIncrease, Change};
 pub(crate) use approvals::{ApprovalAnswer, ApprovalRefusal};

@@ -7,8 +7,11 @@ use super::reply::{AnswerFact, RefusalFact};
 use crate::model::RefusalCode::{BadParameters, CallInFlight, Guard, Internal, NotFound, NotNow};
 use crate::model::time_format::format_span;
 use crate::model::{PlanName, ProbeName, RefusalCode, RegionName, RunId, ScenarioName, ServiceName};
+use crate::wording::advice::{Advice, CommandLine, Cost};
+use crate::wording::conflicts::UnsafeSource;
+use crate::wording::guards::NotAdmitted;
 use crate::wording::headline::optional;
-use crate::wording::worded::Worded;
+use crate::wording::placement::{StandbyFact, SwitchoverObstacle};
 
 /// Why a command that moves or reprotects a service is refused.
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +45,7 @@ pub(crate) enum MoveRefusal<'a> {
     ActiveRegionDown {
         service: &'a ServiceName,
         region: &'a RegionName,
-        choices: &'a dyn Worded,
+        choices: &'a Advice,
     },
     NoPromotingPlan {
         service: &'a ServiceName,
@@ -55,7 +58,7 @@ pub(crate) enum MoveRefusal<'a> {
         holder: &'a RegionName,
         chosen: &'a RegionName,
         loss: Option<Duration>,
-        command: &'a dyn Worded,
+        command: CommandLine<'a>,
     },
     ForeignDatabase {
         service: &'a ServiceName,
@@ -64,7 +67,7 @@ pub(crate) enum MoveRefusal<'a> {
     DatabaseDown {
         probe: &'a ProbeName,
         to: &'a RegionName,
-        command: &'a dyn Worded,
+        command: CommandLine<'a>,
     },
     ReplacedRunInCall {
         run: &'a RunId,
@@ -74,22 +77,26 @@ pub(crate) enum MoveRefusal<'a> {
     },
     StandbyAbsent {
         standby: &'a RegionName,
-        state: &'a dyn Worded,
+        state: StandbyFact<'a>,
     },
     NoReprotectPlan {
         standby: &'a RegionName,
         scenario: &'a ScenarioName,
     },
-    CannotReprotect {
+    ReprotectNotAdmitted {
         standby: &'a RegionName,
-        obstacle: &'a dyn Worded,
+        reason: &'a NotAdmitted,
+    },
+    ReprotectUnsafe {
+        standby: &'a RegionName,
+        reason: &'a UnsafeSource,
     },
     ServiceOrRegionNeeded,
     NoStandbyRegion,
     CannotSwitchOver {
         service: &'a ServiceName,
         to: &'a RegionName,
-        obstacle: &'a dyn Worded,
+        obstacle: &'a SwitchoverObstacle<'a>,
     },
     SharesWithExcepted {
         service: &'a ServiceName,
@@ -163,9 +170,10 @@ impl RefusalFact for MoveRefusal<'_> {
             Self::NoReprotectPlan { standby, scenario } => {
                 (Guard, format!("{standby} cannot be reprotected: scenario {scenario} has no usable `reprotect` plan"))
             }
-            Self::CannotReprotect { standby, obstacle } => {
-                (Guard, format!("{standby} cannot be reprotected: {obstacle}"))
+            Self::ReprotectNotAdmitted { standby, reason } => {
+                (Guard, format!("{standby} cannot be reprotected: {reason}"))
             }
+            Self::ReprotectUnsafe { standby, reason } => (Guard, format!("{standby} cannot be reprotected: {reason}")),
             Self::ServiceOrRegionNeeded => (BadParameters, "name either a service or a region".to_owned()),
             Self::NoStandbyRegion => (Internal, "the service has no standby region".to_owned()),
             Self::CannotSwitchOver { service, to, obstacle } => {
@@ -200,7 +208,7 @@ pub(crate) enum MoveAnswer<'a> {
         run: &'a RunId,
         service: &'a ServiceName,
         region: &'a RegionName,
-        cost: &'a dyn Worded,
+        cost: &'a Cost,
     },
     AllStandbys {
         service: &'a ServiceName,

@@ -40,7 +40,7 @@ fn every_line_for_an_approver() {
         Change::Step(step),
         Change::Omitted { count: 3, plan: "shop" },
     ];
-    let partial = |missing| PartialApproval { by: "ann", given: 1, missing };
+    let partial = |missing| PartialApproval { by: "ann".into(), given: 1, missing };
     let sections = [
         display(source, "Stake", &stakes),
         display(source, "ExpectedLoss", &losses),

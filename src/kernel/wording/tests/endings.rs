@@ -27,6 +27,9 @@ fn every_ending() {
         PlacementChanged { service },
         NoEvidence(&MissingEvidence::FreshResults),
         NoEvidence(&MissingEvidence::AlertOnly),
+        EpochRaised,
+        RestartedWritable { region: target },
+        OtherStandbyFirst { region: target },
     ];
     let streams = Hold::ReplicaStreams { standby: "shop-db-west".into(), primary: "shop-db-east".into(), heard: NOW };
     let prechecks = [

@@ -16,8 +16,10 @@ fn every_reason_not_to_start() {
     };
     let refusals = [NotAdmitted::AlertOnly, NotAdmitted::NotAuto, NotAdmitted::Hold(lag_above_rpo())];
     let inactivities = [Inactivity::ShuttingDown, Inactivity::Standalone { label: "shop" }];
+    let unhealthy = Hold::StandbyUnhealthy { condition: "cart-app-west is down".into() };
+    let unfit = [Unfitness::NoSuchRegion("west".into()), Unfitness::Held(unhealthy)];
     let obstacles = [
-        MemberObstacle::Unfit { objection: "it cannot run in west" },
+        MemberObstacle::Unfit(&unfit[0]),
         MemberObstacle::RunActive(run),
         MemberObstacle::Maintenance(window),
         MemberObstacle::Denied { by: "ann" },
@@ -46,6 +48,7 @@ fn every_reason_not_to_start() {
         render(source, "Inactivity", &inactivities, |&inactivity| Hold::from(inactivity).to_string()),
         render(source, "Veto", &vetoes, |&veto| Hold::from(veto).to_string()),
         display(source, "MemberObstacle", &obstacles),
+        display(source, "Unfitness", &unfit),
         format!("# WritesElsewhere\n{}\n{}\n", elsewhere(true), elsewhere(false)),
         display(source, "DependencyProgress", &progress),
         render(source, "DependencyObstacle", &stuck, |obstacle| {

@@ -3,6 +3,7 @@ use super::{MINUTES, NOW, display, probe_is, render};
 use crate::model::{Condition, ExpectedState, Hold, ProbeName, Writes};
 use crate::wording::conflicts::{ConflictFact, UnsafeSource};
 use crate::wording::hazards::*;
+use crate::wording::placement;
 
 #[test]
 fn every_hazard() {
@@ -17,7 +18,7 @@ fn every_hazard() {
     let hazards = [
         AlertOnly,
         Held(Hold::Paused { by: "ann".into() }),
-        ForeignRecord { finding: "its record leads to cdn.example.com".into() },
+        ForeignRecord(placement::ForeignRecord { target: "cdn.example.com".into() }),
         Vetoed(probe_is("shop-api", ExpectedState::Up)),
         OutageOver(probe_is("shop-db-east", ExpectedState::Down)),
         TargetFails(probe_is("shop-db-west", ExpectedState::Up)),

@@ -2,14 +2,20 @@
 
 mod advice;
 mod approval;
+mod cluster;
+mod commands;
 mod conflicts;
 mod drills;
 mod endings;
 mod guards;
 mod hazards;
 mod loss;
+mod placement;
+mod situation;
 mod steps;
 mod stops;
+mod timeline;
+mod views;
 
 use std::collections::BTreeSet;
 use std::fmt::{Debug, Display};
@@ -34,7 +40,7 @@ const MINUTES: Duration = Duration::from_mins(15);
 const RTO: HumanDuration = HumanDuration(MINUTES);
 
 /// Renders the examples of an enum, and fails if `source` declares a variant that has none.
-pub(super) fn render<T: Debug>(source: &str, name: &str, examples: &[T], word: impl Fn(&T) -> String) -> String {
+fn render<T: Debug>(source: &str, name: &str, examples: &[T], word: impl Fn(&T) -> String) -> String {
     let first_word = |text: &str| text.chars().take_while(char::is_ascii_alphanumeric).collect::<String>();
     let body = source.split_once(&format!("enum {name}")).unwrap().1.split_once("\n}").unwrap().0;
     let declared = body.lines().filter_map(|line| line.strip_prefix("    ")).map(first_word);

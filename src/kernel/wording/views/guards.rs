@@ -2,18 +2,20 @@
 
 use std::fmt;
 
-use crate::wording::worded::Worded;
+use crate::model::response::guard_name::GuardName;
 
 /// The state of a guard that has no hold to show.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum GuardDetail<'a> {
+    Passed { guard: GuardName },
     NotApplicable { why: NothingToCheck },
-    NeedsApprover { reason: &'a dyn Worded },
+    NeedsApprover { reason: &'a str },
 }
 
 impl fmt::Display for GuardDetail<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
+            Self::Passed { guard } => f.write_str(passed_check(guard)),
             Self::NotApplicable { why } => write!(f, "does not apply: {why}"),
             Self::NeedsApprover { reason } => write!(f, "an approver must decide: {reason}"),
         }
@@ -52,60 +54,37 @@ impl fmt::Display for NothingToCheck {
     }
 }
 
-/// What a guard that passes has found.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum PassedCheck {
-    HasPlan,
-    StateHealthy,
-    NoActiveRun,
-    NoTilt,
-    NotPaused,
-    NotRunYet,
-    ConditionMet,
-    GraceOver,
-    NotFlapping,
-    NoReplicaStreams,
-    Confirmed,
-    NoLocalFailoverPending,
-    NotExplained,
-    NoBroaderDoubt,
-    NoVeto,
-    TargetHealthy,
-    LossAccepted,
-    NoCoolDown,
-    BelowFailoverLimit,
-    BelowLimitAtOnce,
-    DependenciesUp,
-    NotDenied,
-    NoObjection,
-}
-
-impl fmt::Display for PassedCheck {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::HasPlan => f.write_str("there is a plan"),
-            Self::StateHealthy => f.write_str("journal and clock are healthy"),
-            Self::NoActiveRun => f.write_str("no run is active"),
-            Self::NoTilt => f.write_str("the clock and the loop are steady"),
-            Self::NotPaused => f.write_str("not paused"),
-            Self::NotRunYet => f.write_str("no plan has run for this incident"),
-            Self::ConditionMet => f.write_str("the condition is met"),
-            Self::GraceOver => f.write_str("the start-up grace is over"),
-            Self::NotFlapping => f.write_str("its probes are not flapping"),
-            Self::NoReplicaStreams => f.write_str("no replica receives from the primary"),
-            Self::Confirmed => f.write_str("the condition has been met for long enough"),
-            Self::NoLocalFailoverPending => f.write_str("no local failover has a grace period left"),
-            Self::NotExplained => f.write_str("no other scenario explains the outage better"),
-            Self::NoBroaderDoubt => f.write_str("no broader scenario's probe is in doubt"),
-            Self::NoVeto => f.write_str("no veto"),
-            Self::TargetHealthy => f.write_str("the failover target is healthy"),
-            Self::LossAccepted => f.write_str("the predicted loss is within the RPO, or an approver has accepted it"),
-            Self::NoCoolDown => f.write_str("no cool-down"),
-            Self::BelowFailoverLimit => f.write_str("the failover limit is not reached"),
-            Self::BelowLimitAtOnce => f.write_str("policy.failovers_at_once is not reached"),
-            Self::DependenciesUp => f.write_str("the services that it depends on are up"),
-            Self::NotDenied => f.write_str("nobody denied it"),
-            Self::NoObjection => f.write_str("passes"),
-        }
+/// Returns what a guard that passes has found.
+fn passed_check(guard: GuardName) -> &'static str {
+    match guard {
+        GuardName::Plan => "there is a plan",
+        GuardName::State => "journal and clock are healthy",
+        GuardName::RunActive => "no run is active",
+        GuardName::Tilt => "the clock and the loop are steady",
+        GuardName::Paused => "not paused",
+        GuardName::AlreadyRun => "no plan has run for this incident",
+        GuardName::Condition => "the condition is met",
+        GuardName::StartupGrace => "the start-up grace is over",
+        GuardName::Flapping => "its probes are not flapping",
+        GuardName::Replicas => "no replica receives from the primary",
+        GuardName::Confirming => "the condition has been met for long enough",
+        GuardName::LowerLayersFirst => "no local failover has a grace period left",
+        GuardName::ExplainedBy => "no other scenario explains the outage better",
+        GuardName::Correlating => "no broader scenario's probe is in doubt",
+        GuardName::Unless => "no veto",
+        GuardName::Standby => "the failover target is healthy",
+        GuardName::DataLoss => "the predicted loss is within the RPO, or an approver has accepted it",
+        GuardName::CoolDown => "no cool-down",
+        GuardName::FailoverLimit => "the failover limit is not reached",
+        GuardName::FailoversAtOnce => "policy.failovers_at_once is not reached",
+        GuardName::After => "the services that it depends on are up",
+        GuardName::Denied => "nobody denied it",
+        GuardName::Cluster
+        | GuardName::Placement
+        | GuardName::Choice
+        | GuardName::Maintenance
+        | GuardName::Leads
+        | GuardName::Quorum
+        | GuardName::Benefit => "passes",
     }
 }

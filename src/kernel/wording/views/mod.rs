@@ -1,4 +1,4 @@
-//! The details that the engine puts into views, summaries and records. Add an example to `tests.rs` with each new fact.
+//! The details that the engine puts into views, summaries and records.
 
 mod guards;
 mod protection;
@@ -6,10 +6,8 @@ mod records;
 mod replay;
 mod steps;
 mod summaries;
-#[cfg(test)]
-mod tests;
 
-pub(crate) use guards::{GuardDetail, NothingToCheck, PassedCheck};
+pub(crate) use guards::{GuardDetail, NothingToCheck};
 pub(crate) use protection::{CommitHang, ProtectionGap};
 pub(crate) use records::RecordText;
 pub(crate) use replay::ReplayText;

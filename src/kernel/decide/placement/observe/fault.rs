@@ -25,6 +25,7 @@ use crate::model::{
     Applied, Arguments, EffectKind, Health, MonoTime, Now, Plan, Role, ScenarioSettings, Truth, Verdict,
 };
 use crate::plan::application::{application_probes, grow_beside_promotion};
+use crate::wording::placement::UnprovenBenefit;
 
 /// The time by which a switchover may delay the recovery even if the RTO leaves none.
 pub(crate) const MIN_SWITCHOVER_TIME: Duration = Duration::from_secs(30);
@@ -90,14 +91,13 @@ fn is_standby_healthy(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) ->
 }
 
 /// Returns why only an approver may move the service: its databases work, and nothing speaks for the standby.
-pub(crate) fn unproven_benefit(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Option<String> {
+pub(crate) fn unproven_benefit(inputs: Inputs<'_>, now: Now, index: ScenarioIndex) -> Option<UnprovenBenefit> {
     let direction = Direction::at(inputs.settings, index)?;
     let incident = inputs.ledger.open_incident(&direction.scenario.name)?;
     if !is_application_failure(inputs, now, direction, incident) || is_standby_healthy(inputs, now, direction) {
         return None;
     }
-    let (from, to) = (&direction.pair.from, &direction.pair.to);
-    Some(format!("the database in {from} works, and nothing shows that the application would do better in {to}"))
+    Some(UnprovenBenefit { active: direction.pair.from.clone(), standby: direction.pair.to.clone() })
 }
 
 /// Returns the time at which the standby's application recovered, if it failed during the same outage and the databases

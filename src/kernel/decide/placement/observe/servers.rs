@@ -11,6 +11,7 @@ use crate::detect::replication::lineage::check_lineage;
 use crate::model::broken_rule::Rule;
 use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Epoch, Health, MonoTime, Now, ProbeName, RegionName, Role};
+use crate::wording::placement::ForeignRecord;
 
 /// The time after a move for which a resolver may still return the former region.
 const MAX_CACHE_AGE: Duration = Duration::from_secs(600);
@@ -286,13 +287,10 @@ impl<'a> Observed<'a> {
     }
 }
 
-/// Says what to do about a record that leads to none of the service's regions.
-pub(crate) fn describe_record(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<String> {
+/// Returns the service's record if it leads to none of its regions.
+pub(crate) fn foreign_record(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<ForeignRecord> {
     let target = Observed::new(inputs, now, direction).undeclared_target()?;
-    Some(format!(
-        "its record leads to {target}, which is no region's target and is not overwritten without a person; declare \
-         that target for its region, or, behind a CDN, the name of the origin"
-    ))
+    Some(ForeignRecord { target: target.to_owned() })
 }
 
 /// Returns the probes of the databases that are down in the direction's `to`, if another one there is up.

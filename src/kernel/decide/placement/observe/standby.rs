@@ -18,6 +18,7 @@ use crate::model::sabotage::{Harm, is_caused};
 use crate::model::{Condition, Facts, Health, Mode, Now, Role, RunResult, Truth};
 use crate::plan::is_pilot_light;
 use crate::report::view::StandbyState;
+use crate::wording::placement::StandbyFact;
 
 /// Maximum number of reprotect runs that start by themselves after one return.
 pub(crate) const MAX_ATTEMPTS: u32 = 5;
@@ -267,18 +268,18 @@ pub(crate) fn standby_state(inputs: Inputs<'_>, now: Now, direction: Direction<'
     }
 }
 
-/// Describes a standby that is not ready.
-pub(crate) fn describe_standby(direction: Direction<'_>, state: StandbyState) -> String {
-    let (service, from, to) = (direction.service(), &direction.pair.from, &direction.pair.to);
+/// Returns the state of the direction's standby with the names that its description needs.
+pub(crate) fn standby_fact(direction: Direction<'_>, state: StandbyState) -> StandbyFact<'_> {
+    let (active, standby) = (&direction.pair.from, &direction.pair.to);
     match state {
-        StandbyState::Ready => format!("{to} is a standby of {from}"),
-        StandbyState::Down => format!("{to} is down"),
-        StandbyState::Unknown => format!("the state of the database in {to} is unknown"),
-        StandbyState::Reprotecting => format!("{to} is being made a standby of {from}"),
-        StandbyState::NotReplicating => format!("the database in {to} does not replicate from {from}"),
+        StandbyState::Ready => StandbyFact::Ready { standby, active },
+        StandbyState::Down => StandbyFact::Down { standby },
+        StandbyState::Unknown => StandbyFact::Unknown { standby },
+        StandbyState::Reprotecting => StandbyFact::Reprotecting { standby, active },
+        StandbyState::NotReplicating => StandbyFact::NotReplicating { standby, active },
         StandbyState::NeedsReprotect if direction.pair.reprotect.is_none() => {
-            format!("{to} is not a standby of {from}, and scenario {} has no `reprotect` plan", direction.scenario.name)
+            StandbyFact::NoReprotectPlan { standby, active, scenario: &direction.scenario.name }
         }
-        StandbyState::NeedsReprotect => format!("{to} is not a standby of {from}; run `failoverd reprotect {service}`"),
+        StandbyState::NeedsReprotect => StandbyFact::NeedsReprotect { standby, active, service: direction.service() },
     }
 }

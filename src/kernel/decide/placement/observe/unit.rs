@@ -12,6 +12,7 @@ use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::situation::Database;
 use crate::decide::regions::stored::{Direction, active_directions, open_incident};
 use crate::model::{Now, ServiceName};
+use crate::wording::guards::Unfitness;
 
 /// Returns why another service of the unit cannot move along this direction.
 pub(crate) fn member_objection(inputs: Inputs<'_>, now: Now, direction: Direction<'_>) -> Option<MemberObjection> {
@@ -67,18 +68,18 @@ fn add_member(inputs: Inputs<'_>, now: Now, direction: Direction<'_>, service: &
     let directions = active_directions(inputs.settings, inputs, service);
     let Some(first) = directions.first().filter(|first| first.pair.from == direction.pair.from) else { return };
     let is_serving = open_incident(inputs, &directions).is_none() && has_working_source(inputs, now, *first);
-    let mut object = |reason: String, is_veto: bool| {
+    let mut object = |reason: Unfitness, is_veto: bool| {
         if is_veto || is_serving {
             members.objections.push(MemberObjection { service: service.clone(), reason, is_veto });
         }
     };
     let Some(own) = directions.iter().find(|own| own.pair.to == direction.pair.to) else {
-        return object(format!("it cannot run in {}", direction.pair.to), false);
+        return object(Unfitness::NoSuchRegion(direction.pair.to.clone()), false);
     };
     let cx = GuardContext { inputs, now, scenario: own.scenario, incident: None };
     match fitness_guards(cx, true, StandbyApplication::Required).map(|guard| guard.hold_reason) {
-        [Some(veto), _] => object(veto.to_string(), true),
-        [None, Some(unmet)] => object(unmet.to_string(), false),
+        [Some(veto), _] => object(Unfitness::Held(veto), true),
+        [None, Some(unmet)] => object(Unfitness::Held(unmet), false),
         [None, None] => {}
     }
     if inputs.decider.units().has_own_database(service) {

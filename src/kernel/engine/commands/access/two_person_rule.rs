@@ -13,7 +13,6 @@ use crate::model::{Alert, AlertKey, Importance, NoticeKind, Now, Plan, PlanHash,
 use crate::notify::context::Emitter;
 use crate::run::context::RunContext;
 use crate::run::runs::Runs;
-use crate::wording::approval::format_missing_approvers;
 use crate::wording::commands::{AccessAnswer, AccessRefusal, Change};
 use crate::wording::{DaemonFact, OutageFact};
 
@@ -92,12 +91,10 @@ pub(crate) fn collect_approval(
     }
     let names: Vec<&str> = pending.by.iter().map(|(approver, _)| display_name(approver)).collect();
     let approver_list = join_names(&names);
-    let missing = (required as usize).saturating_sub(names.len());
     let answer = Answer::new(AccessAnswer::NeedsMoreApprovers {
         confirmed: names.len(),
         required,
         names: &approver_list,
-        missing: &format_missing_approvers(missing),
         command: &to_command_line(cx.settings, command),
     });
     waiting.push(pending);

@@ -123,7 +123,7 @@ fn require_accepted_loss(
     };
     let (other, name) = (assessment.name(holder), assessment.name(chosen));
     let command = failover_command(inputs, now, assessment, chosen);
-    Err(Refusal::new(MoveRefusal::LeavesWritesBehind { holder: other, chosen: name, loss, command: &command }))
+    Err(Refusal::new(MoveRefusal::LeavesWritesBehind { holder: other, chosen: name, loss, command }))
 }
 
 /// What it takes to fail over to the region that an operator has chosen.
@@ -151,7 +151,7 @@ pub(crate) fn check_order(
     let missing = missing_databases(inputs, direction);
     if let (Some(probe), None) = (missing.first(), allowed_loss) {
         let command = failover_command(inputs, now, &assessment, region);
-        return Err(Refusal::new(MoveRefusal::DatabaseDown { probe, to: name, command: &command }));
+        return Err(Refusal::new(MoveRefusal::DatabaseDown { probe, to: name, command }));
     }
     let is_on_its_way = situation.current_move().is_some_and(|current| {
         let is_failover = matches!(current.kind, MoveKind::Failover | MoveKind::Ordered);

@@ -3,7 +3,7 @@
 use crate::decide::context::Inputs;
 use crate::decide::guards::admit::{Admitted, Occasion, Request, admit};
 use crate::decide::placement::observe::servers::Observed;
-use crate::decide::placement::observe::standby::{describe_standby, standby_state};
+use crate::decide::placement::observe::standby::{standby_fact, standby_state};
 use crate::decide::placement::situation::Database;
 use crate::decide::regions::source::{DISCARD_PARAMETER, check_overwrite, check_source};
 use crate::decide::regions::stored::{Direction, store_pending};
@@ -21,7 +21,6 @@ use crate::run::context::RunContext;
 use crate::run::drive::drive;
 use crate::run::placement::reprotect::start_reprotect;
 use crate::run::start::bind_plan;
-use crate::wording::Worded;
 use crate::wording::commands::{DaemonRefusal, MoveAnswer, MoveRefusal, WrongHandler};
 
 /// Handles `failoverd reprotect`. One region starts now, and the others follow it.
@@ -94,7 +93,7 @@ fn regions_in_need<'a>(
     match obstacle {
         Some((direction, state)) => Err(Refusal::new(MoveRefusal::StandbyAbsent {
             standby: &direction.pair.to,
-            state: &describe_standby(direction, state),
+            state: standby_fact(direction, state),
         })),
         None => Ok(needy),
     }
@@ -120,7 +119,7 @@ fn check_reprotect(
     discard: bool,
 ) -> Result<(Plan, Admitted), Refusal> {
     let standby = &direction.pair.to;
-    let refusal = |obstacle: &dyn Worded| Refusal::new(MoveRefusal::CannotReprotect { standby, obstacle });
+    let unsafe_source = |reason| Refusal::new(MoveRefusal::ReprotectUnsafe { standby, reason: &reason });
     let name = direction.pair.reprotect.as_ref();
     let parameters = name.and_then(|name| inputs.settings.plan(name)).into_iter().flat_map(|plan| &plan.parameters);
     let parameters = parameters.filter(|parameter| discard && parameter.name == DISCARD_PARAMETER);
@@ -130,11 +129,12 @@ fn check_reprotect(
         plan.ok_or_else(|| Refusal::new(MoveRefusal::NoReprotectPlan { standby, scenario: &direction.scenario.name }))?;
     let replaced = stopped_reprotect(inputs, direction);
     let request = Request { despite: replaced.as_ref(), ..Request::new(Occasion::Reprotect, direction.scenario) };
-    let admitted = admit(inputs, now, request).map_err(|reason| refusal(&reason))?;
+    let admitted = admit(inputs, now, request)
+        .map_err(|reason| Refusal::new(MoveRefusal::ReprotectNotAdmitted { standby, reason: &reason }))?;
     if time_for_rejoin(inputs, now, direction).is_none() {
-        check_source(inputs, now, direction).map_err(|reason| refusal(&reason))?;
+        check_source(inputs, now, direction).map_err(unsafe_source)?;
     }
-    check_overwrite(inputs, now, direction, discard).map_err(|reason| refusal(&reason))?;
+    check_overwrite(inputs, now, direction, discard).map_err(unsafe_source)?;
     Ok((plan, admitted))
 }
 

@@ -1,17 +1,19 @@
-//! One example of each fact. Read the snapshot as somebody who has just been woken.
-
 use std::time::Duration;
 
-use super::*;
+use super::{NOW, render};
 use crate::model::access::Role;
 use crate::model::text::validate_note;
 use crate::model::{
     BindError, Condition, Divergence, Epoch, ExpectedState, Grade, Hold, HumanDuration, MaintenanceScope,
-    MaintenanceWindow, Mode, PolicyDecision, ReplicationPair, Severity, Subject, WallTime, Writes,
+    MaintenanceWindow, Mode, PolicyDecision, ReplicationPair, Severity, Subject, Writes,
 };
-use crate::wording::tests::render;
-
-const NOW: WallTime = WallTime(1_798_600_000_000);
+use crate::wording::advice::{Advice, CommandLine, Cost, Goal, Offer, Remedy, Suggestion};
+use crate::wording::approval::PartialApproval;
+use crate::wording::commands::*;
+use crate::wording::conflicts::UnsafeSource;
+use crate::wording::guards::NotAdmitted;
+use crate::wording::loss::Incomparable;
+use crate::wording::placement::{StandbyFact, SwitchoverObstacle};
 
 fn with_code(fact: &impl RefusalFact) -> String {
     let (code, message) = fact.code_and_message();
@@ -86,7 +88,7 @@ fn lookup_refusal_examples() -> String {
         NoServiceWithRegions { service },
         NoToken,
     ];
-    render(include_str!("lookup.rs"), "LookupRefusal", &examples, with_code)
+    render(include_str!("../commands/lookup.rs"), "LookupRefusal", &examples, with_code)
 }
 
 fn start_refusal_examples() -> String {
@@ -104,14 +106,14 @@ fn start_refusal_examples() -> String {
         NoDrillOnTarget { plan, target: &"staging".into(), targets: &["clone", "sandbox"] },
         SeveralDrillTargets { targets: &["clone", "sandbox"] },
     ];
-    render(include_str!("runs.rs"), "StartRefusal", &examples, with_code)
+    render(include_str!("../commands/runs.rs"), "StartRefusal", &examples, with_code)
 }
 
 fn run_refusal_examples() -> String {
     use RunRefusal::*;
     let run = &"RUN-20261230-001".into();
     let examples = [PauseUnreadable, PastNoReturn { run, step: "promote" }, LastChangeInFlight { run }];
-    render(include_str!("runs.rs"), "RunRefusal", &examples, with_code)
+    render(include_str!("../commands/runs.rs"), "RunRefusal", &examples, with_code)
 }
 
 fn run_answer_examples() -> String {
@@ -146,7 +148,7 @@ fn run_answer_examples() -> String {
         Started { run },
         DrillStarted { run, scenario, plan, target: &"staging".into() },
     ];
-    render(include_str!("runs.rs"), "RunAnswer", &examples, ToString::to_string)
+    render(include_str!("../commands/runs.rs"), "RunAnswer", &examples, ToString::to_string)
 }
 
 fn step_refusal_examples() -> String {
@@ -165,7 +167,7 @@ fn step_refusal_examples() -> String {
         GuardedInBatch { run, step },
         EmptyBatch { batch: Batch::RetrySteps },
     ];
-    render(include_str!("steps.rs"), "StepRefusal", &examples, with_code)
+    render(include_str!("../commands/steps.rs"), "StepRefusal", &examples, with_code)
 }
 
 fn step_answer_examples() -> String {
@@ -184,7 +186,7 @@ fn step_answer_examples() -> String {
         BatchDone { batch: Batch::ResumeRuns, done: 3 },
         BatchPartlyDone { batch: Batch::RetrySteps, done: 3, refused: 2, first: &"run RUN-20261230-002 has ended" },
     ];
-    render(include_str!("steps.rs"), "StepAnswer", &examples, ToString::to_string)
+    render(include_str!("../commands/steps.rs"), "StepAnswer", &examples, ToString::to_string)
 }
 
 fn incident_refusal_examples() -> String {
@@ -206,7 +208,7 @@ fn incident_refusal_examples() -> String {
         NoFollowUp { incident, duty, known: &[] },
         FollowUpAlreadyDone { incident, duty, at: NOW, by: "ann" },
     ];
-    render(include_str!("incidents.rs"), "IncidentRefusal", &examples, with_code)
+    render(include_str!("../commands/incidents.rs"), "IncidentRefusal", &examples, with_code)
 }
 
 fn incident_answer_examples() -> String {
@@ -225,7 +227,7 @@ fn incident_answer_examples() -> String {
         Graded { incident, grade: Grade::Right, previous: Some(Grade::Unsure) },
         FollowUpDone { incident, duty },
     ];
-    render(include_str!("incidents.rs"), "IncidentAnswer", &examples, ToString::to_string)
+    render(include_str!("../commands/incidents.rs"), "IncidentAnswer", &examples, ToString::to_string)
 }
 
 fn approval_refusal_examples() -> String {
@@ -251,7 +253,7 @@ fn approval_refusal_examples() -> String {
             first: &"incident INC-20261230-001 is closed",
         },
     ];
-    render(include_str!("approvals.rs"), "ApprovalRefusal", &examples, with_code)
+    render(include_str!("../commands/approvals.rs"), "ApprovalRefusal", &examples, with_code)
 }
 
 fn approval_answer_examples() -> String {
@@ -267,14 +269,14 @@ fn approval_answer_examples() -> String {
         ServicesRefused { services: &["cart", "shop"], first: &"incident INC-20261230-001 is closed" },
         RunStarted { run },
         Queued { incident },
-        NeedsMoreApprovers { missing: &"one more approver has" },
+        NeedsMoreApprovers { partial: &PartialApproval { by: "ann".into(), given: 1, missing: 1 } },
         NotStartedYet { decision: &PolicyDecision::Hold(lag()) },
         Approved,
         Denied { incident },
         ManyApproved { count: 3, started: 2 },
         ManyDenied { count: 3 },
     ];
-    render(include_str!("approvals.rs"), "ApprovalAnswer", &examples, ToString::to_string)
+    render(include_str!("../commands/approvals.rs"), "ApprovalAnswer", &examples, ToString::to_string)
 }
 
 fn move_refusal_examples() -> String {
@@ -285,6 +287,17 @@ fn move_refusal_examples() -> String {
     let to = &"west".into();
     let run = &"RUN-20261230-001".into();
     let scenario = &"outage".into();
+    let paused = || NotAdmitted::Hold(Hold::Paused { by: "ann".into() });
+    let command =
+        CommandLine { service, region: to, remedy: Remedy::Failover { allowance: Some(Duration::from_secs(30)) } };
+    let offer = Offer {
+        service: "shop".into(),
+        region: "west".into(),
+        goal: Goal::Move,
+        caveat: None,
+        cost: Cost::Nothing,
+        remedy: Remedy::Failover { allowance: None },
+    };
     let examples = [
         RegionIsActive { service: "shop", region },
         NoSuchRegion { service: "shop", region: &"north".into(), standbys: &["west"] },
@@ -292,40 +305,36 @@ fn move_refusal_examples() -> String {
         DoesNotRunThere { service, region },
         ReprotectPlanRunDirectly { plan: &"rejoin".into(), service },
         FencesLastWriter { plan: &"fence".into(), service, from, to },
-        ActiveRegionDown { service, region, choices: &". To run in west: `failoverd failover shop@west`" },
+        ActiveRegionDown { service, region, choices: &Advice(vec![Suggestion::Choose(offer)]) },
         NoPromotingPlan { service, region },
         NoActiveRegion { service },
         LeavesWritesBehind {
             holder: &"east".into(),
             chosen: &"west".into(),
             loss: Some(Duration::from_secs(26)),
-            command: &"`failoverd failover shop@west --allow-data-loss 30s`",
+            command,
         },
-        LeavesWritesBehind {
-            holder: &"east".into(),
-            chosen: &"west".into(),
-            loss: None,
-            command: &"`failoverd failover shop@west --allow-data-loss 30s`",
-        },
+        LeavesWritesBehind { holder: &"east".into(), chosen: &"west".into(), loss: None, command },
         ForeignDatabase { service, to },
-        DatabaseDown {
-            probe: &"shop-cache-west".into(),
-            to,
-            command: &"`failoverd failover shop@west --allow-data-loss 30s`",
-        },
+        DatabaseDown { probe: &"shop-cache-west".into(), to, command },
         ReplacedRunInCall { run },
         ReplacedRunEnding { run },
-        StandbyAbsent { standby: &"west".into(), state: &"west is down" },
+        StandbyAbsent { standby: &"west".into(), state: StandbyFact::Down { standby: to } },
         NoReprotectPlan { standby: &"west".into(), scenario },
-        CannotReprotect { standby: &"west".into(), obstacle: &"paused by ann" },
+        ReprotectNotAdmitted { standby: to, reason: &paused() },
+        ReprotectNotAdmitted {
+            standby: to,
+            reason: &NotAdmitted::Hold(Hold::RunActive { run: "RUN-20261230-001".into() }),
+        },
+        ReprotectUnsafe { standby: to, reason: &UnsafeSource::Unhealthy("east".into()) },
         ServiceOrRegionNeeded,
         NoStandbyRegion,
-        CannotSwitchOver { service, to, obstacle: &"paused by ann" },
+        CannotSwitchOver { service, to, obstacle: &SwitchoverObstacle::NotAdmitted(paused()) },
         SharesWithExcepted { service, other: &"cart".into(), shared: "database" },
         RegionCannotBeLeft { refusals: &["shop cannot be switched over to west: paused by ann".into()] },
         NoServiceInRegion { region },
     ];
-    render(include_str!("moves.rs"), "MoveRefusal", &examples, with_code)
+    render(include_str!("../commands/moves.rs"), "MoveRefusal", &examples, with_code)
 }
 
 fn move_answer_examples() -> String {
@@ -338,7 +347,7 @@ fn move_answer_examples() -> String {
     let examples = [
         AlreadyPrimary { service, region },
         AlreadyReturning { run, region },
-        Stays { run, service, region, cost: &"which loses nothing" },
+        Stays { run, service, region, cost: &Cost::Nothing },
         AllStandbys { service },
         Reprotecting { run, standby: &"west".into(), active: &"east".into(), then: &["north"] },
         AlreadyThere { service, to },
@@ -346,7 +355,7 @@ fn move_answer_examples() -> String {
         SwitchingOver { run, service, from, to, others: &["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"] },
         LeavingRegion { region, moves: &[(service, to)] },
     ];
-    render(include_str!("moves.rs"), "MoveAnswer", &examples, ToString::to_string)
+    render(include_str!("../commands/moves.rs"), "MoveAnswer", &examples, ToString::to_string)
 }
 
 fn failback_refusal_examples() -> String {
@@ -370,16 +379,16 @@ fn failback_refusal_examples() -> String {
         LacksWrites { pair: &pair(), loss: Duration::from_secs(26), plan: &"failback".into() },
         OtherCluster { hold: &Hold::OtherCluster { standby: "shop-db-east".into(), primary: "shop-db-west".into() } },
         Diverged { divergence, scenario },
-        DivergenceUnknown { reason: &"shop-db-east does not answer", scenario },
+        DivergenceUnknown { reason: &Incomparable::NoAnswer("shop-db-east".into()), scenario },
     ];
-    render(include_str!("failback.rs"), "FailbackRefusal", &examples, with_code)
+    render(include_str!("../commands/failback.rs"), "FailbackRefusal", &examples, with_code)
 }
 
 fn failback_answer_examples() -> String {
     use FailbackAnswer::*;
     let run = &"RUN-20261230-001".into();
     let examples = [Started { run, findings: &[DivergenceFinding::NoFailover] }, Started { run, findings: &[] }];
-    render(include_str!("failback.rs"), "FailbackAnswer", &examples, ToString::to_string)
+    render(include_str!("../commands/failback.rs"), "FailbackAnswer", &examples, ToString::to_string)
 }
 
 fn divergence_finding_examples() -> String {
@@ -395,9 +404,9 @@ fn divergence_finding_examples() -> String {
             },
         },
         Discarded { divergence: divergence() },
-        DiscardedUnknown { reason: "shop-db-east does not answer".into() },
+        DiscardedUnknown { reason: Incomparable::NoAnswer("shop-db-east".into()) },
     ];
-    render(include_str!("failback.rs"), "DivergenceFinding", &examples, ToString::to_string)
+    render(include_str!("../commands/failback.rs"), "DivergenceFinding", &examples, ToString::to_string)
 }
 
 fn access_refusal_examples() -> String {
@@ -412,7 +421,7 @@ fn access_refusal_examples() -> String {
         TooManyEndedSessions { limit: 10_000 },
         SignalIsNoApproval { change: Change::ActWithoutApproval, required: 2, command: "failoverd mode auto" },
     ];
-    render(include_str!("access.rs"), "AccessRefusal", &examples, with_code)
+    render(include_str!("../commands/access.rs"), "AccessRefusal", &examples, with_code)
 }
 
 fn access_answer_examples() -> String {
@@ -423,15 +432,9 @@ fn access_answer_examples() -> String {
         TokenCreated { token: "ci", person: None, role: Role::Operator, expires: NOW },
         TokenCreated { token: "ci", person: Some("ann"), role: Role::Operator, expires: NOW },
         TokenRevoked { token: "ci" },
-        NeedsMoreApprovers {
-            confirmed: 1,
-            required: 2,
-            names: "ann",
-            missing: &"one more approver has",
-            command: "failoverd mode auto",
-        },
+        NeedsMoreApprovers { confirmed: 1, required: 2, names: "ann", command: "failoverd mode auto" },
     ];
-    render(include_str!("access.rs"), "AccessAnswer", &examples, ToString::to_string)
+    render(include_str!("../commands/access.rs"), "AccessAnswer", &examples, ToString::to_string)
 }
 
 fn change_examples() -> String {
@@ -448,7 +451,7 @@ fn change_examples() -> String {
         RunPlan { scenario, plan },
         LeadWithoutCluster { member },
     ];
-    render(include_str!("access.rs"), "Change", &examples, ToString::to_string)
+    render(include_str!("../commands/access.rs"), "Change", &examples, ToString::to_string)
 }
 
 fn autonomy_increase_examples() -> String {
@@ -462,7 +465,7 @@ fn autonomy_increase_examples() -> String {
         EndsPauseOfRun { by: "ann", run },
         ApproverToken,
     ];
-    render(include_str!("access.rs"), "AutonomyIncrease", &examples, ToString::to_string)
+    render(include_str!("../commands/access.rs"), "AutonomyIncrease", &examples, ToString::to_string)
 }
 
 fn maintenance_refusal_examples() -> String {
@@ -477,7 +480,7 @@ fn maintenance_refusal_examples() -> String {
         NoService { service },
         NoProbe { probe },
     ];
-    render(include_str!("maintenance.rs"), "MaintenanceRefusal", &examples, with_code)
+    render(include_str!("../commands/maintenance.rs"), "MaintenanceRefusal", &examples, with_code)
 }
 
 fn maintenance_answer_examples() -> String {
@@ -487,7 +490,7 @@ fn maintenance_answer_examples() -> String {
         Ended { scope: &window().scope, open: &[] },
         StillOpen { resumed: &RunAnswer::AllResumed, open: &[window(), window()] },
     ];
-    render(include_str!("maintenance.rs"), "MaintenanceAnswer", &examples, ToString::to_string)
+    render(include_str!("../commands/maintenance.rs"), "MaintenanceAnswer", &examples, ToString::to_string)
 }
 
 fn daemon_refusal_examples() -> String {
@@ -499,13 +502,15 @@ fn daemon_refusal_examples() -> String {
         HandOverWithoutStore,
         ChangeInFlight { run },
         JournalNotWritable,
+        RecordRejected { reason: &"run RUN-20261230-001 has ended" },
+        FollowerCannotWrite,
         StoreAnswers,
         LeadNeedsMoreApprovers { state: &"not done yet" },
         OtherLeads { member, leader: &"west-1".into() },
         NoLeaderWithoutStore { member },
         NoLeaderYet { member },
     ];
-    render(include_str!("daemon.rs"), "DaemonRefusal", &examples, with_code)
+    render(include_str!("../commands/daemon.rs"), "DaemonRefusal", &examples, with_code)
 }
 
 fn daemon_answer_examples() -> String {
@@ -530,13 +535,13 @@ fn daemon_answer_examples() -> String {
         },
         LeadsWithoutCluster { member, by: "ann" },
     ];
-    render(include_str!("daemon.rs"), "DaemonAnswer", &examples, ToString::to_string)
+    render(include_str!("../commands/daemon.rs"), "DaemonAnswer", &examples, ToString::to_string)
 }
 
 fn wrong_handler_examples() -> String {
     use WrongHandler::*;
     let examples = [ApproveEvent, Declare, Failover, Execute, Reprotect];
-    render(include_str!("daemon.rs"), "WrongHandler", &examples, with_code)
+    render(include_str!("../commands/daemon.rs"), "WrongHandler", &examples, with_code)
 }
 
 #[test]

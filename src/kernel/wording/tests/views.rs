@@ -1,10 +1,9 @@
-//! One example of each fact. Read the snapshot as somebody who has just been woken.
-
 use std::time::Duration;
 
-use super::*;
+use super::render;
+use crate::model::response::guard_name::GuardName;
 use crate::model::{Hold, HumanDuration};
-use crate::wording::tests::render;
+use crate::wording::views::*;
 
 fn protection_gap_examples() -> String {
     use ProtectionGap::*;
@@ -30,20 +29,24 @@ fn protection_gap_examples() -> String {
         RouterFails,
         RolesChanging { from, to },
     ];
-    render(include_str!("protection.rs"), "ProtectionGap", &examples, ToString::to_string)
+    render(include_str!("../views/protection.rs"), "ProtectionGap", &examples, ToString::to_string)
 }
 
 fn commit_hang_examples() -> String {
     use CommitHang::*;
     let probe = &"shop-db-east".into();
     let examples = [Storage { probe }, SynchronousStandby { probe }];
-    render(include_str!("protection.rs"), "CommitHang", &examples, ToString::to_string)
+    render(include_str!("../views/protection.rs"), "CommitHang", &examples, ToString::to_string)
 }
 
 fn guard_detail_examples() -> String {
     use GuardDetail::*;
-    let examples = [NotApplicable { why: NothingToCheck::NoUnless }, NeedsApprover { reason: &"only east-1 votes" }];
-    render(include_str!("guards.rs"), "GuardDetail", &examples, ToString::to_string)
+    let examples = [
+        Passed { guard: GuardName::Paused },
+        NotApplicable { why: NothingToCheck::NoUnless },
+        NeedsApprover { reason: "only east-1 votes" },
+    ];
+    render(include_str!("../views/guards.rs"), "GuardDetail", &examples, ToString::to_string)
 }
 
 fn nothing_to_check_examples() -> String {
@@ -60,37 +63,44 @@ fn nothing_to_check_examples() -> String {
         NoLimitAtOnce,
         ConditionNotMet,
     ];
-    render(include_str!("guards.rs"), "NothingToCheck", &examples, ToString::to_string)
+    render(include_str!("../views/guards.rs"), "NothingToCheck", &examples, ToString::to_string)
 }
 
 fn passed_check_examples() -> String {
-    use PassedCheck::*;
+    use GuardName::*;
     let examples = [
-        HasPlan,
-        StateHealthy,
-        NoActiveRun,
-        NoTilt,
-        NotPaused,
-        NotRunYet,
-        ConditionMet,
-        GraceOver,
-        NotFlapping,
-        NoReplicaStreams,
-        Confirmed,
-        NoLocalFailoverPending,
-        NotExplained,
-        NoBroaderDoubt,
-        NoVeto,
-        TargetHealthy,
-        LossAccepted,
-        NoCoolDown,
-        BelowFailoverLimit,
-        BelowLimitAtOnce,
-        DependenciesUp,
-        NotDenied,
-        NoObjection,
+        Plan,
+        State,
+        RunActive,
+        Tilt,
+        Paused,
+        Maintenance,
+        Placement,
+        AlreadyRun,
+        Condition,
+        StartupGrace,
+        Flapping,
+        Confirming,
+        Replicas,
+        LowerLayersFirst,
+        ExplainedBy,
+        Correlating,
+        Unless,
+        Standby,
+        DataLoss,
+        Choice,
+        After,
+        CoolDown,
+        FailoverLimit,
+        FailoversAtOnce,
+        Denied,
+        Cluster,
+        Leads,
+        Quorum,
+        Benefit,
     ];
-    render(include_str!("guards.rs"), "PassedCheck", &examples, ToString::to_string)
+    let source = include_str!("../../model/response/guard_name.rs");
+    render(source, "GuardName", &examples, |&guard| format!("{}: {}", guard.as_str(), GuardDetail::Passed { guard }))
 }
 
 fn step_target_examples() -> String {
@@ -103,7 +113,7 @@ fn step_target_examples() -> String {
         SomeSteps { minimum: 2, count: 3 },
         SteadyProbe { probe, hold: HumanDuration::secs(30) },
     ];
-    render(include_str!("steps.rs"), "StepTarget", &examples, ToString::to_string)
+    render(include_str!("../views/steps.rs"), "StepTarget", &examples, ToString::to_string)
 }
 
 fn step_detail_examples() -> String {
@@ -119,7 +129,7 @@ fn step_detail_examples() -> String {
         WaitsForOperator,
         WaitsForProbe,
     ];
-    render(include_str!("steps.rs"), "StepDetail", &examples, ToString::to_string)
+    render(include_str!("../views/steps.rs"), "StepDetail", &examples, ToString::to_string)
 }
 
 fn summary_line_examples() -> String {
@@ -131,7 +141,7 @@ fn summary_line_examples() -> String {
         Back { service, downtime: Duration::from_secs(59) },
         BackByRun { service, downtime: Duration::from_secs(59), rto: HumanDuration::secs(900), run },
     ];
-    render(include_str!("summaries.rs"), "SummaryLine", &examples, ToString::to_string)
+    render(include_str!("../views/summaries.rs"), "SummaryLine", &examples, ToString::to_string)
 }
 
 fn record_text_examples() -> String {
@@ -151,7 +161,7 @@ fn record_text_examples() -> String {
         DaemonExitedInCall,
         CommandNotPermitted,
     ];
-    render(include_str!("records.rs"), "RecordText", &examples, ToString::to_string)
+    render(include_str!("../views/records.rs"), "RecordText", &examples, ToString::to_string)
 }
 
 fn replay_text_examples() -> String {
@@ -163,7 +173,7 @@ fn replay_text_examples() -> String {
         Nothing,
         InvalidFrame { start: 512, error: &"it ends too soon" },
     ];
-    render(include_str!("replay.rs"), "ReplayText", &examples, ToString::to_string)
+    render(include_str!("../views/replay.rs"), "ReplayText", &examples, ToString::to_string)
 }
 
 #[test]

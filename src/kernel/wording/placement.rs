@@ -1,0 +1,96 @@
+//! What the probes show about a service's standby and its record, and why a switchover does not start.
+
+use std::fmt;
+
+use super::conflicts::UnsafeSource;
+use super::guards::NotAdmitted;
+use crate::model::{RegionName, ScenarioName, ServiceName};
+
+/// Only the application is down, and nothing speaks for the standby.
+#[derive(Debug)]
+pub(crate) struct UnprovenBenefit {
+    pub(crate) active: RegionName,
+    pub(crate) standby: RegionName,
+}
+
+impl fmt::Display for UnprovenBenefit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { active, standby } = self;
+        write!(f, "the database in {active} works, and nothing shows that the application would do better in {standby}")
+    }
+}
+
+/// The service's record leads to none of its regions.
+#[derive(Clone, Debug)]
+pub(crate) struct ForeignRecord {
+    pub(crate) target: String,
+}
+
+impl fmt::Display for ForeignRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "its record leads to {}, which is no region's target and is not overwritten without a person; declare \
+             that target for its region, or, behind a CDN, the name of the origin",
+            self.target
+        )
+    }
+}
+
+/// The state of a region that should be a standby of the active one.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum StandbyFact<'a> {
+    Ready { standby: &'a RegionName, active: &'a RegionName },
+    Down { standby: &'a RegionName },
+    Unknown { standby: &'a RegionName },
+    Reprotecting { standby: &'a RegionName, active: &'a RegionName },
+    NotReplicating { standby: &'a RegionName, active: &'a RegionName },
+    NoReprotectPlan { standby: &'a RegionName, active: &'a RegionName, scenario: &'a ScenarioName },
+    NeedsReprotect { standby: &'a RegionName, active: &'a RegionName, service: &'a ServiceName },
+}
+
+impl fmt::Display for StandbyFact<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Ready { standby, active } => write!(f, "{standby} is a standby of {active}"),
+            Self::Down { standby } => write!(f, "{standby} is down"),
+            Self::Unknown { standby } => write!(f, "the state of the database in {standby} is unknown"),
+            Self::Reprotecting { standby, active } => write!(f, "{standby} is being made a standby of {active}"),
+            Self::NotReplicating { standby, active } => {
+                write!(f, "the database in {standby} does not replicate from {active}")
+            }
+            Self::NoReprotectPlan { standby, active, scenario } => {
+                write!(f, "{standby} is not a standby of {active}, and scenario {scenario} has no `reprotect` plan")
+            }
+            Self::NeedsReprotect { standby, active, service } => {
+                write!(f, "{standby} is not a standby of {active}; run `failoverd reprotect {service}`")
+            }
+        }
+    }
+}
+
+/// The reason that a switchover does not start.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SwitchoverObstacle<'a> {
+    #[error("scenario {0} has no `switchover` plan")]
+    NoPlan(ScenarioName),
+    #[error("{0}")]
+    NotAdmitted(#[from] NotAdmitted),
+    #[error("{0}")]
+    Source(#[from] UnsafeSource),
+    /// The conflict as the journal stores it.
+    #[error("{0}")]
+    Conflict(String),
+    #[error("{other} shares its database, but is not known to run in {active}; see `failoverd services`")]
+    SharerElsewhere { other: ServiceName, active: RegionName },
+    #[error("{0}")]
+    Record(ForeignRecord),
+    #[error("{0}")]
+    Standby(StandbyFact<'a>),
+    #[error("it waits for {0}, which did not move to {1}")]
+    Dependency(ServiceName, RegionName),
+    #[error("its traffic probe gets no response, so traffic may not be able to follow the database")]
+    RoutingUnavailable,
+    #[error("it did not get its turn within two hours")]
+    Expired,
+}
