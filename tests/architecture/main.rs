@@ -3,6 +3,7 @@
 
 mod manual;
 mod modules;
+mod prose;
 mod public_api;
 mod released_shapes;
 mod text_decisions;
