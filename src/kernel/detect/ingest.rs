@@ -6,6 +6,7 @@ use crate::detect::voting::quorum::PeerVote;
 use crate::detect::window::Sample;
 use crate::event::{EngineEffect, ReceivedVote};
 use crate::model::{Cause, CauseKind, FailureDomain, Health, MonoTime, Now, Observation, ProbeName, VantageId};
+use crate::wording::detection::UnusableSource;
 
 impl Monitor {
     /// Returns the observation as the probe's causes and stored role classify it, or `None` if it does not count.
@@ -141,9 +142,9 @@ impl Monitor {
         let unknown_reason = window.sources().iter().find_map(|part| {
             let detector = self.index.get(part).map(|part| &self.detectors[*part])?;
             match detector.health() {
-                None => Some(format!("{part} has not been checked yet")),
-                Some(Health::Unknown) => Some(format!("{part} is unknown")),
-                Some(_) if !detector.is_fresh(now.mono) => Some(format!("{part} has no recent check")),
+                None => Some(UnusableSource::NotChecked(part).to_string()),
+                Some(Health::Unknown) => Some(UnusableSource::Unknown(part).to_string()),
+                Some(_) if !detector.is_fresh(now.mono) => Some(UnusableSource::Stale(part).to_string()),
                 Some(_) => None,
             }
         });

@@ -9,6 +9,7 @@ pub(crate) mod cluster;
 pub(crate) mod commands;
 pub(crate) mod conflicts;
 mod daemon;
+pub(crate) mod detection;
 pub(crate) mod drills;
 pub(crate) mod endings;
 pub(crate) mod guards;

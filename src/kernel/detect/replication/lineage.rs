@@ -7,6 +7,7 @@ use crate::detect::detector::Detector;
 use crate::detect::replication::setback::{SetbackKind, continues};
 use crate::model::sabotage::{Sabotage, is_broken};
 use crate::model::{Facts, Hold, OffsetUnit, ProbeName, Role, Writes};
+use crate::wording::detection::HistoryMismatch;
 
 /// The reason that the data loss cannot be predicted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,7 +15,7 @@ pub(crate) enum UnknownLoss {
     /// The standby's lag was never measured, or not since the daemon started.
     NotMeasured(ProbeName),
     /// The logs have diverged, so positions are not comparable.
-    OtherHistory { standby: ProbeName, why: String },
+    OtherHistory { standby: ProbeName, why: HistoryMismatch },
     /// The standby has lost all its data.
     Emptied { standby: ProbeName },
     /// The servers belong to different clusters.
@@ -25,11 +26,10 @@ impl From<UnknownLoss> for Hold {
     fn from(unknown: UnknownLoss) -> Self {
         match unknown {
             UnknownLoss::NotMeasured(probe) => Self::LagUnknown { probe, why: String::new() },
-            UnknownLoss::OtherHistory { standby, why: reason } => Self::LagUnknown { probe: standby, why: reason },
-            UnknownLoss::Emptied { standby } => Self::LagUnknown {
-                probe: standby,
-                why: "it is empty: its primary came back without its data, and it replicated that".into(),
-            },
+            UnknownLoss::OtherHistory { standby, why } => Self::LagUnknown { probe: standby, why: why.to_string() },
+            UnknownLoss::Emptied { standby } => {
+                Self::LagUnknown { probe: standby, why: HistoryMismatch::Emptied.to_string() }
+            }
             UnknownLoss::OtherCluster { standby, primary } => Self::OtherCluster { standby, primary },
         }
     }
@@ -56,33 +56,31 @@ pub(crate) fn check_lineage(primary: &Detector, standby: &Detector) -> Result<()
     let Some(received) = &standby.received else {
         return Ok(());
     };
-    let diverged = |reason: String| Err(UnknownLoss::OtherHistory { standby: name.clone(), why: reason });
+    let diverged = |why| Err(UnknownLoss::OtherHistory { standby: name.clone(), why });
     if standby.has_flag(Facts::DIVERGED) {
-        return diverged(format!(
-            "it has writes that {primary_name} has lost, and lacks those that took their numbers"
-        ));
+        return diverged(HistoryMismatch::PrimaryLostWrites { primary: primary_name.clone() });
     }
     if let (Some(standby_value), Some(primary_value)) = (received.history.as_deref(), primary.log_history.history())
         && standby_value != primary_value
     {
-        return diverged(format!(
-            "its log has the replication ID {standby_value}, and that of {primary_name} has {primary_value}"
-        ));
+        return diverged(HistoryMismatch::OtherReplicationId {
+            primary: primary_name.clone(),
+            of_standby: standby_value.to_owned(),
+            of_primary: primary_value.to_owned(),
+        });
     }
     let fork = |server: &Detector| server.facts.as_ref()?.fork.clone();
     if let (Some(standby_value), Some(primary_value)) = (fork(standby), fork(primary))
         && standby_value.history == primary_value.history
         && standby_value.offset != primary_value.offset
     {
-        let timeline = standby_value.history;
-        return diverged(format!(
-            "it and {primary_name} each have a timeline {timeline} of their own; rebuild it from {primary_name}"
-        ));
+        return diverged(HistoryMismatch::SeparateTimelines {
+            primary: primary_name.clone(),
+            timeline: standby_value.history,
+        });
     }
     if is_ahead(primary, standby) {
-        return diverged(format!(
-            "it has replayed more than {primary_name} had written, so it has diverged; rebuild it from {primary_name}"
-        ));
+        return diverged(HistoryMismatch::AheadOfPrimary { primary: primary_name.clone() });
     }
     Ok(())
 }

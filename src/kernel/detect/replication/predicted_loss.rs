@@ -17,6 +17,7 @@ use crate::model::{
     ExpectedState, Health, HumanDuration, Lag, LossShown, MonoTime, PredictedLoss, ProbeName, ReplicationPair, Role,
     ScenarioSettings, Writes,
 };
+use crate::wording::detection::HistoryMismatch;
 
 /// The time bounds of a primary's last writes.
 #[derive(Clone, Copy, Debug)]
@@ -147,7 +148,7 @@ impl Monitor {
         now: MonoTime,
     ) -> Result<Duration, UnknownLoss> {
         if self.index.get(&pair.standby).is_some_and(|index| self.roles.stale.contains(index)) {
-            let why = "it has not been a standby of the active region since it was last a primary".to_owned();
+            let why = HistoryMismatch::FormerPrimary;
             return Err(UnknownLoss::OtherHistory { standby: pair.standby.clone(), why });
         }
         // Without log positions, only the standby's own lag is known, and that is its lag behind the former primary.
@@ -156,7 +157,7 @@ impl Monitor {
             self.roles.orphaned.contains(index) && standby.received.is_none() && standby.role() == Some(Role::Replica)
         };
         if self.index.get(&pair.standby).is_some_and(is_unproven_orphan) {
-            let why = "it has not been made a standby of the active region since the last move".to_owned();
+            let why = HistoryMismatch::FollowsFormerPrimary;
             return Err(UnknownLoss::OtherHistory { standby: pair.standby.clone(), why });
         }
         let writes = self.last_writes(scenario, pair, now);
@@ -212,12 +213,12 @@ impl Monitor {
             return unknown;
         };
         if self.is_fuller_copy(standby) {
-            return UnknownLoss::OtherHistory { standby: standby.clone(), why: "its primary has been replaced".into() };
+            return UnknownLoss::OtherHistory { standby: standby.clone(), why: HistoryMismatch::PrimaryReplaced };
         }
         let steps = scenario.plan.iter().filter_map(|plan| self.settings().plan(plan)).flat_map(|plan| &plan.steps);
         let mut servers = steps.flat_map(|step| &step.terms.roles.uses);
         if servers.any(|used| used.region.as_deref() == Some(pair.to.as_str()) && used.address != used.configured) {
-            return UnknownLoss::OtherHistory { standby: standby.clone(), why: "it was restored from a dump".into() };
+            return UnknownLoss::OtherHistory { standby: standby.clone(), why: HistoryMismatch::RestoredFromDump };
         }
         unknown
     }
@@ -243,11 +244,8 @@ impl Monitor {
         {
             return Some(Ok(Duration::ZERO));
         }
-        let unknown = || UnknownLoss::OtherHistory {
-            standby: pair.standby.clone(),
-            why: "it is not a replica, and it is not known since when; make it a replica of the other server"
-                .to_owned(),
-        };
+        let unknown =
+            || UnknownLoss::OtherHistory { standby: pair.standby.clone(), why: HistoryMismatch::DetachedAtUnknownTime };
         let Some(source) = source.filter(|source| !source.log_history.is_empty()) else {
             return target.replica_at.is_none().then(|| Err(unknown()));
         };

@@ -12,6 +12,7 @@ use crate::model::{
     Condition, ExpectedState, FailureDomain, Health, Inconclusive, MonoTime, OnSilentWitnesses, Subject, Truth,
     VantageId, Verdict, WitnessSettings,
 };
+use crate::wording::detection::{MissingQuorum, NoVerdict};
 
 /// The evaluation of a scenario's condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -149,10 +150,10 @@ impl Monitor {
             self.presumed_down(*index, now)?;
             self.failed_domain(self.detectors[*index].settings.max_age.get(), now)
         });
-        let Some(failed) = failed else { return "witnesses are silent".into() };
+        let Some(failed) = failed else { return MissingQuorum::WitnessesSilent.to_string() };
         let members = self.settings.witnesses.iter().filter(|witness| witness.domain == *failed);
         let names: Vec<&str> = members.map(|witness| witness.name.as_str()).collect();
-        format!("{} in {failed} does not answer, and may have gone down with it", names.join(" and "))
+        MissingQuorum::DomainFailed { domain: failed, witnesses: &names }.to_string()
     }
 
     /// Explains an inconclusive verdict, naming the silent witnesses if they are the reason, and the local cause.
@@ -163,23 +164,20 @@ impl Monitor {
             }
             Inconclusive::NotYet | Inconclusive::Split | Inconclusive::Isolated | Inconclusive::Tilt => Vec::new(),
         };
-        let mut text = reason.to_string();
-        if !silent.is_empty() {
-            let names: Vec<&str> = silent.iter().map(|witness| witness.name.as_str()).collect();
-            text = format!("{text}; no response from {}", names.join(", "));
-        }
+        let names: Vec<&str> = silent.iter().map(|witness| witness.name.as_str()).collect();
+        let verdict = NoVerdict { reason, silent: &names, cause: None };
         // Include the local cause, which the operator may be able to fix.
         let detector = &self.detectors[index];
         let Some((latest, cause)) = detector.latest.as_ref().and_then(|latest| Some((latest, latest.cause.as_ref()?)))
         else {
-            return text;
+            return verdict.to_string();
         };
         // A probe that keeps failing on this side casts no new vote. Its cause says more than the expiry.
         let is_current = now.since(latest.started) <= detector.settings.max_age.get();
         if reason == Inconclusive::Expired && silent.is_empty() && is_current {
             cause.to_string()
         } else {
-            format!("{text}: {cause}")
+            NoVerdict { cause: Some(cause), ..verdict }.to_string()
         }
     }
 }

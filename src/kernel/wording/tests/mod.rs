@@ -5,6 +5,7 @@ mod approval;
 mod cluster;
 mod commands;
 mod conflicts;
+mod detection;
 mod drills;
 mod endings;
 mod guards;
