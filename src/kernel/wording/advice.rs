@@ -127,7 +127,10 @@ pub(crate) enum Caveat {
 impl fmt::Display for Caveat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::DatabasesDown(probes) => write!(f, "although {} is down", join(probes, " and ")),
+            Self::DatabasesDown(probes) => {
+                let verb = if probes.len() > 1 { "are" } else { "is" };
+                write!(f, "although {} {verb} down", join(probes, " and "))
+            }
             Self::ApplicationNotUp => f.write_str("although its application is not up"),
         }
     }

@@ -80,10 +80,11 @@ impl fmt::Display for DrillMiss {
             Self::DaemonNotRunning { earlier, is_count_complete } => {
                 let others = match (earlier, is_count_complete) {
                     (0, _) => String::new(),
-                    (_, true) => format!(", as {earlier} before it"),
-                    (_, false) => format!(", as at least {earlier} before it"),
+                    (1, true) => ". One earlier drill was missed too".to_owned(),
+                    (_, true) => format!(". {earlier} earlier drills were missed too"),
+                    (_, false) => format!(". At least {earlier} earlier drills were missed too"),
                 };
-                write!(f, "the daemon was not running{others}; it is not repeated")
+                write!(f, "the daemon was not running; it is not repeated{others}")
             }
         }
     }

@@ -155,7 +155,11 @@ impl fmt::Display for Closure<'_> {
             Self::Moved { service, to } => write!(f, "{service} runs in {to} now"),
             Self::NewOutage => f.write_str("the service was brought back, and what is down now is a new outage"),
             Self::NewFaults(faults) => {
-                write!(f, "its failover was refused for another fault; {} down since", format_names(faults))
+                write!(
+                    f,
+                    "its failover was refused for another fault, and {} went down after that",
+                    format_names(faults)
+                )
             }
             Self::ScenarioRemoved => f.write_str(SCENARIO_REMOVED),
         }

@@ -94,7 +94,7 @@ impl fmt::Display for Hazard {
             Self::ForeignRecord(record) => record.fmt(f),
             Self::Vetoed(veto) => write!(f, "the failover is vetoed now: {veto}"),
             Self::OutageOver(condition) => {
-                write!(f, "the outage is over, and nothing has moved yet: no longer true that {condition}")
+                write!(f, "the outage is over, and nothing has moved yet: it is no longer true that {condition}")
             }
             Self::TargetFails(Condition::Probe(Subject { probe, is: ExpectedState::Up })) => {
                 write!(f, "{NOT_SERVING}: {probe} is down")
@@ -115,14 +115,14 @@ impl fmt::Display for Hazard {
                     None => "was promoted without all the log that it had received, which may be damaged".to_owned(),
                 };
                 let (amount, limit) = (loss.amount(), format_span(loss.accepted));
-                write!(f, "{target} {cause}: {amount} of acknowledged writes are missing, where {limit} were accepted")
+                write!(f, "{target} {cause}: {amount} of acknowledged writes are missing; the accepted loss is {limit}")
             }
             Self::StrandedWrites { target, source, loss, writes, .. } => {
                 let (amount, limit, count) = (loss.amount(), format_span(loss.accepted), optional(" (", *writes, ")"));
                 write!(
                     f,
-                    "{source} has acknowledged {amount} of writes{count} that the promoted {target} lacks, where \
-                     {limit} were accepted"
+                    "{source} has acknowledged {amount} of writes{count} that the promoted {target} lacks; the \
+                     accepted loss is {limit}"
                 )
             }
             Self::UnmeasuredReturn => f.write_str(
@@ -155,6 +155,7 @@ impl Hazard {
                 "moves the service to a side that does not serve".into()
             }
             Self::TargetUnread { .. } => "writes may be missing unnoticed".into(),
+            Self::TargetLags { target, loss: Err(_), .. } => format!("any writes that {target} lacks are lost"),
             Self::TargetLags { .. } | Self::Shortfall { .. } | Self::StrandedWrites { .. } | Self::UnmeasuredReturn => {
                 "those writes are lost".into()
             }

@@ -43,6 +43,9 @@ impl fmt::Display for Hold {
                 write!(f, "no quorum: {reason}; only an approver can decide to act without one")
             }
             Self::Confirming { until } => write!(f, "confirming until {until}", until = format_dated(*until)),
+            Self::Inconclusive { why: reason } if reason.is_empty() => {
+                f.write_str("inconclusive: the condition cannot be evaluated")
+            }
             Self::Inconclusive { why: reason } => write!(f, "inconclusive: {reason}"),
             Self::Quiet { condition } => write!(f, "the condition is not met: {condition}"),
             Self::Vetoed { condition } => write!(f, "vetoed: {condition}"),

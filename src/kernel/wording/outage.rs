@@ -204,7 +204,10 @@ impl OutageFact<'_> {
             Self::FollowUpOpen { incident, name, due, message } => {
                 format!("follow-up {name} is open, {due}: {message} (failoverd follow-up done {incident} {name})")
             }
-            Self::Blind { reason } => format!("cannot evaluate the condition: {reason}; doing nothing"),
+            Self::Blind { reason } => {
+                let reason = if reason.is_empty() { String::new() } else { format!(": {reason}") };
+                format!("cannot evaluate the condition{reason}; doing nothing")
+            }
             Self::NoLongerBlind => "the condition can be evaluated again".to_owned(),
             Self::Flapping { probe, until, threshold } => format!(
                 "{probe} is flapping; nothing moves by itself until it is steady ({} at the earliest) or has been down \

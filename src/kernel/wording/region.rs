@@ -57,8 +57,11 @@ impl RegionFact<'_> {
                     true => format!("To make them standbys: `failoverd reprotect --region {region}`"),
                     false => "They become standbys by themselves".to_owned(),
                 };
-                let (count, names) = (count(fenced.len()), names(fenced));
-                format!("{region} has returned, and the databases of {count} there are fenced: {names}. {next}")
+                let databases = match fenced {
+                    [service] => format!("the databases of {service} there are fenced"),
+                    _ => format!("the databases of {} there are fenced: {}", count(fenced.len()), names(fenced)),
+                };
+                format!("{region} has returned, and {databases}. {next}")
             }
             Self::Reprotected { services, others } => format!(
                 "{region} is a standby again for {}: {}{}",

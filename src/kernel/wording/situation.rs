@@ -46,7 +46,7 @@ impl fmt::Display for Response<'_> {
         match *self {
             Self::RunEnded { run, result, at, now } => write!(f, "{run} was {result} at {}", format_clock(now, at)),
             Self::RunStopped { run, step, reason } => {
-                write!(f, "{run} is stopped: step {step} is stopped and needs you: {}", without_output(reason))
+                write!(f, "{run}: step {step} is stopped and needs you: {}", without_output(reason))
             }
             Self::Running { run, finished, steps } => {
                 write!(f, "{run} is running, {finished} of {steps} steps have ended")

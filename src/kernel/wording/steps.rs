@@ -76,7 +76,7 @@ impl fmt::Display for Skip<'_> {
             Self::OtherKindOfRun { only_in, kind } => {
                 write!(f, "the plan: it is for {only_in} runs, and this one is {kind}")
             }
-            Self::ConditionNotMet(guard) => write!(f, "the plan: {guard} is not met"),
+            Self::ConditionNotMet(guard) => write!(f, "the plan: its `when` is not met: {guard}"),
             Self::RunDismissed(cause) => write!(f, "{DAEMON_ACTOR}: {cause}"),
             Self::NoClients { active } => {
                 write!(f, "{DAEMON_ACTOR}: {active} serves no clients, so a fence cuts nobody off")
@@ -116,7 +116,7 @@ impl fmt::Display for WrongServer {
                 write!(f, "run {run} is moving {service} away from {region}")
             }
             Self::RoleChanged { role, address, run } => {
-                write!(f, "run {run} has made {address} {role} since this run started")
+                write!(f, "run {run} has changed {role} to {address} since this run started")
             }
             Self::NotTakenOver { step } => {
                 write!(f, "step {step} is not done, so the server that this step names has not taken over")
@@ -187,7 +187,9 @@ impl fmt::Display for StepFailure<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::StaleServer(wrong) => write!(f, "{wrong}. End this run, and start the plan again"),
-            Self::InvalidAddress(roles) => write!(f, "{}: that is no host such as `db.example:5432`", roles.describe()),
+            Self::InvalidAddress(roles) => {
+                write!(f, "{}: the address must be a host such as `db.example:5432`", roles.describe())
+            }
             Self::ConditionUnknown { guard, timeout } => {
                 let waited = optional(", and that has not changed for ", *timeout, "");
                 write!(f, "cannot evaluate whether {guard}{waited}")

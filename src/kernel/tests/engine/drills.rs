@@ -461,7 +461,10 @@ fn drill_missed_during_downtime_is_reported_and_skipped() {
     harness.restart(harness.durable.len());
     let subject =
         drill_subjects(&harness).into_iter().find(|subject| subject.contains("did not start")).unwrap_or_default();
-    assert!(subject.contains("due at 5 Jan 00:10:00 UTC") && subject.contains("as 4 before it"), "{subject}");
+    assert!(
+        subject.contains("due at 5 Jan 00:10:00 UTC") && subject.contains(". 4 earlier drills were missed"),
+        "{subject}"
+    );
     assert!(harness.runs().is_empty());
     harness.run_for(130);
     assert_eq!(drill_run(&harness).started.to_string(), "2026-01-05T00:12:00.000Z", "the next one is held");

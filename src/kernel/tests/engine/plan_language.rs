@@ -145,7 +145,7 @@ fn output_comes_from_the_alternative_that_ran() {
     harness.run_for(5);
     assert_eq!(harness.result(), Some(RunResult::Done));
     assert_eq!(last_params(&harness, "use"), json!({ "host": "new.example" }));
-    assert_eq!(skip_reason(&harness, "snapshot").as_deref(), Some("the plan: from is snapshot is not met"));
+    assert_eq!(skip_reason(&harness, "snapshot").as_deref(), Some("the plan: its `when` is not met: from is snapshot"));
     assert_eq!(harness.phases("snapshot"), "");
 }
 

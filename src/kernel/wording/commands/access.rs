@@ -109,9 +109,9 @@ impl fmt::Display for Change<'_> {
         match *self {
             Self::OverruleGuard { step } => write!(f, "overruling the guard of step {step}"),
             Self::SwitchOverRegion { region } => write!(f, "the switchover of {region}"),
-            Self::ActWithoutApproval => f.write_str("that the daemon acts without approval"),
+            Self::ActWithoutApproval => f.write_str("letting the daemon act without approval"),
             Self::RunPlan { scenario, plan } => f.write_str(&plan_phrase(scenario, plan)),
-            Self::LeadWithoutCluster { member } => write!(f, "that {member} continues runs without the cluster"),
+            Self::LeadWithoutCluster { member } => write!(f, "letting {member} continue runs without the cluster"),
         }
     }
 }

@@ -112,7 +112,11 @@ impl fmt::Display for ApprovalAnswer<'_> {
             }
             Self::NeedsMoreApprovers { partial } => write!(f, "approved: {partial} to approve"),
             Self::NotStartedYet { decision } => {
-                write!(f, "approved, valid for 10 minutes, but not started yet: {decision}")
+                f.write_str("approved, valid for 10 minutes. The run has not started yet: ")?;
+                match decision {
+                    PolicyDecision::Hold(reason) => reason.fmt(f),
+                    other => other.fmt(f),
+                }
             }
             Self::Approved => f.write_str("approved"),
             Self::Denied { incident } => {

@@ -46,9 +46,11 @@ impl RefusalFact for IncidentRefusal<'_> {
                 ),
             ),
             Self::OpenAndNotGradable { incident } => (NotNow, format!("{incident} is open: grade it when it is over")),
+            Self::NoFollowUp { incident, duty, known: [] } => {
+                (NotFound, format!("{incident} has no follow-up {duty}, nor any other"))
+            }
             Self::NoFollowUp { incident, duty, known } => {
-                let known = if known.is_empty() { "no follow-ups".to_owned() } else { known.join(", ") };
-                (NotFound, format!("{incident} has no follow-up {duty}; it has: {known}"))
+                (NotFound, format!("{incident} has no follow-up {duty}; it has: {}", known.join(", ")))
             }
             Self::FollowUpAlreadyDone { incident, duty, at, by } => {
                 (NotNow, format!("follow-up {duty} of {incident} was done at {at} by {by}"))

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::reply::{AnswerFact, RefusalFact};
 use crate::model::RefusalCode::{BadParameters, CallInFlight, Guard, Internal, NotFound, NotNow};
 use crate::model::time_format::format_span;
-use crate::model::{PlanName, ProbeName, RefusalCode, RegionName, RunId, ScenarioName, ServiceName};
+use crate::model::{Hold, PlanName, ProbeName, RefusalCode, RegionName, RunId, ScenarioName, ServiceName};
 use crate::wording::advice::{Advice, CommandLine, Cost};
 use crate::wording::conflicts::UnsafeSource;
 use crate::wording::guards::NotAdmitted;
@@ -162,7 +162,7 @@ impl RefusalFact for MoveRefusal<'_> {
                 format!("run {run} waits for the outcome of a call; repeat the command when it has ended"),
             ),
             Self::ReplacedRunEnding { run } => {
-                (NotNow, format!("run {run} has been aborted and is ending; repeat the command when it has"))
+                (NotNow, format!("run {run} has been aborted and is ending; repeat the command when it has ended"))
             }
             Self::StandbyAbsent { standby, state } => {
                 (NotNow, format!("{state}; `--region {standby}` starts the reprotect anyway"))
@@ -170,6 +170,13 @@ impl RefusalFact for MoveRefusal<'_> {
             Self::NoReprotectPlan { standby, scenario } => {
                 (Guard, format!("{standby} cannot be reprotected: scenario {scenario} has no usable `reprotect` plan"))
             }
+            Self::ReprotectNotAdmitted { standby, reason: NotAdmitted::Hold(Hold::RunActive { run }) } => (
+                Guard,
+                format!(
+                    "{standby} cannot be reprotected: run {run} is active. Repeat the command when it has ended; \
+                     `failoverd runs {run}` shows its progress"
+                ),
+            ),
             Self::ReprotectNotAdmitted { standby, reason } => {
                 (Guard, format!("{standby} cannot be reprotected: {reason}"))
             }
@@ -184,7 +191,10 @@ impl RefusalFact for MoveRefusal<'_> {
             }
             Self::RegionCannotBeLeft { refusals } => (
                 Guard,
-                format!("nothing was moved: {}. `--except SERVICE` leaves a service out", abbreviate(refusals, "; ")),
+                format!(
+                    "nothing was moved, because {}. To leave a service out, add `--except SERVICE`",
+                    abbreviate(refusals, "; ")
+                ),
             ),
             Self::NoServiceInRegion { region } => {
                 (NotFound, format!("no service with `regions` runs in {region}; see `failoverd services`"))

@@ -83,7 +83,8 @@ impl RefusalFact for RunRefusal<'_> {
         match *self {
             Self::PauseUnreadable => (
                 NotNow,
-                "a member of an older version could not read it: upgrade it, or `failoverd pause` without --run"
+                "a single run cannot be paused while a member has an older version: upgrade that member, or pause all \
+                 runs with `failoverd pause`"
                     .to_owned(),
             ),
             Self::PastNoReturn { run, step } => (

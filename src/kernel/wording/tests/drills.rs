@@ -29,6 +29,7 @@ fn every_reason_of_a_drill() {
         DrillMiss::NoticedLate(RTO),
         DrillMiss::Refused { message: DrillObstacle::RunActive(run).to_string() },
         DrillMiss::DaemonNotRunning { earlier: 0, is_count_complete: true },
+        DrillMiss::DaemonNotRunning { earlier: 1, is_count_complete: true },
         DrillMiss::DaemonNotRunning { earlier: 2, is_count_complete: true },
         DrillMiss::DaemonNotRunning { earlier: 999, is_count_complete: false },
     ];

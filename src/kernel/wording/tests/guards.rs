@@ -14,7 +14,12 @@ fn every_reason_not_to_start() {
         by: "ann".into(),
         reason: None,
     };
-    let refusals = [NotAdmitted::AlertOnly, NotAdmitted::NotAuto, NotAdmitted::Hold(lag_above_rpo())];
+    let refusals = [
+        NotAdmitted::AlertOnly,
+        NotAdmitted::NotAuto,
+        NotAdmitted::Hold(lag_above_rpo()),
+        NotAdmitted::Hold(Hold::Inconclusive { why: String::new() }),
+    ];
     let inactivities = [Inactivity::ShuttingDown, Inactivity::Standalone { label: "shop" }];
     let unhealthy = Hold::StandbyUnhealthy { condition: "cart-app-west is down".into() };
     let unfit = [Unfitness::NoSuchRegion("west".into()), Unfitness::Held(unhealthy)];

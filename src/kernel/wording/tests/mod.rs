@@ -103,6 +103,7 @@ fn about_outages(about: About<'_>) -> String {
         CustomersNotified { stage: Stage::Identified },
         FollowUpOpen { incident, name: "postmortem", due: Due { now, at: Some(SOON) }, message: "Write it" },
         Blind { reason: "shop-db-east is unknown" },
+        Blind { reason: "" },
         NoLongerBlind,
         Flapping { probe, until: SOON, threshold: MINUTES },
         FlappingIsOutage { down: MINUTES, window: 2 * MINUTES, condition },
@@ -232,6 +233,7 @@ fn about_regions() -> String {
         AllBack { services: 12, after: MINUTES / 10, to, is_unprotected: true },
         SomeBack { back: 10, down: services, after: MINUTES / 10, to },
         Returned { fenced: services, needs_command: true },
+        Returned { fenced: &["shop"], needs_command: false },
         Reprotected { services, others: &["cart"] },
         SwitchedTo { services },
     ];
