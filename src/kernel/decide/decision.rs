@@ -16,7 +16,7 @@ use crate::decide::outlook::predict_outlook;
 use crate::decide::placement::advice::{advise, cost_of, with_other_choices};
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::fault::unproven_benefit;
-use crate::decide::placement::situation::{ACTIVE, Database, Writes};
+use crate::decide::placement::situation::{ACTIVE, Database, Replication, Writes};
 use crate::decide::policy::{effective_mode, plan_duration};
 use crate::decide::regions::source::check_overwrite;
 use crate::decide::regions::stored::Direction;
@@ -197,7 +197,8 @@ fn suggest_rejoin(inputs: Inputs<'_>, now: Now, service: &ServiceName) -> Option
     assessment.situation.others().find_map(|id| {
         let (direction, region) = (assessment.direction(id), assessment.situation[id]);
         let plan = inputs.settings.plan(direction.pair.reprotect.as_ref()?)?;
-        let is_possible = matches!(region.database, Database::Fenced | Database::Writable)
+        let is_possible = matches!(region.database, Database::Fenced | Database::Writable | Database::Standby)
+            && region.replication == Replication::None
             && region.extra <= Writes::WithinRpo
             && time_for_rejoin(inputs, now, direction).is_some()
             && check_overwrite(inputs, now, direction, false).is_ok();
@@ -265,13 +266,15 @@ pub(crate) fn announce(
                 return None;
             }
             warn_of_rpo(cx, now, index, id, reason);
-            let is_new = !cx.notifier.scenario(index).reasons.contains(reason.name());
+            let key = page_key(cx.inputs(), now, scenario, reason);
+            let is_new = !cx.notifier.scenario(index).reasons.contains(key);
             if reason.pages() && is_new && needs_operator(cx.inputs(), now, index, scenario, id, reason) {
                 let acts = effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::AlertOnly;
                 let guard_cx = GuardContext { inputs: cx.inputs(), now, scenario, incident: None };
                 let advice = if acts { ways_out(guard_cx, id, reason) } else { Advice::default() };
                 let subject = OutageFact::Held { reason, advice: &advice }.of(scenario);
-                notify_once(cx, now, index, id, reason.name(), NoticeKind::Holding, subject);
+                notify_once(cx, now, index, id, key, NoticeKind::Holding, subject);
+                cx.notifier.scenario_mut(index).reasons.insert(Cow::Borrowed(reason.name()));
             }
         }
         PolicyDecision::Alert => {
@@ -284,6 +287,17 @@ pub(crate) fn announce(
         }
     }
     None
+}
+
+/// Returns the key under which a hold pages once. A page that advises to accept a loss is outdated as soon as the
+/// database returns and can pass its writes on.
+fn page_key(inputs: Inputs<'_>, now: Now, scenario: &ScenarioSettings, reason: &Hold) -> &'static str {
+    let is_about_loss = matches!(reason, Hold::LagUnknown { .. } | Hold::LagAboveRpo { .. });
+    if is_about_loss && suggest_rejoin(inputs, now, &scenario.service).is_some() {
+        "rejoin_first"
+    } else {
+        reason.name()
+    }
 }
 
 /// False for a hold that ends by itself after a restart or a stall, or that delays nothing.

@@ -1,33 +1,59 @@
 //! Tells people that an outage has become worse, whatever is still open for it.
 
+use std::borrow::Cow;
+
 use crate::decide::context::DecideContext;
 use crate::decide::decision::{decide, next_step};
 use crate::decide::downtime::Downtime;
 use crate::decide::incident::close_as_replaced;
-use crate::decide::placement::observe::worsening::new_faults;
+use crate::decide::placement::observe::worsening::{new_faults, unobserved_parts};
 use crate::decide::regions::stored::{Direction, open_incident};
-use crate::model::{Alert, AlertCause, AlertKey, Importance, NoticeKind, Now, PolicyDecision};
+use crate::model::{Alert, AlertCause, AlertKey, Importance, NoticeKind, Now, PolicyDecision, ScenarioSettings, Truth};
 use crate::notify::context::Emitter;
-use crate::wording::OutageFact;
+use crate::wording::advice::NextStep;
 use crate::wording::endings::Closure;
+use crate::wording::{Headline, OutageFact};
+
+/// The key under which an incident pages once about parts that cannot be observed.
+const UNOBSERVED: &str = "unobserved_parts";
 
 /// Pages with the new fault and the ways out. `directions` are the service's active directions.
 pub(crate) fn page_new_faults(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<'_>]) {
+    let faults = new_faults(cx.inputs(), now, directions);
+    page(cx, now, directions, |next, scenario| OutageFact::Worse { faults: &faults, next }.of(scenario));
+    if let Some(parts) = &mut cx.decider.state_mut(directions[0].index).working_parts {
+        parts.retain(|probe| !faults.contains(probe));
+    }
+}
+
+/// Pages once if a part that worked cannot be observed any more. That is no fault, so an answer stands.
+pub(crate) fn page_unobserved_parts(cx: &mut DecideContext<'_>, now: Now, directions: &[Direction<'_>]) {
+    let parts = unobserved_parts(cx.inputs(), now, directions);
+    let Some((owner, _)) = open_incident(cx.inputs(), directions).filter(|_| !parts.is_empty()) else { return };
+    // An incident whose whole condition is unknown has a page of its own.
+    let is_down = cx.decider.state(owner.index).truth == Truth::True;
+    if is_down && cx.notifier.scenario_mut(owner.index).reasons.insert(Cow::Borrowed(UNOBSERVED)) {
+        page(cx, now, directions, |next, scenario| OutageFact::MayBeWorse { parts: &parts, next }.of(scenario));
+    }
+}
+
+fn page(
+    cx: &mut DecideContext<'_>,
+    now: Now,
+    directions: &[Direction<'_>],
+    subject: impl FnOnce(&NextStep<'_>, &ScenarioSettings) -> Headline,
+) {
     let inputs = cx.inputs();
     let Some((owner, incident)) = open_incident(inputs, directions) else { return };
-    let (faults, scenario, incident) = (new_faults(inputs, now, directions), owner.scenario, incident.clone());
+    let (scenario, incident) = (owner.scenario, incident.clone());
     let (decision, _) = decide(inputs, now, owner.index, scenario, &incident);
     // The start of a run pages.
     if decision != PolicyDecision::Act {
-        let next = next_step(inputs, now, scenario, &incident.id, &decision);
-        let subject = OutageFact::Worse { faults: &faults, next: &next }.of(scenario);
+        let subject = subject(&next_step(inputs, now, scenario, &incident.id, &decision), scenario);
         let notice = cx.notice(now, NoticeKind::Holding, Importance::Page, Some(&incident), subject);
         // Adding to an acknowledged alert would page nobody.
         let key = AlertKey::new(AlertCause::Event, format_args!("{}/worse/{}", incident.event_id(), now.wall.0));
         cx.effects.notify(notice.with_alert(Alert::firing(key)));
-    }
-    if let Some(parts) = &mut cx.decider.state_mut(directions[0].index).working_parts {
-        parts.retain(|probe| !faults.contains(probe));
     }
 }
 

@@ -78,7 +78,9 @@ impl fmt::Display for ConflictReport {
                 "the database in {active} is empty, older or another one: {other} has data that it lacks, and is not \
                  overwritten"
             ),
-            ConflictFact::MoveIsStuck => format!("{active} is fenced, and its clients cannot be moved to {other}"),
+            ConflictFact::MoveIsStuck => {
+                format!("{active} is fenced or stopped, and its clients cannot be moved to {other}")
+            }
             ConflictFact::ActiveIsStandby => {
                 format!("the database in the active region {active} is a standby and accepts no writes")
             }

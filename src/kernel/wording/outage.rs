@@ -52,6 +52,10 @@ pub(crate) enum OutageFact<'a> {
         faults: &'a [ProbeName],
         next: &'a NextStep<'a>,
     },
+    MayBeWorse {
+        parts: &'a [ProbeName],
+        next: &'a NextStep<'a>,
+    },
     Replaced {
         reason: &'a Closure<'a>,
     },
@@ -161,6 +165,10 @@ impl OutageFact<'_> {
             }
             Self::Worse { faults, next } => {
                 return Headline::new(format!("{about} has got worse: {} down. {next}", format_names(faults)));
+            }
+            Self::MayBeWorse { parts, next } => {
+                let parts = format_names(parts);
+                return Headline::new(format!("{about} may have got worse: {parts} cannot be observed now. {next}"));
             }
             Self::ConditionOver => return Headline::new(format!("{about} is over")),
             Self::CannotWrite { reason, lacks_storage } => {

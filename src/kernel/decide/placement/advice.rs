@@ -194,14 +194,15 @@ fn list_offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Adv
 /// Returns the choices that a command carries out, each with its region.
 fn offers(inputs: Inputs<'_>, now: Now, assessment: &Assessment<'_>) -> Vec<(RegionId, Offer)> {
     let situation = &assessment.situation;
+    let is_ending = inputs.ledger.active_run_of(assessment.service()).is_some_and(|run| run.abort.is_some());
     let offer = |Choice { region, obstacle, .. }: Choice| {
         let caveat = obstacle.map(|obstacle| match obstacle {
             Obstacle::PartMissing => Caveat::DatabasesDown(missing_databases(inputs, assessment.direction(region))),
             _ => Caveat::ApplicationNotUp,
         });
-        // The run has commands of its own, and one that has routed the traffic finishes.
+        // The run has commands of its own unless it is ending, and one that has routed the traffic finishes.
         let is_left_to_run = |current: Move| {
-            current.to == region || (current.stage == MoveStage::Routed && situation.serves(current.to))
+            (current.to == region && !is_ending) || (current.stage == MoveStage::Routed && situation.serves(current.to))
         };
         let (goal, remedy) = if region == ACTIVE {
             (Goal::Stay, stay_remedy(inputs, now, assessment)?)

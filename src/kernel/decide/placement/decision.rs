@@ -86,7 +86,7 @@ pub(crate) enum Conflict {
     OtherDaemon,
     UnknownEpoch,
     ActiveLostData,
-    /// A move has fenced the old side and does not finish, and every way out may lose writes.
+    /// A move has fenced or stopped the old side and does not finish, and every way out may lose writes.
     MoveIsStuck,
     ActiveIsStandby,
     ActiveIsFenced,
@@ -440,7 +440,9 @@ fn conflict(situation: &Situation, id: RegionId, action: Action) -> Option<Confl
     if let Some(current) = situation.current_move() {
         let is_stuck = current.to == id && choice(situation, id).obstacle == Some(Obstacle::Router);
         let needs_operator = action == Action::Wait && current.pace != Pace::Advancing;
-        return (is_stuck && needs_operator && active.database == Database::Fenced).then_some(Conflict::MoveIsStuck);
+        let is_cut_off =
+            active.database == Database::Fenced || (current.has_stopped_workloads && active.database.can_serve());
+        return (is_stuck && needs_operator && is_cut_off).then_some(Conflict::MoveIsStuck);
     }
     match (active.database, region.database) {
         _ if region.data == Data::Fuller => Some(Conflict::ActiveLostData),

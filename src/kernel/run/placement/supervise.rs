@@ -16,7 +16,7 @@ use crate::decide::placement::record::{MIN_DURATION, record_findings};
 use crate::decide::placement::situation::{ACTIVE, Answer, Database, Run, Traffic};
 use crate::decide::regions::stored::{Direction, active_directions, placement, wake_at};
 use crate::decide::regions::target::aim_failover;
-use crate::decide::worse_outage::{ask_again, page_new_faults};
+use crate::decide::worse_outage::{ask_again, page_new_faults, page_unobserved_parts};
 use crate::model::Now;
 use crate::run::context::RunContext;
 use crate::run::placement::accompany::{accompany, enlist_by_identity};
@@ -104,6 +104,7 @@ fn reconcile(cx: &mut RunContext<'_>, now: Now, assessment: &Assessment<'_>) {
     if is_news && assessment.situation[ACTIVE].database != Database::Fenced {
         page_new_faults(&mut cx.decide_context(), now, &assessment.directions);
     }
+    page_unobserved_parts(&mut cx.decide_context(), now, &assessment.directions);
     // A fence goes first, because the action may take the service's turn.
     for &(region, upkeep) in &decision.upkeep {
         restore_standby(cx, now, assessment.direction(region), upkeep);

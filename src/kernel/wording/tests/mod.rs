@@ -87,6 +87,7 @@ fn about_outages(about: About<'_>) -> String {
         Declared { by: "root" },
         StillOpen { known: "since 03:06 UTC: shop-db-east is down" },
         Worse { faults: probes, next },
+        MayBeWorse { parts: probes, next },
         Replaced { reason: &Closure::NewFaults(probes) },
         Over,
         ConditionOver,

@@ -71,6 +71,16 @@ pub(crate) fn new_faults(inputs: Inputs<'_>, now: Now, directions: &[Direction<'
     known.into_iter().flatten().filter(|probe| is_down(inputs, now, probe)).cloned().collect()
 }
 
+/// Returns those of the listed parts whose state has become unknown, as when a provider's API is lost with its region.
+pub(crate) fn unobserved_parts(inputs: Inputs<'_>, now: Now, directions: &[Direction<'_>]) -> Vec<ProbeName> {
+    let is_unknown = |probe: &&ProbeName| {
+        let verdict = inputs.monitor.index_of(probe).map(|at| inputs.monitor.verdict(at, now.mono).health());
+        verdict == Some(Health::Unknown) && inputs.monitor.detector(probe).and_then(Detector::health) == verdict
+    };
+    let known = directions.first().and_then(|first| inputs.decider.state(first.index).working_parts.as_ref());
+    known.into_iter().flatten().filter(is_unknown).cloned().collect()
+}
+
 fn is_down(inputs: Inputs<'_>, now: Now, probe: &ProbeName) -> bool {
     inputs.monitor.index_of(probe).is_some_and(|at| inputs.monitor.verdict(at, now.mono).health() == Health::Down)
 }

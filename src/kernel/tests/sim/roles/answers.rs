@@ -215,3 +215,29 @@ fn record_that_is_set_to_a_lost_region_is_set_right_although_the_health_check_fa
     sim.expect(60, |sim| sim.world.services[SHOP].traffic == A);
     assert!(sim.pages("") > pages, "{}", sim.trace());
 }
+
+#[test]
+fn page_about_an_aborted_failover_offers_its_region_again() {
+    let mut sim = Simulation::new(Setup { standby: Standby::Running, ..Setup::default() });
+    (sim.world.is_up[A], sim.world.unfinished) = (false, Some("fence"));
+    sim.expect(20, |sim| sim.ledger().active_runs().next().is_some());
+    sim.command(Command::Abort { run: None, all: false }).expect("aborted");
+    sim.world.unfinished = None;
+    sim.expect(60, |sim| sim.pages("aborted") == 1);
+    sim.obey_page();
+    sim.expect(30, |sim| sim.world.serves(SHOP, B));
+}
+
+#[test]
+fn advice_to_accept_a_loss_is_replaced_when_the_database_returns_before_its_application() {
+    let mut sim = Simulation::new(Setup { mode: Mode::Approve, standby: Standby::Running, ..Setup::default() });
+    sim.world.server_mut(SHOP, B).is_cut_off = true;
+    sim.run_for(60);
+    (sim.world.is_up[A], sim.world.is_broken[A]) = (false, true);
+    sim.expect(30, |sim| sim.pages("--allow-data-loss") == 1);
+    sim.world.is_up[A] = true;
+    sim.expect(5, |sim| sim.pages("To lose nothing, first make b a standby") == 1);
+    let pages = sim.all_pages();
+    sim.run_for(10);
+    assert_eq!(sim.all_pages(), pages, "{}", sim.trace());
+}

@@ -293,3 +293,17 @@ fn wait_for_multi_az_fits_the_advised_rpo_and_is_announced_if_it_does_not() {
         assert_eq!(sim.run_until(90, |sim| sim.world.is_writable(SHOP, B)), moves, "{}", sim.trace());
     }
 }
+
+#[test]
+fn region_that_is_lost_after_a_denial_pages_although_its_database_is_only_unknown() {
+    let mut sim = managed(Mode::Approve, false);
+    sim.world.is_broken[A] = true;
+    sim.expect(120, |sim| sim.pages("failoverd approve") == 1);
+    let incident = sim.incident();
+    sim.command(Command::Deny { incident: incident.clone() }).expect("denied");
+    sim.run_for(30);
+    sim.world.is_up[A] = false;
+    sim.run_for(120);
+    assert_eq!(sim.pages("may have got worse: shop-db-a cannot be observed"), 1, "{}", sim.trace());
+    assert_eq!((sim.incident(), sim.ledger().runs.values().count()), (incident, 0));
+}
