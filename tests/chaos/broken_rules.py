@@ -6,7 +6,7 @@ from layout import Layout
 HISTORIES = {
     "serving-side": (Layout(), ["move by hand to west"]),
     "router-first": (Layout(), ["silent router", "bad-health-page shop east"]),
-    "move-helps": (Layout(), ["bad-release shop west", "bad-health-page shop east"]),
+    "move-helps": (Layout(), ["bad-release shop west", "bad-health-page shop east", "reload"]),
     "rpo": (Layout(), ["cut-database east west", "bad-health-page shop east"]),
     "unknown": (Layout(), ["known test in west", "kill-daemon control for 3 s", "bad-health-page shop east"]),
     "answer-lapses": (Layout(mode="approve", denies=True), ["bad-health-page shop east", "lose east"]),

@@ -71,8 +71,10 @@ class OnCall:
         line = found[1] or found[2]
         services = [service.name for service in self.world.services if page.is_about(service.name)]
         if not all(map(self.record.served_by, services)):
-            # A loss is accepted on a fresh page, and not on one about an earlier event.
-            is_outdated = "--allow-data-loss" in line and page.start < self.record.events[-1].start
+            # A loss is accepted, and a denial taken back, on a fresh page and not on one about an earlier event.
+            is_denied = any(own.name == line.replace("approve", "deny") for own in self.record.commands)
+            is_grave = "--allow-data-loss" in line or (line.startswith("approve") and is_denied)
+            is_outdated = is_grave and page.start < self.record.events[-1].start
             return None if is_outdated else line
         if line.startswith("approve"):
             return f"deny {line.split()[1]}" if self.denies and page.name.endswith("/question") else None

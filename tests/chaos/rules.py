@@ -134,6 +134,8 @@ class Referee:
             return None
         since = last_order.at - FENCE_DELAY * self.world.main.rto
         moves = [own for own in self.record.commands if own.name.startswith(("approve", "failover", "switchover"))]
+        # Who chooses this region has asked for no move.
+        moves = [own for own in moves if f"@{self.world.main.region_name(last_order.region)}" not in own.name]
         if self.had_reason_at > since or any(move.start > since for move in moves):
             return None
         return f"{last_order.region} was stopped while it served, although nobody asked for a move and none could help"
