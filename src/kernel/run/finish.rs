@@ -13,6 +13,7 @@ use crate::run::resize::outcome::record_resize;
 use crate::run::state::driver::Driver;
 use crate::run::steps::end::run_time;
 use crate::wording::RunFact;
+use crate::wording::advice::Advice;
 
 pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result: RunResult) {
     let is_resize = cx.journal.run(&driver.run).is_resize();
@@ -21,6 +22,11 @@ pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result
     } else {
         record_results(cx, now, &driver.run, result);
     }
+    // Once the run has ended, nothing is known about the databases until they are probed again.
+    let advice = match result {
+        RunResult::Aborted if !is_resize => alternatives(cx.inputs(), now, cx.journal.run(&driver.run)),
+        _ => Advice::default(),
+    };
     if !cx.commit(now, JournalEntry::RunEnded { run: driver.run.clone(), result }) || is_resize {
         return;
     }
@@ -41,15 +47,18 @@ pub(crate) fn end_run(cx: &mut RunContext<'_>, now: Now, driver: &Driver, result
                 }
             }
         }
-        RunResult::Aborted => {
-            let advice = &alternatives(cx.inputs(), now, run);
-            RunFact::Aborted { cause, remaining: &remaining, advice }.of(&run.id)
-        }
+        RunResult::Aborted => RunFact::Aborted { cause, remaining: &remaining, advice: &advice }.of(&run.id),
     };
     let is_routine = result == RunResult::Done && (run.purpose.is_automatic_failback() || run.is_scheduled());
     let importance = if is_routine { Importance::Info } else { Importance::Page };
     let (importance, subject) = describe_end(cx.inputs(), run, result).unwrap_or((importance, subject));
     let id = run.id.clone();
+    // The answer to a hold is used up with the run that it has started, so the same hold must page again.
+    if (run.is_given_up_switchover() || run.is_superseded())
+        && let Some(index) = cx.decider.scenario_index(&run.scenario)
+    {
+        cx.notifier.scenario_mut(index).reasons.clear();
+    }
     cx.runs.invalidate_plan_budget(&run.plan.name);
     cx.notify_run(now, NoticeKind::RunEnded, importance, &id, subject);
 }

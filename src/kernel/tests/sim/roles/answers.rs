@@ -223,7 +223,7 @@ fn page_about_an_aborted_failover_offers_its_region_again() {
     sim.expect(20, |sim| sim.ledger().active_runs().next().is_some());
     sim.command(Command::Abort { run: None, all: false }).expect("aborted");
     sim.world.unfinished = None;
-    sim.expect(60, |sim| sim.pages("aborted") == 1);
+    sim.expect(60, |sim| sim.pages("aborted") == 1 && sim.pages("To run in b") == 1);
     sim.obey_page();
     sim.expect(30, |sim| sim.world.serves(SHOP, B));
 }
@@ -240,4 +240,21 @@ fn advice_to_accept_a_loss_is_replaced_when_the_database_returns_before_its_appl
     let pages = sim.all_pages();
     sim.run_for(10);
     assert_eq!(sim.all_pages(), pages, "{}", sim.trace());
+}
+
+#[test]
+fn late_approval_is_asked_for_again_when_its_switchover_is_given_up() {
+    let mut sim = broken_application(Mode::Approve);
+    sim.expect(20, |sim| sim.pages("failoverd approve") == 1);
+    sim.run_until_time(sim.deadline());
+    sim.expect(10, |sim| sim.pages("the approval request expired") == 1);
+    sim.world.unfinished = Some("grow");
+    sim.world.hanging = Some("fence");
+    sim.obey_page();
+    sim.world.is_up[A] = false;
+    sim.expect(60, |sim| sim.pages("is lost too") == 1);
+    (sim.world.unfinished, sim.world.hanging) = (None, None);
+    sim.expect(30, |sim| sim.pages("the approval request expired") == 2);
+    sim.obey_page();
+    sim.expect(30, |sim| sim.world.serves(SHOP, B));
 }
