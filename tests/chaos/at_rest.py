@@ -27,5 +27,5 @@ def unsaved_writes(world: World) -> list[str]:
 def open_pages(record: Record) -> list[str]:
     """The cool-down and flap damping outlast a history, and so do the pages about them."""
     lasting = [alert for alert in record.alerts if alert.end is None and not EXPIRING.search(alert.name)]
-    stale = [alert for alert in lasting if not re.search("cool-down|failover limit|flapping", alert.text)]
+    stale = [alert for alert in lasting if not re.search("cool-down|failover limit|flapping", alert.text + alert.details)]
     return [f"open page: {alert.name}: {alert.text}" for alert in stale]

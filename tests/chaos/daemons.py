@@ -41,6 +41,7 @@ class Daemons:
     def __init__(self, binary: str, layout: Layout, world: World, hooks: set[str]) -> None:
         self.layout, self.database, self.sites = layout, world.main, world.daemon_sites
         self.services = "".join([service.declaration(world.main) for service in world.services] + [*map(hook, hooks)])
+        self.users = [service.name for service in world.services if world.main in service.databases]
         self.running: dict[str, subprocess.Popen] = {}
         self.last_status, self.status_expires = None, 0.0
         # The agent's user may not be able to reach the binary where it is.
@@ -96,7 +97,7 @@ chat = {{ from = "info", webhook.url = "http://{HUB}:8080/chat" }}
         others = [other for other in self.database.regions if other != region]
         peers = ", ".join(f'{other} = "postgresql://postgres@{address(other)}/postgres"' for other in others)
         return f"""
-service = "shop"
+service = {json.dumps(self.users)}
 region = "{region}"
 daemons = {json.dumps(self.sites)}
 [postgres]

@@ -147,6 +147,9 @@ class History:
         is_hidden = shop.service.is_cold and not all(world.is_fit(shop.service, region) for region in world.regions)
         if is_hidden or world.has("router", "refusing") or not self.is_served():
             return False
+        # No daemon can count the writes of a region that only its clients reach.
+        if not world.is_visible(shop.sample.primary):
+            return False
         if not world.router_works():
             self.watch(3 * (timing.READINESS_EVERY + timing.READINESS_TIMEOUT), self.daemons.why_unprotected)
         return not self.daemons.why_unprotected(counts_limits=True)
