@@ -21,8 +21,9 @@ use crate::model::{
 #[non_exhaustive]
 #[doc(hidden)]
 pub enum JournalEntry {
-    /// The daemon started.
-    DaemonStarted { version: String },
+    DaemonStarted {
+        version: String,
+    },
     /// A cluster member became the leader.
     LeaderChanged {
         /// The new leader.
@@ -176,7 +177,10 @@ pub enum JournalEntry {
         last_update: HumanDuration,
     },
     /// The incident's duties, as configured when it opened.
-    DutiesTaken { incident: IncidentId, duties: Vec<Duty> },
+    DutiesTaken {
+        incident: IncidentId,
+        duties: Vec<Duty>,
+    },
     /// A reminder was sent for an open duty.
     DutyReminded {
         incident: IncidentId,
@@ -237,7 +241,6 @@ pub enum JournalEntry {
         /// The basis of the prediction: each side's log position, its time, and the standby's source.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         replication: Vec<ReplicationEvidence>,
-        /// The hash of the plan.
         plan_hash: PlanHash,
         plan: Box<Plan>,
         /// The kind of run.
@@ -317,7 +320,11 @@ pub enum JournalEntry {
         epoch: Epoch,
     },
     /// The outcome of undoing a step.
-    CompensationEnded { run: RunId, step: StepName, outcome: Applied },
+    CompensationEnded {
+        run: RunId,
+        step: StepName,
+        outcome: Applied,
+    },
     /// The run finished. Cool-down starts at this record.
     RunEnded {
         run: RunId,
@@ -422,7 +429,9 @@ pub enum JournalEntry {
         summary: String,
     },
     /// A role of a target goes back to the server that the configuration names.
-    TargetReset { role: TargetRole },
+    TargetReset {
+        role: TargetRole,
+    },
     /// The newest epoch is raised to one that a target holds and this journal never granted. Check
     /// `DaemonStatus::can_skip_epochs` first.
     EpochsSkipped {

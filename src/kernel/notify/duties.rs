@@ -28,7 +28,6 @@ pub(crate) fn assign_duties(cx: &mut NotifyContext<'_>, now: Now, severity: &Sev
     }
 }
 
-/// Returns the incidents with open duties.
 fn incidents_with_open_duties(ledger: &Ledger) -> impl Iterator<Item = &Incident> {
     ledger.index.incidents_with_duties().map(|id| &ledger.incidents[id])
 }

@@ -200,7 +200,6 @@ impl Runs {
         shared
     }
 
-    /// Returns a run with a change in flight.
     pub(crate) fn run_with_change_in_flight(&self) -> Option<&RunId> {
         let is_change = |activity: &Activity| {
             matches!(activity.state, ActivityState::Calling { phase: Phase::Apply | Phase::Compensate, .. })

@@ -21,7 +21,6 @@ pub(super) struct Event {
     pub object: Value,
 }
 
-/// The result of a write.
 pub(super) struct WriteResult {
     pub object: Value,
     /// The new generation, if it changed and needs reconciling.

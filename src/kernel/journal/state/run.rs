@@ -52,7 +52,6 @@ pub struct RunLedger {
     /// The actual data loss, measured on the old primaries once they were reachable again.
     #[serde(default)]
     pub measured: Vec<Divergence>,
-    /// The hash of its plan.
     pub plan_hash: PlanHash,
     /// Its plan, pinned (S9).
     pub plan: Plan,

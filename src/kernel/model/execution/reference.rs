@@ -15,7 +15,6 @@ pub enum Reference {
     /// `{ step = "restore", output = "endpoint" }`: an output of a step. With several steps
     /// (`step = ["snapshot", "point-in-time"]`), the first that completed is used.
     Output {
-        /// The steps.
         steps: Vec<StepName>,
         /// The output's name.
         output: String,

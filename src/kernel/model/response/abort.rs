@@ -19,7 +19,6 @@ pub enum AbortCause {
     },
     /// An operator started its plan again.
     Restarted { operator: String },
-    /// A step failed.
     StepFailed {
         step: StepName,
         /// Its error.

@@ -29,10 +29,7 @@ pub enum Requester {
     /// A schedule in the configuration.
     Schedule,
     /// The run of another service, which moves a database or a record that this service uses too.
-    SharedDatabase {
-        /// That service.
-        service: ServiceName,
-    },
+    SharedDatabase { service: ServiceName },
 }
 
 impl fmt::Display for Requester {

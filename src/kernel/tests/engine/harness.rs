@@ -402,7 +402,6 @@ impl Harness {
         self.engine.ledger().runs.values().collect()
     }
 
-    /// Returns the latest run.
     pub fn latest_run(&self) -> &RunLedger {
         self.engine.ledger().runs.values().next_back().expect("a run")
     }
