@@ -5,9 +5,10 @@ use crate::decide::placement::observe::assess;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::situation::{Database, Traffic};
 use crate::decide::regions::all_active::{drains, is_drained, sized_region};
-use crate::decide::regions::stored::{Direction, active_directions};
+use crate::decide::regions::stored::{Direction, active_directions, open_incident};
+use crate::journal::state::run::RunLedger;
 use crate::model::indexes::ScenarioIndex;
-use crate::model::{Health, MonoTime, Now, RegionName, ScenarioSettings, ServiceName, Truth};
+use crate::model::{EffectKind, Health, MonoTime, Now, RegionName, ScenarioSettings, ServiceName, Truth};
 
 /// The part that a region has in its service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +28,7 @@ pub(crate) struct RegionState {
     pub(crate) role: RegionRole,
     /// Whether new clients are sent only to the regions that serve.
     pub(crate) is_routed: Truth,
-    /// True if the router has stopped answering, and nothing else shows clients in this region.
+    /// True if the router is silent in an outage, and neither a run nor a write shows that clients may be here.
     pub(crate) is_idle_behind_silent_router: bool,
     /// Whether the databases of the active region take writes.
     pub(crate) is_writable: Truth,
@@ -84,12 +85,20 @@ fn among_directions(
         scenario: direction.index,
         role,
         is_routed,
-        is_idle_behind_silent_router: observed.has_no_traffic_answer() && !has_clients(inputs, now, direction),
+        is_idle_behind_silent_router: observed.has_no_traffic_answer()
+            && is_outage_unrouted(inputs, directions)
+            && !has_clients(inputs, now, direction),
         is_writable,
         refuses_writes: role != RegionRole::Active && matches!(observed.target(), Database::Standby | Database::Fenced),
         is_service_healthy: is_healthy(inputs, now, direction.scenario),
         up_since: up_since(inputs, leaving.scenario),
     })
+}
+
+/// True in an outage in which no run has sent a change to the router. One without an answer may have arrived.
+fn is_outage_unrouted(inputs: Inputs<'_>, directions: &[Direction<'_>]) -> bool {
+    let is_unrouted = |run: &RunLedger| run.steps_with(EffectKind::Route).all(|step| run.steps[step].attempts == 0);
+    open_incident(inputs, directions).is_some_and(|(_, incident)| inputs.ledger.runs_of(&incident.id).all(is_unrouted))
 }
 
 /// True if clients count as being in the direction's `to`.

@@ -229,6 +229,19 @@ fn application_that_a_move_has_stopped_starts_again_if_the_traffic_cannot_follow
 }
 
 #[test]
+fn target_is_not_stopped_while_a_change_of_the_traffic_may_have_arrived() {
+    let mut harness = two_regions();
+    let unknown = Reply::Return(CallOutcome::Applied(Applied::Unknown { reason: "no answer".into() }));
+    harness.script_always("route-b", Phase::Apply, &unknown);
+    for probe in ["route-a", "route-b"] {
+        harness.set_observation(probe, unknown_probe());
+    }
+    harness.fail_probes(&["a"]);
+    let changes = changes_within(&mut harness, 120);
+    assert!(changes.contains("route-b") && !changes.contains("stop-b"), "{changes}");
+}
+
+#[test]
 fn run_of_an_operator_who_stays_starts_the_application() {
     let mut harness = stopped_behind_silent_router();
     let command = Command::Failover { scenario: "shop@a".into(), allow_data_loss: None };
