@@ -21,14 +21,7 @@ pub fn probes(data: &[u8]) {
         |data| exec::probe::fuzz_output(&lossy_text(data)),
         |data| prometheus::probe::fuzz_response(&lossy_text(data)),
         |data| redis::probe::fuzz_info(&lossy_text(data)),
-        |data| {
-            let row = lossy_text(data);
-            let mut columns = row.split('\n').map(|column| (column != "NULL").then_some(column));
-            let _facts = postgres::replication::facts::interpret(
-                std::array::from_fn(|_| columns.next().flatten()),
-                &Default::default(),
-            );
-        },
+        |data| postgres::replication::facts::fuzz_row(&lossy_text(data)),
         |data| dns::probe::fuzz_response(data),
         |data| {
             let mut jar = cookies::CookieJar::default();

@@ -4,26 +4,26 @@
 
 pub(super) mod errors;
 mod marks;
+mod queries;
+mod replication;
 
 use std::path::PathBuf;
-use std::pin::pin;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use futures::TryStreamExt;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::tls::MakeTlsConnect;
-use tokio_postgres::{Client, NoTls, SimpleQueryMessage, SimpleQueryRow};
+use tokio_postgres::{Client, NoTls};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
+use self::queries::{first_row, optional_value};
+use self::replication::ReplicationReader;
 use super::PostgresProbe;
 use super::epoch::NEWEST_EPOCH_QUERY;
-use super::replication::facts::{FACTS_QUERY, ROLE_QUERY};
 use super::replication::held::HeldPrimary;
-use super::replication::wal_senders::WalSenderCache;
-use super::replication::{aurora, facts, timeline};
+use super::replication::timeline;
 use super::settings::URL_SCHEMES;
 use crate::postgres::client::conninfo::{Address, ServerEndpoint};
 use crate::postgres::probe::errors::{Phase, classify_error};
@@ -48,6 +48,9 @@ use kernel::model::{Cause, CauseKind, Epoch, Facts, Fork, HumanDuration, Observa
 /// A commit that has waited this long is unlikely to finish soon on its own.
 const COMMIT_HANG_THRESHOLD: Duration = Duration::from_secs(3);
 
+/// To read the epoch, the server parses all its configuration files.
+const EPOCH_MAX_AGE: Duration = Duration::from_secs(10);
+
 /// Selects the cluster, and whether the role may read the epoch. The server would log each read that it denies.
 const SESSION_QUERY: &str = "SELECT system_identifier || ' ' || (has_table_privilege('pg_file_settings', 'SELECT') \
     AND has_function_privilege('pg_show_all_file_settings()', 'EXECUTE')) FROM pg_control_system()";
@@ -69,7 +72,7 @@ pub(crate) struct Postgres {
     clients: ProbeClients,
     timeout: Duration,
     pool: ConnectionCache<Session>,
-    senders: WalSenderCache,
+    replication: ReplicationReader,
     /// The time since which the primary has lacked the standby that its commits wait for.
     blocked_since: Mutex<Option<Instant>>,
     storage: StorageWatch,
@@ -143,7 +146,7 @@ impl Postgres {
             clients: context.clients.clone(),
             timeout: context.timeout,
             pool: ConnectionCache::new(context.nudge.clone()),
-            senders: WalSenderCache::default(),
+            replication: ReplicationReader::new(),
             blocked_since: Mutex::default(),
             storage: StorageWatch::new(),
         })
@@ -210,7 +213,7 @@ impl Postgres {
 
     /// Reads the role and lag, then runs the configured query.
     async fn run_checks(&self, session: &Session) -> Result<Facts, ProbeError> {
-        let mut facts = self.read_replication(session).await?;
+        let mut facts = self.replication.read(&session.client).await?;
         if facts.role == Some(Role::Replica) && facts.streaming == Some(false) && session.may_read_epoch {
             facts = match optional_value(&session.client, &HeldPrimary::query())
                 .await?
@@ -219,10 +222,10 @@ impl Postgres {
             {
                 Some(held) => held.facts(facts),
                 // A hold may have ended between the two queries.
-                None => self.read_replication(session).await?,
+                None => self.replication.read(&session.client).await?,
             };
         }
-        let cached = lock(&session.epoch).filter(|cached| cached.is_current(&facts));
+        let cached = lock(&session.epoch).filter(|cached| cached.is_current(&facts, EPOCH_MAX_AGE));
         let epoch = match cached {
             Some(cached) => cached,
             None => CachedEpoch::new(session.read_epoch().await?, &facts),
@@ -257,42 +260,6 @@ impl Postgres {
             self.storage.set_full(result.is_err_and(|error| error.code() == Some(&SqlState::DISK_FULL)));
         }
         Ok(())
-    }
-
-    /// Reads the server's role and replication state.
-    async fn read_replication(&self, session: &Session) -> Result<Facts, ProbeError> {
-        let row = match first_row(&session.client, FACTS_QUERY).await {
-            // Aurora has no WAL positions: a reader fails with 0A000, a writer with 55000.
-            Err(error)
-                if [SqlState::FEATURE_NOT_SUPPORTED, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE]
-                    .iter()
-                    .any(|code| error.code() == Some(code)) =>
-            {
-                let row = first_row(&session.client, ROLE_QUERY)
-                    .await
-                    .map_err(|error| classify_error(&error, Phase::Query))?;
-                let mut facts = facts::parse_role(row.as_ref().and_then(|row| row.get(0)))?;
-                if facts.role == Some(Role::Replica) {
-                    // Outside a global database, or without the permission, the lag stays unknown.
-                    let row = first_row(&session.client, aurora::LAG_QUERY).await.ok().flatten();
-                    facts.lag = row.and_then(|row| aurora::parse_lag(row.get(0)?));
-                }
-                return Ok(facts);
-            }
-            row => row,
-        };
-        let row = row.map_err(|error| {
-            if let Some(db_error) =
-                error.as_db_error().filter(|db_error| *db_error.code() == SqlState::INSUFFICIENT_PRIVILEGE)
-            {
-                let text = format!("{}; grant pg_monitor to failoverd's role", db_error.message());
-                return ProbeError::local(CauseKind::AuthenticationFailed, text);
-            }
-            classify_error(&error, Phase::Query)
-        })?;
-        let row =
-            row.ok_or_else(|| ProbeError::target(CauseKind::Protocol, "the query for the role returned no row"))?;
-        facts::parse_row(&row, &self.senders)
     }
 
     async fn fetch_facts(&self) -> Result<Facts, ProbeError> {
@@ -412,27 +379,6 @@ impl Probe for Postgres {
             Err(fault) => fault.into(),
         }
     }
-}
-
-/// Returns a query's first value, or `None` if the server rejects the query, as it does without the permission.
-async fn optional_value(client: &Client, sql: &str) -> Result<Option<String>, ProbeError> {
-    match first_row(client, sql).await {
-        Ok(row) => Ok(row.and_then(|row| row.get(0).map(str::to_owned))),
-        Err(error) if error.as_db_error().is_some() => Ok(None),
-        Err(error) => Err(classify_error(&error, Phase::Query)),
-    }
-}
-
-/// Runs statements and returns only the first row.
-async fn first_row(client: &Client, sql: &str) -> Result<Option<SimpleQueryRow>, tokio_postgres::Error> {
-    let mut messages = pin!(client.simple_query_raw(sql).await?);
-    let mut first = None;
-    while let Some(message) = messages.try_next().await? {
-        if let (SimpleQueryMessage::Row(row), None) = (message, &first) {
-            first = Some(row);
-        }
-    }
-    Ok(first)
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ use crate::sdk::probe::causes::{CONNECTION, LOCAL, down, unknown};
 use crate::sdk::prober::classify::{ProbeError, classify_chain, classify_io};
 use crate::sdk::prober::connection_cache::{CachedConnection, ConnectionCache};
 use crate::sdk::prober::dial::dial;
-use crate::sdk::prober::epoch_cache::CachedEpoch;
+use crate::sdk::prober::epoch_cache::{CachedEpoch, USUAL_MAX_AGE};
 use crate::sdk::prober::stage::{Stage, in_stage};
 use crate::sdk::prober::storage_watch::{StorageWatch, WriteCounts};
 use crate::sdk::prober::{ProbeBuildError, ProbeClients, ProbeContext, read_secret};
@@ -67,7 +67,7 @@ struct Session {
 impl Session {
     async fn read_facts(&mut self, storage: &StorageWatch) -> Result<Facts, ProbeError> {
         let mut facts = query_facts(&mut self.connection).await?;
-        let epoch = match self.epoch.filter(|cached| cached.is_current(&facts)) {
+        let epoch = match self.epoch.filter(|cached| cached.is_current(&facts, USUAL_MAX_AGE)) {
             Some(cached) => cached,
             None => CachedEpoch::new(self.read_epoch().await, &facts),
         };

@@ -35,7 +35,7 @@ impl MarkSession for Session {
         Box::pin(async move {
             // Each `SET` with a new value would take an entry of its own in `pg_stat_statements`.
             let sql = format!(
-                "SELECT array_to_string(ARRAY(SELECT application_name FROM pg_stat_activity \
+                "SELECT array_to_string(ARRAY(SELECT application_name FROM pg_stat_get_activity(NULL) \
                  WHERE application_name LIKE '{MARK_PREFIX}%' LIMIT 1000), ' '), \
                  set_config('application_name', '{own}', false)"
             );

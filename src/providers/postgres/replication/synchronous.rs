@@ -115,6 +115,11 @@ fn parse(names: &str) -> (usize, Vec<&str>) {
     (needed, list.split(',').map(|name| name.trim().trim_matches('"')).collect())
 }
 
+/// Returns the `n` of `ANY n (…)`.
+pub(crate) fn quorum_size(names: &str) -> Option<usize> {
+    split(names).0.split_whitespace().next()?.eq_ignore_ascii_case("any").then(|| parse(names).0)
+}
+
 /// Returns `names` as the promoted standby `own` needs it: with a peer that is not listed yet in its own place.
 pub(crate) fn mirrored(names: &str, own: &str, peers: &[String]) -> String {
     let listed = parse(names).1;

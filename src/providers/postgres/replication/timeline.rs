@@ -27,11 +27,15 @@ pub(crate) fn history_query(timeline: u32) -> String {
 pub(crate) fn ancestors(history: &str) -> impl Iterator<Item = (u32, u64)> {
     history.lines().filter_map(|line| {
         let mut fields = line.split_whitespace();
-        let timeline = fields.next()?.parse().ok()?;
-        let (high, low) = fields.next()?.split_once('/')?;
-        let parse_hex = |text| u32::from_str_radix(text, 16).ok().map(u64::from);
-        Some((timeline, parse_hex(high)? << 32 | parse_hex(low)?))
+        Some((fields.next()?.parse().ok()?, parse_position(fields.next()?)?))
     })
+}
+
+/// Parses a WAL position such as `1/A0` into bytes.
+pub(crate) fn parse_position(text: &str) -> Option<u64> {
+    let (high, low) = text.split_once('/')?;
+    let parse_hex = |text| u32::from_str_radix(text, 16).ok().map(u64::from);
+    Some(parse_hex(high)? << 32 | parse_hex(low)?)
 }
 
 pub(crate) fn parse_fork(timeline: u32, history: &str) -> Option<Fork> {

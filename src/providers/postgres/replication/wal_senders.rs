@@ -9,16 +9,24 @@ use serde::Deserialize;
 
 use kernel::model::Follower;
 
-/// A WAL sender that commits wait for.
+/// A row of `pg_stat_replication`.
 #[derive(Deserialize)]
 pub(crate) struct WalSender {
+    pub(crate) state: Option<String>,
+    pub(crate) sync_state: Option<String>,
     /// The sender's PID and start time. The standby's name is not unique.
     process: Option<String>,
     #[serde(flatten)]
     follower: Follower,
 }
 
-/// The most recently observed WAL senders.
+impl WalSender {
+    pub(crate) fn is_streaming(&self) -> bool {
+        self.state.as_deref() == Some("streaming")
+    }
+}
+
+/// The WAL senders that commits last waited for.
 #[derive(Default)]
 pub(crate) struct WalSenderCache(Mutex<Vec<WalSender>>);
 

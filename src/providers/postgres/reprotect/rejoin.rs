@@ -12,7 +12,7 @@ use crate::postgres::agent::protocol::{Checks, JobState, NOTE_SEPARATOR, Operati
 use crate::postgres::client::connect;
 use crate::postgres::manager::{RoleChange, check_if_reachable};
 use crate::postgres::replication::comparison::{ServerPair, warning};
-use crate::postgres::replication::facts::NAME_QUERY;
+use crate::postgres::replication::facts::standby::NAME_QUERY;
 use crate::sdk::action::phases::{READ_TIMEOUT, WRITE_TIMEOUT, call_deadline};
 use crate::sdk::action::stranded::StrandedWrites;
 use crate::sdk::clients::{Clients, Failure};

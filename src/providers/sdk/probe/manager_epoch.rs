@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 use std::time::Instant;
 
-use crate::sdk::prober::epoch_cache::CachedEpoch;
+use crate::sdk::prober::epoch_cache::{CachedEpoch, USUAL_MAX_AGE};
 use crate::sdk::sync::lock;
 use kernel::model::{Epoch, Observation};
 
@@ -21,7 +21,7 @@ impl ManagerEpoch {
         fetch: impl Future<Output = Option<u64>>,
     ) {
         let Observation::Up { facts: Some(facts), .. } = observation else { return };
-        let cached = lock(&self.0).filter(|cached| cached.is_current(facts));
+        let cached = lock(&self.0).filter(|cached| cached.is_current(facts, USUAL_MAX_AGE));
         let epoch = match cached {
             Some(cached) => cached,
             None => {

@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use kernel::model::{Epoch, Facts, Role};
 
-const MAX_AGE: Duration = Duration::from_secs(2);
+/// The age up to which an epoch that is cheap to read counts.
+pub(crate) const USUAL_MAX_AGE: Duration = Duration::from_secs(2);
 
 /// The epoch that a server held while it had a role and a fence.
 #[derive(Clone, Copy)]
@@ -23,8 +24,8 @@ impl CachedEpoch {
     }
 
     /// True if the epoch is recent, and neither the role nor the fence has changed since.
-    pub(crate) fn is_current(&self, facts: &Facts) -> bool {
-        (self.role, self.read_only) == (facts.role, facts.read_only) && self.read_at.elapsed() < MAX_AGE
+    pub(crate) fn is_current(&self, facts: &Facts, max_age: Duration) -> bool {
+        (self.role, self.read_only) == (facts.role, facts.read_only) && self.read_at.elapsed() < max_age
     }
 
     pub(crate) fn report(&self, facts: &mut Facts) {

@@ -12,7 +12,7 @@ use super::state::StateFile;
 use crate::postgres::alter_system;
 use crate::postgres::client::{Session, connect};
 use crate::postgres::quote::quote_literal;
-use crate::postgres::replication::facts::NAME_QUERY;
+use crate::postgres::replication::facts::standby::NAME_QUERY;
 use crate::postgres::replication::synchronous::{FENCE_NAME, LEAVING, StandbyNames, mirrored};
 use crate::sdk::clients::Failure;
 use crate::sdk::sync::lock;

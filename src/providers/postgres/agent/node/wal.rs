@@ -1,6 +1,6 @@
 //! Parses control data, timeline histories and WAL statistics, and finds where two servers diverged.
 
-use crate::postgres::replication::timeline::ancestors;
+use crate::postgres::replication::timeline::{ancestors, parse_position};
 
 /// The fields of `pg_controldata` that a rejoin needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ impl ControlData {
         Some(Self {
             system_identifier: field("Database system identifier")?.to_owned(),
             timeline: timeline("Latest checkpoint's TimeLineID")?.max(timeline("Min recovery ending loc's timeline")?),
-            redo: parse_lsn(field("Latest checkpoint's REDO location")?)?,
+            redo: parse_position(field("Latest checkpoint's REDO location")?)?,
             segment_bytes: field("Bytes per WAL segment")?
                 .parse()
                 .ok()
@@ -33,12 +33,6 @@ impl ControlData {
     pub(super) fn segment_name(&self, position: u64) -> String {
         format!("{:08X}{:08X}", position >> 32, (position & 0xFFFF_FFFF) / self.segment_bytes)
     }
-}
-
-fn parse_lsn(text: &str) -> Option<u64> {
-    let (high, low) = text.split_once('/')?;
-    let half = |text| u32::from_str_radix(text, 16).ok().map(u64::from);
-    Some(half(high)? << 32 | half(low)?)
 }
 
 pub(crate) fn format_lsn(position: u64) -> String {

@@ -1,0 +1,128 @@
+//! Asks a server for its role and replication state, with the query that fitted it last time.
+
+use std::sync::Mutex;
+
+use tokio_postgres::error::SqlState;
+use tokio_postgres::{Client, SimpleQueryRow};
+
+use super::errors::{Phase, classify_error};
+use super::queries::{first_row, optional_value};
+use crate::postgres::replication::aurora;
+use crate::postgres::replication::facts::primary::Extras;
+use crate::postgres::replication::facts::{ROLE_QUERY, parse_role, primary, standby};
+use crate::postgres::replication::wal_senders::WalSenderCache;
+use crate::sdk::prober::classify::ProbeError;
+use crate::sdk::sync::lock;
+use kernel::model::{CauseKind, Facts, Role};
+
+/// Two queries find any role. The others are for a server that changes meanwhile.
+const MAX_QUERIES: usize = 4;
+
+#[derive(Clone, Copy)]
+enum Expected {
+    Primary(Extras),
+    Standby,
+}
+
+pub(super) struct ReplicationReader {
+    expected: Mutex<Expected>,
+    senders: WalSenderCache,
+    /// The WAL receiver that was last seen, and the name under which it streams.
+    name: Mutex<Option<(String, String)>>,
+}
+
+impl ReplicationReader {
+    pub(super) fn new() -> Self {
+        let expected = Mutex::new(Expected::Primary(Extras::ALL));
+        Self { expected, senders: WalSenderCache::default(), name: Mutex::default() }
+    }
+
+    pub(super) async fn read(&self, client: &Client) -> Result<Facts, ProbeError> {
+        let mut expected = *lock(&self.expected);
+        for _ in 0..MAX_QUERIES {
+            let query = match expected {
+                Expected::Primary(extras) => primary::query(extras),
+                Expected::Standby => standby::query(),
+            };
+            let row = match first_row(client, &query).await {
+                Ok(row) => row,
+                Err(error) if lacks_positions(&error) => return read_aurora(client).await,
+                Err(error) => return Err(explain(&error)),
+            };
+            expected = match (expected, row) {
+                (Expected::Primary(_), None) => Expected::Standby,
+                (Expected::Standby, None) => Expected::Primary(Extras::ALL),
+                (Expected::Standby, Some(row)) => {
+                    *lock(&self.expected) = expected;
+                    return self.complete_standby(client, &row).await;
+                }
+                (Expected::Primary(extras), Some(row)) => {
+                    let value = |name: &str| column(&row, name);
+                    let needed = Extras::needed_for(&value);
+                    if extras.includes(needed) {
+                        *lock(&self.expected) = Expected::Primary(needed);
+                        return Ok(primary::facts(&value, &self.senders));
+                    }
+                    Expected::Primary(Extras::ALL)
+                }
+            };
+        }
+        let problem = "the role changes from one query to the next; use an address that leads to one server";
+        Err(ProbeError::local(CauseKind::LocalSettings, problem))
+    }
+
+    async fn complete_standby(&self, client: &Client, row: &SimpleQueryRow) -> Result<Facts, ProbeError> {
+        let name = match column(row, "status").and(column(row, "receiver")) {
+            Some(receiver) => self.name_of(client, receiver).await?,
+            None => None,
+        };
+        let mut facts = standby::facts(&|name| column(row, name), name);
+        if facts.streaming == Some(false)
+            && optional_value(client, standby::SHOULD_STREAM_QUERY).await?.as_deref() == Some("t")
+        {
+            facts.set_flag(Facts::REPLICATION_BROKEN);
+        }
+        Ok(facts)
+    }
+
+    async fn name_of(&self, client: &Client, receiver: &str) -> Result<Option<String>, ProbeError> {
+        let cached = lock(&self.name).clone();
+        if let Some((_, name)) = cached.filter(|(known, _)| known == receiver) {
+            return Ok(Some(name));
+        }
+        let name = optional_value(client, standby::NAME_QUERY).await?;
+        *lock(&self.name) = name.clone().map(|name| (receiver.to_owned(), name));
+        Ok(name)
+    }
+}
+
+fn column<'a>(row: &'a SimpleQueryRow, name: &str) -> Option<&'a str> {
+    row.try_get(name).ok().flatten()
+}
+
+/// Aurora has no WAL positions: a reader fails with 0A000, a writer with 55000.
+fn lacks_positions(error: &tokio_postgres::Error) -> bool {
+    let codes = [SqlState::FEATURE_NOT_SUPPORTED, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE];
+    error.code().is_some_and(|code| codes.contains(code))
+}
+
+async fn read_aurora(client: &Client) -> Result<Facts, ProbeError> {
+    let row = first_row(client, ROLE_QUERY).await.map_err(|error| classify_error(&error, Phase::Query))?;
+    let mut facts = parse_role(row.as_ref().and_then(|row| row.get(0)))?;
+    if facts.role == Some(Role::Replica) {
+        // Outside a global database, or without the permission, the lag stays unknown.
+        let row = first_row(client, aurora::LAG_QUERY).await.ok().flatten();
+        facts.lag = row.and_then(|row| aurora::parse_lag(row.get(0)?));
+    }
+    Ok(facts)
+}
+
+fn explain(error: &tokio_postgres::Error) -> ProbeError {
+    match error.as_db_error().filter(|error| *error.code() == SqlState::INSUFFICIENT_PRIVILEGE) {
+        Some(denial) => {
+            let text = format!("{}; grant pg_monitor to failoverd's role", denial.message());
+            ProbeError::local(CauseKind::AuthenticationFailed, text)
+        }
+        None => classify_error(error, Phase::Query),
+    }
+}
