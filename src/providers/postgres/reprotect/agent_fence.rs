@@ -1,7 +1,7 @@
 //! `postgres.fence` with `agent`. If the agent does not answer, the server is fenced by SQL.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
@@ -21,6 +21,10 @@ const STATUS_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Time allowed for asking the server whether it has a manager. It may hang.
 const MANAGER_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Writes pause during the restart, so its first second is watched more closely than the verification would.
+const CLOSE_WATCH: Duration = Duration::from_secs(1);
+const CLOSE_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Fences a server through its agent.
 pub(crate) struct AgentFence {
@@ -49,6 +53,16 @@ impl AgentFence {
             false if status.is_fenced() => Progress::Fenced(status.server.to_string()),
             false => Progress::Open(status.server.to_string()),
         })
+    }
+
+    async fn watch_restart(&self, context: &ActionContext) {
+        let watch = async {
+            while matches!(self.progress(context).await, Ok(Progress::Restarting)) {
+                tokio::time::sleep(CLOSE_INTERVAL).await;
+            }
+        };
+        let until = Instant::now() + CLOSE_WATCH.min(context.remaining() / 2);
+        let _left_to_verification = tokio::time::timeout_at(until.into(), watch).await;
     }
 
     async fn change(&self, context: &ActionContext, operation: Operation) -> ActionResult<()> {
@@ -100,6 +114,9 @@ impl TryAction for AgentFence {
             self.by_sql.checkpoint(context).await?;
         }
         self.change(context, Operation::Fence { epoch: context.epoch.0 }).await?;
+        if !self.by_sql.allows_standby() {
+            self.watch_restart(context).await;
+        }
         Ok(Applied::Accepted { evidence: "the agent has fenced the server".into() })
     }
 

@@ -41,6 +41,8 @@ pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time allowed for a fence by SQL, after which the server is stopped.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(3);
 const START_TIMEOUT: Duration = Duration::from_secs(120);
+/// `pg_ctl` looks only every 100 ms whether the server has stopped or started, and writes pause meanwhile.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Permits every change. The agent checks the epoch once, when it accepts a request.
 struct Admitted;
@@ -391,15 +393,10 @@ impl Server {
 
     async fn start_unit(&self, unit: &str) -> Result<(), Failure> {
         // Debian's unit watches a server that answers for two more seconds, which would lengthen a pause in writes.
-        let answers = async {
-            while matches!(self.observe(&mut None).await, ServerState::Stopped | ServerState::Unresponsive { .. }) {
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
-        };
         tokio::select! {
             biased;
             started = self.supervisor.request("start", unit) => started?,
-            () = answers => {}
+            () = self.wait_until_ready() => {}
         }
         if self.is_running() { Ok(()) } else { Err(Failure::unknown(format!("{unit} has started no server"))) }
     }
@@ -410,8 +407,22 @@ impl Server {
         let config_directory = settings.config_directory.as_deref();
         let program =
             start_program(command, pg_ctl, self.data_dir.path(), config_directory, self.owner()?, START_TIMEOUT);
-        let process = program.output(Instant::now() + START_TIMEOUT * 2, None).await?;
+        // It runs to its end, also if the server is ready earlier.
+        let output = tokio::spawn(program.output(Instant::now() + START_TIMEOUT * 2, None));
+        let process = tokio::select! {
+            process = output => process.map_err(|error| Failure::unknown(error.to_string()))??,
+            () = self.wait_until_ready(), if command.is_empty() => return Ok(()),
+        };
         if process.well { Ok(()) } else { Err(Failure::unknown(process.describe())) }
+    }
+
+    /// Waits until the server accepts connections, which it notes in the eighth line of its PID file.
+    /// <https://www.postgresql.org/docs/current/storage-file-layout.html>
+    async fn wait_until_ready(&self) {
+        let is_ready = |text: String| text.lines().nth(7).is_some_and(|status| status.trim() == "ready");
+        while !(self.is_running() && fs::read_to_string(self.file("postmaster.pid")).is_ok_and(is_ready)) {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Stops the server: cleanly if that is done within `patience`, else without a checkpoint, else by SIGKILL.
@@ -425,8 +436,14 @@ impl Server {
         }
         for (mode, timeout) in [("fast", patience), ("immediate", QUERY_TIMEOUT)] {
             if self.is_running() && !timeout.is_zero() {
-                // Only the state of the process counts.
-                let _ended = self.run_tool("pg_ctl", &["stop", "-w", "-m", mode, "-D"], timeout).await;
+                let deadline = Instant::now() + timeout;
+                let signalled = self.run_tool("pg_ctl", &["stop", "-W", "-m", mode, "-D"], timeout).await;
+                while signalled.as_ref().is_ok_and(|process| process.well)
+                    && self.is_running()
+                    && Instant::now() < deadline
+                {
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                }
             }
         }
         let deadline = Instant::now() + FENCE_TIMEOUT;
