@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::detect::monitor::Monitor;
-use crate::model::{HumanDuration, Now, WallTime, fixtures};
+use crate::model::{CauseKind, HumanDuration, Now, Observation, WallTime, fixtures};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -176,4 +176,20 @@ fn newer_ballot_replaces_all_votes() {
     assert_eq!(health_after(Vec::new()), Health::Unknown, "an omitted vote no longer counts");
     let seen_up = monitor.last_writes_of(0, at(11_500)).trusted_until;
     assert_eq!(seen_up, Some(at(10_900)), "a primary that responded may have accepted a write, whatever came later");
+}
+
+#[test]
+fn stall_does_not_move_the_first_failure_of_a_vote() {
+    let now = |milliseconds| Now { mono: at(milliseconds), wall: WallTime(1_700_000_000_000) };
+    let mut monitor = Monitor::new(Arc::new(settings()), now(0));
+    let fail = |monitor: &mut Monitor, seconds: std::ops::Range<u64>| {
+        for second in seconds {
+            monitor.observe(0, at(second * 1_000), Observation::down(CauseKind::Timeout, "no answer"));
+        }
+    };
+    fail(&mut monitor, 1..5);
+    monitor.tilt(at(5_000));
+    fail(&mut monitor, 6..10);
+    let vote = monitor.each_local_vote(now(9_000)).next().expect("a vote");
+    assert_eq!((vote.health, vote.first_bad_ms), (Health::Down, Some(8_000)));
 }
