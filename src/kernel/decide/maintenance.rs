@@ -59,10 +59,7 @@ pub(crate) fn blocking_window<'a>(inputs: Inputs<'a>, scenario: &ScenarioSetting
     let subjects = watched.into_iter().chain(&scenario.requires).flat_map(Condition::subjects);
     let probes = subjects.map(|subject| &subject.probe).chain(scenario.replication.iter().map(|pair| &pair.standby));
     let of_probes = probes.filter_map(|probe| maintenance.of_probe(probe));
-    let sharing = match scenario.regions {
-        Some(_) => inputs.decider.units().group_of(&scenario.service),
-        None => &[],
-    };
-    let of_services = sharing.iter().chain([&scenario.service]).filter_map(|service| maintenance.of_service(service));
-    of_probes.chain(of_services).max_by_key(|window| window.end)
+    let shares = |other| scenario.regions.is_some() && inputs.decider.units().is_same_group(&scenario.service, other);
+    let of_unit = maintenance.windows().iter().filter(|window| window.scope.services.iter().any(shares));
+    of_probes.chain(of_unit).chain(maintenance.of_service(&scenario.service)).max_by_key(|window| window.end)
 }

@@ -301,6 +301,15 @@ impl Detector {
         self.last_up.is_some() && self.last_up >= self.attempted_at()
     }
 
+    /// True if the probe is down, and its newest attempt got no connection or no answer.
+    pub(crate) fn is_out_of_reach(&self) -> bool {
+        use CauseKind::{ConnectionRefused, ConnectionReset, Timeout, Unreachable};
+        let cause = self.latest.as_ref().and_then(|latest| latest.cause.as_ref());
+        self.health == Some(Health::Down)
+            && cause
+                .is_some_and(|cause| matches!(cause.kind, ConnectionRefused | ConnectionReset | Timeout | Unreachable))
+    }
+
     /// Returns true if the target last reported that it rejects writes.
     pub(crate) fn is_fenced(&self) -> bool {
         self.facts.as_ref().is_some_and(|facts| facts.read_only == Some(true))

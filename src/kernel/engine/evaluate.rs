@@ -29,7 +29,7 @@ use crate::run::drive::{drive, resume_drill};
 use crate::run::pace::set_paces;
 use crate::run::placement::schedule::run_scheduled_switchovers;
 use crate::run::placement::supervise::supervise;
-use crate::run::resize::supervise::supervise_resizes;
+use crate::run::resize::supervise::{may_resize_proceed, supervise_resizes};
 use crate::run::schedule::run_scheduled_plans;
 use crate::run::start::start_run;
 
@@ -95,7 +95,9 @@ impl Engine {
             }
             self.evaluate_scope(now, Scope::All);
         }
-        supervise_resizes(&mut self.run_context(), now);
+        if scope != Scope::Unsettled || may_resize_proceed(&self.runs, self.journal.ledger(), now) {
+            supervise_resizes(&mut self.run_context(), now);
+        }
     }
 
     fn is_in_scope(&self, scope: Scope, index: ScenarioIndex, scenario: &ScenarioSettings) -> bool {

@@ -26,6 +26,7 @@ use crate::run::steps::call::{abandon_calls, apply_step, dispatch_call};
 use crate::run::steps::delegate::{Barriers, abort_together, take_result};
 use crate::run::steps::end::{continue_short, done, end_step, fail_step, time_out};
 use crate::run::steps::growth::stall_reason;
+use crate::run::steps::lost_fence::give_up_lost_fence;
 use crate::run::steps::outcome::{on_call_lost, on_step_outcome, recheck_target};
 use crate::run::undo::{drive_abort, on_undo_outcome};
 use crate::wording::steps::{CallFailure, StepEvidence, StepFailure};
@@ -116,6 +117,9 @@ fn drive_once(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, barriers: 
 
 fn drive_step(cx: &mut RunContext<'_>, now: Now, driver: &mut Driver, index: StepIndex, barriers: &Barriers) -> bool {
     if stall_reason(cx, now, driver, index).is_some_and(|reason| continue_short(cx, now, driver, index, &reason)) {
+        return true;
+    }
+    if give_up_lost_fence(cx, now, driver, index) {
         return true;
     }
     let run = cx.journal.run(&driver.run);

@@ -45,6 +45,8 @@ pub(crate) struct Runs {
     pub(super) next_switchover: NextSwitchover,
     /// The time at which a pending resize is due. Each evaluation derives it anew.
     pub(super) next_resize: Option<MonoTime>,
+    /// The sequence number of the newest record when the pending resizes were last visited.
+    pub(super) resizes_seen_at: u64,
     /// Metadata about action kinds.
     pub(super) facts: ActionFacts,
     /// The changes that require several approvers.
@@ -65,6 +67,7 @@ impl Runs {
             drill_schedule: DrillScheduler::new(last_record_at),
             next_switchover: NextSwitchover::Unknown,
             next_resize: None,
+            resizes_seen_at: 0,
             facts: ActionFacts::default(),
             approvals: ApprovalRequirements::default(),
         }

@@ -25,6 +25,9 @@ pub(crate) enum AbortReason<'a> {
     SourceIsLost {
         active: &'a RegionName,
     },
+    SourceIsBack {
+        active: &'a RegionName,
+    },
     Overtaken {
         active: &'a RegionName,
         target: &'a RegionName,
@@ -80,6 +83,9 @@ impl fmt::Display for AbortReason<'_> {
             Self::ActiveServesAgain { active } => write!(f, "{active} serves again"),
             Self::TrafficIsAstray { active } => write!(f, "the clients are not sent to {active}"),
             Self::SourceIsLost { active } => write!(f, "the database in {active} is lost too"),
+            Self::SourceIsBack { active } => {
+                write!(f, "the database in {active} is back, with the writes whose loss was accepted")
+            }
             Self::Overtaken { active, target } => write!(
                 f,
                 "{active} serves again, still has the traffic, and has more new writes than may be lost; {target} is \

@@ -151,6 +151,9 @@ pub(crate) enum StepFailure<'a> {
     NotObserved {
         error: &'a str,
     },
+    OutOfReach {
+        error: Option<&'a str>,
+    },
     NotVerified {
         evidence: &'a str,
     },
@@ -203,6 +206,9 @@ impl fmt::Display for StepFailure<'_> {
             Self::DatabaseNotUp => f.write_str("its database is not up"),
             Self::TimedOut { error } => write!(f, "timed out{}", optional(": ", *error, "")),
             Self::NotObserved { error } => write!(f, "it could not be observed in time: {error}"),
+            Self::OutOfReach { error } => {
+                write!(f, "it has not answered, and no probe reaches it either{}", optional(": ", *error, ""))
+            }
             Self::NotVerified { evidence } => write!(f, "not verified in time: {evidence}"),
             Self::TimedOutAfterError { timeout, error } => write!(f, "{timeout}; before that: {error}"),
             Self::NotDone { attempts, evidence } => write!(f, "not done after {attempts} attempts: {evidence}"),

@@ -54,6 +54,7 @@ impl fmt::Display for StepCommands<'_> {
 #[derive(Clone, Debug)]
 pub(crate) enum ReasonToStay {
     ActiveServes { service: ServiceName, active: RegionName },
+    ActiveHasMore { service: ServiceName, active: RegionName },
     RouterFails { service: ServiceName, active: RegionName },
 }
 
@@ -61,6 +62,9 @@ impl fmt::Display for ReasonToStay {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::ActiveServes { service, active } => write!(f, "{service} serves in {active}"),
+            Self::ActiveHasMore { service, active } => {
+                write!(f, "{active} still has the clients of {service}, and writes that the move would lose")
+            }
             Self::RouterFails { service, active } => {
                 write!(f, "the clients of {service} cannot be moved from {active}")
             }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::decide::approval::count::counted_approvals;
 use crate::decide::context::Inputs;
+use crate::decide::replication::returned::has_returned_since;
 use crate::event::permissions::join_names;
 use crate::journal::events::MAX_IDLE;
 use crate::journal::state::incident::{ApprovalResponse, Incident};
@@ -21,7 +22,7 @@ const MAX_EVENT_APPROVAL_AGE: Duration = Duration::from_secs(3600);
 pub(crate) struct Authorization {
     /// The approvers: `ann`, `ann and bob`.
     pub(crate) by: String,
-    /// The smallest data loss that any of the approvers accepted.
+    /// The smallest data loss that any of the approvers accepted. That lapses while a primary that was lost is back.
     pub(crate) allow_data_loss: Option<HumanDuration>,
     /// `Known` if any approver was shown a number for the loss.
     pub(crate) loss_shown: LossShown,
@@ -121,10 +122,14 @@ pub(crate) fn current_authorization(
     }
     let names: Vec<&str> = approvals.iter().map(|approval| display_name(&approval.by)).collect();
     let is_loss_known = approvals.iter().any(|approval| approval.loss_shown == LossShown::Known);
+    let accepted_loss = |approval: &&ApprovalResponse| {
+        let is_outdated = || has_returned_since(inputs.monitor, scenario, now.mono_of(approval.at), now.mono);
+        approval.allow_data_loss.filter(|_| !is_outdated())
+    };
     Some(Authorization {
         by: join_names(&names),
         // An approver who specified no loss accepted none.
-        allow_data_loss: approvals.iter().map(|approval| approval.allow_data_loss).min().flatten(),
+        allow_data_loss: approvals.iter().map(accepted_loss).min().flatten(),
         loss_shown: if is_loss_known { LossShown::Known } else { LossShown::Unknown },
     })
 }

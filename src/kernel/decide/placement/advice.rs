@@ -107,7 +107,15 @@ pub(crate) fn with_alternatives<'a>(inputs: Inputs<'_>, now: Now, run: &RunLedge
         let (situation, service, active) =
             (&assessment.situation, run.service.clone(), assessment.name(ACTIVE).clone());
         let to = situation.current_move()?.to;
+        // Its application may need longer to start than its database.
+        let has_fuller_side = situation[ACTIVE].database == Database::Writable
+            && situation.has_clients(ACTIVE)
+            && situation[to].lacks > Writes::WithinRpo
+            && choice(situation, ACTIVE).is_offered();
         match choices(situation).first()? {
+            best if best.region == to && has_fuller_side && choice(situation, ACTIVE).loss <= best.loss => {
+                Some(ReasonToStay::ActiveHasMore { service, active })
+            }
             best if best.region != ACTIVE || best.obstacle.is_some() => None,
             _ if situation.serves(ACTIVE) => Some(ReasonToStay::ActiveServes { service, active }),
             _ if choice(situation, to).obstacle == Some(Obstacle::Router) => {

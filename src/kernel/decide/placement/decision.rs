@@ -65,6 +65,8 @@ pub(crate) enum Ending {
     FenceFailed,
     /// The old side has too many new writes to leave behind.
     Overtaken,
+    /// The loss that a person has accepted can be avoided now.
+    SourceIsBack,
     /// People have meanwhile moved the service to this third region.
     OtherServes(RegionId),
     /// Its target has an obstacle, and this region can serve.
@@ -328,6 +330,7 @@ fn ending(situation: &Situation, current: Move, choices: &[Choice]) -> Option<En
     match (current.kind, current.pace) {
         _ if current.stage == MoveStage::Routed => None,
         _ if rival.is_some() => rival.map(Ending::OtherServes),
+        _ if is_loss_avoidable(situation, current) => Some(Ending::SourceIsBack),
         (MoveKind::Planned, _) if current.stage == MoveStage::Preparing && has_lost_database => {
             Some(Ending::ActiveIsDown)
         }
@@ -341,6 +344,22 @@ fn ending(situation: &Situation, current: Move, choices: &[Choice]) -> Option<En
             Some(Ending::BetterChoice(better.region))
         }
     }
+}
+
+/// True if the move gives up writes that were accepted as lost with their database, and the clients can have it again.
+fn is_loss_avoidable(situation: &Situation, current: Move) -> bool {
+    let (stay, target) = (choice(situation, ACTIVE), situation[current.to]);
+    // A fenced server has not shown that it takes writes, so it gets one chance in an outage.
+    let can_take_writes =
+        situation[ACTIVE].database == Database::Writable || (situation.is_fenced_by_daemon() && !target.was_tried);
+    // Until its promotion, the target can still catch up and take over from an application that fails.
+    let is_worth_staying = stay.obstacle.is_none() || (stay.is_offered() && current.stage < MoveStage::Promoted);
+    current.is_acceptance_outdated
+        && can_take_writes
+        && is_worth_staying
+        && situation.has_clients(ACTIVE)
+        && target.extra == Writes::None
+        && stay.loss <= Writes::WithinRpo
 }
 
 /// True if the daemon may give up a move that does not finish, in favor of another choice.

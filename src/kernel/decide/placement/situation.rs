@@ -228,6 +228,8 @@ pub(crate) struct Move {
     pub(crate) authority: Authority,
     /// True if the databases that it leaves are lost, which its own fence does not explain.
     pub(crate) is_source_lost: bool,
+    /// True if a person has accepted a loss beyond the RPO while those databases were lost, and they are back.
+    pub(crate) is_acceptance_outdated: bool,
     /// True while it waits for the proof that the router works.
     pub(crate) awaits_router_check: bool,
     /// True if it has begun a fence and stopped waiting for it, and nothing has taken that fence up since.

@@ -3,5 +3,6 @@
 pub(crate) mod evidence;
 pub(crate) mod loss;
 pub(crate) mod replica_veto;
+pub(crate) mod returned;
 pub(crate) mod role_sync;
 pub(crate) mod two_primaries;

@@ -38,10 +38,11 @@ struct Batch {
     leftovers: Vec<String>,
 }
 
-/// Returns the number of services whose switchover runs, or waits for its turn.
-fn count_switchovers(inputs: Inputs<'_>) -> usize {
+/// True if the switchovers of at least so many services run, or wait for their turn.
+fn has_switchovers(inputs: Inputs<'_>, count: usize) -> bool {
     let running = inputs.ledger.active_runs().filter(|run| run.is_planned_switchover() && !run.is_parked());
-    running.count() + inputs.ledger.roles.values().filter(|roles| roles.request.is_some()).count()
+    let waiting = inputs.ledger.roles.values().filter(|roles| roles.request.is_some());
+    running.map(drop).chain(waiting.map(drop)).take(count).count() == count
 }
 
 /// True if the region is being made a standby, or will be after a switchover that leaves it.
@@ -89,7 +90,7 @@ impl PlannedRuns {
     /// Opens a batch if other services are on the same way.
     fn begin(&mut self, inputs: Inputs<'_>, goal: Goal, pair: &RegionPair, run: &RunLedger, notice: Notice) -> Notice {
         let has_company = match &goal {
-            Goal::Active(_) => count_switchovers(inputs) > 1,
+            Goal::Active(_) => has_switchovers(inputs, 2),
             Goal::Standby(region) => {
                 self.0.contains_key(&Goal::Active(pair.from.clone())) || awaiting(inputs, region).nth(1).is_some()
             }
@@ -119,11 +120,11 @@ impl PlannedRuns {
     pub(super) fn take_due(&mut self, inputs: Inputs<'_>, returns: &mut Returns) -> Vec<Notice> {
         let now = inputs.now.mono;
         let is_due = |goal: &Goal, batch: &mut Batch| {
-            let is_busy = match goal {
-                Goal::Active(_) => count_switchovers(inputs) > 0,
+            let is_busy = || match goal {
+                Goal::Active(_) => has_switchovers(inputs, 1),
                 Goal::Standby(region) => returns.is_collecting(region) || expects_reprotect(inputs, region),
             };
-            (!is_busy && now >= batch.changed + QUIET) || (now >= batch.began + MAX_WAIT && !batch.done.is_empty())
+            (now >= batch.changed + QUIET && !is_busy()) || (now >= batch.began + MAX_WAIT && !batch.done.is_empty())
         };
         let due: Vec<(Goal, Batch)> = self.0.extract_if(.., is_due).collect();
         let mut ended = returns.take_ended(inputs, |region| self.0.contains_key(&Goal::Standby(region.clone())));

@@ -16,6 +16,7 @@ use crate::wording::drills::DrillMiss;
 const MAX_START_DELAY: Duration = Duration::from_secs(60);
 /// Maximum number of missed times that are counted. More are reported as "at least".
 const MAX_MISSED_COUNT: usize = 1000;
+const NEVER: WallTime = WallTime(i64::MAX);
 
 fn next_due(drill: &DrillSettings, after: WallTime) -> Option<WallTime> {
     drill.schedule.as_ref()?.next_after(after, &drill.blocked)
@@ -28,12 +29,20 @@ fn is_current(cx: &RunContext<'_>, drill: &DrillSettings) -> bool {
 
 /// Starts the drills that are due and announces upcoming ones.
 pub(crate) fn run_scheduled_drills(cx: &mut RunContext<'_>, now: Now) {
-    let settings = cx.settings;
-    let drills = &settings.drills.all;
-    if cx.status.is_shutting_down() || drills.iter().all(|drill| drill.schedule.is_none()) {
+    if cx.status.is_shutting_down() {
         cx.runs.drill_schedule.wake = None;
         return;
     }
+    let until =
+        cx.runs.drill_schedule.quiet_until.filter(|until| now.wall < *until).unwrap_or_else(|| visit_drills(cx, now));
+    cx.runs.drill_schedule.quiet_until = Some(until);
+    cx.runs.drill_schedule.wake = (until != NEVER).then(|| now.mono_of(until));
+}
+
+/// Returns the time of the next drill or announcement.
+fn visit_drills(cx: &mut RunContext<'_>, now: Now) -> WallTime {
+    let settings = cx.settings;
+    let drills = &settings.drills.all;
     if cx.runs.drill_schedule.next.len() != drills.len() {
         let due = |drill: &DrillSettings| NextDrill { at: next_due(drill, now.wall), is_announced: false };
         cx.runs.drill_schedule.next = drills.iter().map(due).collect();
@@ -60,7 +69,7 @@ pub(crate) fn run_scheduled_drills(cx: &mut RunContext<'_>, now: Now) {
         let announced = at.minus(drill.announce.get());
         Some(if due.is_announced || announced <= now.wall { at } else { announced })
     });
-    cx.runs.drill_schedule.wake = wakeups.min().map(|at| now.mono_of(at));
+    wakeups.min().unwrap_or(NEVER)
 }
 
 fn start_due_drill(cx: &mut RunContext<'_>, now: Now, drill: &DrillSettings, due: WallTime) {

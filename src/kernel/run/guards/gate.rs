@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::decide::placement::advice::with_alternatives;
 use crate::decide::placement::observe::assess;
 use crate::decide::placement::situation::Writes;
+use crate::detect::detector::Detector;
 use crate::event::EngineEffect;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::indexes::StepIndex;
@@ -41,7 +42,10 @@ impl GateWait {
         let is_stale = |probe: &ProbeName| match guards.detector(probe) {
             _ if guards.gate == Gate::AfterPromotion && guards.run.steps[guards.step].attempts == 0 => true,
             Some(detector) => {
-                guards.run.has_changes() && detector.attempted_at() < Some(now.minus(MAX_OBSERVATION_AGE))
+                // The traffic is the last thing to take from a region that may have served all along.
+                let may_be_back = guards.gate == Gate::BeforeTraffic && detector.is_out_of_reach();
+                let is_old = detector.attempted_at() < Some(now.minus(MAX_OBSERVATION_AGE));
+                guards.run.has_changes() && (is_old || may_be_back)
             }
             None => false,
         };
@@ -64,12 +68,24 @@ pub(crate) fn pass_gate(
     let activity = &mut driver.steps[index];
     let is_new = activity.gate.is_none();
     let mut wait = activity.gate.take().unwrap_or_else(|| GateWait::new(&guards));
-    let is_unanswered =
-        |probe| guards.detector(probe).is_some_and(|detector| detector.attempted_at() < Some(wait.since));
-    let reads = guards.unread_record().into_iter().filter(|probe| probe.attempted_at() < Some(wait.since));
-    let refresh_ends =
-        wait.since + reads.map(|probe| probe.settings.timeout.get()).fold(REFRESH_TIMEOUT, Duration::max);
-    let is_refreshing = now.mono < refresh_ends && wait.requested.iter().any(is_unanswered);
+    let is_lost = |probe: &ProbeName| guards.detector(probe).is_some_and(Detector::is_out_of_reach);
+    let mut requests = Vec::new();
+    // A lost region is asked again at every gate, also at one that does not wait. The next gate then finds the
+    // question under way, and its silence is waited for only once.
+    if is_new && driver.asked_lost_at.is_none_or(|at| now.mono.since(at) > MAX_OBSERVATION_AGE) {
+        requests.extend(guards.probes().into_iter().filter(is_lost));
+        driver.asked_lost_at = (!requests.is_empty()).then_some(now.mono);
+    }
+    let unread = guards.unread_record();
+    let answer_due = |probe: &ProbeName| {
+        let detector = guards.detector(probe)?;
+        let asked_at = driver.asked_lost_at.filter(|_| is_lost(probe)).unwrap_or(wait.since);
+        let is_record = unread.iter().any(|record| record.settings.name == *probe);
+        let timeout = if is_record { detector.settings.timeout.get().max(REFRESH_TIMEOUT) } else { REFRESH_TIMEOUT };
+        (detector.attempted_at() < Some(wait.since)).then_some(asked_at + timeout)
+    };
+    let refresh_ends = wait.requested.iter().filter_map(answer_due).max().unwrap_or(now.mono);
+    let is_refreshing = now.mono < refresh_ends;
     let objection = guards.unread_target(wait.since).or_else(|| guards.objection(CheckContext::AtGate(wait.since)));
     (wait.wake, wait.why) = match &objection {
         _ if is_refreshing => (refresh_ends, MissingEvidence::FreshResults.to_string()),
@@ -81,12 +97,14 @@ pub(crate) fn pass_gate(
         None => {
             // Time spent at the gate does not count against the step's timeout.
             activity.deadline = activity.deadline.map(|deadline| deadline + now.mono.since(wait.since));
+            cx.effects.extend(requests.into_iter().map(EngineEffect::ProbeNow));
             return GateResult::Open;
         }
     };
     if is_new {
         wait.probes = if objection.is_some() { guards.probes() } else { wait.requested.clone() };
-        cx.effects.extend(wait.probes.iter().cloned().map(EngineEffect::ProbeNow));
+        requests.retain(|probe| !wait.probes.contains(probe));
+        cx.effects.extend(wait.probes.iter().cloned().chain(requests).map(EngineEffect::ProbeNow));
     }
     activity.gate = Some(wait);
     GateResult::Waiting

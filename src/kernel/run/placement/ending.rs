@@ -44,9 +44,11 @@ fn may_end(cx: &RunContext<'_>, now: Now, assessment: &Assessment<'_>, run: &Run
         Ending::ActiveIsDown | Ending::UnitMoves => true,
         Ending::ActiveIsFenced => is_admitted(Occasion::LiftFence),
         Ending::TrafficIsAstray => is_admitted(Occasion::RestoreTraffic),
-        Ending::SourceIsLost | Ending::OutOfTime | Ending::Overtaken | Ending::OtherServes(_) => {
-            !cx.is_suspended(&run.id)
-        }
+        Ending::SourceIsLost
+        | Ending::SourceIsBack
+        | Ending::OutOfTime
+        | Ending::Overtaken
+        | Ending::OtherServes(_) => !cx.is_suspended(&run.id),
         Ending::FenceFailed | Ending::BetterChoice(_) => {
             !cx.is_suspended(&run.id) && effective_mode(cx.settings, cx.journal.ledger(), scenario) != Mode::AlertOnly
         }
@@ -70,6 +72,9 @@ fn cause(assessment: &Assessment<'_>, run: &RunLedger, ending: Ending) -> Option
         Ending::OtherServes(region) => gave_way(AbortReason::MovedByOthers { to: assessment.name(region) }),
         Ending::SourceIsLost => given_up(AbortReason::SourceIsLost { active }),
         Ending::OutOfTime => given_up(AbortReason::OutOfTime),
+        Ending::SourceIsBack => {
+            Some(AbortCause::Superseded { reason: AbortReason::SourceIsBack { active }.to_string() })
+        }
         Ending::FenceFailed | Ending::BetterChoice(_) => {
             Some(AbortCause::Superseded { reason: obstacle(assessment, run, to?).to_string() })
         }

@@ -8,6 +8,7 @@ use crate::decide::regions::all_active::{Share, bind_load};
 use crate::decide::sizes::pending::{remove_resize, store_resizes};
 use crate::decide::sizes::region::{RegionState, observe_region};
 use crate::decide::sizes::turn::{Turn, due_at, has_returned_since_failure, turn};
+use crate::journal::state::ledger::Ledger;
 use crate::journal::writer::nothing_depends_on;
 use crate::model::{
     AbortCause, AdjustmentKind, Arguments, EffectKind, MonoTime, Now, OnError, PendingResize, Plan, Purpose, RunKind,
@@ -18,15 +19,22 @@ use crate::plan::moves::effect;
 use crate::run::abandon::abandon;
 use crate::run::context::RunContext;
 use crate::run::placement::reprotect::admit_beside;
+use crate::run::runs::Runs;
 use crate::run::start::{NewRun, start_plan};
 use crate::wording::endings::AbortReason;
 
 /// The interval at which missing probe results are looked for. An unchanged result causes no evaluation.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// False if the pending resizes need no visit while no verdict changes: there is no new record, and none of them waits
+/// for a probe result or is about to be due.
+pub(crate) fn may_resize_proceed(runs: &Runs, ledger: &Ledger, now: Now) -> bool {
+    runs.resizes_seen_at != ledger.seq || runs.next_resize.is_some_and(|at| at <= now.mono + POLL_INTERVAL)
+}
+
 /// Reconciles all pending resizes.
 pub(crate) fn supervise_resizes(cx: &mut RunContext<'_>, now: Now) {
-    cx.runs.next_resize = None;
+    (cx.runs.next_resize, cx.runs.resizes_seen_at) = (None, cx.journal.ledger().seq);
     if cx.status.is_shutting_down() || cx.status.is_standalone() || cx.status.doubt().is_some() {
         return;
     }

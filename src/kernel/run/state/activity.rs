@@ -37,6 +37,9 @@ pub(crate) struct Activity {
     /// The time at which its verification last reported something new.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) progressed: Option<MonoTime>,
+    /// The time at which a fence that cannot arrive stops waiting for its call.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) give_up_at: Option<MonoTime>,
     /// True if the step timed out once and resumed automatically.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_resumed: bool,
@@ -119,6 +122,7 @@ impl Activity {
             last_error: None,
             blocker: None,
             progressed: None,
+            give_up_at: None,
             has_resumed: false,
         }
     }
@@ -129,7 +133,7 @@ impl Activity {
         }
         match &self.state {
             ActivityState::Idle | ActivityState::Promoted { .. } => None,
-            ActivityState::Calling { until, .. } => Some(*until + CALL_GRACE),
+            ActivityState::Calling { until, .. } => self.give_up_at.or(Some(*until + CALL_GRACE)),
             ActivityState::Backoff { until } | ActivityState::Waiting { until } => Some(*until),
             // These states wait for an event, so only the deadline needs a timer.
             ActivityState::Unclear { .. } | ActivityState::Ready { .. } => self.deadline,

@@ -14,6 +14,9 @@ pub(crate) struct DrillScheduler {
     pub(crate) next: Vec<NextDrill>,
     /// The time of the next drill or announcement.
     pub(crate) wake: Option<MonoTime>,
+    /// The same on the wall clock, so that the drills need no visit before. `None` if it must be recomputed.
+    #[serde(skip)]
+    pub(crate) quiet_until: Option<WallTime>,
     /// The next due time of each scheduled plan. A missing one must be recomputed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) plans: BTreeMap<PlanName, Option<WallTime>>,
@@ -37,6 +40,7 @@ impl DrillScheduler {
     /// Discards the due times after the settings have changed.
     pub(crate) fn invalidate(&mut self) {
         self.next.clear();
+        self.quiet_until = None;
         self.plans.clear();
     }
 }

@@ -37,6 +37,9 @@ pub(crate) struct Driver {
     pub(crate) pending_change: Option<PendingChange>,
     #[serde(default)]
     pub(crate) overdue: Overdue,
+    /// The time at which a gate last requested attempts of the probes that are out of reach.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) asked_lost_at: Option<MonoTime>,
 }
 
 impl Driver {
@@ -52,6 +55,7 @@ impl Driver {
             gates: Vec::new(),
             pending_change: None,
             overdue: Overdue::default(),
+            asked_lost_at: None,
         }
     }
 

@@ -39,7 +39,7 @@ pub(crate) fn is_out_of_attempts(run: &RunLedger, index: StepIndex, is_unobserva
     ledger.attempts - ledger.forgiven >= if is_bounded { Retry::FALLBACK_ATTEMPTS } else { step.retry.attempts }
 }
 
-fn is_best_effort_fence(run: &RunLedger, index: StepIndex) -> bool {
+pub(super) fn is_best_effort_fence(run: &RunLedger, index: StepIndex) -> bool {
     let step = &run.plan.steps[index];
     effect(step) == Some(EffectKind::Fence) && is_optional(step) && run.has_outage() && !step.terms.post_recovery
 }

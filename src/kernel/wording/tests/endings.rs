@@ -14,6 +14,7 @@ fn every_ending() {
         ActiveServesAgain { active },
         TrafficIsAstray { active },
         SourceIsLost { active },
+        SourceIsBack { active },
         Overtaken { active, target },
         TargetIsLost { target },
         RouterFails { target, error: None },

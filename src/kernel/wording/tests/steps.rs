@@ -54,6 +54,7 @@ fn every_end_of_a_step() {
         DatabaseNotUp,
         TimedOut { error: Some(error) },
         NotObserved { error },
+        OutOfReach { error: Some(error) },
         NotVerified { evidence },
         TimedOutAfterError { timeout: "timed out", error },
         NotDone { attempts: 3, evidence },

@@ -24,6 +24,7 @@ fn every_stop() {
         Offer { region: "east".into(), goal: Goal::Stay, remedy: Remedy::Failover { allowance: None }, ..offer() };
     let reasons = [
         ReasonToStay::ActiveServes { service: "shop".into(), active: "east".into() },
+        ReasonToStay::ActiveHasMore { service: "shop".into(), active: "east".into() },
         ReasonToStay::RouterFails { service: "shop".into(), active: "east".into() },
     ];
     let sections = [

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::decide::context::Inputs;
+use crate::decide::guards::target::data_loss_hold;
 use crate::decide::placement::observe::fault::MIN_SWITCHOVER_TIME;
 use crate::decide::placement::observe::servers::Observed;
 use crate::decide::placement::observe::standing::last_move;
@@ -10,6 +11,7 @@ use crate::decide::placement::situation::{Authority, Move, MoveKind, MoveStage, 
 use crate::decide::policy::{decide_by, plan_duration};
 use crate::decide::regions::parts::scenario_of_run;
 use crate::decide::regions::stored::{Direction, last_run_end};
+use crate::decide::replication::returned::has_returned_during;
 use crate::detect::detector::Detector;
 use crate::journal::state::run::{RunLedger, StepState};
 use crate::model::broken_rule::Rule;
@@ -95,10 +97,20 @@ impl Watch<'_> {
             pace: self.pace(),
             authority: self.authority(),
             is_source_lost: self.observed().is_source_lost() && (!run.has_begun_move() || self.has_overdue_fence()),
+            is_acceptance_outdated: self.is_acceptance_outdated(),
             awaits_router_check: self.open_steps().any(|step| is_router_check(&run.plan.steps[step])),
             has_unfinished_fence: self.has_unfinished_fence(),
             has_stopped_workloads: run.has_resized(&AdjustmentKind::Stop.in_region(&self.direction.pair.from)),
         }
+    }
+
+    fn is_acceptance_outdated(self) -> bool {
+        let Self { inputs, now, direction, run } = self;
+        // Who overrules a guard has been told what the old side has.
+        run.purpose.allowed_loss().is_some()
+            && !run.accepted.iter().any(|stop| stop.reason.is_loss())
+            && has_returned_during(inputs.monitor, direction.scenario, run, now.mono)
+            && data_loss_hold(inputs.monitor, direction.scenario, now.mono, None).is_some()
     }
 
     fn has_unfinished_fence(self) -> bool {

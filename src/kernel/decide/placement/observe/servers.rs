@@ -10,7 +10,7 @@ use crate::detect::detector::Detector;
 use crate::detect::replication::lineage::check_lineage;
 use crate::model::broken_rule::Rule;
 use crate::model::sabotage::{Harm, is_caused};
-use crate::model::{Epoch, Health, MonoTime, Now, ProbeName, RegionName, Role};
+use crate::model::{Condition, Epoch, Health, MonoTime, Now, ProbeName, RegionName, Role};
 use crate::wording::placement::ForeignRecord;
 
 /// The time after a move for which a resolver may still return the former region.
@@ -247,6 +247,14 @@ impl<'a> Observed<'a> {
     /// True if a database in `from` is down, or cannot be observed any more.
     pub(crate) fn is_source_lost(self) -> bool {
         self.sources().any(|source| matches!(source.health(), Some(Health::Down | Health::Unknown)))
+    }
+
+    /// True if no probe gets a connection to the databases in `from`, or to their agents and providers.
+    pub(crate) fn is_source_out_of_reach(self) -> bool {
+        let back = self.direction.reversed(self.inputs.settings, self.inputs);
+        let managers = back.iter().flat_map(|back| &back.pair.reprotect_when).flat_map(Condition::subjects);
+        let managers = managers.filter_map(|subject| self.inputs.monitor.detector(&subject.probe));
+        self.sources().next().is_some() && self.sources().chain(managers).all(Detector::is_out_of_reach)
     }
 
     /// Like [`Self::is_routing_unavailable`], for as many attempts as it takes a probe to fall.

@@ -19,6 +19,8 @@ pub enum Omitted {
     Rule5,
     /// An answer belongs to the situation in which it was given.
     Rule6,
+    /// The same for the acceptance of a loss.
+    OutdatedAcceptance,
     /// An application that the daemon has stopped has not failed.
     OwnStop,
 }
@@ -43,6 +45,8 @@ struct Attempt {
     /// True once a step has tried the router in vain.
     has_met_failure: bool,
     is_loss_accepted: bool,
+    /// True if the active region was down when it began.
+    was_source_lost: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -260,6 +264,11 @@ impl Daemon {
             pace,
             authority: Authority::Replace,
             is_source_lost: !world.sites[self.active].is_up,
+            is_acceptance_outdated: attempt.is_loss_accepted
+                && attempt.was_source_lost
+                && world.sites[self.active].is_up
+                && world.sites[self.active].log.without(world.sites[attempt.to].log).count() > 1
+                && omitted != Some(Omitted::OutdatedAcceptance),
             awaits_router_check: !attempt.is_router_proved,
             // The fences of this world take no time.
             has_unfinished_fence: false,
@@ -362,6 +371,7 @@ impl Daemon {
             is_router_proved: !world.is_writable(self.active) || has_no_clients,
             has_met_failure: false,
             is_loss_accepted: false,
+            was_source_lost: kind == MoveKind::Ordered && !world.sites[self.active].is_up,
         });
     }
 

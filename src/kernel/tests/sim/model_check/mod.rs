@@ -21,6 +21,7 @@ const ADVICE: &str = "the first command loses no more than the RPO if another wo
 const STUCK: &str = "in the end it serves, if a choice within the RPO is open";
 const ALONE: &str = "in mode auto, that takes no person while only machines fail";
 const DENIAL: &str = "a denial does not outlast the fault that it was about";
+const RETURN: &str = "an accepted loss is not carried out after the region that has the writes is back";
 const WINDOW: &str = "in a window, it pages if only its fence keeps the clients from writing";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -62,6 +63,8 @@ struct State {
     is_misdirected: bool,
     /// True if the region that a denial was about has had another fault since.
     is_denial_outdated: bool,
+    /// True during a move whose loss was accepted while the clients' region was down, if nobody else has interfered.
+    is_leaving_lost_region: bool,
     /// The property that the last event has broken.
     broken: Option<&'static str>,
 }
@@ -98,6 +101,11 @@ impl Search {
         if before.is_served() && !world.is_served() && !was_moving {
             state.broken = Some(FENCE);
         }
+        let left_behind = before.sites[before.traffic].log.without(world.sites[world.traffic].log);
+        let could_have_stayed = before.is_writable(before.traffic) && before.works(before.traffic);
+        if state.is_leaving_lost_region && could_have_stayed && left_behind.count() > 1 {
+            state.broken = Some(RETURN);
+        }
         let is_overwritten = |region: usize| before.sites[region].log.without(world.sites[region].log).and(world.owed);
         let survivors = world.sites.iter().fold(world.owed.without(world.owed), |all, site| all.or(site.log));
         let has_destroyed = (0..self.regions).any(|region| is_overwritten(region).without(survivors).count() > 1);
@@ -125,6 +133,7 @@ impl Search {
         if state.world.lacks(region) > 1 && has_cheaper && state.daemon.knows_every_region() {
             state.broken = Some(ADVICE);
         }
+        state.is_leaving_lost_region = !state.have_people_acted && !state.world.sites[state.world.traffic].is_up;
         state.world.settle_on(region);
         state.daemon.obey(&mut state.world, region);
         Some(())
@@ -170,6 +179,7 @@ impl Model for Search {
             have_people_acted: false,
             is_misdirected: false,
             is_denial_outdated: false,
+            is_leaving_lost_region: false,
             broken: None,
         };
         let mut states = vec![state(true, false), state(false, false)];
@@ -225,6 +235,8 @@ impl Model for Search {
             return None;
         }
         next.is_denial_outdated &= next.daemon.answer == Some(false);
+        next.is_leaving_lost_region &=
+            next.daemon.is_moving() && (event == Event::RunsFirstCommand || !event.is_by_person());
         next.have_people_acted |= event.is_by_person();
         let traffic = next.world.traffic;
         if matches!(event, Event::MovedByHand(_) | Event::RecordSet(_) | Event::FenceLiftedByHand(_)) {
@@ -258,6 +270,7 @@ impl Model for Search {
             }),
             Property::<Self>::always(FENCE, |_, state| state.broken != Some(FENCE)),
             Property::<Self>::always(LOSS, |_, state| state.broken != Some(LOSS)),
+            Property::<Self>::always(RETURN, |_, state| state.broken != Some(RETURN)),
             Property::<Self>::always(ADVICE, |_, state| state.broken != Some(ADVICE)),
             Property::<Self>::always(STUCK, |search, state| {
                 !search.is_stuck(state) || search.next_state(state, Event::RunsFirstCommand).is_some()
@@ -294,6 +307,7 @@ fn search_fails_without_a_rule() {
         (Omitted::Rule4, LOSS),
         (Omitted::Rule5, LOSS),
         (Omitted::Rule6, DENIAL),
+        (Omitted::OutdatedAcceptance, RETURN),
         (Omitted::OwnStop, HARM),
     ] {
         let search = Search { regions: 2, omitted: Some(rule) };

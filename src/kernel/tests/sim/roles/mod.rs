@@ -10,6 +10,7 @@ mod choices;
 mod commands;
 mod formats;
 mod harm;
+mod lost_primary;
 mod managed;
 mod pairs;
 mod pins;

@@ -11,7 +11,7 @@ use super::simulation::Simulation;
 use super::switchover;
 use super::world::Partition;
 
-fn fail_over_to_b() -> Command {
+pub(super) fn fail_over_to_b() -> Command {
     Command::Failover { scenario: "shop-a-to-b".into(), allow_data_loss: Some(HumanDuration::secs(3_600)) }
 }
 
