@@ -9,6 +9,7 @@ use super::delivery::route::Route;
 use super::executor::{CallResult, Executor, is_mutating};
 use super::pacing::Pacing;
 use super::probes;
+use super::shared_attempts::Attempts;
 use super::systemd::Systemd;
 use super::telemetry::history::HistoryRecorder;
 use super::telemetry::journal_metrics;
@@ -23,12 +24,13 @@ use crate::store::journal::JournalStore;
 use kernel::engine::summaries::Summaries;
 use kernel::journal::state::ledger::Ledger;
 use kernel::model::{
-    Alert, AlertCause, AlertKey, CallOutcome, Importance, JournalRecord, Notice, NoticeKind, Now, VantageId,
+    Alert, AlertCause, AlertKey, CallOutcome, Importance, JournalEntry, JournalRecord, Notice, NoticeKind, Now,
+    VantageId,
 };
 use kernel::report::protection::Protection;
 use kernel::report::view::{ConfigView, StatusView};
 use kernel::{Command, Engine, EngineEffect, EngineEvent, Membership, StepDownReason};
-use providers::scheduler::{RunnerEvent, RunnerHandle};
+use providers::scheduler::RunnerEvent;
 use providers::sdk::traits::{AddressedNotice, JournalError};
 
 /// Above this many scenarios, the commands for the services of a region share their evaluations.
@@ -40,7 +42,7 @@ pub(crate) struct Adapters {
     pub(crate) executor: Executor,
     pub(crate) notices: NoticeDispatcher,
     pub(crate) alerts: OpenAlerts,
-    pub(crate) runner: RunnerHandle,
+    pub(crate) attempts: Attempts,
     pub(crate) ever_up: EverUp,
     /// `None` if no other vantage polls this daemon.
     pub(crate) votes: Option<VotePublisher>,
@@ -162,7 +164,14 @@ impl EngineDriver {
     }
 
     /// Handles a report of the probe runner. With `has_more`, it is evaluated together with the reports that follow.
-    pub(crate) fn on_probe_report(&mut self, mut event: RunnerEvent, has_more: bool) -> Result<(), JournalError> {
+    pub(crate) fn on_probe_report(&mut self, event: RunnerEvent, has_more: bool) -> Result<(), JournalError> {
+        for copy in self.adapters.attempts.copies_of(&event) {
+            self.observe(copy, true)?;
+        }
+        self.observe(event, has_more)
+    }
+
+    fn observe(&mut self, mut event: RunnerEvent, has_more: bool) -> Result<(), JournalError> {
         self.adapters.ever_up.review(&mut event, &self.engine.settings().probes);
         let now = self.now();
         let can_wait = match &event {
@@ -241,8 +250,15 @@ impl EngineDriver {
         let (now, scope) = (self.now(), VoteLog::scope_of(&event));
         self.adapters.votes.iter_mut().for_each(|votes| votes.note_event(&event));
         self.adapters.recording.record_input(now, &event, &self.engine);
+        let may_change_backups = match &event {
+            EngineEvent::Replicated { records, .. } => records.iter().any(judges_drill),
+            event => matches!(event, EngineEvent::Reload(_)),
+        };
         let started = Instant::now();
         let effects = self.engine.process(now, event);
+        if may_change_backups {
+            self.publish_verified_backups();
+        }
         if !is_queued {
             self.pacing.record_evaluation(started, Instant::now());
         }
@@ -280,6 +296,7 @@ impl EngineDriver {
         })?;
         let now = self.now();
         let effects = self.engine.resign(now, ledger, reason);
+        self.publish_verified_backups();
         self.adapters.recording.restart_segment(now, &self.engine);
         self.execute_effects(effects).map(drop)
     }
@@ -290,6 +307,7 @@ impl EngineDriver {
     /// and the notice needs no extra write.
     fn execute_effects(&mut self, effects: Vec<EngineEffect>) -> Result<Option<Reply>, JournalError> {
         let (mut records, mut notices, mut mutations, mut reply) = (Vec::new(), Vec::new(), Vec::new(), None);
+        let mut requested = Vec::new();
         let is_significant =
             effects.iter().any(|effect| !matches!(effect, EngineEffect::Pace { .. } | EngineEffect::ProbeNow(_)));
         for effect in effects {
@@ -302,21 +320,22 @@ impl EngineDriver {
                         self.address(notice, &mut notices);
                     }
                 }
-                EngineEffect::ProbeNow(probe) => self.adapters.runner.probe_now(&probe),
+                EngineEffect::ProbeNow(probe) => requested.push(probe),
                 EngineEffect::Call(call) if is_mutating(call.phase) => mutations.push(*call),
                 EngineEffect::Call(call) => self.adapters.executor.start(*call),
                 EngineEffect::Cancel(call) => self.adapters.executor.cancel(call),
-                EngineEffect::Pace { probe, fast } => probes::set_pace(&self.adapters.runner, &probe, fast),
+                EngineEffect::Pace { probe, fast } => self.adapters.attempts.set_pace(&probe, fast),
                 EngineEffect::HandOver { to, why: reason } => self.requested_transfer = Some((to, reason)),
                 EngineEffect::Reply(answer) => reply = Some(answer),
                 _ => {}
             }
         }
+        self.adapters.attempts.probe_now(&requested);
         self.commit(&records, &notices)?;
         if !records.is_empty() {
             self.adapters.executor.reconcile_jobs(self.engine.ledger());
         }
-        if !mutations.is_empty() {
+        if records.iter().any(judges_drill) {
             self.publish_verified_backups();
         }
         mutations.into_iter().for_each(|call| self.adapters.executor.start(call));
@@ -424,12 +443,12 @@ impl EngineDriver {
         self.publish_status();
     }
 
-    /// Builds a current status view without publishing it.
     /// True if a page has said already why this service is unprotected.
     pub(crate) fn has_paged(&self, protection: &Protection) -> bool {
         self.summaries.has_paged(self.engine.settings(), self.engine.ledger(), protection)
     }
 
+    /// Builds a current status view without publishing it.
     pub(crate) fn status_view(&self) -> StatusView {
         self.adapters.status.build_view(&self.engine, self.now())
     }
@@ -437,7 +456,6 @@ impl EngineDriver {
     pub(crate) fn publish_status(&mut self) {
         let started = Instant::now();
         self.publish_tokens();
-        self.publish_verified_backups();
         let view = self.status_view();
         self.adapters.status.publish(view);
         self.pacing.record_publication(started, Instant::now());
@@ -453,6 +471,10 @@ impl EngineDriver {
         self.adapters.history.finish(self.clock.now().wall);
         self.adapters.recording.finish(&self.engine, effects_executed);
     }
+}
+
+fn judges_drill(record: &JournalRecord) -> bool {
+    matches!(record.entry, JournalEntry::DrillJudged { .. })
 }
 
 /// Returns true for the commands that a client sends once for each service of a region.

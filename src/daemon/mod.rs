@@ -21,6 +21,7 @@ mod probes;
 pub(crate) mod readiness;
 mod reload;
 mod servers;
+mod shared_attempts;
 mod signals;
 mod start;
 pub mod systemd;

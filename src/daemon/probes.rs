@@ -11,12 +11,13 @@ use super::agents::KnownAgents;
 use super::clock::Clock;
 use super::error::{BuildError, StartError};
 use super::open_files;
+use super::shared_attempts::{Attempts, Groups};
 use crate::config::load::Loaded;
 use crate::config::raw::StateAddress;
 use crate::metrics::Metrics;
 use kernel::EngineEvent;
 use kernel::model::{AwsRole, Mode, ProbeName, Settings, TargetHash};
-use providers::scheduler::{Pace, ProbeRunner, ProbeSpec, RunnerEvent, RunnerHandle};
+use providers::scheduler::{ProbeRunner, ProbeSpec, RunnerEvent};
 use providers::sdk::clients::{AlertOnly, Clients};
 use providers::sdk::prober::marks::{Marker, MarkingProbe};
 use providers::sdk::prober::{ProbeClients, ProbeContext};
@@ -28,7 +29,7 @@ const REPORT_QUEUE_CAPACITY: usize = 32 * 1024;
 /// The probes of the active configuration.
 pub(crate) struct ProbeSet {
     clients: ProbeClients,
-    runner: RunnerHandle,
+    attempts: Attempts,
     marker: Arc<Marker>,
     /// An unchanged probe survives a reload, and so does its connection. Sorted by name.
     probes: Vec<CachedProbe>,
@@ -63,7 +64,7 @@ impl ProbeSet {
         let marker = Marker::new(loaded.settings.name.as_str(), cluster.as_deref());
         let mut probes = Self {
             clients: ProbeClients::system().with_apis(clients),
-            runner,
+            attempts: Attempts::new(runner),
             marker,
             probes: Vec::new(),
             agents: KnownAgents::load(loaded),
@@ -72,8 +73,8 @@ impl ProbeSet {
         Ok((probes, probe_runner, reports))
     }
 
-    pub(crate) fn runner(&self) -> &RunnerHandle {
-        &self.runner
+    pub(crate) fn attempts(&self) -> &Attempts {
+        &self.attempts
     }
 
     /// Marks the databases of the declared services that the daemon may change in `mode`, and no others.
@@ -84,12 +85,13 @@ impl ProbeSet {
             Mode::AlertOnly => AlertOnly::All,
             _ => AlertOnly::Services(watched.map(|scenario| scenario.service.to_string()).collect()),
         });
-        let managed: BTreeSet<&ProbeName> = settings
+        let managed: BTreeSet<ProbeName> = settings
             .scenarios
             .iter()
             .filter(|scenario| scenario.regions.is_some() && scenario.mode.max(mode) != Mode::AlertOnly)
             .flat_map(|scenario| &scenario.replication)
             .flat_map(|pair| pair.primary.iter().chain([&pair.standby]))
+            .map(|probe| self.attempts.lead_of(probe))
             .collect();
         for cached in &self.probes {
             match &cached.marking {
@@ -104,7 +106,11 @@ impl ProbeSet {
     pub(crate) fn reconfigure(&mut self, loaded: &Loaded) -> Result<(), BuildError> {
         let mut specs = Vec::with_capacity(loaded.probes.len());
         let mut probes = Vec::with_capacity(loaded.probes.len());
-        for (index, config) in loaded.probes.iter().enumerate().filter(|(_, config)| config.kind.is_active()) {
+        let groups = Groups::new(loaded);
+        for (index, config) in loaded.probes.iter().enumerate() {
+            if !config.kind.is_active() || *groups.lead_of(&config.name) != config.name {
+                continue;
+            }
             let (target, timeout) = (config.settings.target.clone(), config.settings.timeout.get());
             let role = config.role.clone().map(Box::new);
             let position = self.probes.binary_search_by(|cached| cached.name.cmp(&config.name));
@@ -116,7 +122,7 @@ impl ProbeSet {
                     let context = ProbeContext {
                         clients: self.clients.acting_as(config.role.as_ref()),
                         timeout,
-                        nudge: Some(self.runner.recheck_trigger(&config.name)),
+                        nudge: Some(self.attempts.runner().recheck_trigger(&config.name)),
                         phase: u32::try_from(index % 1000).unwrap_or_default(),
                     };
                     let built = config.kind.build(&context);
@@ -145,7 +151,8 @@ impl ProbeSet {
         self.probes = probes;
         self.agents.update(loaded, &self.clients.apis);
         open_files::provide_for(&specs);
-        self.runner.replace(specs);
+        self.attempts.runner().replace(specs);
+        self.attempts.regroup(groups, |probe| loaded.settings.probe(probe).is_some());
         Ok(())
     }
 }
@@ -153,11 +160,6 @@ impl ProbeSet {
 /// Starts the probes on a thread of their own.
 pub(crate) fn spawn(runner: ProbeRunner) -> Result<(), StartError> {
     runner.spawn_on_thread().map(drop).map_err(StartError::system("cannot start the thread of the probes"))
-}
-
-/// Executes [`kernel::EngineEffect::Pace`].
-pub(crate) fn set_pace(runner: &RunnerHandle, probe: &ProbeName, is_fast: bool) {
-    runner.set_pace(probe, if is_fast { Pace::Fast } else { Pace::Normal });
 }
 
 /// Counts a runner's event in the metrics and converts it to the engine's event.

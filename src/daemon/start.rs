@@ -166,7 +166,7 @@ async fn set_up(
     let (roles, moved) = RoleFollower::new(loaded, &replayed.ledger);
     let loaded = moved.as_ref().unwrap_or(loaded);
     let (probes, reports) = early_probes.map_or_else(|| start_probes(loaded), Ok)?;
-    let runner = probes.runner().clone();
+    let attempts = probes.attempts().clone();
     archive::start(&file.journal, state.archiver(), &clients, stop)
         .map_err(StartError::system("cannot start the archive"))?;
     let (journal, outbox, authority) = state.split();
@@ -219,7 +219,7 @@ async fn set_up(
     let adapters = Adapters {
         journal,
         executor,
-        runner,
+        attempts,
         ever_up: EverUp::open(&state_file, &loaded.settings.probes),
         votes: vote_publisher,
         status,

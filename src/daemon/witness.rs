@@ -174,9 +174,11 @@ impl Witness {
         self.ballot_server.reload_certificate(config, &self.name, config.witnesses.get(self.name.as_str()))
     }
 
-    fn on_probe_report(&mut self, mut event: RunnerEvent) {
-        self.ever_up.review(&mut event, &self.engine.settings().probes);
-        self.feed(probes::to_engine_event(event, &self.clock, &self.metrics));
+    fn on_probe_report(&mut self, event: RunnerEvent) {
+        for mut event in self.probes.attempts().copies_of(&event).into_iter().chain([event]) {
+            self.ever_up.review(&mut event, &self.engine.settings().probes);
+            self.feed(probes::to_engine_event(event, &self.clock, &self.metrics));
+        }
     }
 
     fn on_heartbeat(&mut self) {
@@ -197,8 +199,8 @@ impl Witness {
         self.vote_log.log_changes(scope, &self.engine, now);
         for effect in effects {
             match effect {
-                EngineEffect::Pace { probe, fast } => probes::set_pace(self.probes.runner(), &probe, fast),
-                EngineEffect::ProbeNow(probe) => self.probes.runner().probe_now(&probe),
+                EngineEffect::Pace { probe, fast } => self.probes.attempts().set_pace(&probe, fast),
+                EngineEffect::ProbeNow(probe) => self.probes.attempts().probe_now(&[probe]),
                 EngineEffect::Notify(notice) => tracing::warn!("{}", notice.subject),
                 // Without scenarios and plans there is nothing to journal, call or reply to.
                 _ => {}

@@ -28,20 +28,20 @@ tests,benches  util-linux                    unshare
 tests,benches  curl                          curl
 tests,benches  etcd-client                   etcdctl
 tests,benches  etcd-server                   etcd                                          etcd
-tests          bind9                         named                                         named
+tests,benches  bind9                         named                                         named
 tests          bind9-dnsutils                dig
 tests          bsdutils                      script
 tests          chromium                      chromium
 tests          fonts-dejavu-core             /usr/share/fonts/truetype/dejavu
 tests          exim4-daemon-light            exim4                                         exim4
 tests          faketime                      faketime
-tests          mariadb-client                mariadb-dump
-tests          mariadb-server-core           /usr/sbin/mariadbd
+tests,benches  mariadb-client                mariadb-dump
+tests,benches  mariadb-server-core           /usr/sbin/mariadbd
 tests          nginx                         nginx                                         nginx
-tests          pgbouncer                     /usr/sbin/pgbouncer                           pgbouncer
+tests,benches  pgbouncer                     /usr/sbin/pgbouncer                           pgbouncer
 tests          openssl                       openssl
-tests          patroni                       patroni                                       patroni
-tests          python3-etcd                  /usr/lib/python3/dist-packages/etcd
+tests,benches  patroni                       patroni                                       patroni
+tests,benches  python3-etcd                  /usr/lib/python3/dist-packages/etcd
 tests          prometheus                    prometheus                                    prometheus
 tests          prometheus-alertmanager       prometheus-alertmanager                       prometheus-alertmanager
 tests          redis-tools                   redis-cli
@@ -68,6 +68,9 @@ packages       umoci                         umoci
 packages       openssh-client                ssh-keygen
 benches        haproxy                       haproxy                                       haproxy
 benches        prometheus-blackbox-exporter  prometheus-blackbox-exporter                  prometheus-blackbox-exporter
+benches        prometheus-mysqld-exporter    prometheus-mysqld-exporter                    prometheus-mysqld-exporter
+benches        prometheus-postgres-exporter  prometheus-postgres-exporter                  prometheus-postgres-exporter
+benches        prometheus-redis-exporter     prometheus-redis-exporter                     prometheus-redis-exporter
 benches        redis-sentinel                redis-sentinel                                redis-sentinel
 '
 

@@ -233,10 +233,28 @@ impl Cluster {
 
     /// Returns the dynamic configuration.
     pub async fn config(&self) -> Result<Value> {
+        Ok(serde_json::from_slice(&self.read_key("config").await?)?)
+    }
+
+    async fn read_key(&self, name: &str) -> Result<Vec<u8>> {
         let request = http_client().post(format!("http://127.0.0.1:{}/v3/kv/range", self.etcd.port(0)));
-        let response = request.json(&json!({ "key": STANDARD.encode("/service/shop/config") })).send().await?;
+        let response = request.json(&json!({ "key": STANDARD.encode(format!("/service/shop/{name}")) })).send().await?;
         let range: Value = response.json().await?;
-        Ok(serde_json::from_slice(&STANDARD.decode(range["kvs"][0]["value"].as_str().context("there is none")?)?)?)
+        Ok(STANDARD.decode(range["kvs"][0]["value"].as_str().unwrap_or_default())?)
+    }
+
+    /// Returns the name in the leader key, which is empty while nobody holds that.
+    pub async fn leader_name(&self) -> Result<Vec<u8>> {
+        self.read_key("leader").await
+    }
+
+    /// Kills or stops the leader with its server, and returns the URL of the other member's server.
+    pub async fn lose_leader(&mut self, signal: Signal) -> Result<String> {
+        let port = self.leader().await?.port;
+        let leader = self.members.iter_mut().find(|member| member.port == port).context("there is no leader")?;
+        leader.process.as_mut().context("it is not running")?.signal_tree(signal)?;
+        leader.signal_server(signal);
+        Ok(self.members.iter().find(|member| member.port != port).context("there is no other member")?.url())
     }
 
     /// Kills the members and etcd.

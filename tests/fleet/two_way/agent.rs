@@ -57,13 +57,15 @@ pub fn secret_reference(path: &Path, secret: &str) -> Result<String> {
 pub struct Machine {
     pub server: Postgres,
     pub agent_port: u16,
+    /// The services that its agent accepts.
+    pub services: Vec<String>,
     agent: Option<RunningProcess>,
     binary: PathBuf,
 }
 
 impl Machine {
     pub fn new(server: Postgres, binary: &Path) -> Result<Self> {
-        Ok(Self { server, agent_port: port()?, agent: None, binary: binary.to_owned() })
+        Ok(Self { server, agent_port: port()?, services: vec!["shop".into()], agent: None, binary: binary.to_owned() })
     }
 
     /// Returns the path of a file next to the data directory.
@@ -91,8 +93,9 @@ impl Machine {
         chown_to_postgres(&config.join("postgresql.conf"))?;
         certificates.issue(region, region)?;
         let mut text = format!(
-            "service = 'shop'\nregion = '{region}'\ndaemons = ['dr']\nlisten = '127.0.0.1:{}'\nlog.format = 'human'\n{}\n\
+            "service = {:?}\nregion = '{region}'\ndaemons = ['dr']\nlisten = '127.0.0.1:{}'\nlog.format = 'human'\n{}\n\
              [postgres]\nurl = {}\ndata_directory = {data:?}\nconfig_directory = {config:?}\nbin_directory = {:?}\n{extra}\n",
+            self.services,
             self.agent_port,
             certificates.table(region),
             secret_reference(&self.path("own.url"), &self.server.url())?,

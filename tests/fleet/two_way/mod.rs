@@ -13,11 +13,11 @@ pub mod writers;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 use failoverd::api::client::Client;
-use kernel::model::{Health, RunResult};
+use kernel::model::{Health, RunResult, WallTime};
 use kernel::report::view::RunView;
 use rustix::process::Signal;
 use tempfile::TempDir;
@@ -37,6 +37,9 @@ const RECORD: &str = "api.shop.example";
 /// The address of each region in DNS.
 const ADDRESSES: [&str; 2] = ["192.0.2.1", "192.0.2.2"];
 
+/// The timeout of each probe.
+pub const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The time for which replication is silent before the region is lost. It is below the RPO.
 const SILENCE: Duration = Duration::from_secs(2);
 /// The path at which [`Layout::gate`] holds a run.
@@ -46,6 +49,8 @@ const GATE: &str = "/gate";
 pub struct Layout {
     /// The health check of each region, as a TOML table.
     pub health: String,
+    /// The lines of another service on the same database, without a health check or traffic.
+    pub same_database: String,
     /// The hosted zone.
     pub zone: String,
     /// The step between the promotion and the traffic that [`Fault::EarlyReturn`] needs.
@@ -107,6 +112,15 @@ pub struct Round {
     pub rejoin: String,
 }
 
+/// What a client that follows the record has seen of the loss of the active region.
+#[derive(Debug)]
+pub struct Outage {
+    /// The time from the fault until its first write in the other region.
+    pub total: Duration,
+    /// The part of that after the detection and the confirmation.
+    pub after_decision: Duration,
+}
+
 impl Testbed {
     /// Starts everything, and waits until the service is protected.
     pub async fn start(binary: impl Into<PathBuf>, database: Box<dyn Database>) -> Result<Self> {
@@ -132,6 +146,10 @@ impl Testbed {
         }
         let layout = Layout {
             health: by_region(|index| format!("{:?}", apps[index].health_url())),
+            same_database: format!(
+                "regions = {REGIONS:?}\nrto = \"5m\"\nrpo = \"2m\"\nconfirm_for = \"1s\"\n{}",
+                database.declaration(dir.path())?
+            ),
             zone: zone.clone(),
             gate: format!(
                 "[services.shop.steps.gate]\nstage = \"before_traffic\"\ntimeout = \"3m\"\nestimate = \"1s\"\n\
@@ -140,9 +158,9 @@ impl Testbed {
             ),
         };
         let declaration = format!(
-            "[services.shop]\nregions = {REGIONS:?}\nrto = \"5m\"\nrpo = \"2m\"\nconfirm_for = \"1s\"\nhealth = {}\n{}\n{}\n",
+            "[services.shop]\n{}\nhealth = {}\n{}\n",
+            layout.same_database,
             layout.health,
-            database.declaration(dir.path())?,
             route53_part(&zone, RECORD),
         );
         let path = dir.path().display();
@@ -165,12 +183,13 @@ failover_limit = 1000
 flap_damping = {{ enabled = false }}
 [defaults.probe]
 interval = "200ms"
-timeout = "1s"
+timeout = "{}ms"
 fall = 3
 rise = 2
 {}
 {declaration}
 {}"#,
+            PROBE_TIMEOUT.as_millis(),
             database.tables(),
             extra(&layout),
         );
@@ -408,6 +427,25 @@ rise = 2
         }
         let (acknowledged, lost, isolated) = (acks.len(), lost.len(), isolated.len());
         Ok(Round { failover, reprotect, predicted_loss, acknowledged, lost, isolated, rejoin })
+    }
+
+    /// Loses the active region, times the outage, and waits until the region is a standby again.
+    pub async fn time_outage(&mut self, fault: Fault) -> Result<Outage> {
+        let (old, known) = (self.active, self.client.runs().await?);
+        let failed_at = Instant::now();
+        self.fail(old, fault).await?;
+        self.active = 1 - old;
+        self.check_traffic().await?;
+        let urls = self.database.urls(self.active, Location::Outside);
+        let client = Writers::start(self.database.connect(), urls, (i64::try_from(known.len())? + 1) << 32);
+        let served_at = eventually(TIMEOUT, "a write", async || Ok(client.acks().first().context("none")?.at)).await?;
+        client.stop().await;
+        let run = self.wait_for_run(&known, "shop-failover").await?;
+        let served = WallTime(i64::try_from((UNIX_EPOCH.elapsed()? - served_at.elapsed()).as_millis())?);
+        self.recover(old, fault).await?;
+        self.wait_for_run(&known, "shop-reprotect").await?;
+        self.wait_until_protected().await?;
+        Ok(Outage { total: served_at - failed_at, after_decision: served.since(run.started) })
     }
 
     /// Fails unless `services --json` lists the copy that the evidence of a rejoin names.

@@ -33,6 +33,11 @@ pub struct PostgresPair {
 impl PostgresPair {
     /// Starts both servers, and `binary` as their agents.
     pub async fn start(binary: &Path) -> Result<Self> {
+        Self::start_shared(binary, &[]).await
+    }
+
+    /// Like [`Self::start`], with more services that use the servers.
+    pub async fn start_shared(binary: &Path, others: &[String]) -> Result<Self> {
         let dir = scratch_dir("postgres-pair")?;
         let certificates = Certificates::create(dir.path())?;
         let primary = Postgres::primary(PgOptions::default()).await?;
@@ -46,6 +51,7 @@ impl PostgresPair {
         let mut machines = [Machine::new(primary, binary)?, Machine::new(standby, binary)?];
         for (index, machine) in machines.iter_mut().enumerate() {
             let peers = [(REGIONS[1 - index], peer_urls[index].clone())];
+            machine.services.extend_from_slice(others);
             machine.configure(REGIONS[index], &certificates, &peers, &self_fence)?;
             machine.start_agent().await?;
         }

@@ -3,8 +3,11 @@
 use anyhow::Result;
 
 use super::BINARY;
+use crate::fleet::servers::redis;
 use crate::fleet::two_way::campaign::{self, faults};
+use crate::fleet::two_way::database::{Database, Fault, Location, REGIONS};
 use crate::fleet::two_way::pairs::{PostgresPair, RedisPair};
+use crate::fleet::two_way::{Layout, Testbed};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn postgres_is_lost_twice_and_switched_over() -> Result<()> {
@@ -14,6 +17,22 @@ async fn postgres_is_lost_twice_and_switched_over() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn redis_is_lost_twice_and_switched_over() -> Result<()> {
     campaign::run(BINARY, Box::new(RedisPair::start().await?), &faults(2), 1).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn services_of_one_database_share_its_probe_and_move_together() -> Result<()> {
+    let database = RedisPair::start().await?;
+    let standby = database.urls(1, Location::Inside).remove(0);
+    let others =
+        |layout: &Layout| (1..20).map(|n| format!("[services.store{n}]\n{}\n", layout.same_database)).collect();
+    let mut testbed = Testbed::start_with(BINARY, Box::new(database), Vec::new(), others).await?;
+    // Attempts that overlap open a few of their own.
+    let clients: String = redis::call(&standby, &["CLIENT", "LIST", "TYPE", "normal"]).await?;
+    assert!(clients.lines().count() < 10, "{clients}");
+    testbed.lose_active_region(Fault::Kill, drop).await?;
+    let placements = testbed.client.status().await?.placements;
+    assert_eq!(placements.iter().filter(|placement| placement.active.as_str() == REGIONS[1]).count(), 20);
+    Ok(())
 }
 
 /// Needs root. `PG_BIN` selects another version of PostgreSQL.

@@ -287,7 +287,7 @@ async fn only_writable_server_is_not_rejoined_to_a_fenced_one() -> Result<()> {
 async fn agent_serves_each_listed_service_and_reports_its_epoch() -> Result<()> {
     let mut fixture = Fixture::start().await?;
     let file = fixture.east.path("agent.toml");
-    std::fs::write(&file, std::fs::read_to_string(&file)?.replace("'shop'", "['shop', 'billing']"))?;
+    std::fs::write(&file, std::fs::read_to_string(&file)?.replace("[\"shop\"]", "['shop', 'billing']"))?;
     fixture.east.start_agent().await?;
     let address = |service: &str| crate::fleet::merged(agent(&fixture.east, "east"), json!({ "service": service }));
     let fence = |service| {
